@@ -2,6 +2,7 @@
 pragma solidity 0.8.37;
 
 import {ReentrancyGuardTransient} from "@openzeppelin/contracts/utils/ReentrancyGuardTransient.sol";
+import {SSTORE2} from "solady/src/utils/SSTORE2.sol";
 
 import {LedgerProof} from "./LedgerProof.sol";
 import {Terms} from "./Terms.sol";
@@ -151,7 +152,7 @@ abstract contract Consortium is IConsortium, ReentrancyGuardTransient, Terms {
             // one of them was fined or left meanwhile, nothing could ever be settled again.
             _idOf(_addressAt(set, offset));
         }
-        page = _write(set);
+        page = SSTORE2.write(set);
         _head = Head(page, epoch, batchId);
         emit EpochAdvanced(epoch, firstHeight, page);
     }
@@ -188,7 +189,7 @@ abstract contract Consortium is IConsortium, ReentrancyGuardTransient, Terms {
     function _found(bytes memory validators, uint256 minStake) internal returns (address page) {
         if (minStake > type(uint96).max) revert ConsortiumBadStake();
         _checkSet(validators);
-        page = _write(validators);
+        page = SSTORE2.write(validators);
         _head.page = page;
         _counters.serverCount = uint16(validators.length / _ADDRESS);
     }
@@ -285,15 +286,5 @@ abstract contract Consortium is IConsortium, ReentrancyGuardTransient, Terms {
         assembly ("memory-safe") {
             value := shr(96, mload(add(add(set, 0x20), offset)))
         }
-    }
-
-    /// @dev A page is a contract whose code is 0x00 (STOP) and the packed addresses: the init code copies what follows
-    /// its ten octets and returns it. Assembly: CREATE of raw code has no other spelling.
-    function _write(bytes memory set) private returns (address page) {
-        bytes memory code = abi.encodePacked(hex"61", uint16(set.length + 1), hex"80600a3d393df300", set);
-        assembly ("memory-safe") {
-            page := create(0, add(code, 0x20), mload(code))
-        }
-        if (page == address(0)) revert ConsortiumBadValidators();
     }
 }

@@ -194,8 +194,8 @@ library LedgerProof {
     }
 
     /// @notice Reverts unless exactly q validators of the page signed `digest`, in ascending order of their bits.
-    /// @dev Assembly: the page is code, so it is read with EXTCODECOPY (2,700 gas whatever n; n storage words cost
-    /// 2,100 each). Its first octet is 0x00, so nobody can run it.
+    /// @dev Assembly: the page is code that SSTORE2 wrote, so it is read with EXTCODECOPY: 2,700 gas whatever n, where
+    /// n words of storage cost 2,100 each. `SSTORE2.read` would add 41 gas to every settlement.
     function checkVotes(address page, bytes32 digest, uint256 bitmap, bytes calldata signatures) internal view {
         uint256 table;
         uint256 n;

@@ -68,7 +68,7 @@ def find_solc() -> Path:
 
 
 def read_sources() -> dict[str, str]:
-    """Every source by its name in the compiler: src/*.sol and what they import from OpenZeppelin."""
+    """Every source by its name in the compiler: src/*.sol and what they import from libraries."""
     found = {path.relative_to(_ROOT).as_posix(): path.read_text("utf-8") for path in sorted(_ROOT.glob("src/**/*.sol"))}
     if not found:
         raise RuntimeError(f"no sources under {_ROOT}: the artifacts are built in a source checkout")
