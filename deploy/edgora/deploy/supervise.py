@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import TypeVar
 
 import msgspec
+import tomlkit
 
 from edgora.adapters.child_group import ChildGroup, own_group
 from edgora.deploy.members import check_agreed
@@ -110,9 +111,8 @@ def node_children(plan: NodePlan) -> list[Child]:
     }
     if plan.faults:
         config["lie_file"] = str(lie_file(plan.home).resolve())
-    lines = [f"{key} = {msgspec.json.encode(value).decode()}" for key, value in config.items()]
     path = plan.home / "consensus.toml"
-    path.write_text("\n".join(lines) + "\n")
+    path.write_text(tomlkit.dumps(config), "utf-8")
     host, _, port = plan.listen.rpartition(":")
     deployment = plan.genesis / "deployment.json"
     environment = {

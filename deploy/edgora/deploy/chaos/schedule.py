@@ -3,10 +3,11 @@
 import math
 import random
 import sys
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 import msgspec
+import tomlkit
 from msgspec.structs import replace
 
 from edgora.deploy.scenario import PlannedFault, Scenario
@@ -99,34 +100,18 @@ def told(fault: PlannedFault) -> str:
 
 def written(scenario: Scenario) -> str:
     """The scenario as a TOML file."""
-    keys, tables = ["# Repeats this run: edgora chaos --scenario FILE"], []
-    for name, value in _chosen(scenario).items():
-        if isinstance(value, msgspec.Struct):
-            tables += ["", f"[{name}]", *(f"{key} = {_toml(inner)}" for key, inner in _chosen(value).items())]
-        else:
-            keys.append(f"{name} = {_toml(value)}")
-    return "\n".join([*keys, *tables]) + "\n"
+    return "# Repeats this run: edgora chaos --scenario FILE\n" + tomlkit.dumps(_chosen(scenario))
 
 
-def _chosen(struct: msgspec.Struct) -> dict[str, Any]:
-    """The fields that differ from their defaults."""
+def _chosen(value: object) -> Any:
+    """The value without those fields, at any depth, that have their default."""
+    if isinstance(value, tuple):
+        return [_chosen(inner) for inner in value]
+    if not isinstance(value, msgspec.Struct):
+        return value
     found = {}
-    for field in msgspec.structs.fields(struct):
-        value = getattr(struct, field.name)
+    for field in msgspec.structs.fields(value):
         usual = field.default if field.default_factory is msgspec.NODEFAULT else field.default_factory()
-        if value != usual:
-            found[field.name] = value
+        if getattr(value, field.name) != usual:
+            found[field.name] = _chosen(getattr(value, field.name))
     return found
-
-
-def _toml(value: object) -> str:
-    """A value on one line; tables in a list get a line each."""
-    if isinstance(value, msgspec.Struct):
-        value = _chosen(value)
-    if isinstance(value, Mapping):
-        return "{ " + ", ".join(f"{key} = {_toml(inner)}" for key, inner in value.items()) + " }"
-    if isinstance(value, tuple | list):
-        if any(isinstance(inner, msgspec.Struct) for inner in value):
-            return "[\n" + "".join(f"    {_toml(inner)},\n" for inner in value) + "]"
-        return "[" + ", ".join(map(_toml, value)) + "]"
-    return msgspec.json.encode(value).decode()
