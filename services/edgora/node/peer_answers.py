@@ -36,6 +36,8 @@ LAG_S = 2.0
 SHARED = 256
 PARTIAL = 64
 """Results that may be on their way to us at a time."""
+SENDING = 4
+"""Large inputs, and as many large results, that stay in memory from their first chunk to their last."""
 
 
 class PeerAnswers:
@@ -47,6 +49,9 @@ class PeerAnswers:
         """By the digest of the other server's RSA key."""
         self._partial = Latest[tuple[bytes, int], bytearray](PARTIAL)
         """By offer id and executor: the beginnings of results that are on their way to us."""
+        self._inputs = Latest[tuple[bytes, int], InputRecord](SENDING)
+        self._results = Latest[tuple[bytes, int], tuple[bytes, int, bytes]](SENDING)
+        """By offer id and caller: the sealed result, its code and its digest."""
 
     async def answer(self, caller: int, data: bytes) -> bytes:
         """Answer one request; a refusal is an answer, too."""
@@ -66,7 +71,7 @@ class PeerAnswers:
             case peer.HoldResult():
                 return await self._hold(caller, request)
             case peer.GetResult():
-                return await self._result(request)
+                return await self._result(caller, request)
 
     async def _once(self, holds: Callable[[], bool], refusal: str) -> None:
         """Wait until our state gives the reason. Raises Refused."""
@@ -94,8 +99,12 @@ class PeerAnswers:
         member, offer_id = self._member, request.offer_id
         reason = f"server {caller} has neither an assignment nor an audit of this task"
         await self._once(lambda: duties.may_fetch_input(member.market, offer_id, caller), reason)
-        record = await self._record(Room.INPUTS, offer_id, InputRecord, "input")
+        record = self._inputs.pop((offer_id, caller), None)
+        if record is None or request.offset == 0:
+            record = await self._record(Room.INPUTS, offer_id, InputRecord, "input")
         ciphertext = record.envelope.ciphertext
+        if request.offset + peer.CHUNK < len(ciphertext):
+            self._inputs[offer_id, caller] = record
         head = b""
         if request.offset == 0:
             bare = msgspec.structs.replace(record.envelope, ciphertext=b"")
@@ -157,13 +166,17 @@ class PeerAnswers:
             return duties.may_serve_result(market, offer_id)
         return record.result is not None and record.cause in {None, TaskState.UNPAYABLE}  # the state has forgotten it
 
-    async def _result(self, request: peer.GetResult) -> peer.ResultAnswer:
+    async def _result(self, caller: int, request: peer.GetResult) -> peer.ResultAnswer:
         offer_id = request.offer_id
         await self._once(lambda: self._serves(offer_id), "this task's result is not served")
-        record = await self._record(Room.RESULTS, offer_id, ResultRecord, "result")
-        whole = encode(record.envelope)
-        piece = whole[request.offset : request.offset + peer.CHUNK]
-        return peer.ResultAnswer(len(whole), piece, record.code, record.result_digest)
+        sending = self._results.pop((offer_id, caller), None)
+        if sending is None or request.offset == 0:
+            record = await self._record(Room.RESULTS, offer_id, ResultRecord, "result")
+            sending = encode(record.envelope), record.code, record.result_digest
+        whole, code, digest = sending
+        if request.offset + peer.CHUNK < len(whole):
+            self._results[offer_id, caller] = sending
+        return peer.ResultAnswer(len(whole), whole[request.offset : request.offset + peer.CHUNK], code, digest)
 
 
 Holds = PeerAnswers  # released name

@@ -1,4 +1,4 @@
-"""What a node asks of others, where they are of an older release."""
+"""What nodes ask of each other: of an older release, of a damaged store, of large results."""
 
 import secrets
 from types import SimpleNamespace
@@ -11,6 +11,7 @@ from edgora.crypto.seal import Context, Envelope, seal
 from edgora.node.bulk import Bulk
 from edgora.node.peer_answers import PeerAnswers
 from edgora.node.peers import Peers, decode_answer, decode_request
+from edgora.node.records import ResultRecord
 from edgora.wire import peer
 from edgora.wire.codec import encode
 from edgora.wire.errors import NotFound, WireError
@@ -53,3 +54,23 @@ async def test_a_damaged_input_is_missing_and_does_not_make_a_server_look_old(mo
     answer = decode_answer(await answers.answer(3, encode(peer.GetInputShared(bytes(32), 0))))
     assert isinstance(answer, peer.Refusal)
     assert answer.code == NotFound.code
+
+
+async def test_a_large_result_is_read_once_for_all_its_chunks(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("edgora.market.duties.may_serve_result", lambda *_: True)
+    context, offer_id = Context(1, bytes(32), bytes(20), 1, bytes(32)), bytes(32)
+    own, stored, reads = SealingKey.generate(), {}, []
+    blobs = SimpleNamespace(octets=lambda *_: 3, get=lambda _, key: reads.append(key) or stored[key])
+    follower = SimpleNamespace(archive=SimpleNamespace(tasks={}))
+    member: Any = SimpleNamespace(market=SimpleNamespace(task=lambda _: None), follower=follower)
+    storage: Any = SimpleNamespace(blobs=blobs, used=lambda *_: None)
+    answers = PeerAnswers(member, cast(Any, None), Bulk(member, storage, cast(Any, None)), cast(Any, None))
+    peers = Peers(cast(Any, SimpleNamespace(call=lambda _server, request, _ms: answers.answer(3, request))))
+
+    for output in (b"a", b"b"):
+        envelope, _ = seal(output * 4 * peer.CHUNK, [own.public], context, secrets.token_bytes)
+        stored[offer_id] = encode(ResultRecord(offer_id, 0, output * 32, envelope))
+        reads.clear()
+        assert await peers.sealed_result(0, offer_id, envelope.cipher_digest) == (envelope, output * 32)
+        assert len(reads) == 1
+        await answers.answer(3, encode(peer.GetResult(offer_id, 0)))  # given up: the next fetch gets what is there then
