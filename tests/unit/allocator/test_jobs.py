@@ -4,9 +4,11 @@ one that ran through."""
 import asyncio
 import contextlib
 import errno
+import fcntl
 import json
 import os
 import signal
+import stat
 import subprocess
 import sys
 from collections.abc import AsyncIterator
@@ -274,6 +276,24 @@ async def test_a_damaged_job_keeps_no_allocator_from_starting(tmp_path: Path) ->
     (folder.path / "events.jsonl").write_bytes(b"\0\0\n")
     async with opened(tmp_path) as jobs:
         assert jobs.listing().items == ()
+
+
+def test_a_saved_job_outlasts_a_power_cut(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """After a power cut a folder has the names that it had when it was last synced."""
+    kept, fsync = {}, os.fsync
+
+    def noting(descriptor: int) -> None:
+        fsync(descriptor)
+        if stat.S_ISDIR(os.fstat(descriptor).st_mode):
+            kept[os.fstat(descriptor).st_ino] = set(os.listdir(descriptor))
+
+    monkeypatch.setattr(os, "fsync", noting)
+    monkeypatch.delattr(fcntl, "F_FULLFSYNC", raising=False)
+    folder = Folder.make(tmp_path)
+    (folder.files / "instance.json").touch()
+    folder.save(Job(id=folder.id, request=asked(QUICK), state="queued", why="", submitted_ms=1, queued_ms=1))
+    names = [kept.get(path.stat().st_ino) for path in (tmp_path, folder.path, folder.files)]
+    assert names == [{folder.id}, {"job.json", "files"}, {"instance.json"}]
 
 
 def _no_space(folder: Folder, job: Job) -> None:

@@ -22,6 +22,7 @@ from typing import IO
 
 import msgspec
 
+from edgora.adapters.durable import sync_directory
 from edgora.allocator.allocd.jobs.requests import ID, File, Job, JobEvent
 from edgora.allocator.files import write_whole
 from edgora.wire.errors import Broken, NotFound, Refused, Unavailable
@@ -46,6 +47,7 @@ class Folder:
         folder = cls(root / secrets.token_hex(8))
         try:
             folder.files.mkdir(parents=True)
+            sync_directory(root)
         except OSError as error:
             raise Unavailable(f"no folder for the job can be made: {error}") from None
         return folder
@@ -67,8 +69,11 @@ class Folder:
         return msgspec.structs.replace(job, event=events[-1].id if events else 0, progress=progress)
 
     def save(self, job: Job) -> None:
-        """Replace the record: whole or not at all, and on disk."""
+        """Replace the record, whole or not at all. It is on disk then, and so are the names of the job's files."""
+        with contextlib.suppress(FileNotFoundError):  # somebody has cleared them away
+            sync_directory(self.files)
         write_whole(self.path / "job.json", msgspec.json.encode(msgspec.structs.replace(job, files=())))
+        sync_directory(self.path)
 
     def append(self, event: JobEvent) -> None:
         with self._events.open("ab") as file:
