@@ -64,6 +64,29 @@ def values_along(figure: Locator) -> list[str]:
     return found
 
 
+def test_nothing_moves_under_a_click_that_takes_the_focus_from_a_plot(platform: BoardPlatform, page: Page) -> None:
+    page.goto(f"{platform.url}/#/market")
+    moved_at = page.evaluate("""async () => {
+        const { lines } = await import(new URL('plot.js', document.querySelector('script[type=module]').src));
+        const series = ['greedy', 'the winner', 'bound'].map((name) => ({ name, points: [[1, 1], [2, 123456]] }));
+        const moved = [];
+        for (let width = 240; width <= 640; width += 10) {
+            const { element } = lines({ title: 'Utility', xLabel: 'round', yLabel: 'gwei', unit: 'gwei', series });
+            element.style.cssText = `position: fixed; top: 0; width: ${width}px`;
+            document.body.append(element);
+            const [slider, link] = [element.querySelector('[role=slider]'), element.querySelector('summary')];
+            slider.focus();
+            slider.dispatchEvent(new KeyboardEvent('keydown', { key: 'Home' }));
+            const pressed = link.getBoundingClientRect().top;
+            link.focus();
+            if (link.getBoundingClientRect().top !== pressed) moved.push(width);
+            element.remove();
+        }
+        return moved;
+    }""")
+    assert moved_at == []
+
+
 def test_rounds_show_the_winner_against_greedy_and_the_bound(
     platform: BoardPlatform, page: Page, shot: Callable[[str], Path]
 ) -> None:
@@ -122,7 +145,7 @@ def test_utility_is_plotted_as_it_was(platform: BoardPlatform, page: Page) -> No
     assert len(read) == len({r["closed_ms"] for r in closed})
     for words, truth in zip(read, closed, strict=False):
         assert f"greedy (built in) {shown(int(truth['greedy_value']) / 1e9)} gwei" in words
-    figure.get_by_text("values as a table").press("Enter")
+    figure.get_by_text("values as a table").click()
     cells = figure.locator("table tbody tr").first.locator("td")
     expect(cells).to_have_text(list(rows[0].values()))
 
@@ -205,7 +228,7 @@ def test_spending_and_gas_equal_tasks_and_batches(
             if batch["gas_used"] is not None:
                 used[batch["id"]] = batch["gas_used"]
     assert used, "some node of this process settled every batch"
-    gas.get_by_text("values as a table").press("Enter")
+    gas.get_by_text("values as a table").click()
     receipts = gas.locator("tbody td:last-child").filter(has_text=re.compile(r"\d"))
     expect(receipts).to_have_count(len(used.keys() & batches.keys()))  # a node that is slow to answer is asked again
     told = {int(row["batch"]): row for row in data_of(page, gas)}

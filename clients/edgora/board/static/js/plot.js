@@ -56,7 +56,11 @@ class Plot {
     this.element = h("figure", { class: "plot", "aria-labelledby": `${this.id}-title` },
       h("figcaption", { id: `${this.id}-title` }, this.title, " ", h("small", { class: "muted" }, `${spec.yLabel} ${this.joint} ${spec.xLabel}`)),
       this.canvas, this.says, this.legend, h("div", { class: "plot-data" }, this.link, this.details));
-    this.observer = new ResizeObserver(() => { if (Math.abs(this.canvas.clientWidth - this.width) > 1) this.draw(); });
+    this.observer = new ResizeObserver(() => {
+      if (Math.abs(this.canvas.clientWidth - this.width) <= 1) return;
+      this.says.style.minHeight = "";
+      this.draw();
+    });
     this.observer.observe(this.canvas);
     this.draw();
   }
@@ -168,6 +172,8 @@ class Plot {
     const words = at < 0 ? (this.spec.empty ?? "nothing yet") : this.words(at);
     this.canvas.setAttribute("aria-valuenow", Math.max(0, at));
     this.canvas.setAttribute("aria-valuetext", words);
+    // The line never gets lower: what stands below would move between the press and the release of a click.
+    if (this.says.offsetHeight) this.says.style.minHeight = `${this.says.getBoundingClientRect().height}px`;
     say(this.says, at < 0 || this.at !== null ? words : this.resting(words));
     if (this.at !== null) this.mark(at);
   }
