@@ -7,7 +7,7 @@ import importlib
 import importlib.abc
 import importlib.util
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from importlib.machinery import ModuleSpec
 from types import CodeType, ModuleType
 
@@ -119,14 +119,27 @@ RENAMED = {
 """Name in an earlier release -> name today."""
 
 
-def today(name: str) -> str | None:
-    """The name that a module of an earlier release has now; None if it never moved."""
+def _follow(name: str, aliases: Mapping[str, str]) -> str | None:
     place = name
     while place:
-        if place in RENAMED:
-            return RENAMED[place] + name[len(place) :]
+        if place in aliases:
+            return aliases[place] + name[len(place) :]
         place = place.rpartition(".")[0]
     return None
+
+
+def _in_present_package(name: str) -> str:
+    package, _, module = name.rpartition(".")
+    return f"{_follow(package, RENAMED) or package}.{module}"
+
+
+_ALIASES = RENAMED | {_in_present_package(old): new for old, new in RENAMED.items()}
+"""For `from edgora.lab import gas`, Python asks the package for its name and then imports `edgora.deploy.gas`."""
+
+
+def today(name: str) -> str | None:
+    """The name that a module of an earlier release has now; None if it never moved."""
+    return _follow(name, _ALIASES)
 
 
 class _Alias(importlib.abc.InspectLoader):

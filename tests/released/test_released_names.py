@@ -14,6 +14,8 @@ from pathlib import Path
 import pytest
 import typer.main
 
+from edgora import renamed
+
 RELEASED = json.loads(Path(__file__).with_name("names_398c6e2.json").read_text())
 
 WITHDRAWN = {
@@ -63,6 +65,21 @@ def test_every_module_can_be_imported_and_has_its_names():
         missing += [f"{module}.{name}" for name in names.split() if not hasattr(found, name)]
     missing = [name for name in missing if name not in WITHDRAWN]
     assert missing == []
+
+
+def test_a_module_that_moved_can_be_imported_from_its_old_package():
+    moved = [module for module in RELEASED["names"] if renamed.today(module) and module not in WITHDRAWN]
+    program = "\n".join("from {} import {}".format(*module.rsplit(".", 1)) for module in moved)
+    assert "from edgora.lab import cluster" in program
+    subprocess.run([sys.executable, "-c", program], check=True)  # here, earlier imports would have named them already
+
+
+def test_an_alias_hides_no_module_of_today():
+    root = Path(__file__).parents[2]
+    paths = (source.relative_to(root).with_suffix("").parts[1:] for source in root.glob("*/edgora/**/*.py"))
+    modules = {".".join(path).removesuffix(".__init__") for path in paths}
+    assert "edgora.deploy.scenario" in modules
+    assert [module for module in modules if renamed.today(module)] == []
 
 
 def test_an_old_module_name_hides_no_function():
