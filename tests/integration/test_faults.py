@@ -294,11 +294,17 @@ def test_an_equivocating_primary_loses_its_turn_and_its_stake_and_forks_nothing(
     breakable: Embedded, keys: Wallet
 ) -> None:
     """The liar gets no more work on this platform."""
-    before = status(breakable, 0)
-    liar = before["primary"]
-    assert act(breakable, liar, "lie", "equivocate")["lie"] == "equivocate"
-    others = [node for node in range(4) if node != liar]
-    pays(breakable, keys, others, source=others[0])
+    for _ in range(5):
+        before = status(breakable, 0)
+        liar = before["primary"]
+        assert act(breakable, liar, "lie", "equivocate")["lie"] == "equivocate"
+        others = [node for node in range(4) if node != liar]
+        pays(breakable, keys, others, source=others[0])
+        held = breakable.get("/v1/evidence", others[0]).json()["held"]
+        if held:
+            break
+        act(breakable, liar, "heal")  # on a busy machine a view can end before its primary has proposed anything
+    assert {(item["accused"], item["offence"]) for item in held} == {(liar, "DOUBLE_VOTE")}
     after = status(breakable, others[0])
     assert after["view"] > before["view"]
     assert after["primary"] != liar
@@ -308,8 +314,6 @@ def test_an_equivocating_primary_loses_its_turn_and_its_stake_and_forks_nothing(
     assert len(histories) == 1, "one history, whoever tells it"
     assert len(histories.pop()) > 1
     until(lambda: breakable.run(breakable.cluster.chain.chain.server(liar)).stake == 0)
-    held = breakable.get("/v1/evidence", others[0]).json()["held"]
-    assert {(item["accused"], item["offence"]) for item in held} == {(liar, "DOUBLE_VOTE")}
 
 
 def test_a_platform_with_a_paused_node_can_be_stopped(platform: Embedded) -> None:
