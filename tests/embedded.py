@@ -22,12 +22,12 @@ from unittest import mock
 
 import httpx2
 
-from edgora.adapters.anvil_chain import AnvilChain
+from edgora.adapters.rpc_chain import RpcChain
 from edgora.client import AsyncClient, Client, Order, Ticket, Wallet
 from edgora.client.kernels import order_for_kernel
 from edgora.client.steps import OpenLock
 from edgora.compute.engine import assemble
-from edgora.compute.limits import Outcome
+from edgora.compute.limits import RunResult
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.chain import fund
@@ -191,7 +191,7 @@ class Embedded:
         """Coins for gas and locks, as a development chain gives them away."""
 
         async def give() -> None:
-            remote = AnvilChain(self.cluster.chain.url, self.genesis.market_address)
+            remote = RpcChain(self.cluster.chain.url, self.genesis.market_address)
             try:
                 await fund(remote, [(address, wei)])
             finally:
@@ -220,7 +220,7 @@ class Embedded:
         return open_lock
 
 
-async def _held(run: Callable[[Job], Awaitable[Outcome]], begin: asyncio.Event, job: Job) -> Outcome:
+async def _held(run: Callable[[Job], Awaitable[RunResult]], begin: asyncio.Event, job: Job) -> RunResult:
     await begin.wait()
     return await run(job)
 

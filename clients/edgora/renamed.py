@@ -80,6 +80,7 @@ RENAMED = {
     "edgora.compute.module": "edgora.wire.module",
     "edgora.lab": "edgora.deploy",
     "edgora.lab.backup": "edgora.node.backup",
+    "edgora.lab.bench": "edgora.deploy.benchmarks.spine",
     "edgora.lab.bench_env": "edgora.allocator.learn.bench",
     "edgora.lab.certified": "edgora.gas.certified",
     "edgora.lab.cluster": "edgora.deploy.embedded",
@@ -95,6 +96,8 @@ RENAMED = {
     "edgora.lab.market_actors": "edgora.simulation.market_actors",
     "edgora.lab.market_load": "edgora.simulation.market_load",
     "edgora.lab.paper_trading": "edgora.gas.paper_trading",
+    "edgora.lab.plans": "edgora.deploy.reports.plans",
+    "edgora.lab.report": "edgora.deploy.reports.run",
     "edgora.lab.reproduce": "edgora.allocator.reproduce",
     "edgora.lab.reproduce.baas": "edgora.allocator.baas.reproduction",
     "edgora.lab.reproduce.dpe": "edgora.allocator.dpe.reproduction",
@@ -114,6 +117,7 @@ RENAMED = {
     "edgora.node.standing": "edgora.node.health",
     "edgora.node.why": "edgora.node.queries",
     "edgora.node.workbench": "edgora.node.task_run",
+    "edgora.ue.work": "edgora.ue.workload",
     "edgora.wire.market_codes": "edgora.wire.codes",
 }
 """Name in an earlier release -> name today."""

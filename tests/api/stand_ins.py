@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 
 from api.instant_ledger import LoopClock
-from edgora.compute.limits import Outcome
+from edgora.compute.limits import RunResult
 from edgora.crypto.sign import SigningKey, recover
 from edgora.ports.chain import AccountView, ChainBlock, FoundFact, HeadView, LockView, Mined, ServerView
 from edgora.ports.runner import Job
@@ -189,18 +189,18 @@ class EchoRunner:
         self.begun, self.released = asyncio.Event(), asyncio.Event()
         self.closed = False
 
-    async def run(self, job: Job) -> Outcome:
+    async def run(self, job: Job) -> RunResult:
         self.jobs.append(job)
         self.begun.set()
         task = TaskInput.unpack(job.plaintext)
         if task.args == b"hang":
             await self.released.wait()
         if task.args == b"wall":
-            return Outcome(ResultCode.WALL, b"", Fuel(0), Millis(1), "wall")
+            return RunResult(ResultCode.WALL, b"", Fuel(0), Millis(1), "wall")
         if task.args == b"trap":
             log = RunLog("trap", 3, b"cannot use " + task.data)
-            return Outcome(ResultCode.TRAP, b"", Fuel(77), Millis(1), "trap", log=log)
-        return Outcome(ResultCode.OK, task.data[::-1], Fuel(1_000 + len(task.data)), Millis(1))
+            return RunResult(ResultCode.TRAP, b"", Fuel(77), Millis(1), "trap", log=log)
+        return RunResult(ResultCode.OK, task.data[::-1], Fuel(1_000 + len(task.data)), Millis(1))
 
     async def check(self, wasm: bytes) -> ModuleInfo:
         return inspect(wasm)

@@ -23,7 +23,7 @@ from edgora.allocator.allocd.engine import ThreadEngine
 from edgora.allocator.allocd.worker import AllocatorWorker
 from edgora.allocator.live import propose
 from edgora.node.settings import AdvertSettings
-from edgora.wire.market import Allocation, Instance, Reason
+from edgora.wire.market import Allocation, Reason, RoundInstance
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 ROOM, ASK, SPEED = 100_000_000, 10, 20_000_000
@@ -40,7 +40,7 @@ async def platform() -> AsyncIterator[Platform]:
 class AtOnce(ThreadEngine):
     """Answers within the event loop, so that a solver takes none of its time."""
 
-    async def solve(self, instance: Instance, budget_ms: int) -> Allocation | Reason:
+    async def solve(self, instance: RoundInstance, budget_ms: int) -> Allocation | Reason:
         return propose(instance, self._policy, budget_ms / 1000, floor_bps=self._floor_bps)
 
 

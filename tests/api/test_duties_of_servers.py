@@ -11,7 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from api.world import PARAMS, Platform
-from edgora.compute.limits import Outcome
+from edgora.compute.limits import RunResult
 from edgora.crypto.seal import Envelope, open_sealed, unwrap
 from edgora.node.archive import decode_event
 from edgora.node.records import InputRecord, context_of
@@ -81,8 +81,8 @@ async def test_an_executor_that_seals_what_its_user_cannot_open_is_disputed() ->
 
 
 async def lie_as_executor(
-    platform: Platform, index: int, honest: Callable[[Job], Awaitable[Outcome]], job: Job
-) -> Outcome:
+    platform: Platform, index: int, honest: Callable[[Job], Awaitable[RunResult]], job: Job
+) -> RunResult:
     """What a server's runner says if it lies about the tasks that were given to it, and is honest as an auditor."""
     outcome = await honest(job)
     mine = any(task.executor == index for task in platform.ledger.market.tasks(TaskState.ASSIGNED))

@@ -110,7 +110,7 @@ def take(folder: Path) -> None:
         _keep(page, folder / "faults.png")
         platform.break_node(2, "pause")
         _show(page, f"{platform.url}/#/ledger")
-        expect(page.locator("#standing")).to_contain_text("only 2 of 4 nodes are heard", timeout=40_000)
+        expect(page.locator("#quorum")).to_contain_text("only 2 of 4 nodes are heard", timeout=40_000)
         _keep(page, folder / "no-quorum.png")
         for index in (1, 2):
             platform.break_node(index, "heal")

@@ -38,7 +38,7 @@ def test_blocks_are_listed_with_kinds_and_voters(
     platform: BoardPlatform, page: Page, shot: Callable[[str], Path]
 ) -> None:
     page.goto(f"{platform.url}/#/ledger")
-    expect(page.locator("#standing")).to_have_text("All 4 nodes are heard; 3 of 4 votes are needed to commit a block.")
+    expect(page.locator("#quorum")).to_have_text("All 4 nodes are heard; 3 of 4 votes are needed to commit a block.")
     certified = [block["height"] for block in platform.json("/v1/blocks?limit=40")["items"] if block["certified"]]
     for height in (certified[0], certified[7], certified[19]):
         shown = page.locator(f'.blocks tr[data-height="{height}"] td')
@@ -134,16 +134,16 @@ def test_two_of_four_nodes_stop_and_the_page_says_what_is_missing(
     """The words: how many votes, who is silent, since when."""
     watched.expect(GONE)
     page.goto(f"{own_platform.url}/#/ledger")
-    standing = page.locator("#standing")
-    expect(standing).to_contain_text("All 4 nodes are heard")
+    quorum = page.locator("#quorum")
+    expect(quorum).to_contain_text("All 4 nodes are heard")
     expect(page.locator(".blocks tr[data-height]").first).to_be_visible()
 
     own_platform.stop_node(2)
     own_platform.stop_node(3)
-    expect(standing).to_contain_text("3 of 4 votes are needed to commit a block, and only 2 of 4 nodes are heard")
-    expect(standing).to_contain_text("The ledger stands still")
+    expect(quorum).to_contain_text("3 of 4 votes are needed to commit a block, and only 2 of 4 nodes are heard")
+    expect(quorum).to_contain_text("The ledger stands still")
     for silent in (2, 3):
-        expect(standing).to_contain_text(f"ode {silent} is silent since ")
+        expect(quorum).to_contain_text(f"ode {silent} is silent since ")
         row = page.locator(".voters tbody tr").nth(silent)
         expect(row).to_contain_text("silent for")
         expect(row).to_contain_text("no, since")
@@ -152,7 +152,7 @@ def test_two_of_four_nodes_stop_and_the_page_says_what_is_missing(
 
     own_platform.start_node(2)
     own_platform.start_node(3)
-    expect(standing).to_contain_text("All 4 nodes are heard")
+    expect(quorum).to_contain_text("All 4 nodes are heard")
     before = own_platform.json("/v1/status")["committed_height"]
     with own_platform.client(own_platform.funded()):  # funding is ordered: the ledger moves again
         newer = page.locator(f'.blocks tr[data-height="{before + 1}"]')
@@ -165,15 +165,15 @@ def test_paused_nodes_are_silent_although_their_connections_stand(
     """A process that is stopped refuses nothing: that it says nothing has to be noticed, by the others' clocks."""
     watched.expect(GONE)
     page.goto(f"{own_platform.url}/#/ledger")
-    standing = page.locator("#standing")
-    expect(standing).to_contain_text("All 4 nodes are heard")
+    quorum = page.locator("#quorum")
+    expect(quorum).to_contain_text("All 4 nodes are heard")
     act(own_platform, 0, Act.PAUSE)
     act(own_platform, 3, Act.PAUSE)
-    expect(standing).to_contain_text("only 2 of 4 nodes are heard. Node 0 is silent since")
-    expect(standing).to_contain_text("node 3 is silent since")
+    expect(quorum).to_contain_text("only 2 of 4 nodes are heard. Node 0 is silent since")
+    expect(quorum).to_contain_text("node 3 is silent since")
     act(own_platform, 0, Act.HEAL)
     act(own_platform, 3, Act.HEAL)
-    expect(standing).to_contain_text("All 4 nodes are heard")
+    expect(quorum).to_contain_text("All 4 nodes are heard")
 
 
 def test_a_view_change_is_told_with_its_reason(
@@ -183,9 +183,9 @@ def test_a_view_change_is_told_with_its_reason(
     primary = own_platform.json("/v1/status")["primary"]
     others = [index for index in range(4) if index != primary]
     page.goto(f"{own_platform.url}/#/ledger")
-    expect(page.locator("#standing")).to_contain_text("All 4 nodes are heard")
+    expect(page.locator("#quorum")).to_contain_text("All 4 nodes are heard")
     own_platform.stop_node(primary)
-    expect(page.locator("#standing")).to_contain_text(
+    expect(page.locator("#quorum")).to_contain_text(
         f"The ledger goes on: 3 of 4 votes are needed to commit a block, and 3 nodes are heard. Node {primary} is silent since"
     )
     for index in others:
@@ -198,4 +198,4 @@ def test_a_view_change_is_told_with_its_reason(
         expect(rows.filter(has_text=steps[0]["sentence"]).first).to_contain_text(steps[0]["reason"])
     shot("ledger-view-change")
     own_platform.start_node(primary)
-    expect(page.locator("#standing")).to_contain_text("All 4 nodes are heard")
+    expect(page.locator("#quorum")).to_contain_text("All 4 nodes are heard")

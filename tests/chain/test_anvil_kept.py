@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from edgora.adapters import anvil_chain
-from edgora.adapters.anvil_chain import AnvilChain, find_anvil, start_anvil
+from edgora.adapters.anvil_chain import find_anvil, start_anvil
+from edgora.adapters.rpc_chain import RpcChain
 
 pytestmark = pytest.mark.skipif(find_anvil() is None, reason="no anvil")
 
@@ -36,7 +37,7 @@ async def test_a_chain_that_is_killed_while_it_writes_loses_nothing(tmp_path: Pa
     state, new = tmp_path / "state.json", tmp_path / "state.json.new"
     for life in range(kills + 1):
         with await asyncio.to_thread(start_anvil, state=state) as anvil:
-            chain = AnvilChain(anvil.url, bytes(20))
+            chain = RpcChain(anvil.url, bytes(20))
             known = [await chain.balance(address(number)) for number in range(life)]
             assert known == [MONEY + number for number in range(life)]
             if life < kills:
@@ -55,7 +56,7 @@ async def test_a_chain_that_is_killed_while_it_writes_loses_nothing(tmp_path: Pa
 async def test_a_chain_that_is_stopped_has_its_last_state_in_the_file(tmp_path: Path) -> None:
     state = tmp_path / "state.json"
     with await asyncio.to_thread(start_anvil, state=state) as anvil:
-        chain = AnvilChain(anvil.url, bytes(20))
+        chain = RpcChain(anvil.url, bytes(20))
         await chain.rpc("anvil_setBalance", "0x" + address(1).hex(), hex(MONEY))
         await chain.close()
     assert hex(MONEY) in state.read_text()

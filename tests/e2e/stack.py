@@ -19,8 +19,8 @@ from typing import Any, TypeVar
 import httpx2
 import msgspec
 
-from edgora.adapters.anvil_chain import AnvilChain
 from edgora.adapters.loopback import free_port
+from edgora.adapters.rpc_chain import RpcChain
 from edgora.client import AsyncClient, Wallet
 from edgora.client.trust import unhex
 from edgora.wire import rest
@@ -217,9 +217,9 @@ class Stack:
             return msgspec.json.decode(reply.content, type=kind)
 
     @asynccontextmanager
-    async def contract(self) -> AsyncIterator[AnvilChain]:
+    async def contract(self) -> AsyncIterator[RpcChain]:
         info = await self.get(0, "/v1/info", rest.Info)
-        chain = AnvilChain(self.chain_url, unhex(info.market_address))
+        chain = RpcChain(self.chain_url, unhex(info.market_address))
         try:
             yield chain
         finally:

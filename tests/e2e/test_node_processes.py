@@ -24,8 +24,8 @@ from edgora.adapters.loopback import free_port
 from edgora.cli import app
 from edgora.client import AsyncClient
 from edgora.client.kernels import order_for_kernel
-from edgora.deploy.bench_nodes import NodeProcesses, node_processes
-from edgora.deploy.bench_transactions import UNLIMITED
+from edgora.deploy.benchmarks.nodes import NodeProcesses, node_processes
+from edgora.deploy.benchmarks.transactions import UNLIMITED
 from edgora.deploy.members import read_member
 from edgora.deploy.scenario import load
 
@@ -60,8 +60,8 @@ def bench(nodes: NodeProcesses, monkeypatch: pytest.MonkeyPatch) -> Callable[[st
     async def running(*_: object, **__: object) -> AsyncIterator[NodeProcesses]:
         yield nodes
 
-    monkeypatch.setattr("edgora.deploy.bench_ledger.node_processes", running)
-    monkeypatch.setattr("edgora.deploy.bench_load.node_processes", running)
+    monkeypatch.setattr("edgora.deploy.benchmarks.ledger.node_processes", running)
+    monkeypatch.setattr("edgora.deploy.benchmarks.load.node_processes", running)
 
     def quick(name: str) -> Any:
         done = CliRunner().invoke(app, ["bench", name, "--quick", "--json"])

@@ -11,7 +11,7 @@ from pyarrow import parquet
 from typer.testing import CliRunner
 
 from edgora.cli import app
-from edgora.deploy.report import Latency, Money, Report, RoundLine
+from edgora.deploy.reports.run import Latency, Money, Report, RoundLine
 from edgora.ue.miner import MinedSlot
 from edgora.wire.kernels import names
 
@@ -272,7 +272,7 @@ def test_an_experiment_runs_the_platform_with_each_setting_and_keeps_the_reports
 def problems_of(
     records: Sequence[Any], money: Money | None = None, rounds: Sequence[RoundLine] = (), mined: Sequence[Any] = ()
 ) -> list[str]:
-    from edgora.deploy.report import problems_of as found
+    from edgora.deploy.reports.run import problems_of as found
 
     return found(records, mined, money or a_report().money, rounds)
 

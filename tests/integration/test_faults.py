@@ -23,8 +23,8 @@ from typer.testing import CliRunner
 from edgora.cli import app
 from edgora.client import MemoryJournal, Ticket, Wallet
 from edgora.deploy.embedded import Cluster
-from edgora.deploy.ledger_events import of_kind, read_events
-from edgora.deploy.money import Money, count_money
+from edgora.deploy.reports.ledger_events import of_kind, read_events
+from edgora.deploy.reports.money import Money, count_money
 from edgora.deploy.scenario import load
 from edgora.ports.faults import Act, FaultOrder
 from edgora.wire.errors import Unavailable

@@ -4,7 +4,7 @@ import msgspec
 from typer.testing import CliRunner
 
 from edgora.cli import app
-from edgora.deploy.bench_growth import GrowthResult
+from edgora.deploy.benchmarks.growth import GrowthResult
 
 
 def test_the_short_form_has_every_part() -> None:

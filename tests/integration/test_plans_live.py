@@ -20,7 +20,7 @@ from edgora.node.duties.pacing import Pace
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import Fleet, Planning, Refunds, draw_arrivals
 from edgora.ue.records import FleetRun, TaskRecord
-from edgora.ue.work import draw_work
+from edgora.ue.workload import draw_work
 from edgora.wire import kernels
 from edgora.wire.market import ResultCode
 from embedded import Embedded, wallet

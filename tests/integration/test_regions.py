@@ -13,8 +13,8 @@ from edgora.adapters.rpc_chain import RpcChain
 from edgora.cli import app
 from edgora.client import Wallet
 from edgora.client.wallet import write_private
-from edgora.deploy.ledger_events import read_events
-from edgora.deploy.money import Money, count_money
+from edgora.deploy.reports.ledger_events import read_events
+from edgora.deploy.reports.money import Money, count_money
 from edgora.wire.errors import Refused
 from embedded import Embedded, spin, wallet
 

@@ -4,9 +4,11 @@ names_398c6e2.json lists what that release offered. A name that moved needs an a
 class or function beside its new name.
 """
 
+import ast
 import importlib
 import inspect
 import json
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -17,6 +19,11 @@ import typer.main
 from edgora import renamed
 
 RELEASED = json.loads(Path(__file__).with_name("names_398c6e2.json").read_text())
+ROOT = Path(__file__).parents[2]
+SOURCES = {
+    ".".join(source.relative_to(ROOT).with_suffix("").parts[1:]).removesuffix(".__init__"): source
+    for source in ROOT.glob("*/edgora/**/*.py")
+}
 
 WITHDRAWN = {
     "edgora.allocator.allocd.child": "what the service and a process of its own said to each other",
@@ -75,11 +82,28 @@ def test_a_module_that_moved_can_be_imported_from_its_old_package():
 
 
 def test_an_alias_hides_no_module_of_today():
-    root = Path(__file__).parents[2]
-    paths = (source.relative_to(root).with_suffix("").parts[1:] for source in root.glob("*/edgora/**/*.py"))
-    modules = {".".join(path).removesuffix(".__init__") for path in paths}
-    assert "edgora.deploy.scenario" in modules
-    assert [module for module in modules if renamed.today(module)] == []
+    assert "edgora.deploy.scenario" in SOURCES
+    assert [module for module in SOURCES if renamed.today(module)] == []
+
+
+def test_old_names_are_for_old_programs_alone():
+    """The source has one word for one thing. It imports an old name only to offer it where a release did."""
+    old = {
+        (module, name)
+        for module, source in SOURCES.items()
+        for names in re.findall(r"^(\w.*) = .*# released name", source.read_text(), re.MULTILINE)
+        for name in re.findall(r"\w+", names)
+    }
+    assert ("edgora.wire.market", "Instance") in old
+    used = [
+        f"{module}: {imported.name}"
+        for module, source in SOURCES.items()
+        for line in ast.walk(ast.parse(source.read_text()))
+        if isinstance(line, ast.ImportFrom)
+        for imported in line.names
+        if (line.module, imported.name) in old and imported.name not in RELEASED["names"].get(module, "").split()
+    ]
+    assert used == []
 
 
 def test_an_old_module_name_hides_no_function():

@@ -13,7 +13,7 @@ from edgora.simulation.host import Clock
 from edgora.simulation.network import Network
 from edgora.simulation.options import Options, expand
 from edgora.simulation.reference import state_root_of
-from edgora.simulation.registry import RealRegistry, StubRegistry
+from edgora.simulation.registry import Registry, StubRegistry
 from edgora.simulation.violation import Violation
 from edgora.wire.ledger import Certificate, Header, Phase, Receipt, SignedTx, Tx, Vote, faulty
 from edgora.wire.pbft import (
@@ -239,7 +239,7 @@ def test_a_seed_always_means_the_same_schedule_within_the_fault_budget():
         assert all(0 <= fault.at_ms < options.safety_ms for fault in options.faults)
 
 
-@pytest.mark.parametrize("registry", [StubRegistry(), RealRegistry()])
+@pytest.mark.parametrize("registry", [StubRegistry(), Registry()])
 def test_a_signature_counts_for_its_signer_and_digest_only(registry):
     key, other = registry.key("a"), registry.key("b")
     digest = b"\7" * 32

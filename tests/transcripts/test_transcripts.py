@@ -44,7 +44,7 @@ from edgora.wire.pbft import (
     WalTip,
     WalView,
 )
-from unit.ledger.harness import DOMAIN, KEYS, Solo, standing
+from unit.ledger.harness import DOMAIN, KEYS, Solo, peer_status
 
 SCRIPTS = sorted(Path(__file__).parent.glob("*.txt"))
 
@@ -199,7 +199,7 @@ class Stage:
 
     def suspicion(self, plain, _options):
         now = self.solo.status
-        return self.show(self.solo.recv(int(plain[1]), standing(now.view, now.height, suspects=True)))
+        return self.show(self.solo.recv(int(plain[1]), peer_status(now.view, now.height, suspects=True)))
 
     def view_change(self, plain, options):
         return self.show(self.solo.recv(int(plain[0]), self.change(int(plain[0]), int(plain[2]), options)))

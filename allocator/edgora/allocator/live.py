@@ -32,7 +32,7 @@ from edgora.market.rules import MAX_POLICY_OCTETS, Refusal
 from edgora.wire.codec import encode, to_u128
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.hashing import keccak
-from edgora.wire.market import Allocation, Instance, Reason, refusal_sentence
+from edgora.wire.market import Allocation, Reason, RoundInstance, refusal_sentence
 from edgora.wire.units import Digest
 from edgora.wire.work import GrantsInstance, GrantsPayload
 
@@ -58,7 +58,7 @@ class LivePolicy(Protocol):
 class LiveRound:
     """A round's instance as arrays: servers i by id, tasks j in arrival order."""
 
-    def __init__(self, instance: Instance) -> None:
+    def __init__(self, instance: RoundInstance) -> None:
         tasks, servers = instance.tasks, instance.servers
         for server in servers:
             if not (server.speed and server.slots and server.uplink):
@@ -146,7 +146,9 @@ class LiveRound:
         return max(value, -int(-Fraction(found) * self.scale * _BOUND_UP // 1))
 
 
-def propose(instance: Instance, policy: LivePolicy, budget_s: float, *, floor_bps: int = 10_000) -> Allocation | Reason:
+def propose(
+    instance: RoundInstance, policy: LivePolicy, budget_s: float, *, floor_bps: int = 10_000
+) -> Allocation | Reason:
     """One policy's proposal for a round, or why it makes none. Takes about budget_s seconds of wall time, or less.
 
     floor_bps is the market's: a proposal worth less than this share of the built-in greedy's would be refused.

@@ -4,7 +4,7 @@ from typing import NamedTuple, Protocol
 
 import numpy as np
 
-__all__ = ["Miner", "Miners", "Outcome", "Seen"]
+__all__ = ["Miner", "Miners", "Payoff", "Seen"]
 
 
 class Seen(NamedTuple):
@@ -18,7 +18,7 @@ class Seen(NamedTuple):
     """Of the server's load, 0..2."""
 
 
-class Outcome(NamedTuple):
+class Payoff(NamedTuple):
     """What the decision brings, by the paper's model."""
 
     left_kb: float
@@ -50,7 +50,7 @@ class Miner(Protocol):
         """Decide whether everything goes to a server or stays."""
         ...
 
-    def outcome(self, seen: Seen, *, sent: bool) -> Outcome: ...
+    def outcome(self, seen: Seen, *, sent: bool) -> Payoff: ...
 
 
 class Miners(Protocol):

@@ -43,8 +43,7 @@ __all__ = [
     "versions",
 ]
 
-PROBLEMS = papers.names()
-"""Released name of `papers.names()`."""
+PROBLEMS = papers.names()  # released name
 
 FOREIGN_BUDGET_S = 60.0
 """budget_s of a user's policy in `solve` where no time limit is given."""

@@ -12,7 +12,7 @@ from edgora.cli.papers import bench_allocator, bench_env, reproduce
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
-    from edgora.deploy.bench_load import Wanted
+    from edgora.deploy.benchmarks.load import Wanted
 
 __all__ = ["app_commands"]
 
@@ -120,13 +120,13 @@ def bench_spine(
     quick: Annotated[bool, typer.Option("--quick", help="Two clients for three seconds, without allocators.")] = False,
 ) -> Answer:
     """Measure tasks per second and the time of each stage, and compare with calling the same kernels directly."""
-    from edgora.deploy.bench_load import Wanted
+    from edgora.deploy.benchmarks.load import Wanted
 
     if quick:
         return _bench_load(clients or 2, 3.0, Wanted(history, causes, overload, allocators=False))
     if clients is not None:
         return _bench_load(clients, seconds, Wanted(history, causes, overload))
-    from edgora.deploy.bench import bench_spine as measure
+    from edgora.deploy.benchmarks.spine import bench_spine as measure
 
     found = measure(tasks, mode or ["embedded", "processes"], progress)
     stages = [
@@ -143,7 +143,7 @@ def bench_spine(
 
 
 def _bench_load(clients: int, seconds: float, wanted: "Wanted") -> Answer:
-    from edgora.deploy.bench_load import bench_load
+    from edgora.deploy.benchmarks.load import bench_load
 
     found = bench_load(clients, seconds, progress, wanted)
     nodes = sum(ms for part, ms in found.cpu_ms.items() if part != "client")
@@ -190,7 +190,7 @@ def bench_history(
     tasks: Annotated[int, typer.Option(help="How many are done before the last measurement.")] = 100_000,
 ) -> Answer:
     """Measure what a node's ledger and archive cost on the first day, and after many tasks."""
-    from edgora.deploy.bench_history import bench_history as measure
+    from edgora.deploy.benchmarks.history import bench_history as measure
 
     found = measure(tasks, progress)
     words = {
@@ -204,8 +204,8 @@ def bench_history(
         "memory_mib": "memory of both halves, MiB",
         "disk_mib": "disk, MiB",
     }
-    rows = [(what, *(getattr(at, name) for at in found.standings)) for name, what in words.items()]
-    return Answer(found, grid("one node", ["after", *(f"{at.tasks:,} tasks" for at in found.standings)], rows))
+    rows = [(what, *(getattr(at, name) for at in found.costs)) for name, what in words.items()]
+    return Answer(found, grid("one node", ["after", *(f"{at.tasks:,} tasks" for at in found.costs)], rows))
 
 
 @bench_app.command("ledger")
@@ -219,7 +219,7 @@ def bench_ledger(
     quick: Annotated[bool, typer.Option("--quick", help="40 connections, one run of a second.")] = False,
 ) -> Answer:
     """Measure how many small signed transactions a second four nodes order, and what one costs."""
-    from edgora.deploy.bench_ledger import bench_ledger as measure
+    from edgora.deploy.benchmarks.ledger import bench_ledger as measure
 
     if quick:
         connections, seconds, runs = 40, 1.0, 1
@@ -253,7 +253,7 @@ def bench_recovery(
     ] = None,
 ) -> Answer:
     """Measure how long the ledger stands still when its primary is killed, and how fast a node comes back."""
-    from edgora.deploy.bench_recovery import bench_recovery as measure
+    from edgora.deploy.benchmarks.recovery import bench_recovery as measure
 
     found = measure(kills, log_mib, missed, progress, against_etcd=against is not None)
     rows = [(f"{gap.what}: no commit, median", f"{gap.median_ms:,.0f} ms", "") for gap in found.gaps]
@@ -273,8 +273,8 @@ def bench_growth(
     quick: Annotated[bool, typer.Option("--quick", help="Four live servers, 50 phones and few simulations.")] = False,
 ) -> Answer:
     """Measure consortia of growing size live, simulate larger ones in virtual time, and say where each part gives out."""
-    from edgora.deploy.bench_growth import Wanted
-    from edgora.deploy.bench_growth import bench_growth as measure
+    from edgora.deploy.benchmarks.growth import Wanted
+    from edgora.deploy.benchmarks.growth import bench_growth as measure
 
     found = measure(Wanted(min(phones, 50) if quick else phones, quick), progress)
     runs = [*found.steady, found.crowd]

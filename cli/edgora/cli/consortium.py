@@ -30,9 +30,9 @@ def consortium_upgrade(
 
     Once a quorum has approved, the newest version holds a few blocks later. First install this release on every node.
     """
-    from edgora.deploy.upgrade import approve, standing
+    from edgora.deploy.upgrade import approve, rules_status
 
-    found = standing(node) if home is None else approve(home, from_height)
+    found = rules_status(node) if home is None else approve(home, from_height)
     said = [f"version {found.version} of the rules holds"]
     if found.upcoming is not None:
         said.append(f"version {found.upcoming.version} holds from block {found.upcoming.height:,} on")

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from edgora.cli.options import Json
+from edgora.cli.orders import read_input, read_module
 from edgora.cli.output import console, show, table, verb
 from edgora.cli.submit import tell_log
-from edgora.cli.work import read_input, read_module
 from edgora.client.kernels import order_for_module
 from edgora.wire.market import MAX_FUEL, MAX_OUTPUT
 from edgora.wire.module import ModuleInfo, inspect

@@ -84,7 +84,7 @@ def _number(home: Path, folder: Path, rpc: str) -> int:
 
     A server that ran before starts without the chain, too: there it is the one that it was.
     """
-    from edgora.adapters.anvil_chain import AnvilChain
+    from edgora.adapters.rpc_chain import RpcChain
     from edgora.deploy.chain import server_number
     from edgora.deploy.run_folder import read_genesis, read_node_keys
 
@@ -93,7 +93,7 @@ def _number(home: Path, folder: Path, rpc: str) -> int:
         return genesis.addresses.index(signer)
 
     async def ask() -> int:
-        chain = AnvilChain(rpc, genesis.market_address)
+        chain = RpcChain(rpc, genesis.market_address)
         question = partial(server_number, chain, genesis, signer)
         try:
             return await until_available(question, 0 if earlier.exists() else math.inf)

@@ -110,8 +110,8 @@ def _urls(option: str, given: list[str] | None, plan: "Scenario") -> list[str]:
 @verb("node")
 def deploy(folder: Folder = Path("run"), homes: Homes = None, rpc: Rpc = RPC) -> Answer:
     """Deploy the settlement contract of a consortium, or begin its region in a shared one. A second run changes nothing."""
-    from edgora.adapters.anvil_chain import AnvilChain
     from edgora.adapters.chain_deploy import Deployment
+    from edgora.adapters.rpc_chain import RpcChain
     from edgora.deploy import chain as chains
     from edgora.deploy.run_folder import read_deployer_key, read_genesis
     from edgora.deploy.stakes import DEVELOPMENT_CHAIN
@@ -121,7 +121,7 @@ def deploy(folder: Folder = Path("run"), homes: Homes = None, rpc: Rpc = RPC) ->
     key = read_deployer_key(homes or folder, document)
 
     async def run() -> Deployment:
-        remote = AnvilChain(rpc, document.market_address)
+        remote = RpcChain(rpc, document.market_address)
         try:
             await until_available(remote.latest)
             if document.chain_id == DEVELOPMENT_CHAIN:

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from rich.table import Table
 
 from edgora.cli.output import grid
-from edgora.deploy.report import Report
+from edgora.deploy.reports.run import Report
 
 __all__ = ["shown"]
 

@@ -15,7 +15,7 @@ from edgora.cli.options import number_range
 from edgora.cli.output import Answer, grid, progress, verb
 
 if TYPE_CHECKING:
-    from edgora.simulation.campaign import Job, Outcome
+    from edgora.simulation.campaign import Job, SeedResult
 
 __all__ = ["app_commands"]
 
@@ -110,10 +110,10 @@ def _reputation(seeds: Iterable[int]) -> Answer:
     return Answer({"reputation": found}, grid("reputation and rewards", columns, rows), good=good)
 
 
-def _run(work: "list[Job]", workers: int) -> "list[Outcome]":
+def _run(work: "list[Job]", workers: int) -> "list[SeedResult]":
     from edgora.simulation import campaign as lab
 
-    outcomes: list[Outcome] = []
+    outcomes: list[SeedResult] = []
     shown, said = 0, time.monotonic()
     for outcome in lab.campaign(work, min(workers, len(work))):
         outcomes.append(outcome)
@@ -127,7 +127,7 @@ def _run(work: "list[Job]", workers: int) -> "list[Outcome]":
     return outcomes
 
 
-def _explain(outcome: "Outcome") -> None:
+def _explain(outcome: "SeedResult") -> None:
     """A failure: what, where everybody stood, under which options, and how to repeat it."""
     progress.print(f"{outcome.rule}: {outcome.detail}", style="red", highlight=False)
     for state in outcome.states:
@@ -136,7 +136,7 @@ def _explain(outcome: "Outcome") -> None:
     progress.print(f"  repeat with: {outcome.job.command()}", highlight=False)
 
 
-def _report(outcomes: "list[Outcome]", seconds: float) -> Answer:
+def _report(outcomes: "list[SeedResult]", seconds: float) -> Answer:
     from edgora.simulation import campaign as lab
 
     document: dict[str, object] = {}

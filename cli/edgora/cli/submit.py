@@ -11,10 +11,10 @@ import typer
 from rich.table import Table
 
 from edgora.cli.options import Json, Key, Nodes, Pin
+from edgora.cli.orders import Orders, orders_of
 from edgora.cli.output import Answer, console, grid, progress, show, verb
 from edgora.cli.payments import RPC, Rpc
 from edgora.cli.ue_client import ue_client
-from edgora.cli.work import Work, work_of
 from edgora.client import Client, Delivery, Quote, Ticket
 from edgora.client.kernels import from_kernel_output
 from edgora.client.proofs import document_of
@@ -90,13 +90,13 @@ def quote(
     memory_pages: Pages = None,
 ) -> Answer:
     """Show what a computation would cost at most, and how long it would take. Nothing is signed or sent."""
-    work = work_of(file, kernel, module, arg, fuel_limit, max_price, deadline, output_octets, memory_pages)
+    orders = orders_of(file, kernel, module, arg, fuel_limit, max_price, deadline, output_octets, memory_pages)
     with ue_client(node, key, genesis_id) as client:
-        work.fit(client)
-        terms = work.total([client.quote(order) for order in work])
+        orders.fit(client)
+        terms = orders.total([client.quote(order) for order in orders])
     document = {
         "label": kernel or "",
-        "tasks": 1 if work.tiles is None else len(work.tiles),
+        "tasks": 1 if orders.tiles is None else len(orders.tiles),
         "source": terms.source,
         "fuel_limit": terms.fuel_limit,
         "price_gwei_per_mfuel": terms.price,
@@ -109,12 +109,12 @@ def quote(
         "servers": terms.servers,
         "refusals": list(terms.refusals),
     }
-    return Answer(document, _shown(kernel, work, terms))
+    return Answer(document, _shown(kernel, orders, terms))
 
 
-def _shown(kernel: str | None, work: Work, terms: Quote) -> Table:
+def _shown(kernel: str | None, orders: Orders, terms: Quote) -> Table:
     rows = [
-        *([] if work.tiles is None else [("tasks", f"{len(work.tiles)} tiles of one picture")]),
+        *([] if orders.tiles is None else [("tasks", f"{len(orders.tiles)} tiles of one picture")]),
         ("fuel limit", f"{terms.fuel_limit:,}"),
         ("price", f"{terms.price} gwei/Mfuel, never above {terms.max_price}"),
         ("maximum cost", f"{terms.maximum / 1e18:.9f} token ({terms.maximum} wei)"),
@@ -163,29 +163,29 @@ def submit(
             "standard input holds the data, so nobody can be asked before signing", field="yes", fix="add --yes"
         )
     can_write(out, proof)
-    work = work_of(file, kernel, module, arg, fuel_limit, max_price, deadline, output_octets, memory_pages)
+    orders = orders_of(file, kernel, module, arg, fuel_limit, max_price, deadline, output_octets, memory_pages)
     with ue_client(node, key, genesis_id, lock_rpc=rpc) as client:
-        work.fit(client)
-        quotes = [client.quote(order) for order in work]
-        terms = work.total(quotes)
+        orders.fit(client)
+        quotes = [client.quote(order) for order in orders]
+        terms = orders.total(quotes)
         if not as_json:
-            console.print(_shown(kernel, work, terms))
+            console.print(_shown(kernel, orders, terms))
         if not yes and not as_json and not typer.confirm("sign and submit?", err=True):
             raise typer.Exit(1)
         tickets, limit, picture = [], patience(timeout), token_hex(8)
-        for number, order in enumerate(work):
+        for number, order in enumerate(orders):
             # one task keeps the terms that were shown; tiles that wait for their turn keep the price
-            agreed = quotes[0] if work.tiles is None else None
+            agreed = quotes[0] if orders.tiles is None else None
             remark = {} if out is None else {"out": str(out.resolve())}
-            if work.tiles is not None:
-                remark["tile"] = msgspec.json.encode(work.tiles.place(picture, number)).decode()
+            if orders.tiles is not None:
+                remark["tile"] = msgspec.json.encode(orders.tiles.place(picture, number)).decode()
             tickets.append(
                 client.submit(replace(order, max_price=terms.price, lock=pay == "lock"), agreed, remark, **limit)
             )
             progress.print(f"{'task':>12}  ", style="cyan", end="")
             progress.print(hex0x(tickets[-1].task))
         deliveries = [client.deliver(ticket, **limit) for ticket in tickets]
-        document = keep_results(client, tickets, deliveries, out, proof, raw=raw, tiles=work.tiles)
+        document = keep_results(client, tickets, deliveries, out, proof, raw=raw, tiles=orders.tiles)
         if wait_settled:
             ended = [client.finish(ticket.task, **limit) for ticket in tickets]
             paid = {name: str(sum(int(getattr(task, name)) for task in ended)) for name in ("amount", "settling")}

@@ -9,10 +9,10 @@ import msgspec
 import typer
 
 from edgora.cli.options import Json, Key, Nodes, Pin
+from edgora.cli.orders import read_input
 from edgora.cli.output import Answer, grid, verb
 from edgora.cli.submit import Out, ProofFile, Raw, Timeout, can_write, keep_results, patience, tell_result
 from edgora.cli.ue_client import ue_client
-from edgora.cli.work import read_input
 from edgora.client import Client, Ticket
 from edgora.client.flow import ticket_of
 from edgora.client.images import Raster

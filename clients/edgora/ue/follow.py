@@ -13,7 +13,7 @@ from edgora.client import Order
 from edgora.client.kernels import order_for_input
 from edgora.client.split import Halves, SplitRefused, split
 from edgora.ue.records import Followed, TaskRecord
-from edgora.ue.work import Work, air_bits
+from edgora.ue.workload import DrawnTask, air_bits
 
 if TYPE_CHECKING:
     from edgora.ue.device import Device, LocalRun
@@ -46,7 +46,7 @@ class Parts:
             await asyncio.gather(self._local, return_exceptions=True)
 
 
-def follow(work: Work, record: TaskRecord, wave: int, share: UeShare, device: "Device | None") -> Parts:
+def follow(work: DrawnTask, record: TaskRecord, wave: int, share: UeShare, device: "Device | None") -> Parts:
     """Split the task as the plan says, and begin the UE's part."""
     followed = record.followed = Followed(
         wave=wave, server=share.server, speed=share.speed, local_speed=share.local_speed, phi=share.phi, met_ms={}

@@ -23,7 +23,7 @@ from edgora.allocator.plan_files import Costs, PlanRequest, PlanServer, PlanUser
 from edgora.allocator.radio_plan import nearest_equal
 from edgora.client.split import splittable
 from edgora.ue.plan import Arrival, Fleet
-from edgora.ue.work import Work, air_bits, draw_work
+from edgora.ue.workload import DrawnTask, air_bits, draw_work
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused, TooMany, Unavailable
 
@@ -86,9 +86,9 @@ class Works:
 
     def __init__(self, arrivals: Sequence[Arrival]) -> None:
         self._arrivals = arrivals
-        self._drawn: dict[int, asyncio.Future[Work]] = {}
+        self._drawn: dict[int, asyncio.Future[DrawnTask]] = {}
 
-    async def of(self, number: int) -> Work:
+    async def of(self, number: int) -> DrawnTask:
         """The task of this arrival."""
         if number not in self._drawn:
             arrival = self._arrivals[number]

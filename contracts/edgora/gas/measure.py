@@ -16,10 +16,11 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from edgora.adapters.anvil_chain import AnvilChain, start_anvil
+from edgora.adapters.anvil_chain import start_anvil
 from edgora.adapters.chain_deploy import deploy_settlement
 from edgora.adapters.chain_region import begin_region
 from edgora.adapters.contract_chain import interface
+from edgora.adapters.rpc_chain import RpcChain
 from edgora.crypto.sign import SigningKey
 from edgora.gas.certified import Quorum
 from edgora.gas.limits import GOALS, MUST, PAPER_GAS, ratios
@@ -107,7 +108,7 @@ _CASES = (
 class _Bench:
     """A contract whose validators are registered as servers, on a chain whose time we set."""
 
-    chain: AnvilChain
+    chain: RpcChain
     quorum: Quorum
     domain: Domain
     chain_id: int
@@ -178,7 +179,7 @@ async def _deployed(url: str, validators: int, *, region: bool = False) -> Async
     deployer = SigningKey.derived(f"gas deployer {validators}")
     keys = tuple(SigningKey.derived(f"gas validator {index}") for index in range(validators))
     place = market_address(deployer.address)
-    chain = AnvilChain(url, region_address(place, _parameters(keys)) if region else place)
+    chain = RpcChain(url, region_address(place, _parameters(keys)) if region else place)
     chain_id = await chain.chain_id()
     bench = _Bench(
         chain=chain,

@@ -2,7 +2,8 @@
 
 import asyncio
 
-from edgora.adapters.anvil_chain import AnvilChain, start_anvil
+from edgora.adapters.anvil_chain import start_anvil
+from edgora.adapters.rpc_chain import RpcChain
 from edgora.contracts import paper_trading
 from edgora.wire.hashing import keccak
 
@@ -23,7 +24,7 @@ def measure_paper_trading() -> tuple[int, int]:
 
 
 async def _measure(url: str) -> tuple[int, int]:
-    chain = AnvilChain(url, bytes(20))
+    chain = RpcChain(url, bytes(20))
     try:
         user, server = (await chain.rpc("eth_accounts"))[:2]
         deployed = await _sent(chain, {"from": user, "data": "0x" + paper_trading().bytecode.hex()})
@@ -47,7 +48,7 @@ async def _measure(url: str) -> tuple[int, int]:
         await chain.close()
 
 
-async def _sent(chain: AnvilChain, transaction: dict[str, str]) -> dict[str, str]:
+async def _sent(chain: RpcChain, transaction: dict[str, str]) -> dict[str, str]:
     """The receipt of a transaction from one of anvil's own accounts. anvil mines it at once, but answers before."""
     digest = await chain.rpc("eth_sendTransaction", transaction)
     receipt: dict[str, str] | None = None

@@ -1,1 +1,1 @@
-"""Whatever puts a platform up: scenarios, run folders, the embedded platform, processes, the demo, benchmarks of the whole."""
+"""Whatever puts a platform up: scenarios, run folders, the embedded platform, processes, the demo, benchmarks, reports."""

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, cast
 
-from edgora.adapters.anvil_chain import GET_ANVIL, AnvilChain, find_anvil, start_anvil
+from edgora.adapters.anvil_chain import GET_ANVIL, find_anvil, start_anvil
 from edgora.adapters.chain_deploy import (
     Deployment,
     check_deployment,
@@ -19,6 +19,7 @@ from edgora.adapters.chain_deploy import (
     write_deployment,
 )
 from edgora.adapters.chain_region import begin_region
+from edgora.adapters.rpc_chain import RpcChain
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.run_folder import Setup
 from edgora.deploy.stakes import DEVELOPMENT_CHAIN
@@ -93,7 +94,7 @@ def chain_kind(wanted: str) -> str:
     return ("anvil" if find_anvil() else "evm") if wanted == "auto" else wanted
 
 
-async def fund(chain: AnvilChain, addresses: Sequence[tuple[bytes, int]]) -> None:
+async def fund(chain: RpcChain, addresses: Sequence[tuple[bytes, int]]) -> None:
     """Raise balances of a development chain to at least this much. Raises Refused if another chain's accounts have nothing."""
     empty = []
     for address, wei in addresses:
@@ -112,7 +113,7 @@ def accounts(genesis: Genesis) -> list[tuple[bytes, int]]:
     return [(genesis.deployer, FAUCET_MONEY), *((v.address, GAS_MONEY) for v in genesis.validators)]
 
 
-async def server_number(chain: AnvilChain, genesis: Genesis, signer: bytes) -> int:
+async def server_number(chain: RpcChain, genesis: Genesis, signer: bytes) -> int:
     """The id that the contract has given to this signer, or will give. Raises Unavailable while it gives none."""
     if await chain.code_hash(genesis.market_address) is None:
         raise Unavailable(
@@ -168,7 +169,7 @@ async def open_chain(kind: str, setup: Setup, port: int = 0) -> RunningChain:
             anvil = await asyncio.to_thread(start_anvil, port=port or None, arguments=arguments, block_time_s=2)
             started.callback(anvil.stop)
             url = anvil.url
-        remote = AnvilChain(url, market)
+        remote = RpcChain(url, market)
         await fund(remote, accounts(setup.genesis))
         gas = GasMeter(remote)
         deployment = await deploy(remote, setup.deployer, setup.genesis)

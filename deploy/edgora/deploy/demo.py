@@ -17,7 +17,7 @@ from rich.table import Table
 from edgora.client import AsyncClient
 from edgora.deploy.embedded import Cluster
 from edgora.deploy.phones import choose_address, invite, own_addresses
-from edgora.deploy.report import Report, report_run
+from edgora.deploy.reports.run import Report, report_run
 from edgora.deploy.scenario import Scenario, load
 from edgora.ue.fleet import run_fleet, until_interrupted
 from edgora.ue.plan import MOST_MINUTES, Arrival, Fleet, draw_arrivals, lasting

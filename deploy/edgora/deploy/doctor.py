@@ -11,10 +11,11 @@ from pathlib import Path
 import httpx2
 import msgspec
 
-from edgora.adapters.anvil_chain import GET_ANVIL, AnvilChain, find_anvil
+from edgora.adapters.anvil_chain import GET_ANVIL, find_anvil
 from edgora.adapters.durable import durability, sync
 from edgora.adapters.loopback import is_free, listener
 from edgora.adapters.reach import connect
+from edgora.adapters.rpc_chain import RpcChain
 from edgora.compute.engine import ENGINE
 from edgora.compute.meter import speed_here
 from edgora.wire import rest
@@ -97,7 +98,7 @@ def _anvil() -> Finding:
 
 
 async def _chain(url: str) -> Finding:
-    chain = AnvilChain(url, bytes(20), call_timeout_s=3)
+    chain = RpcChain(url, bytes(20), call_timeout_s=3)
     try:
         head = await chain.latest()
     except EdgoraError as error:

@@ -11,7 +11,7 @@ from rich.console import Console
 
 from edgora.allocator.experiment.pieces import Cell, Settings
 from edgora.deploy.demo import run_scenario, scenario_of
-from edgora.deploy.report import Report
+from edgora.deploy.reports.run import Report
 from edgora.deploy.scenario import Scenario
 
 __all__ = ["CITY", "ScenarioWork", "figures"]

@@ -19,9 +19,10 @@ import httpx2
 import msgspec
 from rich.console import Console
 
-from edgora.adapters.anvil_chain import AnvilChain, start_anvil
+from edgora.adapters.anvil_chain import start_anvil
 from edgora.adapters.child_group import ChildGroup, Program, own_group
 from edgora.adapters.loopback import free_port, is_free, listener
+from edgora.adapters.rpc_chain import RpcChain
 from edgora.board.settings import CLIENT_HEADER, board_origins
 from edgora.deploy import chain as chains
 from edgora.deploy.folder_lock import FolderLock
@@ -111,7 +112,7 @@ class _Backing:
 
 async def prepare_chain(url: str, setup: Setup, folder: Path) -> None:
     """Give everybody ether for gas, deploy the contract and write deployment.json. Does nothing the second time."""
-    remote = AnvilChain(url, setup.genesis.market_address)
+    remote = RpcChain(url, setup.genesis.market_address)
     try:
         await chains.fund(remote, chains.accounts(setup.genesis))
         await chains.deploy_once(remote, setup.deployer, setup.genesis, folder)

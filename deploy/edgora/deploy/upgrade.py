@@ -13,7 +13,7 @@ from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.ledger import Upgrade
 from edgora.wire.versions import NEWEST, VERSIONS
 
-__all__ = ["NodeRules", "Standing", "approve", "standing"]
+__all__ = ["NodeRules", "RulesStatus", "approve", "rules_status"]
 
 
 class NodeRules(msgspec.Struct, frozen=True):
@@ -29,7 +29,7 @@ class NodeRules(msgspec.Struct, frozen=True):
     """The version that its validator has approved, if no quorum has yet."""
 
 
-class Standing(msgspec.Struct, frozen=True):
+class RulesStatus(msgspec.Struct, frozen=True):
     """How a consortium stands to its rules."""
 
     version: int
@@ -43,7 +43,7 @@ class Standing(msgspec.Struct, frozen=True):
     nodes: Sequence[NodeRules]
 
 
-def standing(url: str) -> Standing:
+def rules_status(url: str) -> RulesStatus:
     """Ask this node for the rules, and every other one which it knows."""
     with httpx2.Client(timeout=TIMEOUT_S) as http:
         own = ask(http, f"{url}/v1/info", rest.Info)
@@ -56,7 +56,7 @@ def standing(url: str) -> Standing:
             except EdgoraError:
                 continue
     rules = own.rules or rest.Rules(version=1, newest=1, upcoming=None, approvals=[])
-    return Standing(
+    return RulesStatus(
         rules.version,
         rules.upcoming,
         NEWEST,
@@ -79,13 +79,13 @@ def _node(number: int, url: str, info: rest.Info | None, rules: rest.Rules) -> N
     return NodeRules(number, url, info.version if info else "", knows, approved)
 
 
-def approve(home: Path, from_height: int = 0) -> Standing:
+def approve(home: Path, from_height: int = 0) -> RulesStatus:
     """File a node's approval of the newest rules, which counts from a height on. Returns how things stand then.
 
     Raises Refused while a node runs a release that does not know them.
     """
     url = read_endpoint(home).network_url
-    found = standing(url)
+    found = rules_status(url)
     if (found.upcoming.version if found.upcoming else found.version) >= NEWEST:
         return found
     behind = [str(node.server) for node in found.nodes if node.release and node.knows < NEWEST]
@@ -96,4 +96,4 @@ def approve(home: Path, from_height: int = 0) -> Standing:
             fix="install this release on every node first",
         )
     file_approval(home, Upgrade(NEWEST, from_height))
-    return standing(url)
+    return rules_status(url)

@@ -84,16 +84,16 @@ class ShelfDb:
         query = f"SELECT number, data FROM {room} WHERE {' AND '.join(terms)} ORDER BY number DESC LIMIT ?"
         return [(number, bytes(data)) for number, data in self._db.execute(query, (*values, limit))]
 
-    def save(self, records: Iterable[tuple[Room, Kept]], standing: bytes) -> None:
+    def save(self, records: Iterable[tuple[Room, Kept]], summary: bytes) -> None:
         try:
-            self._save(records, standing)
+            self._save(records, summary)
         except sqlite3.OperationalError as error:
             raise Broken(
                 f"the archive of tasks cannot be written: {error}",
                 fix="make room on the disk; the node goes on where it was when it starts again",
             ) from error
 
-    def _save(self, records: Iterable[tuple[Room, Kept]], standing: bytes) -> None:
+    def _save(self, records: Iterable[tuple[Room, Kept]], summary: bytes) -> None:
         with self._db:
             self._db.execute("BEGIN")
             for (room, labels), rows in _by_statement(records).items():
@@ -104,12 +104,12 @@ class ShelfDb:
                     f" ON CONFLICT (number) DO UPDATE SET {changed} ON CONFLICT (key) DO UPDATE SET {changed}",
                     rows,
                 )
-            self._db.execute("INSERT OR REPLACE INTO standing VALUES (1, ?)", (standing,))
+            self._db.execute("INSERT OR REPLACE INTO standing VALUES (1, ?)", (summary,))
 
     def forget(self, room: Room, below: int) -> None:
         self._db.execute(f"DELETE FROM {room} WHERE number < ?", (below,))
 
-    def standing(self) -> bytes | None:
+    def summary(self) -> bytes | None:
         row = self._db.execute("SELECT data FROM standing").fetchone()
         return None if row is None else bytes(row[0])
 

@@ -10,7 +10,7 @@ from edgora.ledger.blocks import ChainState
 from edgora.ledger.effects import ALL, DurableState, SnapshotImage
 from edgora.ledger.normal import catch_up
 from edgora.ledger.proposing import pre_prepare
-from edgora.ledger.state import Accepted, ReplicaState, Standing
+from edgora.ledger.state import Accepted, ReplicaState, VotingStatus
 from edgora.ledger.sync import own_status
 from edgora.wire import pbft
 from edgora.wire.errors import Broken
@@ -77,7 +77,7 @@ def boot(core: ReplicaState, state: DurableState) -> None:
     """Rebuild the state, execute what is committed, and send again what was sent last."""
     core.booted = True
     if core.config.voting and not state.begun:
-        core.standing = Standing.UNKNOWN
+        core.voting_status = VotingStatus.UNKNOWN
     core.boot_nonce = state.boot_nonce
     core.view.entered_ms = core.timers.heartbeat_ms = core.timers.status_ms = core.timers.rearmed_ms = core.now
     if state.snapshot is not None:

@@ -31,12 +31,12 @@ __all__ = [
     "Send",
     "SetTimer",
     "SnapshotImage",
-    "Standing",
     "TimerFired",
     "Verified",
     "Verify",
     "ViewEntered",
     "ViewLeft",
+    "VotingStatus",
 ]
 
 ALL = -1
@@ -165,7 +165,7 @@ class DurableState(NamedTuple):
     yet."""
 
 
-class Standing(Enum):
+class VotingStatus(Enum):
     """Whether a replica votes, and if not why."""
 
     VOTES = auto()
@@ -224,7 +224,7 @@ class Effects(msgspec.Struct):
     """How we moved between views, in order, for observers."""
     stable: pbft.CheckpointCertificate | None = None
     """A checkpoint that became our stable one, for observers."""
-    standing: Standing | None = None
+    voting_status: VotingStatus | None = None
     """What a replica without a log has found out. VOTES must be on the disk before anything of this step leaves."""
     members: list[Member] = []
     """Validators of later epochs than the first. The driver links us with them."""

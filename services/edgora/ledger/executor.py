@@ -5,8 +5,8 @@ receipt's code says. Senders that the application does not know can store nothin
 
 Each receipt's output begins with the transaction's kind, so no kind can produce the output of another.
 
-Headers name results some blocks later. Until then the state itself holds them, under keys with PREFIX. So a replica
-that starts from a snapshot can check and build the next header.
+Headers name results some blocks later. Until then the state itself holds them, under keys that begin with
+LEDGER_KEYS. So a replica that starts from a snapshot can check and build the next header.
 """
 
 from collections.abc import Sequence
@@ -29,8 +29,8 @@ from edgora.wire.versions import check_version
 __all__ = ["PREFIX", "BlockResult", "Executor", "Lane"]
 
 PREFIX = LEDGER_KEYS  # released name
-_LANE = PREFIX + b"lane/"
-_RESULT = PREFIX + b"result/"
+_LANE = LEDGER_KEYS + b"lane/"
+_RESULT = LEDGER_KEYS + b"result/"
 
 Lane = tuple[bytes, int]
 """(sender, lane number)."""
@@ -189,8 +189,8 @@ class Executor:
         applied = self._application.apply(context, txs)
         if len(applied.outcomes) != len(txs):
             raise Broken(f"the application answered {len(applied.outcomes)} of {len(txs)} transactions")
-        if any(key.startswith(PREFIX) for key in applied.writes):
-            raise Broken(f"the application wrote under {PREFIX!r}, which is the ledger's")
+        if any(key.startswith(LEDGER_KEYS) for key in applied.writes):
+            raise Broken(f"the application wrote under {LEDGER_KEYS!r}, which is the ledger's")
         return applied
 
     def forget_below(self, height: int) -> None:
@@ -208,7 +208,7 @@ class Executor:
         self._tree = tree
         self._restore_rules(state)
         check_version(self.upgrades.version(header.height + 1), header.height + 1)
-        self._application.restore({key: value for key, value in state.items() if not key.startswith(PREFIX)})
+        self._application.restore({key: value for key, value in state.items() if not key.startswith(LEDGER_KEYS)})
         self._lanes, self._unnamed = {}, {}
         self._outcomes = {header.exec_height: _Results(Digest(header.state_root), ())}
         self.height = header.height

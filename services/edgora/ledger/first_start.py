@@ -10,14 +10,14 @@ transaction of its key, it is new and votes. Otherwise it observes. Until that i
 
 from edgora.ledger import gossip, sync
 from edgora.ledger.effects import ALL, ClientTx
-from edgora.ledger.state import ReplicaState, Standing
+from edgora.ledger.state import ReplicaState, VotingStatus
 
 __all__ = ["advance_first_start", "on_client_tx"]
 
 
 def on_client_tx(core: ReplicaState, event: ClientTx) -> None:
     """Take a transaction from our API. One of our own key waits until we know whether there was one before."""
-    if core.standing is Standing.UNKNOWN and event.tx.tx.sender == core.address:
+    if core.voting_status is VotingStatus.UNKNOWN and event.tx.tx.sender == core.address:
         core.held.append(event)
     else:
         gossip.on_client_tx(core, event)
@@ -25,14 +25,14 @@ def on_client_tx(core: ReplicaState, event: ClientTx) -> None:
 
 def advance_first_start(core: ReplicaState) -> bool:
     """Decide whether we vote once enough others are heard. True if we do from now on."""
-    if core.standing is not Standing.UNKNOWN:
+    if core.voting_status is not VotingStatus.UNKNOWN:
         return False
     head = core.chain.head.height
     level = sum(peer.status is not None and peer.status.height <= head for peer in core.peers.values())
     if level < core.q - (core.me >= 0) or sync.behind_target(core) > head:
         return False
-    core.standing = Standing.LOST_LOG if core.executor.lanes(core.address) else Standing.VOTES
-    core.out.standing = core.standing
+    core.voting_status = VotingStatus.LOST_LOG if core.executor.lanes(core.address) else VotingStatus.VOTES
+    core.out.voting_status = core.voting_status
     for event in core.held:
         gossip.on_client_tx(core, event)
     core.held.clear()

@@ -8,9 +8,9 @@ from collections import deque
 from collections.abc import Sequence
 
 from edgora.ledger.config import Params
-from edgora.ledger.executor import PREFIX, BlockResult, Executor
+from edgora.ledger.executor import BlockResult, Executor
 from edgora.ledger.tree import FrozenState
-from edgora.wire.application import Application, Writes
+from edgora.wire.application import LEDGER_KEYS, Application, Writes
 from edgora.wire.ledger import BlockContext, Header, SignedTx
 from edgora.wire.units import Digest
 from edgora.wire.versions import check_version
@@ -37,7 +37,7 @@ class Following(Executor):
         context = self._context(header, block_hash, version)
         self._late.append((header.height, writes))
         self.height = header.height
-        taken = [self._take(key, value, root) for key, value in writes.items() if key.startswith(PREFIX)]
+        taken = [self._take(key, value, root) for key, value in writes.items() if key.startswith(LEDGER_KEYS)]
         if not all(taken):  # an approval, an upgrade or a new epoch: all of them are rare
             self._restore_rules(self._whole())
         return context

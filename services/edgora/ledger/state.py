@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from edgora.ledger.blocks import ChainState, Known
 from edgora.ledger.config import LedgerConfig, Recover, Signer
-from edgora.ledger.effects import ALL, Answer, ClientTx, Effects, Fault, Send, SetTimer, Standing, Verify
+from edgora.ledger.effects import ALL, Answer, ClientTx, Effects, Fault, Send, SetTimer, Verify, VotingStatus
 from edgora.ledger.executor import Executor
 from edgora.ledger.pool import Admission, Entry, Pool, Selection
 from edgora.ledger.quorum import CertificateCheck, VoteBook
@@ -35,10 +35,10 @@ __all__ = [
     "Proposal",
     "ReplicaState",
     "SnapshotFetch",
-    "Standing",
     "SyncState",
     "TimerState",
     "ViewState",
+    "VotingStatus",
 ]
 
 
@@ -221,9 +221,9 @@ class ReplicaState:
         self.handovers: dict[int, Handover] = {}
         """How epochs ended, by number."""
         self.evidence: list[pbft.Evidence] = []
-        self.standing = Standing.VOTES if config.voting else Standing.OBSERVES
+        self.voting_status = VotingStatus.VOTES if config.voting else VotingStatus.OBSERVES
         self.held: list[ClientTx] = []
-        """Our own transactions while our standing is unknown."""
+        """Our own transactions while we do not know whether we may vote."""
         self.halted: str | None = None
         self.boot_nonce = 0
         self.booted = False
@@ -287,7 +287,7 @@ class ReplicaState:
     @property
     def may_sign(self) -> bool:
         """False for an observer, for a node that is no validator, and for a replica that has stopped for good."""
-        return self.standing is Standing.VOTES and self.me >= 0 and self.halted is None
+        return self.voting_status is VotingStatus.VOTES and self.me >= 0 and self.halted is None
 
     @property
     def is_primary(self) -> bool:

@@ -20,7 +20,7 @@ commit, the primary's voice, a NEW_VIEW, or a pause of our own ends the suspicio
 
 from edgora.ledger import gossip, proposing, sync
 from edgora.ledger.effects import ALL
-from edgora.ledger.state import PeerState, ReplicaState, Standing
+from edgora.ledger.state import PeerState, ReplicaState, VotingStatus
 
 __all__ = ["clock_leapt", "duties", "heartbeat_interval", "on_heartbeat", "on_timer", "update"]
 
@@ -48,7 +48,7 @@ def heartbeat_interval(core: ReplicaState) -> int:
 def _status_interval(core: ReplicaState) -> int:
     """A new consortium begins once its validators have heard each other, so they speak more often until then."""
     interval = core.params.status_interval_ms
-    return interval // 5 if core.standing is Standing.UNKNOWN else interval
+    return interval // 5 if core.voting_status is VotingStatus.UNKNOWN else interval
 
 
 def duties(core: ReplicaState) -> bool:

@@ -2,14 +2,14 @@
 
 from edgora.ledger import sync, timers
 from edgora.ledger.normal import too_far_ahead
-from edgora.ledger.state import ReplicaState, Standing
+from edgora.ledger.state import ReplicaState, VotingStatus
 from edgora.ledger.status import PeerStatus, ReplicaStatus, VoteStatus, WaitReason
 from edgora.wire import pbft
 from edgora.wire.ledger import Phase
 
 __all__ = ["reason", "status"]
 
-_NO_VOTE = {Standing.OBSERVES: "observing", Standing.UNKNOWN: "first_start", Standing.LOST_LOG: "lost_log"}
+_NO_VOTE = {VotingStatus.OBSERVES: "observing", VotingStatus.UNKNOWN: "first_start", VotingStatus.LOST_LOG: "lost_log"}
 
 
 def _voters(core: ReplicaState, phase: Phase, height: int) -> tuple[int, ...]:
@@ -34,8 +34,8 @@ def reason(core: ReplicaState) -> WaitReason:
             numbers = {"height": fetch.offer.header.height, "have": len(fetch.buckets), "need": pbft.BUCKETS}
             return WaitReason("snapshot", numbers)
         return WaitReason("syncing", {"behind": target - head, "target": target})
-    if core.standing is not Standing.VOTES or core.me < 0:
-        return WaitReason(_NO_VOTE.get(core.standing, "observing"), {"height": head})
+    if core.voting_status is not VotingStatus.VOTES or core.me < 0:
+        return WaitReason(_NO_VOTE.get(core.voting_status, "observing"), {"height": head})
     return _view_reason(core, head)
 
 

@@ -23,7 +23,7 @@ from edgora.node.api import bulk as routes_of_bulk
 from edgora.node.api import events, ledger, market, operations, tasks, tx
 from edgora.node.api import work as work_rounds
 from edgora.node.api.app import build_app, prepare_schemas
-from edgora.node.api.edge import Admission
+from edgora.node.api.edge import RateLimits
 from edgora.node.api.shortcuts import UsualTask
 from edgora.node.api.uploaders import Uploaders
 from edgora.node.audit_chain import AuditChains
@@ -198,7 +198,7 @@ class ApiNode:
 
         # ---- REST
 
-        admission = Admission(limits, clock_s)
+        admission = RateLimits(limits, clock_s)
         queries = Queries(member, self._runs.progress)
         gateway = Gateway(genesis, follower, ports.consensus, admission.txs)
         submissions = Submissions(member, gateway, facts, queries, self._load)
@@ -265,11 +265,11 @@ class ApiNode:
         try:
             status = await self._ports.consensus.status()
         except Unavailable:
-            self._metrics.standing({"consensus_reached": 0})
+            self._metrics.set_gauges({"consensus_reached": 0})
         else:
             self._metrics.status(status, running=self._runs.running, streams=self._streams.open)
         disk = shutil.disk_usage(self._data_dir)
-        self._metrics.standing(self._health.figures() | {"disk_octets": disk.total, "disk_free_octets": disk.free})
+        self._metrics.set_gauges(self._health.figures() | {"disk_octets": disk.total, "disk_free_octets": disk.free})
         return self._metrics.exposition()
 
     async def start(self) -> None:

@@ -76,7 +76,7 @@ def decode_event(data: bytes) -> events.Event:
     return _decoder.decode(data)
 
 
-class _Standing(msgspec.Struct, frozen=True, array_like=True):
+class _Summary(msgspec.Struct, frozen=True, array_like=True):
     """Up to which height the records are saved, and the sums and lists beside them."""
 
     height: int
@@ -103,20 +103,20 @@ class Archive:
         self.work = RecordsByKey[int, WorkRoundRecord](
             shelf, Room.WORK, WorkRoundRecord, lambda found: found.opened.round, BATCHES
         )
-        saved = shelf.standing()
-        standing = _Standing(0, 0, 0, {}, []) if saved is None else msgspec.msgpack.decode(saved, type=_Standing)
-        self.height, self.last_event, self.opened = standing.height, standing.last_event, standing.opened
-        self.earned = {server: int.from_bytes(wei, "big") for server, wei in standing.earned.items()}
+        saved = shelf.summary()
+        summary = _Summary(0, 0, 0, {}, []) if saved is None else msgspec.msgpack.decode(saved, type=_Summary)
+        self.height, self.last_event, self.opened = summary.height, summary.last_event, summary.opened
+        self.earned = {server: int.from_bytes(wei, "big") for server, wei in summary.earned.items()}
         """Wei by server id, over the settled tasks that were folded."""
-        self.evidence: deque[EvidenceRecord] = deque(standing.evidence, maxlen=EVIDENCE)
+        self.evidence: deque[EvidenceRecord] = deque(summary.evidence, maxlen=EVIDENCE)
         self._saved, self._closed = self.height, False
 
     def save(self) -> None:
         """Store all that changed. Only between blocks."""
         kinds = (self.tasks, self.rounds, self.batches, self.work)
         earned = {server: wei.to_bytes(16, "big") for server, wei in self.earned.items()}
-        standing = _Standing(self.height, self.last_event, self.opened, earned, list(self.evidence))
-        self._shelf.save(chain.from_iterable(kind.changed() for kind in kinds), msgspec.msgpack.encode(standing))
+        summary = _Summary(self.height, self.last_event, self.opened, earned, list(self.evidence))
+        self._shelf.save(chain.from_iterable(kind.changed() for kind in kinds), msgspec.msgpack.encode(summary))
         for kind in kinds:
             kind.saved()
         self._saved = self.height

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Literal
 
-from edgora.wire.market import BatchSettled, Instance, Offer, Reason, TaskState
+from edgora.wire.market import BatchSettled, Offer, Reason, RoundInstance, TaskState
 from edgora.wire.market_events import (
     AuditDrawn,
     BatchFrozen,
@@ -81,7 +81,7 @@ class LateProposal:
 
 @dataclass(slots=True)
 class RoundRecord:
-    instance: Instance
+    instance: RoundInstance
     digest: bytes
     opened_height: int
     opened_ms: int

@@ -15,7 +15,7 @@ from edgora.node.member import Member
 from edgora.node.peers import Peers
 from edgora.node.records import InputRecord, ResultRecord
 from edgora.node.storage import Storage
-from edgora.node.work import SMALL
+from edgora.node.threads import SMALL
 from edgora.ports.blobs import Room
 from edgora.wire.codec import decode, encode
 from edgora.wire.errors import TooMany, Unavailable, WireError

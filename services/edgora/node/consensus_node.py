@@ -18,7 +18,7 @@ from edgora.adapters.links import Identity
 from edgora.adapters.sqlite_store import SqliteStore
 from edgora.adapters.wal_files import DataDirectory, WalFiles, begin_log, has_begun, write_file
 from edgora.ledger.config import LedgerConfig, genesis_header, params_of
-from edgora.ledger.effects import DurableState, Standing
+from edgora.ledger.effects import DurableState, VotingStatus
 from edgora.ledger.replica import Replica
 from edgora.ledger.wal import SEGMENT_OCTETS
 from edgora.node.driver import Driver
@@ -118,7 +118,7 @@ class ConsensusNode:
                 log=log,
                 store=self.store,
                 on_alarm=self._dump,
-                on_standing=self._decided,
+                on_voting_status=self._decided,
                 check_threads=self._check_threads,
             )
             self.consensus = LocalConsensus(driver, self._transport, self._index)
@@ -130,9 +130,9 @@ class ConsensusNode:
             log.records = ()
             self._driver, self._closing = driver, opened.pop_all()
 
-    def _decided(self, standing: Standing) -> None:
+    def _decided(self, voting_status: VotingStatus) -> None:
         """Note on the disk that this validator may vote from now on; or say that its log is lost, so that it cannot."""
-        if standing is Standing.VOTES:
+        if voting_status is VotingStatus.VOTES:
             begin_log(self._data_dir)
         else:
             _log.error(

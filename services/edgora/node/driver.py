@@ -28,9 +28,9 @@ from edgora.ledger.effects import (
     Input,
     Recv,
     Send,
-    Standing,
     TimerFired,
     ViewLeft,
+    VotingStatus,
 )
 from edgora.ledger.status import ReplicaStatus
 from edgora.node.driver_threads import SignatureChecks, StoreJob, StoreWriter
@@ -44,7 +44,7 @@ from edgora.wire.errors import EdgoraError, Unavailable, WireError
 from edgora.wire.ledger import SignedTx
 from edgora.wire.pbft import TrafficClass, decode_message, encode_message, traffic_class
 
-__all__ = ["Core", "Driver"]
+__all__ = ["Core", "Driver", "StateMachine"]
 
 _log = logging.getLogger(__name__)
 
@@ -56,7 +56,7 @@ _CREDIT = 10.0
 """Faults that a peer may have at once."""
 
 
-class Core(Protocol):
+class StateMachine(Protocol):
     """`ledger.replica.Replica`, or a test's stand-in."""
 
     def step(self, now_ms: int, event: Input, *, more: bool = False) -> Effects: ...
@@ -76,22 +76,22 @@ class Driver:
 
     def __init__(
         self,
-        core: Core,
+        core: StateMachine,
         *,
         clock: Clock,
         transport: Transport,
         log: Log,
         store: BlockStore,
         on_alarm: Callable[[str], None],
-        on_standing: Callable[[Standing], None] = lambda _: None,
+        on_voting_status: Callable[[VotingStatus], None] = lambda _: None,
         check_threads: int = 2,
     ) -> None:
         """on_alarm is told the reason when the replica stops voting for good; it should dump the state.
 
-        on_standing hears whether a replica without a log may vote, and must have noted it on the disk when it returns.
+        on_voting_status hears whether a replica without a log may vote, and must have noted it on the disk when it returns.
         """
         self._core, self._clock, self._transport, self._log = core, clock, transport, log
-        self._on_alarm, self._on_standing = on_alarm, on_standing
+        self._on_alarm, self._on_voting_status = on_alarm, on_voting_status
         self.failed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         """Ends with the error that stopped the driver; `stop` cancels it."""
         self.handler: PeerHandler | None = None
@@ -241,8 +241,8 @@ class Driver:
         if effects.persist:
             self._appended = self._log.append(effects.persist, compacted=effects.compacted)
         self._want_sync |= effects.sync
-        if effects.standing is not None:
-            self._on_standing(effects.standing)
+        if effects.voting_status is not None:
+            self._on_voting_status(effects.voting_status)
         for member in effects.members:
             self._transport.admit(member)
         self._note(effects)
@@ -354,3 +354,6 @@ def _reason(answer: Answer) -> str:
     """The pool's answer in the words of `ports.consensus.Admission`."""
     word = answer.reason.upper()
     return "" if answer.admitted else "LANE_GAP" if word == "GAP" else word
+
+
+Core = StateMachine  # released name

@@ -22,7 +22,7 @@ from pathlib import Path
 import msgspec
 
 from edgora.adapters.system_clock import SystemClock
-from edgora.compute.limits import Outcome
+from edgora.compute.limits import RunResult
 from edgora.crypto.seal import ContentKey, Envelope
 from edgora.crypto.sign import SigningKey
 from edgora.market.rules import Pairs, Table, greedy, instance_digest, plan_value, round_table
@@ -40,7 +40,7 @@ from edgora.wire.eip712 import Domain
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.genesis import Genesis
 from edgora.wire.ledger import Header, Kind
-from edgora.wire.market import Allocation, Instance, ResultCode, code_name
+from edgora.wire.market import Allocation, ResultCode, RoundInstance, code_name
 from edgora.wire.market_events import RoundOpened
 from edgora.wire.members import Member as Validator
 from edgora.wire.module import ModuleInfo
@@ -207,7 +207,7 @@ def _forbidden(table: Table, own: int) -> Pairs:
     return ((0, max(table.ids) + 1),)
 
 
-def false_plans(instance: Instance, own: int) -> tuple[Allocation, Allocation]:
+def false_plans(instance: RoundInstance, own: int) -> tuple[Allocation, Allocation]:
     """What a liar proposes for a round: the greedy plan at twice its worth, and a plan that the rules forbid."""
     table, digest = round_table(instance), instance_digest(instance)
     best = greedy(table)
@@ -227,7 +227,7 @@ class FalseAllocations:
     def __init__(self, member: Member, chosen: Chosen) -> None:
         self._member, self._chosen = member, chosen
         self.says = "honest so far"
-        self._opened: asyncio.Queue[Instance] = asyncio.Queue()
+        self._opened: asyncio.Queue[RoundInstance] = asyncio.Queue()
         member.follower.listen(self._noticed)
 
     def _noticed(self, step: Step) -> None:
@@ -268,13 +268,13 @@ class FalsifyingRunner:
     def slots(self) -> int:
         return self._runner.slots
 
-    async def run(self, job: Job) -> Outcome:
+    async def run(self, job: Job) -> RunResult:
         outcome = await self._runner.run(job)
         if outcome.code is not ResultCode.OK or self._chosen() is not Lie.FALSE_RESULT:
             return outcome
         output = outcome.output or b"\xff"
         false = output[:-1] + bytes((output[-1] ^ 0xFF,))
-        return Outcome(outcome.code, false, outcome.fuel_used, outcome.wall_ms, outcome.reason)
+        return RunResult(outcome.code, false, outcome.fuel_used, outcome.wall_ms, outcome.reason)
 
     async def check(self, wasm: bytes) -> ModuleInfo:
         return await self._runner.check(wasm)

@@ -12,7 +12,7 @@ from edgora.market.records import FINISHED, UNFINISHED
 from edgora.node.follower import Step
 from edgora.node.holdings import Holdings, Owner
 from edgora.node.member import Member
-from edgora.node.work import by_size
+from edgora.node.threads import by_size
 from edgora.ports.blobs import Blobs, Room
 from edgora.wire.errors import TooMany
 from edgora.wire.market_events import TaskOpened

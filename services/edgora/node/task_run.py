@@ -14,7 +14,7 @@ from edgora.crypto.seal import ContentKey, Envelope, KeyMismatch, NotRecipient, 
 from edgora.crypto.sign import SigningKey
 from edgora.node.content_keys import ContentKeys
 from edgora.node.records import InputRecord, context_of
-from edgora.node.work import by_size
+from edgora.node.threads import by_size
 from edgora.ports.runner import Job, Runner
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.genesis import Genesis

@@ -15,7 +15,7 @@ from edgora.wire.codec import encode, from_u96, to_u96
 from edgora.wire.codes import code_name, refusal_numbers, refusal_sentence
 from edgora.wire.errors import Refused
 from edgora.wire.ledger import Header, Kind, Receipt, SignedTx, Tx
-from edgora.wire.market import Instance, Offer, Reason, TaskState, VoucherPart
+from edgora.wire.market import Offer, Reason, RoundInstance, TaskState, VoucherPart
 from edgora.wire.market_events import Choice
 
 __all__ = [
@@ -195,5 +195,5 @@ def event(found: ArchivedEvent) -> rest.Event:
     return like(rest.Event, found, type=type(found.event).__name__, task=data.get("offer_id"), server=server, data=data)
 
 
-def instance(found: Instance) -> dict[str, Any]:
+def instance(found: RoundInstance) -> dict[str, Any]:
     return plain_fields(found)

@@ -33,15 +33,15 @@ class Shelf(Protocol):
         """(number, data) of records with a lower number, the highest first; `server` is a task's source or executor."""
         ...
 
-    def save(self, records: Iterable[tuple[Room, Kept]], standing: bytes) -> None:
-        """Store records, or replace them, together with where their keeper stands: all of it or nothing."""
+    def save(self, records: Iterable[tuple[Room, Kept]], summary: bytes) -> None:
+        """Store records, or replace them, together with a summary of all that is saved: all of it or nothing."""
         ...
 
     def forget(self, room: Room, below: int) -> None:
         """Delete the records with lower numbers."""
         ...
 
-    def standing(self) -> bytes | None:
+    def summary(self) -> bytes | None:
         """What the last `save` was told."""
         ...
 

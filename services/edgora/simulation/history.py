@@ -14,7 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from edgora.crypto.proof import check_receipt_proof, check_tx_proof
-from edgora.simulation.ground import Ground
+from edgora.simulation.environment import Environment
 from edgora.simulation.violation import Violation
 from edgora.wire.codec import decode, encode
 from edgora.wire.errors import WireError
@@ -77,7 +77,7 @@ FLIPS = 4
 """Changed copies of each proof that must be refused."""
 
 
-def _chain(world: Ground, height: int) -> tuple[tuple[Header, ...], Certificate] | None:
+def _chain(world: Environment, height: int) -> tuple[tuple[Header, ...], Certificate] | None:
     """Headers from this height up to the first one that a certificate signs."""
     for top in range(height, world.height + 1):
         certificate = world.agreement.certificates.get(top)
@@ -86,7 +86,7 @@ def _chain(world: Ground, height: int) -> tuple[tuple[Header, ...], Certificate]
     return None
 
 
-def tx_proof(world: Ground, receipt: Receipt) -> TxProof | None:
+def tx_proof(world: Environment, receipt: Receipt) -> TxProof | None:
     """Proves the transaction of this receipt; None if no certificate covers it yet."""
     chain = _chain(world, receipt.height)
     if chain is None:
@@ -97,7 +97,7 @@ def tx_proof(world: Ground, receipt: Receipt) -> TxProof | None:
     return TxProof(txs[receipt.index], receipt.index, path, *chain)
 
 
-def receipt_proof(world: Ground, receipt: Receipt) -> ReceiptProof | None:
+def receipt_proof(world: Environment, receipt: Receipt) -> ReceiptProof | None:
     """Proves this receipt; None if no certified header names it yet."""
     headers = world.reference.headers
     top = next((h.height for h in headers[receipt.height + 1 :] if h.exec_height >= receipt.height), None)
@@ -110,7 +110,7 @@ def receipt_proof(world: Ground, receipt: Receipt) -> ReceiptProof | None:
     return ReceiptProof(receipt, leaf, tuple(merkle_path([r.struct_hash() for r in row], leaf)), *chain)
 
 
-def check_proofs(world: Ground, operations: Iterable[Operation]) -> None:
+def check_proofs(world: Environment, operations: Iterable[Operation]) -> None:
     """Check P7 for the last answer and some others."""
     rng = random.Random(f"proofs:{world.options.seed}")
     answered = [operation.receipt for operation in operations if operation.receipt is not None]
@@ -118,7 +118,7 @@ def check_proofs(world: Ground, operations: Iterable[Operation]) -> None:
         _check(world, rng, receipt)
 
 
-def _check(world: Ground, rng: random.Random, receipt: Receipt) -> None:
+def _check(world: Environment, rng: random.Random, receipt: Receipt) -> None:
     name = receipt.tx_hash.hex()[:12]
     kinds: tuple[tuple[str, TxProof | ReceiptProof | None, Callable[..., str | None]], ...] = (
         ("transaction", tx_proof(world, receipt), check_tx_proof),

@@ -19,10 +19,10 @@ from edgora.ledger.effects import (
     Input,
     Send,
     SnapshotImage,
-    Standing,
     TimerFired,
     Verified,
     Verify,
+    VotingStatus,
 )
 from edgora.ledger.replica import Replica
 from edgora.ledger.status import ReplicaStatus
@@ -210,7 +210,7 @@ class Host:
     def _perform(self, effects: Effects, todo: deque[Input]) -> None:
         if effects.persist or effects.snapshot is not None:
             self.disk.append(effects.persist, effects.snapshot, compacted=effects.compacted)
-        if effects.standing is Standing.VOTES:
+        if effects.voting_status is VotingStatus.VOTES:
             self.disk.begun = True
         if effects.sync:
             self._needs = self.disk.written

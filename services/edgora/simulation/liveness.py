@@ -4,7 +4,7 @@ Each check lets virtual time pass, and raises `Violation` if what must happen do
 timeout of a view.
 """
 
-from edgora.simulation.ground import Ground
+from edgora.simulation.environment import Environment
 from edgora.simulation.load import Load
 from edgora.simulation.violation import Violation
 from edgora.wire.ledger import faulty
@@ -23,7 +23,7 @@ RESTARTS_MS = 150
 """By then the machines that healing brings back have booted."""
 
 
-def check_progress(world: Ground) -> None:
+def check_progress(world: Environment) -> None:
     """P5: every live correct machine gets new blocks."""
     world.run_until(world.now + RESTARTS_MS)
     patience = _patience(world)
@@ -33,7 +33,7 @@ def check_progress(world: Ground) -> None:
         raise Violation("P5", f"height {goal} is not reached everywhere {PATIENCE} x {patience} ms after healing")
 
 
-def check_together(world: Ground) -> None:
+def check_together(world: Environment) -> None:
     """P5: all live machines are in one active view."""
     if world.options.byzantine is not None:
         return
@@ -42,13 +42,13 @@ def check_together(world: Ground) -> None:
         raise Violation("P5", f"views {sorted(_views(world))} side by side {PATIENCE} T after healing; one is left out")
 
 
-def _views(world: Ground) -> set[tuple[int, bool]]:
+def _views(world: Environment) -> set[tuple[int, bool]]:
     """(view, active) of the live validators."""
     stands = [host.status() for host in world.live]
     return {(stand.view, stand.active) for stand in stands if stand.index >= 0}
 
 
-def check_takeover(world: Ground) -> None:
+def check_takeover(world: Environment) -> None:
     """If nobody else is faulty, the death of the primary costs little time."""
     options = world.options
     if options.byzantine is not None or options.dead or faulty(options.n) == 0:
@@ -63,7 +63,7 @@ def check_takeover(world: Ground) -> None:
     primary.boot()
 
 
-def check_drained(world: Ground, load: Load) -> None:
+def check_drained(world: Environment, load: Load) -> None:
     """P5 for clients: once they ask nothing new, everything is answered and certified."""
     load.stop()
     deadline = world.now + 2 * PATIENCE * _patience(world)
@@ -73,14 +73,14 @@ def check_drained(world: Ground, load: Load) -> None:
         raise Violation("P5", f"clients still wait for {waiting}; heights {heights}")
 
 
-def check_message_count(world: Ground, sent: int) -> None:
+def check_message_count(world: Environment, sent: int) -> None:
     """P10: without faults a block costs at most 4 n^2 messages."""
     limit = 4 * world.options.n**2
     if sent > limit * max(1, world.height):
         raise Violation("P10", f"{sent} messages for {world.height} blocks; {limit} a block are allowed")
 
 
-def check_caps(world: Ground) -> None:
+def check_caps(world: Environment) -> None:
     """P10 and P8: pools stay within their limits, and nobody correct is accused."""
     for host in world.live:
         status = host.status()
@@ -90,12 +90,12 @@ def check_caps(world: Ground) -> None:
             raise Violation("P8", f"replica {host.name} accuses a correct one: {status.evidence}")
 
 
-def _accused(world: Ground, evidence: Evidence) -> int:
+def _accused(world: Environment, evidence: Evidence) -> int:
     """Number of the machine."""
     address = world.reference.epochs[evidence.epoch][evidence.accused]
     return next(number for number, hosts in enumerate(world.machines) if hosts[0].address == address)
 
 
-def _patience(world: Ground) -> int:
+def _patience(world: Environment) -> int:
     """The longest T of a live correct machine, in ms."""
     return max(world.options.timeout_ms, *(host.status().timeout_ms for host in world.live))

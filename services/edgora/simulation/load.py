@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Sequence
 
 from edgora.simulation.counter import CounterApp, CounterOp, Do
-from edgora.simulation.ground import Ground
+from edgora.simulation.environment import Environment
 from edgora.simulation.history import Operation
 from edgora.simulation.host import Host
 from edgora.simulation.registry import Signer
@@ -36,7 +36,7 @@ class Load:
 
     validators: Sequence[Signer] | None = None
     """The validators' keys if the application must know them; None leaves them to the world."""
-    _world: Ground
+    _world: Environment
 
     def __init__(self, rng: random.Random) -> None:
         self.operations: list[Operation] = []
@@ -50,7 +50,7 @@ class Load:
         """A fresh instance in its genesis state."""
         raise NotImplementedError
 
-    def start(self, world: Ground) -> None:
+    def start(self, world: Environment) -> None:
         raise NotImplementedError
 
     def check(self, txs: Sequence[OrderedTx], applied: Applied) -> None:
@@ -123,11 +123,11 @@ class CounterLoad(Load):
     def application(self) -> Application:
         return CounterApp(self._known)
 
-    def start(self, world: Ground) -> None:
+    def start(self, world: Environment) -> None:
         self.attach(world)
         world.at(world.now + 1, self._tick)
 
-    def attach(self, world: Ground) -> None:
+    def attach(self, world: Environment) -> None:
         """Know the world, invoke nothing by itself."""
         self._world = world
         world.at(world.now + RETRY_MS, self._retry)

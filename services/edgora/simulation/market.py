@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from edgora.market.invariants import Watch
 from edgora.market.machine import Market
-from edgora.simulation.ground import LEDGER_DOMAIN, Ground
+from edgora.simulation.environment import LEDGER_DOMAIN, Environment
 from edgora.simulation.history import Operation
 from edgora.simulation.load import RETRY_MS, Load
 from edgora.simulation.market_actors import Consortium
@@ -60,7 +60,7 @@ class MarketWorldLoad(Load):
     def application(self) -> Application:
         return self._consortium.market()
 
-    def start(self, world: Ground) -> None:
+    def start(self, world: Environment) -> None:
         self._world = world
         market = world.reference.application
         assert isinstance(market, Market)

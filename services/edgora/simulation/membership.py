@@ -4,7 +4,7 @@ Some machines are no validators at first. They only follow, until a change bring
 change, and whoever is faulty at that moment may miss it. So some changes are never decided, which must do no harm.
 """
 
-from edgora.simulation.ground import Ground
+from edgora.simulation.environment import Environment
 from edgora.simulation.host import Host
 from edgora.simulation.load import Load
 from edgora.simulation.violation import Violation
@@ -20,7 +20,7 @@ _LANE = 1_000
 
 
 class Membership:
-    def __init__(self, world: Ground, load: Load) -> None:
+    def __init__(self, world: Environment, load: Load) -> None:
         self._world, self._load = world, load
         self._asked = 0
 

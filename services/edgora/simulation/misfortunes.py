@@ -5,7 +5,7 @@ It then crashes or cuts off the machine that has just reached that moment.
 """
 
 from edgora.ledger.effects import Effects
-from edgora.simulation.ground import Ground
+from edgora.simulation.environment import Environment
 from edgora.simulation.host import Host
 from edgora.simulation.options import Fault
 from edgora.wire import pbft
@@ -15,7 +15,7 @@ __all__ = ["Misfortunes"]
 
 
 class Misfortunes:
-    def __init__(self, world: Ground) -> None:
+    def __init__(self, world: Environment) -> None:
         self._world = world
         self._nemeses: list[Fault] = []
 

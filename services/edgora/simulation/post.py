@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from edgora.ledger.effects import ALL, Recv, Send
 from edgora.simulation.byzantine import TICK_MS, Byzantine
-from edgora.simulation.ground import Ground
+from edgora.simulation.environment import Environment
 from edgora.simulation.host import Host
 from edgora.simulation.misfortunes import Misfortunes
 from edgora.wire import pbft
@@ -31,7 +31,7 @@ class Envelope(NamedTuple):
             return cls(data, None)
 
 
-Gate = Ground  # released name
+Gate = Environment  # released name
 
 
 def on_side(sides: int, twin: Host, other: Host) -> bool:
@@ -40,7 +40,7 @@ def on_side(sides: int, twin: Host, other: Host) -> bool:
 
 
 class Post:
-    def __init__(self, world: Ground, byzantine: Byzantine | None, misfortunes: Misfortunes) -> None:
+    def __init__(self, world: Environment, byzantine: Byzantine | None, misfortunes: Misfortunes) -> None:
         self._world = world
         self._byzantine = byzantine
         self._misfortunes = misfortunes

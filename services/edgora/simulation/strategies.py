@@ -32,7 +32,7 @@ from edgora.wire.settlement import BURN, Payload, decode_payload, line_amount, s
 from edgora.wire.units import amount
 from edgora.wire.versions import NEWEST
 
-__all__ = ["STRATEGIES", "Outcome", "Strategy", "compare"]
+__all__ = ["STRATEGIES", "Earnings", "Strategy", "compare"]
 
 SERVERS = 7
 """f is 2, so a liar can have a friend."""
@@ -85,7 +85,7 @@ STRATEGIES = (
 )
 
 
-class Outcome(msgspec.Struct, frozen=True):
+class Earnings(msgspec.Struct, frozen=True):
     """Amounts in gwei, of server 0; with its friend if it has one."""
 
     seed: int
@@ -250,7 +250,7 @@ class _Trade:
         self.computed[seller.id] += fuel
         return seller.audit(audit.offer_id, fuel_used=fuel, proven=audit.proven)
 
-    def outcome(self, servers: Sequence[int], honest: int | None = None) -> Outcome:
+    def outcome(self, servers: Sequence[int], honest: int | None = None) -> Earnings:
         """What these servers earned together."""
         contract, gwei = self.contract, 10**9
         paid = sum(contract.earned[i] for i in servers) // gwei
@@ -258,7 +258,7 @@ class _Trade:
         cost = sum(amount(self.computed[i], COST) for i in servers) // gwei
         gain = paid - fined - cost
         tasks, caught = (sum(each[i] for i in servers) for each in (contract.tasks, self.caught))
-        return Outcome(
+        return Earnings(
             seed=self.seed,
             strategy=self.strategy.name,
             paid=paid,
@@ -278,7 +278,7 @@ def compare(
     version: int = NEWEST,
     stake: int | None = None,
     strategies: Sequence[Strategy] = STRATEGIES,
-) -> list[Outcome]:
+) -> list[Earnings]:
     """What each strategy earns. stake: wei of each server; None for what a new consortium asks."""
     params = MarketParams(file_ms=10_000 * (faulty(SERVERS) + 1), auditors=2 * faulty(SERVERS))
     trades = {}

@@ -13,7 +13,7 @@ import msgspec
 
 from edgora.market import duties
 from edgora.market.machine import Market
-from edgora.simulation.ground import EPOCH_MS, LEDGER_DOMAIN, Ground
+from edgora.simulation.environment import EPOCH_MS, LEDGER_DOMAIN, Environment
 from edgora.simulation.host import Host
 from edgora.simulation.load import RETRY_MS, Load
 from edgora.simulation.market_actors import Consortium, DevChain, Seller, Ue, ordered
@@ -169,7 +169,7 @@ class Life(Load):
 
     # ---- phones
 
-    def start(self, world: Ground) -> None:
+    def start(self, world: Environment) -> None:
         self._world = world
         for phone in self._phones:
             world.at(world.now + self._rng.randint(1, 100), self._begin, phone)

@@ -16,7 +16,7 @@ from edgora.ledger.config import LedgerConfig, Params, genesis_header
 from edgora.ledger.effects import Effects, Executed, Send, SnapshotImage
 from edgora.simulation.byzantine import Byzantine
 from edgora.simulation.conduct import Conduct, Frontier
-from edgora.simulation.ground import EPOCH_MS, GENESIS_ID, LEDGER_DOMAIN, Ground
+from edgora.simulation.environment import EPOCH_MS, GENESIS_ID, LEDGER_DOMAIN, Environment
 from edgora.simulation.history import check_history, check_proofs
 from edgora.simulation.host import Host
 from edgora.simulation.liveness import (
@@ -65,7 +65,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     """How each machine stood as the run failed."""
 
 
-class World(Ground):
+class World(Environment):
     def __init__(self, options: Options, registry: Registry | None = None, load: Load | None = None) -> None:
         super().__init__(options, registry or StubRegistry())
         self.load = load or self._counter_load()

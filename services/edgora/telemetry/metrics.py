@@ -161,7 +161,7 @@ class NodeMetrics:
         if stage is not None and opened is not None:
             stage.observe(max(0, time_ms - opened) / 1000)
 
-    def standing(self, figures: Mapping[str, float]) -> None:
+    def set_gauges(self, figures: Mapping[str, float]) -> None:
         """Set gauges by their names."""
         for name, value in figures.items():
             self._gauges[name].set(value)
@@ -171,7 +171,7 @@ class NodeMetrics:
         for what in _WAITING:
             self._waiting.labels(what).set(what == status.waiting)
         same = ("validators", "quorum", "committed_height", "view", "view_changes", "pool_txs")
-        self.standing(
+        self.set_gauges(
             {name: getattr(status, name) for name in same}
             | {
                 "consensus_reached": 1,

@@ -7,7 +7,7 @@ import pytest
 
 from edgora.adapters.pool_runner import PoolRunner
 from edgora.compute.engine import assemble, compile_module
-from edgora.compute.limits import Limits, Outcome
+from edgora.compute.limits import Limits, RunResult
 from edgora.compute.sandbox import Sandbox
 from edgora.ports.runner import Job, Runner
 from edgora.wire import kernels
@@ -108,7 +108,7 @@ async def test_a_run_that_took_longer_than_its_pace_is_released_at_once(time):
     class Slow:
         def run(self, *_, **__):
             time.now += 5.0
-            return Outcome(code=ResultCode.OK, output=b"", fuel_used=1000, wall_ms=5000)
+            return RunResult(code=ResultCode.OK, output=b"", fuel_used=1000, wall_ms=5000)
 
     runner = PoolRunner(Slow(), 1, clock=time.clock, sleep=time.sleep)
     assert (await runner.run(spin(speed=1000))).wall_ms == 5000

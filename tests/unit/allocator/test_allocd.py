@@ -42,16 +42,16 @@ from edgora.ports.bus import (
 )
 from edgora.wire.codec import decode, encode, from_u128
 from edgora.wire.errors import Refused, Unavailable
-from edgora.wire.market import Instance, LiveServer, OpenTask
+from edgora.wire.market import LiveServer, OpenTask, RoundInstance
 from edgora.wire.work import GrantsInstance, WorkParams
 
 NOW = 1_800_000_000_000
 
 
-def a_round(number: int) -> Instance:
+def a_round(number: int) -> RoundInstance:
     tasks = tuple(OpenTask(bytes(32), bytes(20), 0, 5, 3 + j, 64, 1, 1, NOW + 10**6, ()) for j in range(4))
     servers = tuple(LiveServer(i, 10**6, 10 + 5 * i, 3, 1, 10**6, 0, 10**12, 0) for i in range(2))
-    return Instance(number, NOW, 500, tasks, servers)
+    return RoundInstance(number, NOW, 500, tasks, servers)
 
 
 async def ask(bus: Bus, number: int, *, sent_ms: int = 1_000, budget_ms: int = 60_000) -> None:

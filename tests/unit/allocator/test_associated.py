@@ -9,22 +9,22 @@ from edgora.allocator.mta.solvers import TABLE_SOLVERS
 from edgora.allocator.registry import policy
 from edgora.allocator.solvers import Search
 from edgora.allocator.table import Table
-from edgora.wire.market import Allocation, Instance, LiveServer, OpenTask
+from edgora.wire.market import Allocation, LiveServer, OpenTask, RoundInstance
 
 NOW = 1_800_000_000_000
 ASSOCIATED = policy("mta", "associated")
 
 
-def a_round(sources: list[int], asks: tuple[int, ...] = (5, 20, 10), slots: int = 4, price: int = 30) -> Instance:
+def a_round(sources: list[int], asks: tuple[int, ...] = (5, 20, 10), slots: int = 4, price: int = 30) -> RoundInstance:
     tasks = tuple(
         OpenTask(bytes([j]) * 32, bytes(20), source, 10, price, 64, 8, 1_000, NOW + 10**6, ())
         for j, source in enumerate(sources)
     )
     servers = tuple(LiveServer(i, 10**6, 40, slots, ask, 10**6, 0, 10**12, 0) for i, ask in enumerate(asks))
-    return Instance(1, NOW, 500, tasks, servers)
+    return RoundInstance(1, NOW, 500, tasks, servers)
 
 
-def placed(instance: Instance, floor_bps: int = 0) -> dict[int, int]:
+def placed(instance: RoundInstance, floor_bps: int = 0) -> dict[int, int]:
     made = propose(instance, ASSOCIATED, 5.0, floor_bps=floor_bps)
     assert isinstance(made, Allocation), made
     assert made.policy == "associated"

@@ -15,7 +15,7 @@ from edgora.allocator import registry, solve
 from edgora.allocator.baas import Instance, Params, Slots, draw
 from edgora.allocator.baas.ddqn import network
 from edgora.allocator.baas.instance import Batch, Stream
-from edgora.allocator.baas.learning import ALGORITHMS, LEARNING, play, scale
+from edgora.allocator.baas.learning import LEARNERS, LEARNING, play, scale
 from edgora.allocator.baas.policies import (
     FlatPolicy,
     PairPolicy,
@@ -153,7 +153,7 @@ def test_progress_is_heard_and_logged(tmp_path: Path) -> None:
     assert heard[-1].figures["loss"] < heard[0].figures["loss"]
 
 
-@pytest.mark.parametrize("algo", ALGORITHMS)
+@pytest.mark.parametrize("algo", LEARNERS)
 def test_bad_settings_are_refused_by_name(algo: str, tmp_path: Path) -> None:
     for settings, field in (({"u": 3}, "u"), ({"slots": 0}, "slots"), ({"U": "x"}, "U"), ({"profile": 3}, "profile")):
         with pytest.raises(Refused) as refusal:

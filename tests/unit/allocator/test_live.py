@@ -14,13 +14,13 @@ from edgora.allocator.solvers import Found
 from edgora.market import rules
 from edgora.wire.codec import decode, encode, from_u128
 from edgora.wire.errors import Refused
-from edgora.wire.market import Allocation, Instance, LiveServer, OpenTask, Reason
+from edgora.wire.market import Allocation, LiveServer, OpenTask, Reason, RoundInstance
 
 NOW = 1_800_000_000_000
 
 
 @st.composite
-def rounds(choose: st.DrawFn, most_tasks: int = 7) -> Instance:
+def rounds(choose: st.DrawFn, most_tasks: int = 7) -> RoundInstance:
     """Rounds with tight rooms, deadlines at the edge, dead sources, exclusions, and money beyond 64 bits."""
     ids = choose(st.lists(st.integers(0, 63), min_size=1, max_size=4, unique=True).map(sorted))
     fuel = st.one_of(st.integers(1, 20), st.integers(10**6, 10**12))
@@ -55,11 +55,11 @@ def rounds(choose: st.DrawFn, most_tasks: int = 7) -> Instance:
         )
         for j in range(choose(st.integers(0, most_tasks)))
     )
-    return Instance(choose(st.integers(0, 2**40)), NOW, 500, tasks, servers)
+    return RoundInstance(choose(st.integers(0, 2**40)), NOW, 500, tasks, servers)
 
 
 @given(rounds())
-def test_every_number_is_the_markets(instance: Instance) -> None:
+def test_every_number_is_the_markets(instance: RoundInstance) -> None:
     """The vectorised formulas against the market's own, which the replicas run."""
     live, market = LiveRound(instance), rules.round_table(instance)
     assert live.room.tolist() == market.room
@@ -74,7 +74,7 @@ def test_every_number_is_the_markets(instance: Instance) -> None:
 
 
 @given(rounds(most_tasks=5), st.sampled_from(["greedy-global", "exact", "random", "greedy"]))
-def test_a_proposal_is_one_that_the_market_accepts(instance: Instance, name: str) -> None:
+def test_a_proposal_is_one_that_the_market_accepts(instance: RoundInstance, name: str) -> None:
     market = rules.round_table(instance)
     floor = rules.greedy(market).value
     answer = propose(instance, policy("mta", name), 5.0)
@@ -96,10 +96,10 @@ def test_a_proposal_is_one_that_the_market_accepts(instance: Instance, name: str
         assert value <= from_u128(answer.bound) <= value + math.ceil(value * 1e-8) + 1
 
 
-def a_round(prices: list[int], *, room: int = 2, servers: int = 1, ask: int = 1, fuel: int = 1) -> Instance:
+def a_round(prices: list[int], *, room: int = 2, servers: int = 1, ask: int = 1, fuel: int = 1) -> RoundInstance:
     """Tasks of equal fuel at these prices, all from server 0; each server has room for `room` tasks."""
     tasks = tuple(OpenTask(bytes(32), bytes(20), 0, fuel, price, 1024, 1, 1, NOW + 10**6, ()) for price in prices)
-    return Instance(
+    return RoundInstance(
         9,
         NOW,
         500,

@@ -21,16 +21,16 @@ from edgora.market import rules
 from edgora.ports.bus import Answer, Proposed, RoundRequest, answers_topic, rounds_topic
 from edgora.wire.codec import decode, encode, from_u128
 from edgora.wire.errors import NotFound, Refused
-from edgora.wire.market import Allocation, Instance, LiveServer, OpenTask, Reason
+from edgora.wire.market import Allocation, LiveServer, OpenTask, Reason, RoundInstance
 
 NOW = 1_800_000_000_000
 SHIPPED = ("exact", "priced", "greedy", "random", "ga", "pair-q", "struct-ddqn")
 
 
-def a_round(number: int = 7, tasks: int = 24, servers: int = 4) -> Instance:
+def a_round(number: int = 7, tasks: int = 24, servers: int = 4) -> RoundInstance:
     """Tasks of 1..60 Mfuel with inputs up to 2 MB; fast servers are dear; some pairs are refused."""
     rng = np.random.default_rng(number)
-    return Instance(
+    return RoundInstance(
         number,
         NOW,
         500,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from edgora.compute.limits import Limits, Outcome
+from edgora.compute.limits import Limits, RunResult
 from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.market import ResultCode
 
@@ -29,5 +29,5 @@ def test_edges_are_taken_and_one_beyond_is_refused_by_name(name):
 
 
 def test_an_outcome_does_not_show_its_output():
-    outcome = Outcome(code=ResultCode.OK, output=b"a diagnosis", fuel_used=1, wall_ms=1)
+    outcome = RunResult(code=ResultCode.OK, output=b"a diagnosis", fuel_used=1, wall_ms=1)
     assert "diagnosis" not in repr(outcome)

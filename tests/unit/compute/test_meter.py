@@ -82,7 +82,7 @@ def test_a_machine_that_cannot_run_the_kernel_says_so(monkeypatch):
 
 
 def sandbox_outcome():
-    from edgora.compute.limits import Outcome
+    from edgora.compute.limits import RunResult
     from edgora.wire.market import ResultCode
 
-    return Outcome(code=ResultCode.UNAVAILABLE, output=b"", fuel_used=0, wall_ms=0)
+    return RunResult(code=ResultCode.UNAVAILABLE, output=b"", fuel_used=0, wall_ms=0)

@@ -2,7 +2,7 @@
 
 from contextlib import closing
 
-from edgora.deploy.bench_history import Scribe
+from edgora.deploy.benchmarks.history import Scribe
 from edgora.wire.market import TaskState
 
 

@@ -4,8 +4,8 @@ from itertools import pairwise
 
 import pytest
 
-from edgora.deploy.bench_load import paid_per_s
-from edgora.deploy.ledger_events import TimedEvent
+from edgora.deploy.benchmarks.load import paid_per_s
+from edgora.deploy.reports.ledger_events import TimedEvent
 from edgora.wire.market import Reason
 from edgora.wire.market_events import BatchFrozen, TaskSettled
 

@@ -1,6 +1,6 @@
 """Where a benchmark says that processor time went."""
 
-from edgora.deploy.causes import Causes
+from edgora.deploy.benchmarks.profile import Causes
 
 
 def test_time_goes_to_the_innermost_function_that_is_known_and_waits_for_the_disk_are_none():

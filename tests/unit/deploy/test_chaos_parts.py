@@ -11,7 +11,7 @@ from edgora.adapters.sqlite_store import SqliteStore
 from edgora.deploy.chaos.proof import contradictions, forks, lost_tasks
 from edgora.deploy.chaos.run import CHAOS_SETTINGS, run_chaos
 from edgora.deploy.chaos.schedule import planned, written
-from edgora.deploy.ledger_events import TimedEvent
+from edgora.deploy.reports.ledger_events import TimedEvent
 from edgora.deploy.scenario import Server, load
 from edgora.ports.store import StoredBlock
 from edgora.ue.records import TaskRecord

@@ -1,10 +1,10 @@
-"""`deploy.bench_http`: what the benchmarks' load generator sends, and what it counts."""
+"""`deploy.benchmarks.load_generator`: what the benchmarks' load generator sends, and what it counts."""
 
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from edgora.deploy.bench_http import Expected, drive, post
+from edgora.deploy.benchmarks.load_generator import Expected, drive, post
 
 GOOD = b"HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\ndone"
 BUSY = b"HTTP/1.1 429 Too Many Requests\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n"

@@ -4,7 +4,7 @@ import msgspec
 
 from edgora.allocator.plan_met import Ran, reached
 from edgora.allocator.radio_plan import nearest_equal, solve_plan
-from edgora.deploy.plans import plan_lines, wave_lines
+from edgora.deploy.reports.plans import plan_lines, wave_lines
 from edgora.node.duties.pacing import Pace
 from edgora.ue.records import FleetRun, Followed, TaskRecord
 from edgora.ue.waves import Wave

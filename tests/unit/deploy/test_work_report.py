@@ -2,8 +2,8 @@
 
 import pytest
 
-from edgora.deploy.ledger_events import TimedEvent
-from edgora.deploy.work import compared, miner_lines
+from edgora.deploy.reports.ledger_events import TimedEvent
+from edgora.deploy.reports.work_rounds import compared, miner_lines
 from edgora.market.work import first_base
 from edgora.wire.codec import to_u96, to_u128
 from edgora.wire.market_events import TaskAssigned

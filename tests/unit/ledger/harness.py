@@ -235,7 +235,7 @@ class Solo:
         now = self.status
         others = [i for i in range(self.world.n) if i not in (self.index, now.primary)]
         for peer in others[: faulty(self.world.n)]:
-            self.recv(peer, standing(now.view, now.height, suspects=True))
+            self.recv(peer, peer_status(now.view, now.height, suspects=True))
         effects = self.fire(name)
         assert self.status.view == now.view + 1
         return effects
@@ -257,7 +257,7 @@ class Solo:
         return fresh
 
 
-def standing(view: int = 0, height: int = 0, active: bool = True, suspects: bool = False, nonce: int = 5) -> Status:
+def peer_status(view: int = 0, height: int = 0, active: bool = True, suspects: bool = False, nonce: int = 5) -> Status:
     """The STATUS of a peer that has committed and accepted up to this height."""
     return Status(0, view, active, height, height, bytes(32), 0, 0, nonce, suspects)
 

@@ -21,7 +21,7 @@ from edgora.wire.pbft import (
     WalEvidence,
     WalStable,
 )
-from unit.ledger.harness import DOMAIN, KEYS, START, Cluster, Solo, sent, standing
+from unit.ledger.harness import DOMAIN, KEYS, START, Cluster, Solo, peer_status, sent
 
 
 def test_bodies_accepted_in_views_without_a_commit_are_kept_up_to_a_bound_the_oldest_go_first():
@@ -135,7 +135,7 @@ def test_much_gossip_is_cut_into_messages():
         core.pool.add(signed, core.gossip[-1], solo.world.now, 1)
     core.gossip.append(bytes(32))  # executed or expired meanwhile
     solo.world.now += 10
-    messages = sent(solo.recv(0, standing()), TxGossip)
+    messages = sent(solo.recv(0, peer_status()), TxGossip)
     assert len(messages) == 2
     assert sum(len(m.txs) for m in messages) == 80
 

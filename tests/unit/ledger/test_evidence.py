@@ -5,7 +5,7 @@ import pytest
 from edgora.ledger.effects import Effects
 from edgora.wire.ledger import Phase
 from edgora.wire.pbft import Evidence, PrimaryVote, PutCertificate
-from unit.ledger.harness import START, Solo, sent, standing
+from unit.ledger.harness import START, Solo, peer_status, sent
 
 
 def two_blocks(solo):
@@ -56,12 +56,12 @@ def test_what_was_shown_is_shown_again_until_the_primary_stands_convicted():
     first, second = two_blocks(one)
     one.recv(0, one.forge.pre_prepare(0, first))
     one.recv(2, one.forge.prepare(2, 0, second))
-    assert not sent(one.recv(2, standing(), at=400), PrimaryVote), "older releases forgive one a second"
-    [shown] = sent(one.recv(2, standing(), at=1_100), PrimaryVote)
+    assert not sent(one.recv(2, peer_status(), at=400), PrimaryVote), "older releases forgive one a second"
+    [shown] = sent(one.recv(2, peer_status(), at=1_100), PrimaryVote)
     other.recv(0, other.forge.pre_prepare(0, second))
     [item] = other.recv(1, shown).evidence
     one.recv(2, item)
-    assert not sent(one.recv(2, standing(), at=2_200), PrimaryVote)
+    assert not sent(one.recv(2, peer_status(), at=2_200), PrimaryVote)
 
 
 @pytest.mark.parametrize("phase", [Phase.PREPARE, Phase.COMMIT])

@@ -7,9 +7,9 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from edgora.crypto.sign import SigningKey
 from edgora.ledger.config import Params
-from edgora.ledger.executor import PREFIX, Executor
+from edgora.ledger.executor import Executor
 from edgora.ledger.following import Following
-from edgora.wire.application import Applied, Outcome
+from edgora.wire.application import LEDGER_KEYS, Applied, Outcome
 from edgora.wire.codec import encode
 from edgora.wire.errors import Broken, Refused
 from edgora.wire.hashing import merkle_root
@@ -228,7 +228,7 @@ def test_an_executor_that_follows_continues_exactly_as_the_one_that_executes():
     ("applied", "text"),
     [
         (Applied([], {}, []), "answered 0 of 1"),
-        (Applied([Outcome(0)], {PREFIX + b"lane/": b""}, []), "which is the ledger's"),
+        (Applied([Outcome(0)], {LEDGER_KEYS + b"lane/": b""}, []), "which is the ledger's"),
     ],
 )
 def test_an_application_that_breaks_its_contract_stops_the_process(applied, text):
@@ -264,9 +264,9 @@ class ExactlyOnce(RuleBasedStateMachine):
     @invariant()
     def lanes_match(self):
         state = self.bench.executor.freeze().merged()
-        stored = {k: int.from_bytes(v, "big") for k, v in state.items() if k.startswith(PREFIX + b"lane/")}
+        stored = {k: int.from_bytes(v, "big") for k, v in state.items() if k.startswith(LEDGER_KEYS + b"lane/")}
         for (client, lane), done in self.ran.items():
-            key = PREFIX + b"lane/" + CLIENTS[client].address + lane.to_bytes(4, "big")
+            key = LEDGER_KEYS + b"lane/" + CLIENTS[client].address + lane.to_bytes(4, "big")
             assert stored.get(key, 0) == done == self.bench.executor.next_seq((CLIENTS[client].address, lane))
 
 

@@ -20,7 +20,6 @@ from edgora.wire.pbft import (
     GetBlocks,
     GetBody,
     GetChunk,
-    Lane,
     Message,
     PrimaryVote,
     PutBlocks,
@@ -32,6 +31,7 @@ from edgora.wire.pbft import (
     SignedVote,
     SnapshotOffer,
     Status,
+    TrafficClass,
     TxGossip,
     WalCommit,
     WalRecord,
@@ -39,7 +39,7 @@ from edgora.wire.pbft import (
     decode_record,
     encode_message,
     encode_record,
-    lane_of,
+    traffic_class,
 )
 from unit.ledger.harness import KEYS, Cluster, Solo
 
@@ -161,7 +161,9 @@ def test_records_are_as_strict_as_messages():
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.__name__)
 def test_votes_never_share_a_queue_with_bulk(kind):
     asked = {GetBlocks, PutBlocks, GetBody, PutBody, GetChunk, PutChunk, PutHandovers, SnapshotOffer}
-    assert (lane_of(SAMPLES[kind]) == Lane.CONSENSUS) is (kind not in {TxGossip, Evidence, PrimaryVote, *asked})
+    assert (traffic_class(SAMPLES[kind]) == TrafficClass.CONSENSUS) is (
+        kind not in {TxGossip, Evidence, PrimaryVote, *asked}
+    )
 
 
 # ---- handlers --------------------------------------------------------------------------------------------------------

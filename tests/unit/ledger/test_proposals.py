@@ -7,7 +7,7 @@ from edgora.ledger.config import LedgerConfig, Params
 from edgora.wire.hashing import EMPTY_ROOT, merkle_root
 from edgora.wire.ledger import Block, Kind, Phase, SignedTx
 from edgora.wire.pbft import Commit, GetBlocks, Prepare, PrePrepare, PutBlocks, PutCertificate, ViewChange, WalTip
-from unit.ledger.harness import CLIENTS, DOMAIN, KEYS, START, Cluster, Solo, persisted, sent, standing
+from unit.ledger.harness import CLIENTS, DOMAIN, KEYS, START, Cluster, Solo, peer_status, persisted, sent
 
 
 def offered(solo, *txs, **changes):
@@ -122,7 +122,7 @@ def test_a_parent_ahead_of_the_clock_is_followed_by_one_millisecond():
 def test_a_proposal_from_the_future_is_accepted_when_the_clock_gets_there():
     solo = Solo(1)
     assert not sent(offered(solo, time_ms=START + 2_500), Prepare)
-    [vote] = sent(solo.recv(2, standing(), at=600), Prepare)
+    [vote] = sent(solo.recv(2, peer_status(), at=600), Prepare)
     assert vote.height == 1
 
 

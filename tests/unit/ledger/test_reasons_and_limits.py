@@ -31,7 +31,7 @@ from edgora.wire.pbft import (
     TxGossip,
     ViewChange,
 )
-from unit.ledger.harness import CLIENTS, DOMAIN, KEYS, START, Cluster, Registers, Solo, sent, standing
+from unit.ledger.harness import CLIENTS, DOMAIN, KEYS, START, Cluster, Registers, Solo, peer_status, sent
 
 VALIDATORS = [key.address for key in KEYS[:4]]
 
@@ -110,7 +110,7 @@ def test_signature_work_under_way_is_a_reason():
 
 def test_peers_are_shown_with_the_age_of_what_we_know():
     solo = Solo(1)
-    solo.recv(3, standing(view=2, active=False))
+    solo.recv(3, peer_status(view=2, active=False))
     solo.world.now += 250
     [peer] = solo.status.peers
     assert (peer.index, peer.view, peer.active, peer.age_ms) == (3, 2, False, 250)
@@ -188,7 +188,7 @@ def test_a_peer_behind_is_repaired_at_most_once_an_interval():
     solo = Solo(1)
     header = solo.forge.header()
     solo.recv(0, solo.forge.pre_prepare(0, header))
-    behind = standing()
+    behind = peer_status()
     assert not sent(solo.recv(3, behind), Prepare)  # it is on its way
     assert len(sent(solo.recv(3, behind, at=900), Prepare)) == 1
     assert not sent(solo.recv(3, behind, at=901), Prepare)

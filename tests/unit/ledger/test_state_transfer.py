@@ -23,11 +23,11 @@ from edgora.wire.pbft import (
     WalStable,
     encode_message,
 )
-from unit.ledger.harness import KEYS, Cluster, Disk, Solo, persisted, standing
+from unit.ledger.harness import KEYS, Cluster, Disk, Solo, peer_status, persisted
 
 
 def claim(solo, peer, height, **changes):
-    status = standing(height=height, nonce=peer)
+    status = peer_status(height=height, nonce=peer)
     return solo.recv(peer, msgspec.structs.replace(status, **changes))
 
 

@@ -20,7 +20,7 @@ from edgora.wire.pbft import (
     ViewChange,
     WalNewView,
 )
-from unit.ledger.harness import KEYS, START, Cluster, Solo, persisted, sent, standing
+from unit.ledger.harness import KEYS, START, Cluster, Solo, peer_status, persisted, sent
 
 # ---- what a VIEW_CHANGE must be --------------------------------------------------------------------------------------
 
@@ -293,7 +293,7 @@ def test_a_replica_that_left_alone_is_followed_also_when_nothing_is_to_be_ordere
     cluster.lose = lambda src, dest, _message: last in (src, dest)
     cluster.run(3_000)
     for peer in range(1, 1 + faulty(n)):  # they said so while it was cut off, and the others heard the primary again
-        cluster.step(last, Recv(peer, standing(suspects=True)))
+        cluster.step(last, Recv(peer, peer_status(suspects=True)))
     assert (cluster.nodes[last].status().view, cluster.nodes[last].status().active) == (1, False)
     cluster.lose = lambda *_: False
     cluster.run(4_000)
@@ -306,7 +306,7 @@ def test_a_validator_that_only_pretends_to_wait_moves_the_others_ever_more_seldo
     cluster = Cluster(4)
     cluster.crash(3)
     for _ in range(250):
-        waits = standing(view=cluster.nodes[0].status().view + 1, active=False)
+        waits = peer_status(view=cluster.nodes[0].status().view + 1, active=False)
         for peer in (0, 1, 2):
             cluster.step(peer, Recv(3, waits))
         cluster.run(1_000)
@@ -319,13 +319,13 @@ def test_f_plus_1_that_suspect_the_primary_leave_and_one_fewer_does_not(n):
     solo = Solo(2, n)
     others = [i for i in range(n) if i not in (0, 2)][: faulty(n)]
     for peer in others[:-1]:
-        solo.recv(peer, standing(suspects=True))
+        solo.recv(peer, peer_status(suspects=True))
     effects = solo.fire("heartbeat")
     assert [message.suspects for message in sent(effects, Status)] == [True]
     assert not sent(effects, ViewChange)
-    solo.recv(others[-1], standing(view=1, suspects=True))  # of another view: it counts for nothing here
+    solo.recv(others[-1], peer_status(view=1, suspects=True))  # of another view: it counts for nothing here
     assert solo.status.active
-    effects = solo.recv(others[-1], standing(suspects=True))
+    effects = solo.recv(others[-1], peer_status(suspects=True))
     assert [change.body.new_view for change in sent(effects, ViewChange)] == [1]
     assert solo.status.left_because == "the primary is silent"
 
@@ -341,9 +341,9 @@ def test_who_has_just_suspected_follows_a_peer_that_left_on_its_word_and_later_n
         solo = Solo(2)
         solo.fire("heartbeat")
         ended = solo.world.now - START
-        solo.recv(0, standing())
+        solo.recv(0, peer_status())
         for later in range(500, after, 500):  # the primary goes on speaking
-            solo.recv(0, standing(), at=ended + later)
+            solo.recv(0, peer_status(), at=ended + later)
         left = sent(solo.recv(3, solo.forge.view_change(3, 1), at=ended + after), ViewChange)
         assert [change.body.new_view for change in left] == [1] * follows
 
@@ -356,16 +356,16 @@ def test_a_new_view_that_does_not_come_is_given_up_with_f_others():
         assert not any(message.suspects for message in sent(solo.fire("status"), Status))
     assert [message.suspects for message in sent(solo.fire("view"), Status)] == [True]
     assert solo.status.view == 1
-    [change] = sent(solo.recv(2, standing(view=1, active=False, suspects=True)), ViewChange)
+    [change] = sent(solo.recv(2, peer_status(view=1, active=False, suspects=True)), ViewChange)
     assert change.body.new_view == 2
 
 
 def test_the_primary_s_voice_ends_the_suspicion_and_all_are_told():
     solo = Solo(2)
     solo.fire("heartbeat")
-    effects = solo.recv(0, standing())
+    effects = solo.recv(0, peer_status())
     assert [message.suspects for message in sent(effects, Status)] == [False]
-    assert not sent(solo.recv(3, standing(suspects=True)), ViewChange)
+    assert not sent(solo.recv(3, peer_status(suspects=True)), ViewChange)
     assert sent(solo.fire("heartbeat"), ViewChange)
 
 
@@ -377,7 +377,7 @@ def test_a_commit_ends_the_suspicion_that_nothing_is_ordered():
     assert "progress" not in solo.status.timers
     effects = solo.recv(3, PutCertificate(0, solo.forge.certificate(Phase.COMMIT, 0, header)))
     assert [message.suspects for message in sent(effects, Status)] == [False]
-    assert not sent(solo.recv(3, standing(suspects=True)), ViewChange)
+    assert not sent(solo.recv(3, peer_status(suspects=True)), ViewChange)
 
 
 def test_a_replica_never_votes_in_a_view_that_it_left():
@@ -412,9 +412,9 @@ def test_a_peer_in_an_older_view_is_sent_what_we_entered_ours_with():
     solo = Solo(2)
     message = solo.forge.new_view(1, [solo.forge.view_change(i, 1) for i in (0, 1, 3)])
     solo.recv(1, message)
-    effects = solo.recv(3, standing(), at=900)
+    effects = solo.recv(3, peer_status(), at=900)
     assert [(s.dest, s.message) for s in effects.send if isinstance(s.message, NewView)] == [(3, message)]
-    assert not sent(solo.recv(3, standing()), NewView)  # at most once an interval
+    assert not sent(solo.recv(3, peer_status()), NewView)  # at most once an interval
     assert sent(solo.recv(0, solo.forge.view_change(0, 1)), NewView)
 
 
@@ -482,7 +482,7 @@ def test_evidence_that_proves_nothing_costs_its_sender():
 def test_a_pause_re_arms_timers_instead_of_firing_them():
     solo = Solo(2)
     solo.submit(solo.tx(0, b"a=1"))
-    solo.recv(3, standing(suspects=True))
+    solo.recv(3, peer_status(suspects=True))
     solo.world.now += 60_000  # SIGSTOP, or a laptop lid
     assert not sent(solo.fire("progress"), ViewChange)
     assert solo.status.timers["progress"] == solo.world.now + 1_000
@@ -493,9 +493,9 @@ def test_a_clock_that_is_set_back_delays_no_timer():
     solo = Solo(2)
     solo.submit(solo.tx(0, b"a=1"))
     solo.world.now += 400
-    solo.recv(3, standing())
+    solo.recv(3, peer_status())
     solo.world.now -= 3_600_000
-    solo.recv(3, standing())
+    solo.recv(3, peer_status())
     assert solo.status.timers["progress"] == solo.world.now + 600
     assert sent(solo.gives_up("progress"), ViewChange)
 

@@ -19,7 +19,7 @@ from edgora.market.rules import (
     unbeatable,
 )
 from edgora.wire.codec import to_u128
-from edgora.wire.market import Allocation, Code, Instance, LiveServer, OpenTask
+from edgora.wire.market import Allocation, Code, LiveServer, OpenTask, RoundInstance
 
 NOW = 1_700_000_000_150
 
@@ -34,8 +34,8 @@ def task(**fields) -> OpenTask:
     return replace(base, **fields)
 
 
-def instance(tasks, servers) -> Instance:
-    return Instance(7, NOW, 500, tuple(tasks), tuple(servers))
+def instance(tasks, servers) -> RoundInstance:
+    return RoundInstance(7, NOW, 500, tuple(tasks), tuple(servers))
 
 
 def test_the_numbers_of_a_pair_by_hand():

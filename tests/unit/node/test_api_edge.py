@@ -17,7 +17,7 @@ from edgora.node.api.shortcuts import Shortcuts, UsualTask
 from edgora.node.api.traffic import Traffic
 from edgora.node.api.uploaders import Uploaders
 from edgora.node.rates import MOST_KEYS, Buckets
-from edgora.node.work import SMALL
+from edgora.node.threads import SMALL
 from edgora.wire.errors import TooMany
 
 NOBODY = Uploaders(None, None)  # type: ignore[arg-type]

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edgora.compute.limits import Limits, Outcome
+from edgora.compute.limits import Limits, RunResult
 from edgora.crypto.sign import SigningKey, recover
 from edgora.market.rules import Refusal, check_proposal, greedy, instance_digest, round_table
 from edgora.node.lies import EquivocatingLinks, FalsifyingRunner, LieFile, chosen_lie, false_plans
@@ -20,7 +20,7 @@ from edgora.wire.eip712 import Domain
 from edgora.wire.errors import Refused
 from edgora.wire.hashing import merkle_root
 from edgora.wire.ledger import Header
-from edgora.wire.market import Code, Instance, LiveServer, OpenTask, ResultCode
+from edgora.wire.market import Code, LiveServer, OpenTask, ResultCode, RoundInstance
 from edgora.wire.pbft import Commit, Message, PrePrepare, TrafficClass, decode_message, encode_message
 from edgora.wire.units import Fuel, Millis, ModuleDigest, Octets
 
@@ -105,7 +105,7 @@ def test_nothing_else_is_touched_and_an_honest_node_says_what_it_means() -> None
 
 
 @st.composite
-def instances(draw: st.DrawFn) -> Instance:
+def instances(draw: st.DrawFn) -> RoundInstance:
     servers = tuple(
         LiveServer(
             i,
@@ -135,11 +135,11 @@ def instances(draw: st.DrawFn) -> Instance:
         )
         for n in range(draw(st.integers(1, 4)))
     )
-    return Instance(3, 1_000, 500, tasks, servers)
+    return RoundInstance(3, 1_000, 500, tasks, servers)
 
 
 @given(instances(), st.integers(0, 9))
-def test_every_false_plan_is_refused_for_what_it_is(instance: Instance, own: int) -> None:
+def test_every_false_plan_is_refused_for_what_it_is(instance: RoundInstance, own: int) -> None:
     table, digest = round_table(instance), instance_digest(instance)
     worth = greedy(table).value
     codes = []
@@ -156,10 +156,10 @@ def test_every_false_plan_is_refused_for_what_it_is(instance: Instance, own: int
 
 @dataclass
 class Honest:
-    outcome: Outcome
+    outcome: RunResult
     slots: int = 2
 
-    async def run(self, _: Job) -> Outcome:
+    async def run(self, _: Job) -> RunResult:
         return self.outcome
 
 
@@ -170,16 +170,16 @@ def job() -> Job:
 
 @pytest.mark.parametrize(("output", "false"), [(b"abc", b"ab\x9c"), (b"", b"\x00")])
 async def test_an_output_is_wrong_in_one_octet(output: bytes, false: bytes) -> None:
-    honest = Outcome(ResultCode.OK, output, Fuel(7), Millis(3))
+    honest = RunResult(ResultCode.OK, output, Fuel(7), Millis(3))
     told = await FalsifyingRunner(Honest(honest), lambda: Lie.FALSE_RESULT).run(job())
     assert (told.code, told.output, told.fuel_used) == (ResultCode.OK, false, 7)
 
 
 @pytest.mark.parametrize("lie", [None, Lie.EQUIVOCATE, Lie.FALSE_ALLOCATION])
 async def test_otherwise_results_pass_as_they_are(lie: Lie | None) -> None:
-    good = Outcome(ResultCode.OK, b"abc", Fuel(7), Millis(3))
+    good = RunResult(ResultCode.OK, b"abc", Fuel(7), Millis(3))
     assert await FalsifyingRunner(Honest(good), lambda: lie).run(job()) is good
-    trap = Outcome(ResultCode.TRAP, b"", Fuel(7), Millis(3))
+    trap = RunResult(ResultCode.TRAP, b"", Fuel(7), Millis(3))
     assert await FalsifyingRunner(Honest(trap), lambda: Lie.FALSE_RESULT).run(job()) is trap
 
 

@@ -42,7 +42,7 @@ def test_what_left_the_memory_is_read_changed_and_listed(tmp_path: Path) -> None
     shelf.close()
 
     again = ShelfDb(tmp_path / "shelf")
-    assert again.standing() == b"here"
+    assert again.summary() == b"here"
     assert records(again).peek(b"0") == Task(0, 5)
     assert [number for number, _ in records(again).newest()] == list(range(199, -1, -1))
     assert [number for number, _ in records(again).newest(100, {"state": 5})] == [0]
@@ -90,7 +90,7 @@ def test_a_damaged_file_is_made_anew(tmp_path: Path) -> None:
     path.write_bytes(b"x" * 100 + path.read_bytes()[100:])
 
     again = ShelfDb(path)
-    assert again.standing() is None
+    assert again.summary() is None
     fresh = records(again)
     fresh[b"1"] = Task(1)
     save(fresh, again)

@@ -59,10 +59,10 @@ def test_waiting_is_one_of_a_closed_set() -> None:
 
 def test_figures_are_gauges_by_name() -> None:
     metrics = NodeMetrics()
-    metrics.standing({"round_age_seconds": 1.5, "disk_free_octets": 7})
+    metrics.set_gauges({"round_age_seconds": 1.5, "disk_free_octets": 7})
     assert (lines(metrics)["edgora_round_age_seconds"], lines(metrics)["edgora_disk_free_octets"]) == (1.5, 7)
     with pytest.raises(KeyError):
-        metrics.standing({"nothing_of_the_kind": 1})
+        metrics.set_gauges({"nothing_of_the_kind": 1})
 
 
 def health(now_ms: int, **market: Any) -> Health:

@@ -18,7 +18,7 @@ from edgora.ports.tracing import NO_TRACING, PARENT, Span, Stage, parent_id, spa
 from edgora.telemetry.tracing import STALE_MS, LedgerSpans, TraceSettings, client_span, from_environment, open_tracing
 from edgora.wire.codec import to_u96, to_u128
 from edgora.wire.errors import Refused
-from edgora.wire.market import Instance, Offer, OpenTask, Reason, TaskState
+from edgora.wire.market import Offer, OpenTask, Reason, RoundInstance, TaskState
 from edgora.wire.market_events import (
     Choice,
     RoundClosed,
@@ -90,7 +90,7 @@ def test_the_source_tells_a_task_from_its_first_word_to_its_payment() -> None:
     sink = Sink()
     spans = LedgerSpans(sink, 2, lambda: NOW)
     task = OpenTask(**open_task())
-    instance = Instance(**{**instance_fields(), "round": 7, "tasks": (task,)})
+    instance = RoundInstance(**{**instance_fields(), "round": 7, "tasks": (task,)})
     spans.span(Span(TASK, Stage.STORE, NOW - 900, NOW - 880))
     spans.block([(NOW - 800, opened(2)), (NOW - 700, RoundOpened(instance, bytes(32), NOW))])
     choice = Choice(TASK, 3, ())
@@ -119,7 +119,7 @@ def open_task() -> dict[str, Any]:
 
 
 def instance_fields() -> dict[str, Any]:
-    fields: dict[str, Any] = dict.fromkeys(Instance.__struct_fields__, 0)
+    fields: dict[str, Any] = dict.fromkeys(RoundInstance.__struct_fields__, 0)
     return fields | {"servers": ()}
 
 

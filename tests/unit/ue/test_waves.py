@@ -13,7 +13,7 @@ from edgora.client.kernels import order_for_input
 from edgora.ue.plan import Arrival, Fleet, Planning
 from edgora.ue.radio import fades
 from edgora.ue.waves import PlanService, Waves, Works
-from edgora.ue.work import air_bits, draw_work
+from edgora.ue.workload import air_bits, draw_work
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NotFound, Refused, TooMany, Unavailable
 

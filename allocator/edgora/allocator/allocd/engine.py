@@ -17,18 +17,18 @@ from edgora.allocator.allocd.child import Child, Lost
 from edgora.allocator.live import LivePolicy, propose, propose_grants
 from edgora.allocator.policies import live_policy
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
-from edgora.wire.market import Allocation, Instance, LiveServer, OpenTask, Reason
+from edgora.wire.market import Allocation, LiveServer, OpenTask, Reason, RoundInstance
 from edgora.wire.work import GrantsInstance, GrantsPayload
 
 __all__ = ["WARM_UP", "Engine", "ProcessEngine", "ThreadEngine"]
 
-Round = Instance | GrantsInstance
-Outcome = Allocation | GrantsPayload | Reason
+Round = RoundInstance | GrantsInstance
+Proposed = Allocation | GrantsPayload | Reason
 
 _AGAIN_S = 1.0
 """Pause before another try to start a process that did not come up."""
 
-WARM_UP = Instance(
+WARM_UP = RoundInstance(
     round=0,
     now_ms=0,
     slack_ms=0,
@@ -50,7 +50,7 @@ class Engine(Protocol):
         """How long a job has been running, or None if the engine is free. `solve` only when it is free."""
         ...
 
-    async def solve(self, instance: Round, budget_ms: int) -> Outcome:
+    async def solve(self, instance: Round, budget_ms: int) -> Proposed:
         """The policy's plan for a round, or its hash power for a work round, or why there is none.
 
         May be cancelled; raises Unavailable if the computation was lost.
@@ -60,7 +60,7 @@ class Engine(Protocol):
     async def close(self) -> None: ...
 
 
-def _answer(policy: LivePolicy, instance: Round, budget_ms: int, floor_bps: int) -> Outcome:
+def _answer(policy: LivePolicy, instance: Round, budget_ms: int, floor_bps: int) -> Proposed:
     """What the policy proposes, or why it proposes nothing, whatever it does."""
     try:
         if isinstance(instance, GrantsInstance):
@@ -89,11 +89,11 @@ class ThreadEngine:
         since = self._since
         return None if since is None else int((time.monotonic() - since) * 1000.0)
 
-    async def solve(self, instance: Round, budget_ms: int) -> Outcome:
+    async def solve(self, instance: Round, budget_ms: int) -> Proposed:
         loop = asyncio.get_running_loop()
-        answer: asyncio.Future[Outcome] = loop.create_future()
+        answer: asyncio.Future[Proposed] = loop.create_future()
 
-        def deliver(outcome: Outcome) -> None:
+        def deliver(outcome: Proposed) -> None:
             if not answer.done():
                 answer.set_result(outcome)
 
@@ -119,7 +119,7 @@ class ProcessEngine:
         self.policy = policy
         self._seed, self._floor_bps, self._grace_ms = seed, floor_bps, grace_ms
         self._child: Child | None = None
-        self._work: asyncio.Task[Outcome | None] | None = None
+        self._work: asyncio.Task[Proposed | None] | None = None
         self._renewal: asyncio.Task[None] | None = None
         self._since: float | None = time.monotonic()
         self.lost = 0
@@ -138,7 +138,7 @@ class ProcessEngine:
     def busy_ms(self) -> int | None:
         return None if self._since is None else int((time.monotonic() - self._since) * 1000.0)
 
-    async def solve(self, instance: Round, budget_ms: int) -> Outcome:
+    async def solve(self, instance: Round, budget_ms: int) -> Proposed:
         if self._child is None or self._since is not None:
             raise Unavailable(f"the process of policy {self.policy} is not free")
         self._since = time.monotonic()
@@ -157,7 +157,7 @@ class ProcessEngine:
         if self._child is not None:
             await self._child.end()
 
-    async def _ask(self, child: Child, instance: Round, budget_ms: int) -> Outcome | None:
+    async def _ask(self, child: Child, instance: Round, budget_ms: int) -> Proposed | None:
         """The policy's answer; None if the process was lost."""
         try:
             async with asyncio.timeout((budget_ms + self._grace_ms) / 1000.0):
@@ -192,5 +192,5 @@ def _warm(name: str, seed: int, floor_bps: int) -> None:
     propose(WARM_UP, _policy(name, seed), 1.0, floor_bps=floor_bps)
 
 
-def _propose(name: str, seed: int, floor_bps: int, instance: Round, budget_ms: int) -> Outcome:
+def _propose(name: str, seed: int, floor_bps: int, instance: Round, budget_ms: int) -> Proposed:
     return _answer(_policy(name, seed), instance, budget_ms, floor_bps)

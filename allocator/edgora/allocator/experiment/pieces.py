@@ -28,7 +28,20 @@ from edgora.allocator.reproduce.item import machine
 from edgora.ports.workers import HERE, Lost, Workers
 from edgora.wire.errors import EdgoraError, Refused
 
-__all__ = ["MOST", "Cell", "Moment", "Outcome", "Piece", "Plan", "Settings", "Value", "Work", "commit", "key_of", "run"]
+__all__ = [
+    "MOST",
+    "Cell",
+    "Moment",
+    "Piece",
+    "Plan",
+    "Settings",
+    "SweepResult",
+    "Value",
+    "Work",
+    "commit",
+    "key_of",
+    "run",
+]
 
 
 Value = object
@@ -116,7 +129,7 @@ class Moment(NamedTuple):
     """If the pieces that are left take as long as the others did."""
 
 
-class Outcome(NamedTuple):
+class SweepResult(NamedTuple):
     pieces: Sequence[Piece]
     """In the plan's order."""
     failed: Sequence[tuple[Settings, int, str]]
@@ -140,7 +153,7 @@ class _Asked(NamedTuple):
 
 def run(
     work: Work, plan: Plan, out: Path, note: Callable[[Moment], None] = lambda _: None, workers: Workers = HERE
-) -> Outcome:
+) -> SweepResult:
     """Run all pieces that `out` does not hold yet, until Ctrl-C.
 
     Seeds go round, each over all settings: so a run that is cut off has something of everything. The outcome is the same
@@ -179,7 +192,7 @@ def run(
         finished = True
     except KeyboardInterrupt:
         pass
-    return Outcome(
+    return SweepResult(
         [ended[place] for place in sorted(ended)],
         [(points[at], seed, failed[seed, at]) for seed, at in sorted(failed)],
         len(ended) - before,

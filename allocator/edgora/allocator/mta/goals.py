@@ -23,7 +23,7 @@ from edgora.allocator.mta import Table, draw
 from edgora.allocator.mta.solvers.exact import Exact
 from edgora.allocator.mta.solvers.priced import Priced
 from edgora.allocator.solvers import Found, Search
-from edgora.wire.market import Instance, LiveServer, OpenTask
+from edgora.wire.market import LiveServer, OpenTask, RoundInstance
 
 __all__ = ["live_round", "measure"]
 
@@ -153,7 +153,7 @@ def measure(note: Note) -> Iterator[Measured]:
     yield _figure("15 memory 200x20000", what, _printed(_LARGE), "MiB", 600)
 
 
-def live_round(seed: int, servers: int = 64, tasks: int = 256) -> Instance:
+def live_round(seed: int, servers: int = 64, tasks: int = 256) -> RoundInstance:
     """A full round of the market: prices, asks and deadlines spread as a busy fleet's are, and contention."""
     rng, now = np.random.default_rng(seed), 1_800_000_000_000
     live = tuple(
@@ -185,7 +185,7 @@ def live_round(seed: int, servers: int = 64, tasks: int = 256) -> Instance:
         )
         for j in range(tasks)
     )
-    return Instance(seed, now, 500, opened, live)
+    return RoundInstance(seed, now, 500, opened, live)
 
 
 _PLAIN = """

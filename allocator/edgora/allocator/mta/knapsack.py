@@ -17,7 +17,7 @@ import numpy as np
 from edgora.allocator.arrays import Bools, Floats, Ints
 from edgora.allocator.compiled import compiled
 
-__all__ = ["Work", "pack", "workspace"]
+__all__ = ["Work", "Workspace", "pack", "workspace"]
 
 _LOOKS, _QUICK_LOOKS = 300_000, 300
 """Most looks at items in a search: for a bound, and for a plan."""
@@ -31,7 +31,7 @@ _SAME = 1e-12
 """Relative difference up to which two profits are one; bounds are widened by it."""
 
 
-class Work(NamedTuple):
+class Workspace(NamedTuple):
     """The items of a knapsack, which the caller fills in; the answer; and scratch space.
 
     It is used again from call to call.
@@ -48,11 +48,11 @@ class Work(NamedTuple):
     kept: Bools
 
 
-def workspace(items: int, room: float = 0.0) -> Work:
+def workspace(items: int, room: float = 0.0) -> Workspace:
     """Space for knapsacks of up to `items` items, and for rooms up to this where weights are whole."""
     cells = int(max(room, _GRID) if room <= _MOST_ROOM else _GRID) + 2
     count = items + 2
-    return Work(
+    return Workspace(
         np.empty(count, dtype=np.int64),
         np.empty(count),
         np.empty(count),
@@ -64,7 +64,7 @@ def workspace(items: int, room: float = 0.0) -> Work:
 
 
 @compiled
-def pack(count: int, room: float, whole: bool, quick: bool, work: Work) -> Any:
+def pack(count: int, room: float, whole: bool, quick: bool, work: Workspace) -> Any:
     """Solve over the first `count` items of `work`; sets `work.take`. Returns the value and a proven bound.
 
     The two are equal up to rounding if the solution is proven. whole: all weights are whole numbers; quick: a plan is
@@ -145,7 +145,7 @@ def _by_efficiency(order: Ints, p: Floats, w: Floats) -> Ints:
 
 
 @compiled
-def _by_search(count: int, room: float, least: float, most_looks: int, work: Work) -> Any:
+def _by_search(count: int, room: float, least: float, most_looks: int, work: Workspace) -> Any:
     """The greatest profit of free items, if it is above `least`.
 
     Returns the profit, the number of items (-1: none are better than `least`), and whether that is proven.
@@ -192,7 +192,7 @@ def _by_search(count: int, room: float, least: float, most_looks: int, work: Wor
 
 
 @compiled
-def _by_cells(count: int, cells: int, cell: float, least: float, work: Work) -> Any:
+def _by_cells(count: int, cells: int, cell: float, least: float, work: Workspace) -> Any:
     """The same by dynamic programming over the room in cells of this size; weights are rounded up to them."""
     profit, weight, best = work.real[0], work.real[1], work.whole[2]
     now, then = work.real[5], work.real[6]
@@ -218,3 +218,6 @@ def _by_cells(count: int, cells: int, cell: float, least: float, work: Work) -> 
             found += 1
             c -= math.ceil(weight[at] / cell)
     return most, found
+
+
+Work = Workspace  # released name

@@ -29,7 +29,7 @@ from edgora.allocator.arrays import Bools, Floats, Ints
 from edgora.allocator.compiled import compiled
 from edgora.allocator.mta.bundle import Bundle, Models, learn, propose
 from edgora.allocator.mta.core_problem import CoreProblem
-from edgora.allocator.mta.knapsack import Work, pack, workspace
+from edgora.allocator.mta.knapsack import Workspace, pack, workspace
 from edgora.allocator.table import REJECTED
 
 __all__ = ["MOST_TASKS", "Lagrangian", "dive", "evaluate"]
@@ -180,7 +180,7 @@ def _sets(profit: Floats, weight: Floats, room: float, need: float, most: int) -
 
 
 @compiled
-def _items(core: CoreProblem, i: int, u: Floats, work: Work) -> Any:
+def _items(core: CoreProblem, i: int, u: Floats, work: Workspace) -> Any:
     """List what server i would gain by at u as the items of a knapsack. How many there are."""
     value, weight, found = core.value[i], core.weight[i % len(core.weight)], 0
     for j in range(len(u)):
@@ -191,7 +191,7 @@ def _items(core: CoreProblem, i: int, u: Floats, work: Work) -> Any:
 
 
 @compiled
-def evaluate(core: CoreProblem, u: Floats, servers: Floats, taken: Bools, work: Work) -> Any:
+def evaluate(core: CoreProblem, u: Floats, servers: Floats, taken: Bools, work: Workspace) -> Any:
     """L(u); fills each server's part of it and the pairs that attain it."""
     total = 0.0
     taken[:] = False
@@ -209,7 +209,7 @@ def evaluate(core: CoreProblem, u: Floats, servers: Floats, taken: Bools, work: 
 
 @compiled
 def _descend(
-    evaluations: int, target: float, core: CoreProblem, servers: Floats, taken: Bools, work: Work, models: Models
+    evaluations: int, target: float, core: CoreProblem, servers: Floats, taken: Bools, work: Workspace, models: Models
 ) -> Any:
     u, worth = np.empty(taken.shape[1]), np.empty(len(servers))
     for _ in range(evaluations):
@@ -238,7 +238,7 @@ def _losses(
     taken: Bools,
     loss: Floats,
     spare: Floats,
-    work: Work,
+    work: Workspace,
 ) -> None:
     """What server i, whose knapsack brings `best`, loses if it must serve a task, or may not serve one it takes (c,).
 

@@ -45,8 +45,7 @@ _BARRED = 1e300
 _SAFE = 1e-12
 """The bound is widened by this share: more than the rounding of its sums."""
 
-Core = CoreProblem
-"""Released name."""
+Core = CoreProblem  # released name
 
 
 @dataclass(frozen=True, eq=False)

@@ -16,7 +16,7 @@ import numpy as np
 from edgora.allocator.arrays import Bools, Floats, Ints
 from edgora.allocator.compiled import compiled
 from edgora.allocator.mta.core_problem import CoreProblem
-from edgora.allocator.mta.knapsack import Work, pack, workspace
+from edgora.allocator.mta.knapsack import Workspace, pack, workspace
 from edgora.allocator.table import REJECTED
 
 __all__ = ["Candidates", "RuinRecreate", "build", "candidates"]
@@ -87,7 +87,7 @@ def _opportunity(core: CoreProblem, nu: Floats, order: Ints, elsewhere: Floats) 
 
 
 @compiled
-def _fill(i: int, core: CoreProblem, elsewhere: Floats, plan: Ints, work: Work) -> None:
+def _fill(i: int, core: CoreProblem, elsewhere: Floats, plan: Ints, work: Workspace) -> None:
     """Give server i the best knapsack of the tasks that no server has, by what they earn beyond `elsewhere`."""
     value, weight, found = core.value[i], core.weight[i % len(core.weight)], 0
     for j in range(len(value)):
@@ -147,8 +147,7 @@ class RuinRecreate:
         )
 
 
-Rebuilder = RuinRecreate
-"""Released name."""
+Rebuilder = RuinRecreate  # released name
 
 
 @compiled
@@ -188,7 +187,7 @@ def _rounds(
     best: Ints,
     worth: Floats,
     random: np.random.Generator,
-    work: Work,
+    work: Workspace,
 ) -> None:
     value, weights, start, tasks = core.value, core.weight, pairs.start, pairs.tasks
     freed, price = np.empty(_MOST_FREED, np.int64), np.empty(_MOST_FREED)

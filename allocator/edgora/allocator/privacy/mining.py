@@ -3,7 +3,7 @@
 import numpy as np
 
 from edgora.allocator import registry
-from edgora.allocator.mining import Outcome, Seen
+from edgora.allocator.mining import Payoff, Seen
 from edgora.allocator.privacy.model import Instance, State, draw
 from edgora.allocator.privacy.policies import Policy
 from edgora.allocator.privacy.problem import LEARNERS, planned
@@ -32,9 +32,9 @@ class PrivacyMiner:
     def sends(self, seen: Seen) -> bool:
         return bool(self._policy.act(_state(seen)).item())
 
-    def outcome(self, seen: Seen, *, sent: bool) -> Outcome:
+    def outcome(self, seen: Seen, *, sent: bool) -> Payoff:
         found = self._instance.model.slot(_state(seen), np.full((1, 1, 1), sent))
-        return Outcome(
+        return Payoff(
             found.D0.item(),
             found.P.item(),
             found.cost.item(),

@@ -19,7 +19,7 @@ from contextlib import suppress
 from itertools import permutations
 from pathlib import Path
 
-from edgora.deploy.bench_nodes import NodeProcesses
+from edgora.deploy.benchmarks.nodes import NodeProcesses
 from edgora.deploy.scenario import PlannedFault
 from edgora.deploy.supervise import ending, lie_file
 from edgora.deploy.wires import Wires

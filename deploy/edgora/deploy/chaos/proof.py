@@ -11,13 +11,13 @@ from contextlib import ExitStack
 import httpx2
 import msgspec
 
-from edgora.adapters.anvil_chain import AnvilChain
+from edgora.adapters.rpc_chain import RpcChain
 from edgora.adapters.sqlite_store import SqliteReader
 from edgora.client import AsyncClient, Wallet
 from edgora.client.kernels import order_for_kernel
-from edgora.deploy.bench_nodes import NodeProcesses
-from edgora.deploy.ledger_events import TimedEvent, of_kind, read_events
-from edgora.deploy.money import Money, count_money
+from edgora.deploy.benchmarks.nodes import NodeProcesses
+from edgora.deploy.reports.ledger_events import TimedEvent, of_kind, read_events
+from edgora.deploy.reports.money import Money, count_money
 from edgora.ue.records import FleetRun, TaskRecord
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
@@ -81,7 +81,7 @@ async def prove(nodes: NodeProcesses, run: FleetRun) -> Proof:
 
 async def _prove(nodes: NodeProcesses, stores: Mapping[int, SqliteReader], run: FleetRun) -> Proof:
     events, genesis = read_events(*stores.values()), nodes.genesis
-    chain = AnvilChain(nodes.chain_url, genesis.market_address)
+    chain = RpcChain(nodes.chain_url, genesis.market_address)
     try:
         money = await count_money(genesis, events, chain, [bytes.fromhex(a[2:]) for a in run.addresses])
     finally:

@@ -13,11 +13,11 @@ from msgspec.structs import replace
 from rich.console import Console
 
 from edgora.client import Wallet
-from edgora.deploy.bench_nodes import node_processes
+from edgora.deploy.benchmarks.machine import Machine
+from edgora.deploy.benchmarks.nodes import node_processes
 from edgora.deploy.chaos.injury import Injuries
 from edgora.deploy.chaos.proof import Proof, not_paid, prove, until_caught_up
 from edgora.deploy.chaos.schedule import planned, told, written
-from edgora.deploy.machine import Machine
 from edgora.deploy.scenario import Chaos, PlannedFault, Scenario
 from edgora.deploy.wires import Wires
 from edgora.ue.fleet import run_fleet

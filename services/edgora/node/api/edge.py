@@ -14,13 +14,13 @@ from edgora.node.rates import Buckets
 from edgora.node.settings import LimitSettings
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["Admission", "BodyRule", "Buckets", "Edge", "source_of"]
+__all__ = ["BodyRule", "Buckets", "Edge", "RateLimits", "source_of"]
 
 LINGER_S = 10.0
 """How long a refused client may go on sending."""
 
 
-class Admission:
+class RateLimits:
     """How often a client may send requests, and a client or a sender transactions."""
 
     def __init__(self, limits: LimitSettings, clock_s: Callable[[], float]) -> None:

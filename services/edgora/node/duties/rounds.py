@@ -19,7 +19,7 @@ from edgora.ports.bus import Answer, Bus, Proposed, RoundRequest, Skipped, answe
 from edgora.wire.codec import encode
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger import Kind
-from edgora.wire.market import Allocation, Instance, Reason, code_name, refusal_numbers, refusal_sentence
+from edgora.wire.market import Allocation, Reason, RoundInstance, code_name, refusal_numbers, refusal_sentence
 from edgora.wire.market_events import RoundClosed, RoundOpened
 
 __all__ = ["Rounds"]
@@ -39,7 +39,7 @@ class Rounds:
     def __init__(self, member: Member, bus: Bus) -> None:
         self._member, self._bus = member, bus
         self.says = "no round yet"
-        self._opened: asyncio.Queue[Instance] = asyncio.Queue(maxsize=8)
+        self._opened: asyncio.Queue[RoundInstance] = asyncio.Queue(maxsize=8)
         self._sending: set[asyncio.Task[None]] = set()
         self._proposed: tuple[int, set[bytes]] = (0, set())
         """The newest round that we proposed for, and what."""

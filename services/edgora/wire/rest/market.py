@@ -80,7 +80,7 @@ class Allocation:
     tasks: int
     servers: int
     instance: dict[str, Any] | None
-    """wire.market.Instance as JSON; in /v1/allocations/{round} only."""
+    """wire.market.RoundInstance as JSON; in /v1/allocations/{round} only."""
     winner: str | None
     """Policy name; "greedy" is the built-in."""
     winner_validator: int | None

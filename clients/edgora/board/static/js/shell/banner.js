@@ -4,15 +4,15 @@
 // (only when something is wrong, or has just come right again).
 
 import { announce, clock, h, say } from "../dom.js";
-import { Hearing, standingWords } from "../ledger/standing.js";
+import { Hearing, quorumWords } from "../ledger/quorum.js";
 
 const GOOD_NEWS_MS = 8_000; // so long "is back" stays
 const SAYS_IT_ITSELF = new Set(["ledger"]); // views that begin with how consensus stands
 const WORTH_SAYING_MS = 3_000; // a view change or a catch-up shorter than this is consensus's ordinary life
 
-// What is wrong with consensus: a sentence, or null if nothing is. standing: ledger/standing.js; status: the current node's.
-function consensusTrouble(standing, status, now) {
-  if (standing && (!standing.enough || standing.newest.alarm)) return standingWords(standing);
+// What is wrong with consensus: a sentence, or null if nothing is. quorum: ledger/quorum.js; status: the current node's.
+function consensusTrouble(quorum, status, now) {
+  if (quorum && (!quorum.enough || quorum.newest.alarm)) return quorumWords(quorum);
   const waits = status !== null && (status.waiting === "VIEW_CHANGE" || status.waiting === "SYNCING");
   if (!waits || status.waiting_since_ms < WORTH_SAYING_MS) return null;
   return `consensus waits since ${clock(now - status.waiting_since_ms).slice(0, 8)}: ${status.sentence.replace(/; since \d+ ms$/, "")}`;
@@ -49,7 +49,7 @@ export function connectionBanner(platform, mark, banner) {
   });
   platform.on("status", (statuses) => {
     hearing.take(statuses);
-    trouble = consensusTrouble(hearing.standing(statuses), statuses.get(platform.node.index).status, platform.now());
+    trouble = consensusTrouble(hearing.quorum(statuses), statuses.get(platform.node.index).status, platform.now());
     paint();
   });
   paint();

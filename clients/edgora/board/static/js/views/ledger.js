@@ -6,7 +6,7 @@ import { Repeat, askEach } from "../each.js";
 import { mountBlock } from "../ledger/block.js";
 import { BlockList } from "../ledger/blocks.js";
 import { CheckpointTable, EvidenceTable, ViewTable } from "../ledger/records.js";
-import { Hearing, answerWords, heardWords, nodeWords, standingWords } from "../ledger/standing.js";
+import { Hearing, answerWords, heardWords, nodeWords, quorumWords } from "../ledger/quorum.js";
 import { LiveTable } from "../rows.js";
 
 const TICK_MS = 250;
@@ -56,7 +56,7 @@ class Consensus {
   constructor(platform, hearing) {
     this.platform = platform;
     this.hearing = hearing;
-    this.words = h("p", { class: "standing", id: "standing" }, STILL_CONNECTING);
+    this.words = h("p", { class: "quorum", id: "quorum" }, STILL_CONNECTING);
     this.table = new LiveTable("Validators, as the page and the other nodes see them", [
       "Node", "Answers this page", "Heard by the others", { text: "Height", class: "num" }, { text: "View", class: "num" }, "Part in the next block", "What it says",
     ], { class: "voters" });
@@ -71,7 +71,7 @@ class Consensus {
 
   paint() {
     const now = Date.now();
-    const found = this.hearing.standing(this.platform.statuses, now);
+    const found = this.hearing.quorum(this.platform.statuses, now);
     if (found === null) {
       const asked = [...this.platform.statuses.values()];
       const gone = asked.filter(({ ok }) => ok === false);
@@ -80,7 +80,7 @@ class Consensus {
       return;
     }
     this.words.dataset.kind = found.newest.alarm || !found.enough ? "bad" : found.silent.length ? "warn" : "good";
-    const words = standingWords(found);
+    const words = quorumWords(found);
     say(this.words, words);
     const silent = found.silent.map(({ index }) => index).join();
     if (silent !== this.silent) announce(words);

@@ -7,13 +7,13 @@ from edgora.client import Order
 from edgora.client.checks import verify_output
 from edgora.client.kernels import demo_input, order_for_input
 
-__all__ = ["Work", "air_bits", "draw_work"]
+__all__ = ["DrawnTask", "Work", "air_bits", "draw_work"]
 
 _WRAPPING = 2_048
 """Octets that travel with a sealed input or result: keys, offer, header."""
 
 
-class Work(NamedTuple):
+class DrawnTask(NamedTuple):
     kernel: str
     order: Order
     check: Callable[[bytes], bool]
@@ -25,11 +25,14 @@ def air_bits(octets: int) -> float:
     return 8.0 * (_WRAPPING + 4.0 * octets / 3.0)
 
 
-def draw_work(kernel: str, seed: int) -> Work:
+def draw_work(kernel: str, seed: int) -> DrawnTask:
     """A task of this kernel that repeats for a seed."""
     plaintext = demo_input(kernel, seed)
 
     def check(output: bytes) -> bool:
         return verify_output(kernel, plaintext, output)
 
-    return Work(kernel, order_for_input(kernel, plaintext), check)
+    return DrawnTask(kernel, order_for_input(kernel, plaintext), check)
+
+
+Work = DrawnTask  # released name

@@ -18,18 +18,18 @@ from tempfile import TemporaryDirectory
 import msgspec
 from msgspec.structs import replace
 
-from edgora.adapters.anvil_chain import AnvilChain
 from edgora.adapters.contract_chain import interface, signed_transaction
 from edgora.adapters.links import Identity, LinkLimits, Links
 from edgora.adapters.memory_links import MemoryNetwork
+from edgora.adapters.rpc_chain import RpcChain
 from edgora.client import AsyncClient
 from edgora.client.kernels import order_for_kernel
 from edgora.client.wallet import Wallet
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
-from edgora.deploy.bench_load import picture
+from edgora.deploy.benchmarks.load import picture
 from edgora.deploy.embedded import Cluster
-from edgora.deploy.report import percentile
+from edgora.deploy.reports.run import percentile
 from edgora.deploy.scenario import Scenario, load
 from edgora.node.garbage import brief_searches
 from edgora.ports.clock import Clock
@@ -215,7 +215,7 @@ async def _deposit(cluster: Cluster, phones: Sequence[bytes]) -> None:
         await asyncio.gather(*(chain.chain.deposit_for(payer, phone, _DEPOSIT) for phone in phones))
         return
     market = cluster.setup.genesis.market_address
-    remote = AnvilChain(chain.url, market)
+    remote = RpcChain(chain.url, market)
     calls = [interface().call("depositFor", phone) for phone in phones]
     fields = await remote.fields(payer.address, market, calls[0], _DEPOSIT)
     for place, call in enumerate(calls):

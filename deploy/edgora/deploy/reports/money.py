@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from edgora.deploy.ledger_events import TimedEvent, of_kind
+from edgora.deploy.reports.ledger_events import TimedEvent, of_kind
 from edgora.ports.chain import Chain
 from edgora.wire.codec import from_u96
 from edgora.wire.genesis import Genesis

@@ -19,9 +19,9 @@ import msgspec
 
 from edgora.adapters.child_group import Program, own_group
 from edgora.adapters.loopback import free_port
-from edgora.deploy.bench_http import Expected, post
-from edgora.deploy.bench_nodes import processor_ms
-from edgora.deploy.bench_rates import Writes
+from edgora.deploy.benchmarks.load_generator import Expected, post
+from edgora.deploy.benchmarks.nodes import processor_ms
+from edgora.deploy.benchmarks.rates import Writes
 from edgora.wire.errors import Refused, Unavailable
 
 __all__ = ["Etcd", "Puts", "etcd_members"]

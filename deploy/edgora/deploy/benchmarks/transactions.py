@@ -12,9 +12,9 @@ from edgora.client import AsyncClient
 from edgora.client.wallet import Wallet
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
-from edgora.deploy.bench_http import Expected, post
-from edgora.deploy.bench_nodes import NodeProcesses
-from edgora.deploy.bench_rates import Writes
+from edgora.deploy.benchmarks.load_generator import Expected, post
+from edgora.deploy.benchmarks.nodes import NodeProcesses
+from edgora.deploy.benchmarks.rates import Writes
 from edgora.wire.codec import encode
 from edgora.wire.ledger import Kind, SignedTx, Tx
 

@@ -10,12 +10,12 @@ from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
-from edgora.deploy.ledger_events import TimedEvent, of_kind, read_events
-from edgora.deploy.money import Money, count_money
-from edgora.deploy.parts import paper_parts
-from edgora.deploy.plans import PlanLine, WaveLine, plan_lines, wave_lines
-from edgora.deploy.rounds import RoundLine, late_proposals, round_lines
-from edgora.deploy.work import Compared, MinerLine, compared, miner_lines
+from edgora.deploy.reports.ledger_events import TimedEvent, of_kind, read_events
+from edgora.deploy.reports.money import Money, count_money
+from edgora.deploy.reports.papers import paper_parts
+from edgora.deploy.reports.plans import PlanLine, WaveLine, plan_lines, wave_lines
+from edgora.deploy.reports.rounds import RoundLine, late_proposals, round_lines
+from edgora.deploy.reports.work_rounds import Compared, MinerLine, compared, miner_lines
 from edgora.node.duties.pacing import Pace
 from edgora.ports.bus import Skipped
 from edgora.ports.chain import Chain

@@ -15,11 +15,11 @@ import psutil
 from msgspec.structs import replace
 from rich.console import Console
 
-from edgora.deploy.growth_live import Live, live_town
-from edgora.deploy.growth_parts import Growth, allocation, exponent_of, gas
-from edgora.deploy.growth_prices import live_prices, measured, plan, sync_ms
-from edgora.deploy.machine import Machine
-from edgora.deploy.report import percentile
+from edgora.deploy.benchmarks.growth_live import Live, live_town
+from edgora.deploy.benchmarks.growth_parts import Growth, allocation, exponent_of, gas
+from edgora.deploy.benchmarks.growth_prices import live_prices, measured, plan, sync_ms
+from edgora.deploy.benchmarks.machine import Machine
+from edgora.deploy.reports.run import percentile
 from edgora.simulation.processors import Prices
 from edgora.simulation.town import Town
 from edgora.wire.errors import Refused

@@ -20,11 +20,11 @@ from rich.console import Console
 from edgora.client.kernels import demo_input, order_for_input
 from edgora.compute.limits import Limits
 from edgora.compute.sandbox import Sandbox
-from edgora.deploy.bench_nodes import node_processes
+from edgora.deploy.benchmarks.machine import Machine
+from edgora.deploy.benchmarks.nodes import node_processes
 from edgora.deploy.demo import DEMO_SETTINGS, wait_live
 from edgora.deploy.embedded import Cluster
-from edgora.deploy.machine import Machine
-from edgora.deploy.report import Latency, latencies, percentile, read_events
+from edgora.deploy.reports.run import Latency, latencies, percentile, read_events
 from edgora.deploy.scenario import Scenario, load
 from edgora.ports.store import BlockReader
 from edgora.ue.fleet import run_fleet

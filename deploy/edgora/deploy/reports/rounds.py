@@ -8,14 +8,14 @@ import numpy as np
 
 from edgora.allocator.live import LiveRound
 from edgora.allocator.policies import live_policy
-from edgora.deploy.ledger_events import TimedEvent, of_kind
+from edgora.deploy.reports.ledger_events import TimedEvent, of_kind
 from edgora.market.reasons import sentence, skipped_sentence, verdict
 from edgora.ports.bus import Skipped
 from edgora.ports.store import BlockReader
 from edgora.wire.codec import decode, from_u128
 from edgora.wire.errors import Refused
 from edgora.wire.ledger import Kind
-from edgora.wire.market import Allocation, Code, Instance
+from edgora.wire.market import Allocation, Code, RoundInstance
 from edgora.wire.market_events import RoundClosed, RoundOpened
 
 __all__ = ["RoundLine", "late_proposals", "round_lines"]
@@ -47,7 +47,7 @@ class RoundLine(msgspec.Struct, kw_only=True):
     """Which allocators made no proposal, and why."""
 
 
-def _optimum(instance: Instance) -> tuple[int, bool]:
+def _optimum(instance: RoundInstance) -> tuple[int, bool]:
     """The best total value of a round in wei if the policy `exact` proves it, else an upper bound on it."""
     live = LiveRound(instance)
     if not live.wanted.any():

@@ -9,12 +9,12 @@ from contextlib import AsyncExitStack
 import msgspec
 from rich.console import Console
 
-from edgora.deploy.bench_etcd import Puts, etcd_members
-from edgora.deploy.bench_nodes import node_processes
-from edgora.deploy.bench_rates import Rates, Writes, closed_loop, measure_rates
-from edgora.deploy.bench_transactions import UNLIMITED, Senders, Transactions
-from edgora.deploy.causes import sampled, spy_program
-from edgora.deploy.machine import Machine
+from edgora.deploy.benchmarks.etcd import Puts, etcd_members
+from edgora.deploy.benchmarks.machine import Machine
+from edgora.deploy.benchmarks.nodes import node_processes
+from edgora.deploy.benchmarks.profile import sampled, spy_program
+from edgora.deploy.benchmarks.rates import Rates, Writes, closed_loop, measure_rates
+from edgora.deploy.benchmarks.transactions import UNLIMITED, Senders, Transactions
 from edgora.deploy.scenario import load
 from edgora.wire.errors import Refused
 

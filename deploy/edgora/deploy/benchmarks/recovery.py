@@ -13,12 +13,12 @@ from itertools import pairwise
 import msgspec
 from rich.console import Console
 
-from edgora.deploy.bench_etcd import Etcd, Puts, etcd_members
-from edgora.deploy.bench_http import drive
-from edgora.deploy.bench_nodes import NodeProcesses, node_processes
-from edgora.deploy.bench_rates import Writes
-from edgora.deploy.bench_transactions import UNLIMITED, Senders, Transactions
-from edgora.deploy.machine import Machine
+from edgora.deploy.benchmarks.etcd import Etcd, Puts, etcd_members
+from edgora.deploy.benchmarks.load_generator import drive
+from edgora.deploy.benchmarks.machine import Machine
+from edgora.deploy.benchmarks.nodes import NodeProcesses, node_processes
+from edgora.deploy.benchmarks.rates import Writes
+from edgora.deploy.benchmarks.transactions import UNLIMITED, Senders, Transactions
 from edgora.deploy.scenario import load
 from edgora.wire.errors import Refused
 

@@ -15,12 +15,12 @@ from edgora.wire.kernels import names
 from edgora.wire.text import text_of
 from edgora.wire.units import Wei
 
-__all__ = ["Work", "read_input", "read_module", "work_of"]
+__all__ = ["Orders", "orders_of", "read_input", "read_module"]
 
 _PICTURE_KERNELS = ("sobel", "blur")
 
 
-class Work:
+class Orders:
     """One order, or those of a picture's tiles, with the limits that the user gave."""
 
     def __init__(
@@ -66,7 +66,7 @@ class Work:
         )
 
 
-def work_of(
+def orders_of(
     file: Path | None,
     kernel: str | None,
     module: Path | None,
@@ -76,7 +76,7 @@ def work_of(
     deadline: float | None,
     output_octets: int,
     memory_pages: int | None,
-) -> Work:
+) -> Orders:
     """What `edgora submit` and `edgora quote` were given. Raises Refused."""
     if (kernel is None) == (module is None):
         raise Refused("give either --kernel or --module", field="kernel", fix=f"kernels: {', '.join(names())}")
@@ -104,7 +104,7 @@ def work_of(
             memory_pages=memory_pages,
         )
         orders = (order,)
-    return Work(orders, fuel_limit=fuel_limit, max_price=max_price, deadline=deadline)
+    return Orders(orders, fuel_limit=fuel_limit, max_price=max_price, deadline=deadline)
 
 
 def read_input(path: Path, field: str) -> bytes:

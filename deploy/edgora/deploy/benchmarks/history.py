@@ -20,7 +20,7 @@ from rich.console import Console
 from edgora.adapters.shelf_db import ShelfDb
 from edgora.adapters.sqlite_store import SqliteStore
 from edgora.crypto.sign import SigningKey
-from edgora.deploy.machine import Machine
+from edgora.deploy.benchmarks.machine import Machine
 from edgora.ledger.config import genesis_header, params_of
 from edgora.ledger.effects import SnapshotImage
 from edgora.ledger.executor import Executor
@@ -37,7 +37,7 @@ from edgora.wire.ledger import Block, Certificate, Header, Kind, Phase, SignedTx
 from edgora.wire.market import ChainFact, Head
 from edgora.wire.market_events import TaskOpened, TaskSettled
 
-__all__ = ["HistoryResult", "Scribe", "Standing", "bench_history"]
+__all__ = ["Costs", "HistoryResult", "Scribe", "bench_history"]
 
 _UES, _BLOCK_MS = 64, 400
 """Each has a task in every other block."""
@@ -48,7 +48,7 @@ _ASKED = 200
 _DEPOSIT = 10**20
 
 
-class Standing(msgspec.Struct, kw_only=True):
+class Costs(msgspec.Struct, kw_only=True):
     """After so many tasks: processor milliseconds, and sizes."""
 
     tasks: int
@@ -71,7 +71,7 @@ class Standing(msgspec.Struct, kw_only=True):
 
 class HistoryResult(msgspec.Struct, kw_only=True):
     machine: Machine
-    standings: list[Standing]
+    costs: list[Costs]
 
 
 class Scribe:
@@ -226,7 +226,7 @@ def bench_history(tasks: int, progress: Console) -> HistoryResult:
     """Measure after a thousand tasks, after ten times as many, and so on up to `tasks`. Raises Refused for too few."""
     if tasks < _SPAN:
         raise Refused(f"tasks is {tasks}; at least {_SPAN} are needed", field="tasks")
-    found = HistoryResult(machine=Machine.now(), standings=[])
+    found = HistoryResult(machine=Machine.now(), costs=[])
     with (
         brief_searches(),
         tempfile.TemporaryDirectory(prefix="edgora-history-") as name,
@@ -235,7 +235,7 @@ def bench_history(tasks: int, progress: Console) -> HistoryResult:
         powers = [_SPAN * 10**exponent for exponent in range(9)]
         for count in [*(power for power in powers if power < tasks), tasks]:
             _write(scribe, count)
-            found.standings.append(_standing(scribe))
+            found.costs.append(_costs(scribe))
             progress.print(f"bench history: {count:,} of {tasks:,} tasks", highlight=False)
     return found
 
@@ -245,7 +245,7 @@ def _write(scribe: Scribe, settled: int) -> None:
         scribe.advance()
 
 
-def _standing(scribe: Scribe) -> Standing:
+def _costs(scribe: Scribe) -> Costs:
     """Write some more tasks and tell what they cost."""
     scribe.spent.clear()
     before = scribe.settled
@@ -262,7 +262,7 @@ def _standing(scribe: Scribe) -> Standing:
     with scribe.timed("start"):
         scribe.follower = scribe.followed()
         scribe.follower.catch_up()
-    return Standing(
+    return Costs(
         tasks=before,
         execute_ms=round(spent["execute"] / count, 2),
         store_ms=round(spent["store"] / count, 2),

@@ -14,7 +14,7 @@ from edgora.simulation.registry import Registry
 from edgora.wire import pbft
 from edgora.wire.eip712 import Domain
 
-__all__ = ["EPOCH_MS", "GENESIS_ID", "LEDGER_DOMAIN", "Ground"]
+__all__ = ["EPOCH_MS", "GENESIS_ID", "LEDGER_DOMAIN", "Environment"]
 
 EPOCH_MS = 1_800_000_000_000
 """Unix time of virtual time 0."""
@@ -23,7 +23,7 @@ GENESIS_ID = bytes(31) + b"\x07"
 LEDGER_DOMAIN = Domain.ledger(7, GENESIS_ID)
 
 
-class Ground:
+class Environment:
     params: Params
     validators: tuple[bytes, ...]
     reference: Reference

@@ -24,7 +24,7 @@ export class Hearing {
   }
 
   // How consensus stands at this moment; null before any node has answered.
-  standing(statuses, now = Date.now()) {
+  quorum(statuses, now = Date.now()) {
     const witnesses = [...this.#seen].filter(([, { at }]) => now - at <= STALE_MS).map(([index, { status, at }]) => ({ index, status, age: now - at }));
     if (!witnesses.length) return null;
     const newest = witnesses.reduce((best, one) => (one.status.committed_height > best.status.committed_height ? one : best));
@@ -61,8 +61,8 @@ function silence({ index, since_ms }) {
   return since_ms === null ? `node ${index} is silent and was never heard` : `node ${index} is silent since ${clock(since_ms)}`;
 }
 
-// The standing in words, without anything that changes while it stays the same.
-export function standingWords(found) {
+// The quorum in words, without anything that changes while it stays the same.
+export function quorumWords(found) {
   const needed = `${found.quorum} of ${found.validators} votes are needed to commit a block`;
   const silent = found.silent.map(silence).join(", ");
   if (found.newest.alarm) return `Voting has stopped for good: ${found.newest.alarm}`;

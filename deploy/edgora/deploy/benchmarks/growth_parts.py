@@ -11,7 +11,7 @@ from edgora.allocator.live import propose
 from edgora.allocator.policies import live_policy
 from edgora.market import rounds, rules
 from edgora.wire.hashing import keccak
-from edgora.wire.market import Instance, LiveServer, MarketParams, OpenTask
+from edgora.wire.market import LiveServer, MarketParams, OpenTask, RoundInstance
 from edgora.wire.settlement import Line, Payload, Section, ServerRow, fits, payload_gas
 
 __all__ = ["Growth", "allocation", "exponent_of", "gas"]
@@ -46,10 +46,10 @@ def allocation() -> list[Growth]:
     params = MarketParams()
     policy = live_policy(_POLICY)
 
-    def proposed(instance: Instance) -> None:
+    def proposed(instance: RoundInstance) -> None:
         propose(instance, policy, params.solve_ms / 1000, floor_bps=0)
 
-    def own(instance: Instance) -> None:
+    def own(instance: RoundInstance) -> None:
         book = rounds.open_book(instance)
         rules.unbeatable(book.table, book.greedy)
 
@@ -59,7 +59,7 @@ def allocation() -> list[Growth]:
     ]
 
 
-def _timed(what: str, act: Callable[[Instance], None], limit_ms: int, whose: str) -> Growth:
+def _timed(what: str, act: Callable[[RoundInstance], None], limit_ms: int, whose: str) -> Growth:
     points = []
     for tasks, servers in _ROUNDS:
         instance = _round(tasks, servers)
@@ -78,10 +78,10 @@ def _timed(what: str, act: Callable[[Instance], None], limit_ms: int, whose: str
     )
 
 
-def _round(tasks: int, servers: int) -> Instance:
+def _round(tasks: int, servers: int) -> RoundInstance:
     """A round in which the cheaper servers are wanted by all, and have room for a part."""
     rng = Random(tasks)
-    return Instance(
+    return RoundInstance(
         round=1,
         now_ms=0,
         slack_ms=0,

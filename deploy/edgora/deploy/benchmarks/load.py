@@ -24,11 +24,11 @@ from edgora.client.orders import Order
 from edgora.client.wallet import Wallet
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
-from edgora.deploy.bench_nodes import NodeProcesses, node_processes
-from edgora.deploy.causes import sampled, spy_program
-from edgora.deploy.ledger_events import TimedEvent, of_kind, read_events
-from edgora.deploy.machine import Machine, check_us
-from edgora.deploy.report import percentile
+from edgora.deploy.benchmarks.machine import Machine, check_us
+from edgora.deploy.benchmarks.nodes import NodeProcesses, node_processes
+from edgora.deploy.benchmarks.profile import sampled, spy_program
+from edgora.deploy.reports.ledger_events import TimedEvent, of_kind, read_events
+from edgora.deploy.reports.run import percentile
 from edgora.deploy.scenario import load
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.market_events import BatchFrozen, TaskSettled

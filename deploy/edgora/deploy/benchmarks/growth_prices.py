@@ -21,8 +21,8 @@ from edgora.adapters.memory_links import MemoryNetwork
 from edgora.adapters.system_clock import SystemClock
 from edgora.adapters.tls_links import tls_links
 from edgora.crypto.sign import SigningKey, recover
-from edgora.deploy.bench_history import Scribe
-from edgora.deploy.growth_live import SLOTS, Live, consortium
+from edgora.deploy.benchmarks.growth_live import SLOTS, Live, consortium
+from edgora.deploy.benchmarks.history import Scribe
 from edgora.deploy.run_folder import Endpoint, draw_setup
 from edgora.ledger.effects import Effects, Input, Recv
 from edgora.simulation.processors import Prices

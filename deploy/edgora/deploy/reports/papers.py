@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 
 from edgora.allocator import papers
-from edgora.deploy.rounds import RoundLine
-from edgora.deploy.work import MinerLine
+from edgora.deploy.reports.rounds import RoundLine
+from edgora.deploy.reports.work_rounds import MinerLine
 from edgora.ue.parts import fleet_parts
 from edgora.ue.records import FleetRun
 

@@ -11,9 +11,9 @@ from typing import NamedTuple, Protocol
 import msgspec
 from rich.console import Console
 
-from edgora.deploy.bench_http import Expected, drive
-from edgora.deploy.machine import Machine
-from edgora.deploy.report import percentile
+from edgora.deploy.benchmarks.load_generator import Expected, drive
+from edgora.deploy.benchmarks.machine import Machine
+from edgora.deploy.reports.run import percentile
 
 __all__ = ["Rates", "Run", "Writes", "closed_loop", "measure_rates"]
 
