@@ -105,7 +105,6 @@ RENAMED = {
     "edgora.lab.reproduce.privacy": "edgora.allocator.privacy.reproduction",
     "edgora.lab.reproduce.tcr": "edgora.allocator.tcr.reproduction",
     "edgora.lab.sim": "edgora.simulation",
-    "edgora.lab.sim.agreement": "edgora.simulation.reference",
     "edgora.lab.sim.proofs": "edgora.simulation.history",
     "edgora.node.api.node": "edgora.node.api.parameters",
     "edgora.node.duties.holds": "edgora.node.peer_answers",

@@ -16,7 +16,7 @@ from hypothesis import Phase
 from pyrevm import EVM, AccountInfo, BlockEnv, CfgEnv, Env
 
 from chain.certify import Certified, Quorum, certify, quorum_of
-from edgora.adapters.contract_chain import Interface, Log
+from edgora.adapters.contract_abi import Interface, Log
 from edgora.contracts import Artifact, Parameters, initcode, regions, settlement
 from edgora.crypto.sign import SigningKey
 from edgora.wire.eip712 import Domain

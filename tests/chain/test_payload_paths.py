@@ -14,7 +14,7 @@ from hypothesis import HealthCheck, given, settings
 
 from chain.evm_world import HUNTED, LAMBDA_BPS, PHASES, STAKE, Refused, World, hexed, refusal_of
 from chain.market_model import Model
-from edgora.adapters.contract_chain import Interface
+from edgora.adapters.contract_abi import Interface
 from edgora.contracts import build
 from edgora.crypto.sign import SigningKey
 from edgora.wire.hashing import keccak

@@ -76,9 +76,9 @@ class _Commands(Mapping[str, Any]):
 
 @cache
 def _commands_of(module: str) -> Mapping[str, Any]:
-    room = typer.Typer()
-    importlib.import_module(f"edgora.cli.{module}").app_commands(room)
-    return typer.main.get_group(room).commands
+    group = typer.Typer()
+    importlib.import_module(f"edgora.cli.{module}").app_commands(group)
+    return typer.main.get_group(group).commands
 
 
 class _Verbs(TyperGroup):

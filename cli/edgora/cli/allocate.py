@@ -69,10 +69,10 @@ def draw(problem: ProblemName, out: OutFile, seed: Seed = 0, settings: Settings 
     from edgora.allocator.traces import read_trace
 
     files.written_later(out, "--out")
-    room = registry.problem(problem)
+    asked = registry.problem(problem)
     chosen = settings_of(settings)
     places = places_of([read_trace(file) for file in data]) if data else None
-    document = room.dump_instance(registry.draw(room, seed, chosen, places))
+    document = asked.dump_instance(registry.draw(asked, seed, chosen, places))
     if out.suffix.lower() == ".csv":
         from edgora.allocator.tables import write_table
 
@@ -105,14 +105,14 @@ def solve(
     from edgora.allocator import files, registry
 
     papers.find_own()
-    room = registry.problem(problem)
+    asked = registry.problem(problem)
     if time_limit is not None and not (math.isfinite(time_limit) and time_limit > 0.0):
         raise Refused(f"--time-limit is {time_limit}: must be above 0 seconds", field="--time-limit")
     chosen = settings_of(settings)
     if trace is not None:
         chosen["trace"] = str(trace)
     policy = registry.policy(problem, solver, seed=seed, settings=chosen)  # a wrong name fails before a file is read
-    parsed = room.load_instance(_read(instance, "--instance"))
+    parsed = asked.load_instance(_read(instance, "--instance"))
     with interruptible(stoppable=policy.stoppable) as stop, files.replaced(files.written_later(out, "--out")) as file:
         solution = registry.solve(
             problem,
@@ -124,7 +124,7 @@ def solve(
             stopped=stop.is_set,
             report=_reporter(),
         )
-        file.write(room.dump_solution(solution))
+        file.write(asked.dump_solution(solution))
     told = {key: value for key, value in msgspec.to_builtins(solution).items() if not isinstance(value, list)}
     worth = "breaks a constraint" if told["objective"] is None else f"objective {told['objective']:.6f}"
     bound = "" if told["bound"] is None else f", bound {told['bound']:.6f}"
@@ -140,9 +140,9 @@ def score(
     """Recompute a solution's objective, every constraint's slack and every claim; exit 1 if something does not hold."""
     from edgora.allocator import registry
 
-    room = registry.problem(problem)
-    parsed = room.load_instance(_read(instance, "--instance"))
-    judged = room.score(parsed, room.load_solution(_read(solution, "--solution"), parsed))
+    asked = registry.problem(problem)
+    parsed = asked.load_instance(_read(instance, "--instance"))
+    judged = asked.score(parsed, asked.load_solution(_read(solution, "--solution"), parsed))
     worth = "not feasible" if judged.objective is None else f"feasible, objective {judged.objective:.6f}"
     said = [f"{judged.solver}: {worth}"]
     for constraint, slacks in judged.slack.items():

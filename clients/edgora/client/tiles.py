@@ -9,7 +9,8 @@ from collections.abc import Iterator, Sequence
 import msgspec
 
 from edgora.client.images import MAX_PICTURE, MAX_SAMPLES, Raster, Strips
-from edgora.client.kernels import Options, numbers, order_for_raster
+from edgora.client.kernel_inputs import Options, numbers
+from edgora.client.kernels import order_for_raster
 from edgora.client.orders import Order
 from edgora.client.proofs import Strip
 from edgora.wire.errors import TooLarge

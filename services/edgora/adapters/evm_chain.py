@@ -16,7 +16,8 @@ from eth.vm.spoof import SpoofTransaction
 from eth_tester.backends.pyevm.main import PyEVMBackend
 from eth_utils.exceptions import ValidationError as EvmRefused
 
-from edgora.adapters.contract_chain import ContractChain, Log, interface, signed_transaction
+from edgora.adapters.contract_abi import Log, interface
+from edgora.adapters.contract_chain import ContractChain, signed_transaction
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import ChainBlock, Mined
 from edgora.wire.errors import Refused, RuleRefused

@@ -13,7 +13,7 @@ from typing import Any, cast
 
 import httpx2
 
-from edgora.adapters.contract_chain import interface
+from edgora.adapters.contract_abi import interface
 from edgora.adapters.reach import server_of
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
 

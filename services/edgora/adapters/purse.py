@@ -13,7 +13,8 @@ from typing import Any, NamedTuple, cast
 
 import msgspec
 
-from edgora.adapters.contract_chain import Log, interface, signed_fields
+from edgora.adapters.contract_abi import Log, interface
+from edgora.adapters.contract_chain import signed_fields
 from edgora.adapters.durable import write_file
 from edgora.adapters.json_rpc import NonceTaken, Underpriced
 from edgora.adapters.rpc_chain import RpcChain

@@ -10,7 +10,8 @@ from statistics import median_low
 from typing import Any
 
 from edgora.adapters.background import Background
-from edgora.adapters.contract_chain import ContractChain, Log, interface
+from edgora.adapters.contract_abi import Log, interface
+from edgora.adapters.contract_chain import ContractChain
 from edgora.adapters.json_rpc import Behind, JsonRpc, NonceTaken
 from edgora.adapters.sending import BLOCK_S, Fields, Sending, call_of
 from edgora.crypto.sign import SigningKey

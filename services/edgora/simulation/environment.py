@@ -6,10 +6,11 @@ import random
 from collections.abc import Callable
 
 from edgora.ledger.config import Params
+from edgora.simulation.agreement import Agreement
 from edgora.simulation.host import Host
 from edgora.simulation.network import Network
 from edgora.simulation.options import Options
-from edgora.simulation.reference import Agreement, Reference
+from edgora.simulation.reference import Reference
 from edgora.simulation.registry import Registry
 from edgora.wire import pbft
 from edgora.wire.eip712 import Domain

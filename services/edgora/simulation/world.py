@@ -14,6 +14,7 @@ import msgspec
 
 from edgora.ledger.config import LedgerConfig, Params, genesis_header
 from edgora.ledger.effects import Effects, Executed, Send, SnapshotImage
+from edgora.simulation.agreement import Agreement
 from edgora.simulation.byzantine import Byzantine
 from edgora.simulation.conduct import Conduct, Frontier
 from edgora.simulation.environment import EPOCH_MS, GENESIS_ID, LEDGER_DOMAIN, Environment
@@ -32,7 +33,7 @@ from edgora.simulation.membership import Membership
 from edgora.simulation.misfortunes import Misfortunes
 from edgora.simulation.options import Options
 from edgora.simulation.post import Post
-from edgora.simulation.reference import Agreement, Reference
+from edgora.simulation.reference import Reference
 from edgora.simulation.registry import Registry, Signer, StubRegistry
 from edgora.simulation.violation import Violation
 from edgora.wire.ledger import Upgrade

@@ -1,4 +1,4 @@
-"""Extras: libraries that some parts need and a device does not. Every room may name the command that adds one."""
+"""Extras: libraries that some parts need and a device does not. Every package may name the command that adds one."""
 
 import importlib.util
 import shlex

@@ -3,7 +3,7 @@ import subprocess
 import sys
 
 CALL = """
-from edgora.adapters.contract_chain import Interface
+from edgora.adapters.contract_abi import Interface
 inputs = [{"name": "to", "type": "address"}, {"name": "value", "type": "uint256"}]
 print(Interface([{"type": "function", "name": "transfer", "inputs": inputs}]).call("transfer", bytes(20), 7).hex())
 """

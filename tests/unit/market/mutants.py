@@ -29,7 +29,7 @@ MUTANTS = {
     "value unchecked": Edit("edgora.market.rules", "require(value == from_u128(allocation.value), ", "require(True, "),
     "greedy floor off": Edit("edgora.market.rules", "if value * BASIS_POINTS < floor_bps * greedy_value:", "if False:"),
     "late paid": Edit("edgora.market.audit", "in_time = result.done_ms <= task.offer.deadline_ms", "in_time = True"),
-    "audit minority paid": Edit("edgora.market.audit", "if len(agreeing) > core.f:", "if len(agreeing) >= 1:"),
+    "audit minority paid": Edit("edgora.market.verdicts", "if len(agreeing) > core.f:", "if len(agreeing) >= 1:"),
     "reserved not freed": Edit(
         "edgora.market.lifecycle", "reserved=account.reserved - gas.reserve(core, offer)", "reserved=account.reserved"
     ),

@@ -262,7 +262,7 @@ async def test_only_our_user_may_open_the_socket_and_a_dead_one_is_replaced(halv
 
 
 async def test_nobody_there_is_unavailable(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("edgora.node.consensus_link._CONNECT_S", 0.05)
+    monkeypatch.setattr("edgora.node.consensus_link.api_end._CONNECT_S", 0.05)
     link = await SocketConsensus.open(tmp_path / "missing.sock")
     with pytest.raises(Unavailable, match=r"missing\.sock"):
         await link.status()

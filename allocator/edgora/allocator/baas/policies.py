@@ -355,7 +355,7 @@ LEARNERS = {
     "qlearning": "qlearning",
     **dict.fromkeys(("dqn", "ddqn", "dqn-no-alloc", "dqn-no-select", "ddqn-no-alloc", "ddqn-no-select"), "ddqn"),
 }
-"""Algorithms, and the module of this room that trains each."""
+"""Algorithms, and the module of this package that trains each."""
 
 
 def _learned(algo: str) -> type[Solver]:

@@ -48,21 +48,21 @@ class BaasProblem(TracedProblem):
 
     def search(self, solver: Traced, instance: object, search: Search) -> Found:
         """Decide slot after slot; reputation rolls on. Slots that the clock does not reach stay idle."""
-        room: Instance = self.own(instance)
-        policy, plan = solver.solver.policy(search.seed), _idle(room)
+        own: Instance = self.own(instance)
+        policy, plan = solver.solver.policy(search.seed), _idle(own)
         status: Status = "done"
-        for t, _ in enumerate(_played(room, plan, policy.decide), start=1):
-            if t < room.T and search.over():
+        for t, _ in enumerate(_played(own, plan, policy.decide), start=1):
+            if t < own.T and search.over():
                 status = search.status()
                 break
         bound = None
         if isinstance(solver.solver, ExactSolver) and status == "done":
-            most = optimum if room.T == 1 else slot_bound  # one slot: its optimum; several: what no history can exceed
-            bound = sum(float(most(room.slot(t, room.A, room.B))[0]) for t in range(room.T)) / room.T
-            status = "optimal" if room.T == 1 else "done"
+            most = optimum if own.T == 1 else slot_bound  # one slot: its optimum; several: what no history can exceed
+            bound = sum(float(most(own.slot(t, own.A, own.B))[0]) for t in range(own.T)) / own.T
+            status = "optimal" if own.T == 1 else "done"
         info: dict[str, object] = {}
         if solver.trace is not None:
-            _traced(room, plan, solver.trace)
+            _traced(own, plan, solver.trace)
             info["trace"] = str(solver.trace)
         return Found(plan, bound=bound, status=status, info=info)
 
@@ -72,20 +72,20 @@ class BaasProblem(TracedProblem):
 
     def ask(self, policy: Proposer, instance: object, budget_s: float) -> object:
         """A user's policy: asked for one slot at a time, with the history that it has made."""
-        room: Instance = self.own(instance)
-        if not room.listed:
-            return policy.propose(room, budget_s)
+        own: Instance = self.own(instance)
+        if not own.listed:
+            return policy.propose(own, budget_s)
 
-        plan = _idle(room)
-        for _ in _played(room, plan, Foreign(policy, lambda: budget_s / room.T, room.seed).decide):
+        plan = _idle(own)
+        for _ in _played(own, plan, Foreign(policy, lambda: budget_s / own.T, own.seed).decide):
             pass
         return plan
 
     def foreign(self, answer: object, instance: object) -> Found:
         """What a user's policy answered: `assign` and `request` as attributes or keys, or in a `plan`, and a bound."""
-        room: Instance = self.own(instance)
+        own: Instance = self.own(instance)
         inner, limit = answered(answer)
-        return Found(plan(inner, room), limit)
+        return Found(plan(inner, own), limit)
 
 
 def _idle(instance: Instance) -> Plan:

@@ -33,7 +33,7 @@ DISCOUNTED = (-15.405069, 82.316356)
 
 
 def measure(note: Note) -> Iterator[Measured]:
-    """Every figure of the room."""
+    """Every figure of this paper."""
     yield from planners()
     yield from best_of_environment(note)
     yield from one_miner("afterstate", 10_000, "afterstate at 10,000 slots", 0.90, 5.0, note)

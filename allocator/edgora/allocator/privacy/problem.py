@@ -37,11 +37,11 @@ class PrivacyProblem(TracedProblem):
     instances, solutions = model, solutions
 
     def search(self, solver: Traced, instance: object, search: Search) -> Found:
-        room: Instance = self.own(instance)
-        found: Found = solver.solver.solve(room, search)
+        own: Instance = self.own(instance)
+        found: Found = solver.solver.solve(own, search)
         if solver.trace is None:
             return found
-        trace(planned(found), room, room.seed or 0, room.slots, solver.trace)
+        trace(planned(found), own, own.seed or 0, own.slots, solver.trace)
         return replace(found, info={**found.info, "trace": str(solver.trace)})
 
     def nothing(self, instance: object) -> Found:  # noqa: ARG002  # any instance's
@@ -53,7 +53,7 @@ class PrivacyProblem(TracedProblem):
 
         A mapping or an object may hold it as `policy`. What acts is tried on the first slot.
         """
-        room: Instance = self.own(instance)
+        own: Instance = self.own(instance)
         if isinstance(answer, Found):
             answer = answer.plan
         if isinstance(answer, Plan):
@@ -63,11 +63,11 @@ class PrivacyProblem(TracedProblem):
         elif hasattr(answer, "policy"):
             answer = answer.policy
         if isinstance(answer, Policy):
-            checked(answer, Simulation(room, 1, 0).state)
+            checked(answer, Simulation(own, 1, 0).state)
             return Found(Plan(answer))
-        if room.M == 1:
+        if own.M == 1:
             with suppress(Refused):
-                return Found(Plan(Table.of(answer, room)))
+                return Found(Plan(Table.of(answer, own)))
         detail = "must answer something with act(state), or for one stream a table of chances by D1, D0, g, level"
         raise Refused(detail, field="policy")
 

@@ -1,4 +1,4 @@
-"""How every learner of this room is trained: as an agent on the privacy environment, with a record of its options.
+"""How every learner of this paper is trained: as an agent on the privacy environment, with a record of its options.
 
 An algorithm is one file with two classes: its options, a `Learner`, and what decides and learns, an `Agent`.
 """

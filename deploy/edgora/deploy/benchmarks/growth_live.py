@@ -18,7 +18,8 @@ from tempfile import TemporaryDirectory
 import msgspec
 from msgspec.structs import replace
 
-from edgora.adapters.contract_chain import interface, signed_transaction
+from edgora.adapters.contract_abi import interface
+from edgora.adapters.contract_chain import signed_transaction
 from edgora.adapters.links import Identity, LinkLimits, Links
 from edgora.adapters.memory_links import MemoryNetwork
 from edgora.adapters.rpc_chain import RpcChain

@@ -1,0 +1,67 @@
+"""Outputs of the shipped kernels as files, PNG or JSON, and back."""
+
+import struct
+from typing import Any, Final
+
+import msgspec
+
+from edgora.client.images import MAX_PICTURE, Raster
+from edgora.wire.errors import Refused, WireError
+from edgora.wire.kernels import names
+
+__all__ = ["from_kernel_output", "to_kernel_output"]
+
+_PICTURES: Final = frozenset(("sobel", "blur"))
+_RESULTS: Final[dict[str, dict[str, str]]] = {
+    "hashpuzzle": {"found": "I", "tries": "Q", "nonce": "Q", "digest": "32s"},
+    "nftcheck": {"valid": "B", "metadata_hash": "32s", "leaf": "32s", "root": "32s"},
+    "spin": {"value": "Q"},
+    "cachemiss": {"value": "Q"},
+}
+"""By kernel: the fields of its output in their order, each with its format for `struct`. matmul gives a matrix."""
+
+
+def from_kernel_output(kernel: str, output: bytes) -> tuple[bytes, str]:
+    """A result as the content of a file, and the file's suffix. The output of a program of your own stays as it is.
+
+    Raises WireError if it is no result of that kernel.
+    """
+    if kernel in _PICTURES:
+        return Raster.from_octets(output).to_png(), ".png"
+    if kernel not in names():
+        return output, ".bin"
+    return msgspec.json.format(msgspec.json.encode(_described(kernel, output)), indent=2) + b"\n", ".json"
+
+
+def _described(kernel: str, output: bytes) -> dict[str, object]:
+    try:
+        if kernel == "matmul":
+            m, n = struct.unpack_from("<II", output)
+            flat = struct.unpack(f"<{m * n}d", output[8:])
+            return {"m": m, "n": n, "c": [list(flat[i : i + n]) for i in range(0, m * n, n)]}
+        values = struct.unpack("<" + "".join(_RESULTS[kernel].values()), output)
+    except struct.error:
+        raise WireError(f"{len(output)} octets are no result of {kernel}") from None
+    return {
+        name: value.hex() if isinstance(value, bytes) else bool(value) if name in {"found", "valid"} else value
+        for name, value in zip(_RESULTS[kernel], values, strict=True)
+    }
+
+
+def to_kernel_output(kernel: str, file: bytes) -> bytes:
+    """The output that `from_kernel_output` made this file of. Raises Refused if it is no such file."""
+    if kernel in _PICTURES:
+        return Raster.from_file(file, MAX_PICTURE).to_octets()
+    if kernel not in names():
+        return file
+    try:
+        document = msgspec.json.decode(file, type=dict[str, Any])
+        if kernel == "matmul":
+            flat = [number for row in document["c"] for number in row]
+            return struct.pack(f"<II{len(flat)}d", document["m"], document["n"], *flat)
+        return b"".join(
+            struct.pack(f"<{form}", bytes.fromhex(document[name]) if form == "32s" else int(document[name]))
+            for name, form in _RESULTS[kernel].items()
+        )
+    except (msgspec.DecodeError, KeyError, TypeError, ValueError, struct.error):
+        raise Refused(f"the file is no result of {kernel}", field="output") from None

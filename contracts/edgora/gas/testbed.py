@@ -1,0 +1,137 @@
+"""A contract on anvil for measuring gas: derived keys, registered servers, and block times that we set."""
+
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+
+from edgora.adapters.chain_deploy import deploy_settlement
+from edgora.adapters.chain_region import begin_region
+from edgora.adapters.rpc_chain import RpcChain
+from edgora.crypto.sign import SigningKey
+from edgora.gas.certified import Quorum
+from edgora.gas.profile import causes
+from edgora.ports.chain import Mined
+from edgora.wire.eip712 import Domain
+from edgora.wire.hashing import keccak
+from edgora.wire.region import Parameters, region_address
+from edgora.wire.settlement import Batch, Payload, encode_payload, market_address, payload_hash
+
+__all__ = ["EXIT_DELAY_S", "RECEIPTS", "TIME_S", "Testbed", "deployed", "parameters_of"]
+
+TIME_S = 2_000_000_000
+RECEIPTS = 256
+_LAMBDA_BPS = 1_000
+EXIT_DELAY_S = 7_200
+_STAKE = 10**18
+_GENESIS = keccak(b"edgora gas table")
+_CONSORTIUM_ID = 7
+
+
+@dataclass
+class Testbed:
+    """A contract whose validators are registered as servers, on a chain whose time we set."""
+
+    chain: RpcChain
+    quorum: Quorum
+    domain: Domain
+    chain_id: int
+    relayer: SigningKey
+    deploy_gas: int = 0
+    register_gas: list[int] = field(default_factory=list)
+    """The first server also opens the counters' word."""
+    now_s: int = TIME_S
+    table: dict[str, int] = field(default_factory=dict)
+    profile: dict[str, dict[str, int]] | None = None
+    """By measurement: gas by cause. None if nobody asked for it."""
+
+    async def note(self, name: str, mined: Mined) -> None:
+        """Keep what a transaction cost, and why."""
+        self.table[name] = mined.gas_used
+        if self.profile is not None:
+            plain = {"disableStack": True, "disableMemory": True, "disableStorage": True}
+            trace = await self.chain.rpc("debug_traceTransaction", "0x" + mined.tx_hash.hex(), plain)
+            self.profile[name] = causes(trace, mined.gas_used)
+
+    async def gas_of(self, number: int) -> int:
+        """Of the one transaction in a block."""
+        block = await self.chain.rpc("eth_getBlockByNumber", hex(number), False)
+        return int(block["gasUsed"], 16)
+
+    async def tick(self, seconds: int = 10) -> None:
+        """Fix the time of the next block."""
+        self.now_s += seconds
+        await self.chain.rpc("evm_setNextBlockTimestamp", self.now_s)
+
+    async def fund(self, address: bytes, wei: int = 10**24) -> None:
+        await self.chain.rpc("anvil_setBalance", "0x" + address.hex(), hex(wei))
+
+    def certified(self, batch_id: int, task_root: bytes, payload: bytes) -> Batch:
+        return Batch(self.chain_id, self.chain.market, batch_id, task_root, payload_hash(payload))
+
+    async def settle(self, payload: Payload, *, links: int = 0) -> Mined:
+        """Certify and settle as batch 1; the receipt is the last but one of 256."""
+        packed, root = encode_payload(payload), keccak(b"edgora gas tasks")
+        proof = self.quorum.settlement(
+            self.certified(1, root, packed), receipts=RECEIPTS, leaf=RECEIPTS - 2, links=links
+        )
+        await self.tick()
+        return await self.chain.settle(self.relayer, 1, root, packed, proof)
+
+    @asynccontextmanager
+    async def untouched(self) -> AsyncIterator[None]:
+        """What happens inside is undone."""
+        snapshot, now = await self.chain.rpc("evm_snapshot"), self.now_s
+        try:
+            yield
+        finally:
+            await self.chain.rpc("evm_revert", snapshot)
+            self.now_s = now
+
+
+def parameters_of(keys: Sequence[SigningKey], genesis: bytes = _GENESIS) -> Parameters:
+    addresses = tuple(key.address for key in keys)
+    return Parameters(addresses, _CONSORTIUM_ID, genesis, _LAMBDA_BPS, EXIT_DELAY_S, _STAKE, 2 * EXIT_DELAY_S)
+
+
+@asynccontextmanager
+async def deployed(url: str, validators: int, *, region: bool = False) -> AsyncIterator[Testbed]:
+    """A contract with so many validators, each with a stake. It is removed from the chain afterwards.
+
+    region: of a shared contract, which the deployer brings.
+    """
+    deployer = SigningKey.derived(f"gas deployer {validators}")
+    keys = tuple(SigningKey.derived(f"gas validator {index}") for index in range(validators))
+    place = market_address(deployer.address)
+    chain = RpcChain(url, region_address(place, parameters_of(keys)) if region else place)
+    chain_id = await chain.chain_id()
+    bench = Testbed(
+        chain=chain,
+        quorum=Quorum(keys, Domain.ledger(_CONSORTIUM_ID, _GENESIS)),
+        domain=Domain.market(chain_id, chain.market, _GENESIS),
+        chain_id=chain_id,
+        relayer=SigningKey.derived("gas relayer"),
+    )
+    try:
+        async with bench.untouched():
+            await _set_up(bench, deployer, region=region)
+            yield bench
+    finally:
+        await chain.close()
+
+
+async def _set_up(bench: Testbed, deployer: SigningKey, *, region: bool) -> None:
+    chain, keys = bench.chain, bench.quorum.keys
+    for key in (deployer, bench.relayer, *keys):
+        await bench.fund(key.address)
+    await bench.tick()
+    parameters = parameters_of(keys)
+    if region:
+        deployment = await begin_region(chain, deployer, market_address(deployer.address), parameters)
+        bench.table["share"] = await bench.gas_of(deployment.block - 1)
+    else:
+        deployment = await deploy_settlement(chain, deployer, *parameters)
+    bench.deploy_gas = await bench.gas_of(deployment.block)
+    for key in keys:
+        await bench.tick()
+        registered = await chain.register(key, key.address, keccak(key.address), _STAKE)
+        bench.register_gas.append(registered.gas_used)

@@ -1,0 +1,80 @@
+"""Who audits a task: the witness that decides whether, and the servers that are drawn (market.md 5)."""
+
+from msgspec.structs import replace
+
+from edgora.market.checks import audit_time_ms
+from edgora.market.core import Execution
+from edgora.market.records import Audit, Auditor, Server, Task
+from edgora.market.rules import pair_weight, run_ms
+from edgora.wire import market_events as events
+from edgora.wire.hashing import keccak
+from edgora.wire.market import ResultCode
+
+__all__ = ["draw_auditors", "number_of", "witness_of"]
+
+_BACK_MS = 60_000
+"""How long a second draw waits for servers that are away, unless `audit_max_ms` is shorter."""
+
+
+def number_of(digest: bytes) -> int:
+    return int.from_bytes(digest, "big")
+
+
+def witness_of(core: Execution, task: Task) -> int | None:
+    """The live server that the offer's id names, neither executor nor source; None if there is none."""
+    live = core.live()
+    if not live:
+        return None
+    first = number_of(keccak(task.offer_id)) % len(live)
+    for place in range(len(live)):
+        server = live[(first + place) % len(live)]
+        if server.id not in {task.executor, task.offer.source}:
+            return server.id
+    return None
+
+
+def _able(core: Execution, task: Task, audit: Audit, seed: bytes) -> list[Server]:
+    """Who can audit the task, beginning with the server that the seed names. The source comes last."""
+    # Since version 2 only live servers count. Otherwise a server whose predecessors have left is drawn most often.
+    servers = core.live() if core.version >= 2 else list(core.state.servers.values())
+    first = number_of(seed) % max(1, len(servers))
+    # Since version 2 auditors without a key may be drawn again.
+    filed = {
+        a.server
+        for a in audit.auditors
+        if a.filing is not None and (core.version < 2 or a.filing.code != ResultCode.NO_KEY)
+    }
+    able = []
+    for server in servers[first:] + servers[:first]:
+        if server.id != task.executor and server.id not in filed and core.is_live(server):
+            fuel, speed = task.offer.fuel_limit, core.as_seller(server).speed
+            if run_ms(fuel, speed) <= audit_time_ms(core, fuel, speed):
+                able.append(server)
+    return sorted(able, key=lambda server: server.id == task.offer.source)
+
+
+def draw_auditors(core: Execution, task: Task, number: int, seed: bytes, witness: int | None) -> None:
+    """Have the first servers that can audit the task do it. number: of the draw, 1 or 2."""
+    audit = task.audit
+    assert audit is not None
+    drawn = []
+    for server in _able(core, task, audit, seed)[: core.params.auditors]:
+        seller = core.as_seller(server)
+        weight = pair_weight(core.as_open(task), seller)
+        lasts_ms = audit_time_ms(core, task.offer.fuel_limit, seller.speed)
+        if number == 2 and core.version >= 2:
+            lasts_ms = max(lasts_ms, _back_ms(core))
+        by_ms = core.now_ms + lasts_ms
+        drawn.append(Auditor(server.id, number, by_ms, weight))
+        core.state.put_server(replace(server, used=server.used + weight))
+    ends = max((a.by_ms for a in drawn), default=core.now_ms + _back_ms(core))
+    core.state.put_task(
+        replace(task, audit=replace(audit, number=number, seed=seed, ends_ms=ends, auditors=(*audit.auditors, *drawn)))
+    )
+    parts = tuple(events.AuditorDrawn(a.server, a.by_ms) for a in drawn)
+    core.emit(events.AuditDrawn(task.offer_id, number, witness, audited=True, auditors=parts))
+
+
+def _back_ms(core: Execution) -> int:
+    """How long to wait for the executor, which has the input's key, or for servers that could audit."""
+    return core.params.audit_max_ms if core.version < 2 else min(core.params.audit_max_ms, _BACK_MS)

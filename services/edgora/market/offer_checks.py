@@ -1,0 +1,161 @@
+"""What an offer must satisfy to become a task: limits, a server that takes it, and money (market.md 3 and 8).
+
+As in `checks`, nothing changes here, and signatures come last.
+"""
+
+from typing import NamedTuple
+
+from edgora.crypto.sign import recover
+from edgora.market import gas
+from edgora.market.core import Execution
+from edgora.market.receipts import MAX_WEI, auditable, by_lock, gwei_down, gwei_up, maximum
+from edgora.market.rules import Refusal, ceil_div, require, run_ms
+from edgora.wire.codec import from_u96
+from edgora.wire.market import (
+    MAX_DEADLINE_MS,
+    MAX_DESIRED_MS,
+    MAX_FUEL,
+    MAX_INPUT,
+    MAX_OPEN,
+    MAX_OPEN_PER_UE,
+    MAX_OUTPUT,
+    MAX_PAGES,
+    Code,
+    LiveServer,
+    Offer,
+    OfferFlag,
+    Stored,
+    TaskPayload,
+    VoucherPart,
+)
+from edgora.wire.settlement import Voucher, lock_key
+
+__all__ = ["CheckedOffer", "task"]
+
+_ALL_FLAGS = int(OfferFlag.AUDITABLE | OfferFlag.BY_LOCK)
+
+
+class CheckedOffer(NamedTuple):
+    offer_id: bytes
+    offer: Offer
+    voucher: VoucherPart | None
+
+
+def task(core: Execution, sender: bytes, payload: TaskPayload) -> CheckedOffer:
+    offer = payload.offer
+    require(sender == offer.ue, Code.WRONG_UE)
+    _limits(core, offer)
+    offer_id = offer.digest(core.market_domain)
+    require(offer_id not in core.state.tasks, Code.OFFER_SEEN)
+    source = core.state.servers.get(offer.source)
+    if source is None or not source.registered:
+        raise Refusal(Code.SOURCE_UNKNOWN, offer.source)
+    require(len(core.state.open) < MAX_OPEN, Code.TASKS_FULL, len(core.state.open))
+    if (mine := core.state.open_of.get(offer.ue, 0)) >= MAX_OPEN_PER_UE:
+        raise Refusal(Code.UE_TASKS_FULL, mine)
+    _settlement_in_time(core)
+    _placeable(core, offer)
+    gas.check_offer(core, offer)
+    if auditable(offer):
+        _auditable(core, offer)
+    if by_lock(offer):
+        _lock(core, offer, offer_id, payload.voucher)
+    else:
+        _voucher(core, offer, payload.voucher)
+    require(
+        recover(Stored(offer_id).digest(core.ledger_domain), payload.stored) == source.signer,
+        Code.STORED_INVALID,
+        offer.source,
+    )
+    if payload.voucher is not None:
+        signed = Voucher(from_u96(payload.voucher.cap), payload.voucher.valid_until_s)
+        require(
+            recover(signed.digest(core.market_domain), payload.voucher.signature) == offer.ue, Code.VOUCHER_SIGNATURE
+        )
+    return CheckedOffer(offer_id, offer, payload.voucher)
+
+
+def _limits(core: Execution, offer: Offer) -> None:
+    require(1 <= offer.fuel_limit <= MAX_FUEL, Code.FUEL_LIMIT, offer.fuel_limit, MAX_FUEL)
+    require(1 <= offer.desired_ms <= MAX_DESIRED_MS, Code.DESIRED_TIME, offer.desired_ms)
+    require(1 <= offer.input_octets <= MAX_INPUT, Code.INPUT_SIZE, offer.input_octets)
+    require(offer.output_octets <= MAX_OUTPUT, Code.OUTPUT_SIZE, offer.output_octets)
+    require(offer.memory_pages <= MAX_PAGES, Code.MEMORY, offer.memory_pages)
+    require(not offer.flags & ~_ALL_FLAGS, Code.FLAGS, offer.flags)
+    if offer.deadline_ms > core.now_ms + MAX_DEADLINE_MS:
+        raise Refusal(Code.DEADLINE_TOO_FAR, offer.deadline_ms, core.now_ms + MAX_DEADLINE_MS)
+    least = core.least_ms(offer.fuel_limit, offer.input_octets, offer.output_octets, offer.source)
+    earliest = core.now_ms + core.params.slack_ms + least
+    if offer.deadline_ms < earliest:  # it would be EXPIRED at once
+        raise Refusal(Code.DEADLINE_TOO_SOON, offer.deadline_ms, earliest)
+
+
+def _settlement_in_time(core: Execution) -> None:
+    oldest = core.state.finals.next_ms()
+    limit = core.params.margin_ms // 2 + core.params.batch_ms
+    if oldest is not None and core.now_ms - oldest > limit:
+        raise Refusal(Code.SETTLEMENT_BEHIND, core.now_ms - oldest)
+
+
+def _placeable(core: Execution, offer: Offer) -> None:
+    """Some live server must take the price and the fuel. If no server is live, the task may wait for one."""
+    sellers = core.sellers()
+    if not sellers:
+        return
+    if all(seller.ask > offer.price for seller in sellers):
+        raise Refusal(Code.PRICE_TOO_LOW, offer.price, _least_price(offer, sellers))
+    largest = max(min(seller.capacity, seller.credit) for seller in sellers)
+    require(offer.fuel_limit <= largest, Code.FUEL_TOO_LARGE, offer.fuel_limit, largest)
+
+
+def _least_price(offer: Offer, sellers: list[LiveServer]) -> int:
+    """The least price at which a server takes the task: its ask, and what the source wants for forwarding the input."""
+    source = next((seller for seller in sellers if seller.id == offer.source), None)
+    if source is None:
+        return min(seller.ask for seller in sellers)
+    forwarding = ceil_div(source.forward * ceil_div(offer.input_octets, 1024), 1000 * offer.fuel_limit)
+    return min(seller.ask + (forwarding if seller is not source else 0) for seller in sellers)
+
+
+def _auditable(core: Execution, offer: Offer) -> None:
+    adverts = (server.advert for server in core.state.servers.values() if not server.leaving)
+    able = sum(a is not None and run_ms(offer.fuel_limit, a.speed) <= core.params.audit_max_ms for a in adverts)
+    require(able > core.f, Code.NOT_AUDITABLE, able, core.f + 1)
+
+
+def _lock(core: Execution, offer: Offer, offer_id: bytes, voucher: VoucherPart | None) -> None:
+    require(voucher is None, Code.VOUCHER_UNEXPECTED)
+    lock = core.state.locks.get(lock_key(offer.ue, offer_id))
+    if lock is None:
+        raise Refusal(Code.LOCK_UNKNOWN)
+    require(lock.wei >= maximum(offer), Code.LOCK_SHORT, gwei_down(lock.wei), gwei_up(maximum(offer)))
+    needed = core.end_ms(offer.deadline_ms) + core.params.margin_ms
+    require(lock.deadline_s * 1000 >= needed, Code.LOCK_DEADLINE, lock.deadline_s, ceil_div(needed, 1000))
+
+
+def _voucher(core: Execution, offer: Offer, voucher: VoucherPart | None) -> None:
+    """Deposit and voucher must cover this task beside all unfinished ones, until it could be paid at the latest."""
+    if voucher is None:
+        raise Refusal(Code.VOUCHER_MISSING)
+    require(core.chain_seen(), Code.CHAIN_NOT_SEEN, core.now_ms - core.chain_seen_ms())
+    account, most = core.state.accounts.get(offer.ue), gas.reserve(core, offer)
+    if account is None:
+        raise Refusal(Code.DEPOSIT_SHORT, 0, gwei_up(most))
+    require(not account.exit_at_s, Code.EXIT_PENDING, account.exit_at_s)
+    needed = account.reserved + most
+    require(account.spent + needed <= MAX_WEI, Code.OVERFLOW)
+    require(account.balance >= needed, Code.DEPOSIT_SHORT, gwei_down(account.balance), gwei_up(needed))
+    cap, until = from_u96(voucher.cap), voucher.valid_until_s
+    kept = account.voucher.valid_until_s if account.voucher is not None and account.unfinished else 0
+    require(
+        cap >= account.spent + needed and until >= kept,
+        Code.VOUCHER_SHORT,
+        gwei_down(cap),
+        until,
+        gwei_up(account.spent + needed),
+        kept,
+    )
+    payable_until = core.end_ms(offer.deadline_ms) + core.params.margin_ms
+    require(until * 1000 >= payable_until, Code.VOUCHER_TOO_EARLY, until, ceil_div(payable_until, 1000))
+    latest = core.now_ms + core.params.exit_delay_s * 1000 - core.params.margin_ms
+    require(until * 1000 <= latest, Code.VOUCHER_TOO_LATE, until, latest // 1000)

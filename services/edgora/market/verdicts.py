@@ -1,0 +1,146 @@
+"""What the filings of auditors come to: a verdict, a second draw, or none (market.md 5). `audit` has the whole course."""
+
+from msgspec.structs import replace
+
+from edgora.market import lifecycle, stakes
+from edgora.market.auditors import draw_auditors
+from edgora.market.checks import AuditFiling
+from edgora.market.core import Execution
+from edgora.market.records import Audit, Filing, Task
+from edgora.wire import market_events as events
+from edgora.wire.hashing import keccak
+from edgora.wire.market import DETERMINISTIC_CODES, Reason, ResultCode, TaskState, audit_digest
+
+__all__ = ["close_auditors", "conclude", "file_audit", "no_verdict"]
+
+
+def file_audit(core: Execution, given: AuditFiling) -> None:
+    task, filed, auditor, result = given.task, given.filing, given.auditor, given.task.result
+    assert result is not None
+    digest = filed.result_digest
+    if given.run_key is not None:
+        # An auditor agrees with the executor only if digest and key are equal, and so do auditors with each other.
+        same = audit_digest(result.filing.result_digest, result.cipher_digest or b"")
+        agrees = (digest, given.run_key) == (same, core.state.proofs[task.offer_id].address)
+        digest = result.filing.result_digest if agrees else keccak(digest + given.run_key)
+    filing = Filing(filed.code, digest, filed.fuel_used)
+    core.emit(events.AuditFiled(task.offer_id, auditor.server, filed.code, digest, filed.fuel_used))
+    task = close_auditors(core, task, {auditor.server}, filing)
+    conclude(core, task)
+
+
+def close_auditors(core: Execution, task: Task, servers: set[int], filing: Filing | None = None) -> Task:
+    """These auditors are done: free their room and keep the filing, if there is one."""
+    audit = task.audit
+    assert audit is not None
+    auditors = []
+    for a in audit.auditors:
+        if a.server in servers and not a.closed:
+            lifecycle.free_room(core, a.server, a.weight)
+            auditors.append(replace(a, filing=filing, closed=True))
+        else:
+            auditors.append(a)
+    task = replace(task, audit=replace(audit, auditors=tuple(auditors)))
+    core.state.put_task(task)
+    return task
+
+
+def conclude(core: Execution, task: Task) -> None:
+    """Reach a verdict if enough filings agree. If they no longer can, draw once more, or end the task."""
+    audit, result, executor = task.audit, task.result, task.executor
+    assert audit is not None
+    assert result is not None
+    assert executor is not None
+    filed = {executor: result.filing} | {a.server: a.filing for a in audit.auditors if a.filing is not None}
+    claims = [(server, filing) for server, filing in filed.items() if filing.code in DETERMINISTIC_CODES]
+    for _, filing in claims:
+        agreeing = [server for server, other in claims if other == filing]
+        if len(agreeing) > core.f:
+            _verdict(core, task, filing, agreeing, [server for server, other in claims if other != filing])
+            return
+    without_key = _without_key(core, audit)
+    if core.version >= 2 and without_key:  # auditors that got a key and contradict the executor count, too
+        without_key += sum(filing != result.filing for _, filing in claims)
+    if without_key > core.f:
+        task = _release_auditors(core, task)
+        lifecycle.lose_dispute(core, executor)
+        fines = stakes.penalties(core, task, executor, ()) if core.version >= 2 else ()
+        lifecycle.reputation(core, task, executor, 4 * task.offer.desired_ms, penalties=fines)
+        lifecycle.end_unpaid(
+            core, task, TaskState.DISPUTED, Reason("NO_KEY", task.offer_id.hex(), (executor, without_key))
+        )
+    elif _draw_is_over(core, audit):
+        if audit.number == 1:
+            draw_auditors(core, task, 2, keccak(audit.seed + core.block_hash), None)
+        else:
+            no_verdict(core, task)
+
+
+def _without_key(core: Execution, audit: Audit) -> int:
+    """How many auditors got no key from the executor. Since version 2 only the second draw counts, once it is over."""
+    if core.version >= 2 and not (audit.number == 2 and _draw_is_over(core, audit)):
+        return 0
+    return sum(
+        a.filing is not None and a.filing.code == ResultCode.NO_KEY
+        for a in audit.auditors
+        if core.version < 2 or a.number == 2
+    )
+
+
+def _draw_is_over(core: Execution, audit: Audit) -> bool:
+    """Whether no filing can come any more. A draw that found nobody lasts as long as an audit may."""
+    drawn = [a for a in audit.auditors if a.number == audit.number]
+    return all(a.closed for a in drawn) and (bool(drawn) or core.now_ms > audit.ends_ms)
+
+
+def _release_auditors(core: Execution, task: Task) -> Task:
+    assert task.audit is not None
+    return close_auditors(core, task, {a.server for a in task.audit.auditors})
+
+
+def no_verdict(core: Execution, task: Task) -> None:
+    executor = task.executor
+    assert executor is not None
+    task = _release_auditors(core, task)
+    lifecycle.reputation(core, task, executor, lifecycle.measured_ms(task))
+    lifecycle.end_unpaid(core, task, TaskState.DISPUTED, Reason("NO_VERDICT", task.offer_id.hex(), (executor,)))
+
+
+def _idle(audit: Audit) -> list[int]:
+    """Auditors that filed nothing in time, or filed that they could not run the task."""
+    last = {auditor.server: auditor for auditor in audit.auditors}
+    answered = (server for server, a in last.items() if a.filing is not None and a.filing.code in DETERMINISTIC_CODES)
+    return sorted({server for server, auditor in last.items() if auditor.closed}.difference(answered))
+
+
+def _verdict(core: Execution, task: Task, filing: Filing, agreeing: list[int], against: list[int]) -> None:
+    executor = task.executor
+    assert executor is not None
+    assert task.audit is not None
+    idle = _idle(task.audit) if core.version >= 2 else []
+    task = _release_auditors(core, task)
+    auditors = sorted(server for server in agreeing if server != executor)
+    penalties = [part for server in sorted(against) for part in stakes.penalties(core, task, server, auditors)]
+    penalties += stakes.price_of_idleness(task, filing.fuel_used, idle)
+    upheld = executor in agreeing
+    for server in sorted(against):
+        lifecycle.lose_dispute(core, server)
+    core.emit(
+        events.Verdict(
+            task.offer_id,
+            upheld,
+            filing.code,
+            filing.result_digest,
+            filing.fuel_used,
+            tuple(sorted(agreeing)),
+            tuple(sorted(against)),
+            tuple(penalties),
+        )
+    )
+    if upheld:
+        lifecycle.finalise(core, task, tuple(penalties))
+        if task.offer_id in core.state.disputes:
+            lifecycle.pay_auditors(core, task, auditors)
+    else:
+        lifecycle.reputation(core, task, executor, 4 * task.offer.desired_ms, penalties=tuple(penalties))
+        lifecycle.end_unpaid(core, task, TaskState.DISPUTED, Reason("LOST_DISPUTE", task.offer_id.hex(), (executor,)))

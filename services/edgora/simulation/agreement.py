@@ -1,0 +1,81 @@
+"""Checks that all correct machines publish the same chain (ledger.md 19: P1, P2, P6, P7).
+
+The first machine that publishes a height says which block is there. All others must have the same block, and the
+receipts and state root that `Reference` computes from it.
+"""
+
+from edgora.crypto.proof import check_certificate
+from edgora.ledger.effects import Executed, SnapshotImage
+from edgora.simulation.host import Host
+from edgora.simulation.reference import Reference
+from edgora.simulation.violation import Violation
+from edgora.wire.ledger import Certificate, Phase
+
+__all__ = ["ROOT_EVERY", "Agreement"]
+
+ROOT_EVERY = 40
+"""The state root is checked after each so many blocks, since that is slow."""
+
+
+class Agreement:
+    def __init__(self, reference: Reference) -> None:
+        self._reference = reference
+        self._hashes: list[bytes] = [bytes(reference.headers[0].struct_hash())]
+        self.certificates: dict[int, Certificate] = {}
+        """A commit certificate by height, if a machine published one."""
+        self.bodies: dict[int, Executed] = {}
+
+    def published(self, host: Host, executed: Executed) -> bool:
+        """A correct machine publishes a block. True if it is the first one at this height."""
+        reference, header = self._reference, executed.block.header
+        height, block_hash = header.height, bytes(header.struct_hash())
+        first = height == reference.height + 1
+        if height > reference.height + 1:
+            raise Violation(
+                "P1", f"replica {host.name} publishes height {height} before {reference.height + 1} is known"
+            )
+        if first:
+            reference.commit(executed.block, executed.state_root)
+            self._hashes.append(block_hash)
+            self.bodies[height] = executed
+            if height % ROOT_EVERY == 0:
+                reference.check_root()
+        if self._hashes[height] != block_hash:
+            raise Violation("P1", f"replica {host.name} commits another block at height {height}")
+        if executed.receipts != reference.receipts[height]:
+            raise Violation(
+                "P6",
+                f"replica {host.name} has other receipts at height {height}: {executed.receipts} "
+                f"where the order gives {reference.receipts[height]}",
+            )
+        if executed.state_root != reference.roots[height]:
+            raise Violation("P2", f"replica {host.name} has another state root after height {height}")
+        if executed.certificate is not None and height not in self.certificates:
+            self._check_certificate(height, block_hash, executed.certificate)
+        host.height = max(host.height, height)
+        return first
+
+    def _check_certificate(self, height: int, block_hash: bytes, certificate: Certificate) -> None:
+        vote = certificate.vote
+        if (vote.phase, vote.height, vote.block_hash) != (Phase.COMMIT, height, block_hash):
+            raise Violation("P7", f"the certificate beside block {height} signs {vote}")
+        validators = self._reference.epochs[vote.epoch]
+        fault = check_certificate(certificate, validators, self._reference.domain, self._reference.recover)
+        if fault is not None:
+            raise Violation("P7", f"the certificate beside block {height}: {fault}")
+        self.certificates[height] = certificate
+
+    def installed(self, host: Host, image: SnapshotImage) -> None:
+        """A correct machine took its state from its peers."""
+        if image.height > self._reference.height or self._hashes[image.height] != image.block_hash:
+            raise Violation("P1", f"replica {host.name} takes the state of an unknown block at height {image.height}")
+        if image.state_root != self._reference.roots[image.height]:
+            raise Violation("P2", f"replica {host.name} takes another state at height {image.height}")
+        host.height = max(host.height, image.height)
+
+    def results_certified(self) -> bool:
+        """Whether certified headers name all results."""
+        reference = self._reference
+        results = next((h for h in range(reference.height, 0, -1) if reference.receipts[h]), 0)
+        top = max(self.certificates, default=0)
+        return results == 0 or reference.headers[top].exec_height >= results
