@@ -219,17 +219,21 @@ async def test_chain_facts_of_a_whole_life(bench: Bench) -> None:
     when = (await chain.account(UE.address)).exit_at_s
     await bench.pass_time(61)
     await chain.transact(RELAYER, "finishExit", UE.address)
-    await chain.transact(UE, "requestExit")
+    await chain.request_exit(UE)
     before = await chain.balance(poor.address)
-    await chain.transact(QUORUM.keys[1], "withdraw", 1, poor.address)
-    assert await chain.balance(poor.address) == before + 2 * rest
+    await chain.withdraw(QUORUM.keys[1], 1, poor.address)
+    await chain.transfer(RELAYER, poor.address, 7)
+    assert await chain.balance(poor.address) == before + 2 * rest + 7
+    assert await chain.server_count() == 4
     await chain.transact(QUORUM.keys[0], "setMeta", 0, keccak(b"meta"))
     members = tuple(Member(address, 3 - i, b"link key %d" % i) for i, address in enumerate(QUORUM.addresses[::-1]))
     handover = Handover(*QUORUM.hand_over(127, QUORUM.addresses[::-1], members_hash(members)), members)
     assert handover.consistent()
     await chain.advance_epoch(RELAYER, handover)
     assert await chain.validators() == QUORUM.addresses[::-1]
-    await chain.transact(QUORUM.keys[3], "unbond", 3)
+    await chain.unbond(QUORUM.keys[3], 3)
+    with pytest.raises(RuleRefused, match="ConsortiumStakeLocked"):
+        await chain.withdraw_stake(QUORUM.keys[3], 3)
     hashes = keccak(b"a"), keccak(b"b")
     votes = [(b, QUORUM.keys[2].sign(Vote(2, 0, 0, 9, b).digest(LEDGER))) for b in hashes]
     await chain.transact(RELAYER, "slash", 2, 0, 0, 9, *votes[0], *votes[1])

@@ -243,3 +243,23 @@ class ContractChain(ABC):
 
     async def burnt(self) -> int:
         return int((await self._read("counters"))[1])
+
+    # ---- released names: today's callers use `transact`
+
+    async def transfer(self, key: SigningKey, to: bytes, wei: int) -> Mined:
+        return await self._send(key, to, b"", wei)
+
+    async def request_exit(self, key: SigningKey) -> Mined:
+        return await self.transact(key, "requestExit")
+
+    async def withdraw(self, key: SigningKey, server: int, to: bytes) -> Mined:
+        return await self.transact(key, "withdraw", server, to)
+
+    async def unbond(self, key: SigningKey, server: int) -> Mined:
+        return await self.transact(key, "unbond", server)
+
+    async def withdraw_stake(self, key: SigningKey, server: int) -> Mined:
+        return await self.transact(key, "withdrawStake", server)
+
+    async def server_count(self) -> int:
+        return int((await self._read("counters"))[0])

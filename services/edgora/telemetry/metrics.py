@@ -166,6 +166,8 @@ class NodeMetrics:
         for name, value in figures.items():
             self._gauges[name].set(value)
 
+    standing = set_gauges  # released name
+
     def status(self, status: ConsensusStatus, *, running: int, streams: int) -> None:
         """Set the gauges of the consensus half. Called before each exposition."""
         for what in _WAITING:

@@ -71,7 +71,7 @@ def test_a_policy_of_the_first_release_decides_as_it_did(tmp_path: Path) -> None
         old[f"{name}.out"] = arrays[f"{name}.1.weight"]
     weights.write(tmp_path / "old.npz", old, {**header, "outputs": 2})
     instance = draw(3)
-    slots = instance.slot(0, instance.A, instance.B)
+    slots = instance.first
     before, after = (load_policy(path).decide(slots) for path in (tmp_path / "old.npz", now))
     assert (before.assign == after.assign).all()
     assert np.allclose(before.request, after.request)

@@ -240,6 +240,11 @@ class Instance:
         rate = None if self.rate is None else self.rate[one]
         return Slots(params=self.params, A=A[None, :], B=B[None, :], rate=rate, **drawn)
 
+    @property
+    def first(self) -> Slots:
+        """Slot 0: what a policy decides when there is only one."""
+        return self.slot(0, self.A, self.B)
+
     def play(self, decide: Callable[[int, Slots], Choice]) -> Iterator[SlotResult]:
         """Play slot after slot, each with the history that the ones before have made."""
         A, B = self.A, self.B
