@@ -202,10 +202,10 @@ def _by_cells(count: int, cells: int, cell: float, least: float, work: Workspace
         row = work.kept[at * cells : (at + 1) * cells]
         then[: min(need, cells)] = now[: min(need, cells)]
         row[: min(need, cells)] = False
-        for c in range(need, cells):
-            grown = now[c - need] + gain
-            row[c] = grown > now[c]
-            then[c] = max(grown, now[c])
+        taken, before, after = row[need:], now[need:], then[need:]  # indices from 0 allow vector instructions
+        for c in range(len(taken)):
+            grown = now[c] + gain
+            taken[c], after[c] = grown > before[c], max(grown, before[c])
         now, then = then, now
     most = now[cells - 1]
     if most <= least:

@@ -10,7 +10,7 @@ A table of up to _WHOLE_PAIRS pairs is priced as it is (`smoothed_dual`). Of a l
    anew.
 
 What remains outside earns nothing, or is added to the bound. So the bound is one for the whole table, and memory beyond
-the table's own grows with servers times core. The table is gone through server by server, in buffers that stay in the
+the table's own grows with servers times core. The table is gone through server by server, because a row stays in the
 processor's cache.
 """
 
@@ -40,8 +40,6 @@ _NEGLIGIBLE = 1e-5
 """Tasks outside the core must join it if together they earn more than this share of the bound."""
 TEPID, _WARM = 4e-3, 1e-3
 """First temperature of the whole core after a sample, and of a core that has grown."""
-_BARRED = 1e300
-"""What an infeasible pair loses: more than any value."""
 _SAFE = 1e-12
 """The bound is widened by this share: more than the rounding of its sums."""
 
@@ -114,14 +112,10 @@ def _densities(table: Table) -> Floats:
 
 def _earnings(table: Table, nu: Floats) -> Floats:
     """What each task would earn on its best server at the prices, negative where it would lose (m,)."""
-    earns, row, barred = np.full(table.m, -np.inf), np.empty(table.m), np.empty(table.m)
-    for i in range(table.n):
-        np.multiply(table.weight if table.shared_weight else table.weight[i], nu[i], out=row)
-        np.subtract(table.value[i], row, out=row)
-        np.multiply(~table.feasible[i], _BARRED, out=barred)
-        row -= barred
-        np.maximum(earns, row, out=earns)
-    earns[earns < -0.5 * _BARRED] = -np.inf
+    earns, weights = np.full(table.m, -np.inf), table.weights()
+    for value, weight, feasible, price in zip(table.value, weights, table.feasible, nu, strict=True):
+        row = value - price * weight
+        np.copyto(earns, row, where=feasible & (row > earns))
     return earns
 
 
@@ -147,10 +141,10 @@ def _unsuited(table: Table, sample: CoreProblem, nu: Floats, room: Floats) -> Fl
     if not len(servers):
         return nu
     nu = nu.copy()
-    nu[servers] = _BARRED
+    nu[servers] = 1e300  # nothing earns there
     elsewhere = np.maximum(_earnings(table, nu), 0.0)
     for i in servers[np.argsort(-table.value[servers].max(axis=1), kind="stable")].tolist():
-        weight = table.weight if table.shared_weight else table.weight[i]
+        weight = table.weights()[i]
         tasks = np.flatnonzero(table.feasible[i] & (table.value[i] > elsewhere))
         gain = (table.value[i, tasks] - elsewhere[tasks]) / weight[tasks]
         order = np.argsort(-gain, kind="stable")

@@ -38,6 +38,8 @@ _FAINT = -20.0
 """A server this many temperatures below a task's best has no share in it."""
 _SLIGHT = 2e-3
 """Shares below this are left out of the Hessian off its diagonal, where they enter squared."""
+_MANY = 0.2
+"""If more than this part of all servers has a share in a task, whole rows of the Hessian are quicker than single entries."""
 
 
 class _Point(NamedTuple):
@@ -160,6 +162,13 @@ def _smoothed(core: CoreProblem, nu: Floats, temperature: float, point: _Point) 
 
 
 @compiled
+def _subtract(row: Floats, times: float, other: Floats) -> None:
+    """Subtract a multiple of the other row. Indices from 0 let the compiler use vector instructions."""
+    for t in range(len(row)):
+        row[t] -= times * other[t]
+
+
+@compiled
 def _derive(core: CoreProblem, temperature: float, point: _Point, gradient: Floats, hessian: Floats) -> None:
     """The smoothed dual's gradient, and the upper half of its Hessian in nu.
 
@@ -170,20 +179,26 @@ def _derive(core: CoreProblem, temperature: float, point: _Point, gradient: Floa
     gradient[:] = core.room
     hessian[:] = 0.0
     for j in range(len(mass)):
-        kept = 0
+        servers, shares, kept = server[j], share[j], 0
         for k in range(listed[j]):
-            i = server[j, k]
-            weight = core.weight[i % len(core.weight), j]
-            part = share[j, k] / mass[j]
+            i = servers[k]
+            weight = core.weight[i if len(core.weight) > 1 else 0, j]
+            part = shares[k] / mass[j]
             gradient[i] -= part * weight
             hessian[i, i] += part * (1.0 - part) * weight * weight
             if part > _SLIGHT:
-                server[j, kept], share[j, kept] = i, part * weight
+                servers[kept], shares[kept] = i, part * weight
                 kept += 1
-        for k in range(kept):
-            row, part = hessian[server[j, k]], share[j, k]
-            for k2 in range(k + 1, kept):
-                row[server[j, k2]] -= part * share[j, k2]
+        if kept > _MANY * n:
+            dense = np.zeros(n)
+            dense[servers[:kept]] = shares[:kept]
+            for i in servers[:kept]:
+                _subtract(hessian[i, i + 1 :], dense[i], dense[i + 1 :])
+        else:
+            for k in range(kept):
+                row, part = hessian[servers[k]], shares[k]
+                for k2 in range(k + 1, kept):
+                    row[servers[k2]] -= part * shares[k2]
     for i in range(n):
         for k in range(i, n):
             hessian[i, k] /= temperature
@@ -193,7 +208,7 @@ def _derive(core: CoreProblem, temperature: float, point: _Point, gradient: Floa
 def _newton(gradient: Floats, hessian: Floats, nu: Floats, reach: Floats, step: Floats) -> Any:
     """The Newton step by Cholesky (upper half, in place), cut to `reach`; returns the slope along it.
 
-    Prices at 0 that would fall stay where they are. Inner loops run along rows, which compilers vectorise.
+    Prices at 0 that would fall stay where they are.
     """
     n = len(nu)
     ridge = 0.0
@@ -216,15 +231,10 @@ def _newton(gradient: Floats, hessian: Floats, nu: Floats, reach: Floats, step: 
         for t in range(k + 1, n):
             pivot[t] /= root
         step[k] /= root
-        done = step[k]
-        for t in range(k + 1, n):
-            step[t] -= pivot[t] * done
+        _subtract(step[k + 1 :], step[k], pivot[k + 1 :])
         for i in range(k + 1, n):
-            part = pivot[i]
-            if part != 0.0:
-                row = hessian[i]
-                for t in range(i, n):
-                    row[t] -= part * pivot[t]
+            if pivot[i] != 0.0:
+                _subtract(hessian[i, i:], pivot[i], pivot[i:])
     for back in range(n):
         i = n - 1 - back
         row = hessian[i]
