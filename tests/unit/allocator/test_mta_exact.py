@@ -1,5 +1,7 @@
 """The mixed-integer program of `exact`: it means the plans of the table."""
 
+import tracemalloc
+
 import highspy
 import numpy as np
 import pytest
@@ -9,6 +11,7 @@ from edgora.allocator.mta import draw
 from edgora.allocator.mta.anytime import Anytime
 from edgora.allocator.mta.solvers import exact
 from edgora.allocator.solvers import Search
+from edgora.allocator.table import Table
 
 
 def test_a_failure_of_the_library_is_told_and_costs_the_proof_alone(
@@ -67,3 +70,17 @@ def test_a_plan_is_a_point_of_the_program_and_worth_as_much() -> None:
         points += bool(((rows >= program.lower) & (rows <= program.upper)).all())
     best = program.start(anytime.plan)
     assert ((program.rows @ best >= program.lower) & (program.rows @ best <= program.upper)).all()
+
+
+def test_the_program_takes_memory_in_proportion_to_its_pairs() -> None:
+    def octets(tasks: int) -> int:
+        value = np.ones((2, tasks))
+        table = Table(value, np.ones(tasks, dtype=np.int64), np.array([99, 99]), value > 0)
+        tracemalloc.start()
+        try:
+            exact._Program(table)
+            return tracemalloc.get_traced_memory()[1]
+        finally:
+            tracemalloc.stop()
+
+    assert octets(12_000) < 5 * octets(3_000)

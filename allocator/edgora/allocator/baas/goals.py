@@ -5,7 +5,6 @@ CPU seconds of the training call.
 """
 
 import tempfile
-import time
 from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
@@ -13,7 +12,7 @@ from pathlib import Path
 from edgora.allocator.baas.learning import LEARNING, SCORE_SEEDS, play, scale
 from edgora.allocator.baas.model import Params
 from edgora.allocator.baas.policies import SOLVERS, Policy, load_policy
-from edgora.allocator.goals.measured import Measured, Note, figure
+from edgora.allocator.goals.measured import Measured, Note, figure, timed
 from edgora.allocator.learn.problem import never, silent
 
 __all__ = ["measure"]
@@ -57,9 +56,7 @@ def _trained(algo: str, slots: int, note: Note) -> tuple[list[Policy], float]:
     policies, times = list[Policy](), list[float]()
     for seed in range(5):
         with tempfile.TemporaryDirectory() as folder:
-            began = time.process_time()
-            LEARNING.train(algo, Path(folder), seed, {"slots": slots}, silent, never)
-            times.append(time.process_time() - began)
+            times.append(timed(LEARNING.train, algo, Path(folder), seed, {"slots": slots}, silent, never)[1])
             policies.append(load_policy(Path(folder) / "policy.npz"))
         note(f"baas {algo} {slots} slots, seed {seed}: {times[-1]:.1f} s CPU")
     return policies, max(times)

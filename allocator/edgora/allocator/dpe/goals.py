@@ -7,8 +7,7 @@ So one solve of another instance goes before.
 Gaps are server gaps: the difference over the optimal server part. "Best known" are the values of dpe.md 4.
 """
 
-import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from itertools import product
 from statistics import mean, median
@@ -21,7 +20,7 @@ from edgora.allocator.compiled import COMPILED
 from edgora.allocator.dpe import Instance, draw
 from edgora.allocator.dpe.continuous import continuous
 from edgora.allocator.dpe.pairs import Pairs
-from edgora.allocator.goals.measured import Measured, Note, figure
+from edgora.allocator.goals.measured import Measured, Note, figure, timed
 
 __all__ = ["measure"]
 
@@ -100,11 +99,11 @@ def _scale() -> Iterator[Measured]:
         goal = f"G4 {size[0]}x{size[1]}"
         instances = _drawn(size, 2)
         fast = [_solve("priced", e, settings={"proof": 0}) for e in instances]
-        room = (known - mean(e.model.user_part for e in instances)) / 100.0
+        percent = (known - mean(e.model.user_part for e in instances)) / 100.0
         below, above = known - mean(s.objective for s in fast), mean(s.bound or np.inf for s in fast) - known
         yield _figure(goal, "mean CPU time, bound included, seeds 0 and 1", _cpu(fast), "s", limit)
-        yield _figure(goal, "gap below the best known, mean", below / room, "%", 0.001)
-        yield _figure(goal, "bound above the best known, mean", above / room, "%", 0.005)
+        yield _figure(goal, "gap below the best known, mean", below / percent, "%", 0.001)
+        yield _figure(goal, "bound above the best known, mean", above / percent, "%", 0.005)
 
 
 _VARIED: Sequence[Mapping[str, object]] = (
@@ -133,19 +132,9 @@ def _continuous() -> Iterator[Measured]:
             times = []
             for e in _drawn(size, 5):
                 pairs, assoc = Pairs.of(e.model, compiled=compiled), e.model.gucaa()
-                times.append(_repeated(partial(continuous, e.model, assoc, pairs)))
+                continuous(e.model, assoc, pairs)  # compiles
+                times.append(median(timed(continuous, e.model, assoc, pairs)[1] for _ in range(40)))
             yield _figure(goal, f"mean CPU time, {form}, 5 instances", mean(times), "s", limit)
-
-
-def _repeated(work: Callable[[], object]) -> float:
-    """Median CPU seconds of 40 runs, after one; what compiles has compiled by then."""
-    work()
-    times = []
-    for _ in range(40):
-        began = time.process_time()
-        work()
-        times.append(time.process_time() - began)
-    return median(times)
 
 
 def _daur() -> Iterator[Measured]:

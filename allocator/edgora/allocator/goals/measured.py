@@ -4,16 +4,17 @@ import os
 import platform
 import time
 from collections.abc import Callable, Iterator, Sequence
-from typing import Literal, assert_never
+from typing import Literal, TypeVar
 
 import msgspec
 
 from edgora.allocator import papers
 
-__all__ = ["PROBLEMS", "GoalsResult", "Measure", "Measured", "Note", "figure", "run_goals"]
+__all__ = ["PROBLEMS", "GoalsResult", "Measure", "Measured", "Note", "figure", "run_goals", "timed"]
 
 PROBLEMS = papers.names()  # released name
 
+T = TypeVar("T")
 Note = Callable[[str], None]
 """Hears one line about what is being measured."""
 
@@ -36,13 +37,7 @@ class Measured(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def holds(self) -> bool:
-        match self.sense:
-            case "<=":
-                return self.value <= self.limit
-            case ">=":
-                return self.value >= self.limit
-            case _:
-                assert_never(self.sense)
+        return self.value <= self.limit if self.sense == "<=" else self.value >= self.limit
 
 
 def figure(
@@ -51,6 +46,12 @@ def figure(
     """A figure that must be at most its limit, or at least."""
     sense: Literal["<=", ">="] = ">=" if least else "<="
     return Measured(problem=problem, goal=goal, what=what, value=float(value), unit=unit, sense=sense, limit=limit)
+
+
+def timed(work: Callable[..., T], *arguments: object) -> tuple[T, float]:
+    """What a call returns, and its CPU seconds."""
+    began = time.process_time()
+    return work(*arguments), time.process_time() - began
 
 
 class GoalsResult(msgspec.Struct, kw_only=True):

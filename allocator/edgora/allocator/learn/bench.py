@@ -4,6 +4,7 @@ A slot is one copy's step, observations included, with actions drawn beforehand.
 short bursts in CPU seconds of this process, one thread: what the code can do, not how busy the machine was.
 """
 
+import importlib
 import time
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -34,8 +35,6 @@ class Speed(msgspec.Struct, frozen=True):
 
 def measure_environments(note: Callable[[str], None], only: str = "") -> Iterator[Speed]:
     """Every case, or those of one environment; the vectorised form in one process."""
-    import importlib
-
     import gymnasium
 
     cases = [case for name in papers.offering("environments") for case in papers.paper(name).environments]

@@ -153,8 +153,7 @@ def _by_search(count: int, room: float, least: float, most_looks: int, work: Wor
     profit, weight, lightest, brought, left = work.real[0], work.real[1], work.real[2], work.real[3], work.real[4]
     best, held = work.whole[2], work.whole[3]
     lightest[count] = math.inf
-    for back in range(count):
-        at = count - 1 - back
+    for at in range(count - 1, -1, -1):
         lightest[at] = min(lightest[at + 1], weight[at])
     most, margin, found = least, _SAME * abs(least), -1
     brought[0], left[0] = 0.0, room
@@ -211,8 +210,7 @@ def _by_cells(count: int, cells: int, cell: float, least: float, work: Workspace
     if most <= least:
         return least, -1
     found, c = 0, cells - 1
-    for back in range(count):
-        at = count - 1 - back
+    for at in range(count - 1, -1, -1):
         if work.kept[at * cells + c]:
             best[found] = at
             found += 1

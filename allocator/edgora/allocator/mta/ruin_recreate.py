@@ -78,8 +78,7 @@ def build(core: CoreProblem, nu: Floats, order: Ints, over: Callable[[], bool] =
 @compiled
 def _opportunity(core: CoreProblem, nu: Floats, order: Ints, elsewhere: Floats) -> None:
     """elsewhere[k, j]: the most that task j would earn at the prices on a server after the k-th, at least 0."""
-    for back in range(len(order) - 1):
-        k = len(order) - 2 - back
+    for k in range(len(order) - 2, -1, -1):
         i = order[k + 1]
         value, weight = core.value[i], core.weight[i % len(core.weight)]
         for j in range(len(value)):
@@ -166,10 +165,7 @@ def _choose(freed: Ints, pairs: Candidates, plan: Ints, random: np.random.Genera
             i = plan[pairs.tasks[low + int(random.random() * (high - low))]]
         if i < 0:
             i = int(random.random() * n)
-        known = False
-        for k in range(count):
-            known = known or freed[k] == i
-        if not known:
+        if i not in freed[:count]:
             freed[count] = i
             count += 1
     return count
@@ -214,8 +210,7 @@ def _rounds(
                     before += value[i, j]
                     taken += 1
             bounds[k + 1] = taken
-        for at in range(taken):
-            plan[held[at]] = -1
+        plan[held[:taken]] = -1
         # Recreate.
         after = 0.0
         for k in range(count):
@@ -251,5 +246,4 @@ def _rounds(
                 if plan[tasks[at]] == i:
                     plan[tasks[at]] = -1
         for k in range(count):
-            for at in range(bounds[k], bounds[k + 1]):
-                plan[held[at]] = freed[k]
+            plan[held[bounds[k] : bounds[k + 1]]] = freed[k]

@@ -199,9 +199,7 @@ def _derive(core: CoreProblem, temperature: float, point: _Point, gradient: Floa
                 row, part = hessian[servers[k]], shares[k]
                 for k2 in range(k + 1, kept):
                     row[servers[k2]] -= part * shares[k2]
-    for i in range(n):
-        for k in range(i, n):
-            hessian[i, k] /= temperature
+    hessian /= temperature
 
 
 @compiled
@@ -235,8 +233,7 @@ def _newton(gradient: Floats, hessian: Floats, nu: Floats, reach: Floats, step: 
         for i in range(k + 1, n):
             if pivot[i] != 0.0:
                 _subtract(hessian[i, i:], pivot[i], pivot[i:])
-    for back in range(n):
-        i = n - 1 - back
+    for i in range(n - 1, -1, -1):
         row = hessian[i]
         total = step[i]
         for t in range(i + 1, n):

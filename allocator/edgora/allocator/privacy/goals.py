@@ -1,15 +1,14 @@
-"""The goals of the privacy room, measured: w_P = 50, M = 2 for several miners, both beta, worst of five training seeds.
+"""The goals of the privacy paper, measured: w_P = 50, M = 2 for several miners, both beta, worst of five training seeds.
 
 One miner is scored by exact evaluation; several play 160,000 miner-slots and more, on draws that they share with
 random, myopic and lookahead. Times are CPU seconds of training alone, imports excluded. Cheap lines come first.
 """
 
-import time
 from collections.abc import Iterator
 from functools import partial
 from itertools import product
 
-from edgora.allocator.goals.measured import Measured, Note, figure
+from edgora.allocator.goals.measured import Measured, Note, figure, timed
 from edgora.allocator.learn.bench import measure_environments
 from edgora.allocator.privacy.evaluation import Played, averaged, decisions, exactly, play, score
 from edgora.allocator.privacy.exact import best_average, miner
@@ -101,11 +100,10 @@ def _reached(learner: str, slots: int, sizes: tuple[int, ...], streams: int, not
         instance = make(N=miners, M=streams, beta=beta)
         low, high = score(instance, EVALUATED)
         for seed in SEEDS:
-            began = time.process_time()
-            policy = solved(learner, instance, {"slots": slots}, seed)
-            cpu_s.append(time.process_time() - began)
+            policy, took = timed(solved, learner, instance, {"slots": slots}, seed)
+            cpu_s.append(took)
             reached.append((averaged(policy, instance, EVALUATED)[0].reward - low) / (high - low))
-            note(f"{learner}, N={miners}, beta {beta:g}, seed {seed}: {reached[-1]:.4f} in {cpu_s[-1]:.1f} s")
+            note(f"{learner}, N={miners}, beta {beta:g}, seed {seed}: {reached[-1]:.4f} in {took:.1f} s")
     return min(reached), max(cpu_s)
 
 

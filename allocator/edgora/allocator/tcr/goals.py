@@ -6,14 +6,14 @@ Times are CPU seconds of one process and one thread, imports excluded; the first
 import dataclasses
 import math
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from statistics import mean, median
 
 import numpy as np
 
 from edgora.allocator import registry
-from edgora.allocator.goals.measured import Measured, Note, figure
+from edgora.allocator.goals.measured import Measured, Note, figure, timed
 from edgora.allocator.solvers import Search
 from edgora.allocator.tcr import Instance, Solution, draw
 from edgora.allocator.tcr.bound import upper_bound
@@ -89,15 +89,6 @@ def _with(instance: Instance, **arrays: object) -> Instance:
     return make(None, instance.params, {**kept, **arrays})
 
 
-def _cpu_s(work: Callable[[], object], times: int) -> list[float]:
-    found = []
-    for _ in range(times):
-        began = time.process_time()
-        work()
-        found.append(time.process_time() - began)
-    return found
-
-
 def _heard(instance: Instance, limit_s: float) -> list[tuple[float, float]]:
     """CPU seconds and value of each improvement of `priced`; CPU time, so that a busy machine does not count."""
     heard: list[tuple[float, float]] = []
@@ -134,7 +125,7 @@ def _model() -> Iterator[Measured]:
     reached = paper.model.terms(local).tcr if local else 0.0
     yield _figure("1", "relative error of the closed form, 6x2", _apart(reached, _LOCAL), "", 1e-6)
     large = draw(0, {"N": 1000, "M": 20, "profile": "paper"})
-    took = median(_cpu_s(partial(local_only, large), 5))
+    took = median(timed(local_only, large)[1] for _ in range(5))
     yield _figure("1", "median CPU time of the closed form, 1000x20", took, "s", 0.1)
 
 
@@ -209,9 +200,8 @@ def _priced(theirs: Mapping[str, Values]) -> Iterator[Measured]:
         fast += sum(worth >= known for worth, known in zip(quick, _DASHF[size], strict=True))
         times = []
         for instance, solution, best in zip(instances, found, _BEST[size], strict=True):
-            began = time.process_time()
-            bound = upper_bound(instance, decision(solution, instance), Search())
-            times.append(time.process_time() - began)
+            bound, cpu_s = timed(upper_bound, instance, decision(solution, instance), Search())
+            times.append(cpu_s)
             gaps.append(math.inf if bound is None else 100.0 * (bound / _worth(solution) - 1.0))
             wrong += bound is not None and bound < max(_worth(solution), best * (1.0 - 1e-6))
         yield _figure(f"7 {name}", "median CPU time of the bound, 5 instances", median(times), "s", extra)
@@ -248,7 +238,7 @@ def _warm() -> Iterator[Measured]:
         before = decision(_solve("priced", instance), instance)
         up = np.random.default_rng(seed).random(instance.gain.shape) < 0.5
         changed = _with(instance, gain=instance.gain * np.where(up, 1.05, 0.95))
-        times += _cpu_s(partial(resettle, changed, before), 3)
+        times += [timed(resettle, changed, before)[1] for _ in range(3)]
         cold = float(settle(changed, before.assoc[None]).value[0])
         errors.append(1.0 - changed.model.terms(resettle(changed, before)).tcr / cold)
     yield _figure("9", "median CPU time of a warm solve", 1e3 * median(times), "ms", 20.0)
@@ -256,10 +246,10 @@ def _warm() -> Iterator[Measured]:
 
 
 def _profiles() -> Iterator[Measured]:
-    room, failed = registry.problem("tcr"), 0
+    problem, failed = registry.problem("tcr"), 0
     for profile in ("paper", "chain"):
         (instance,) = _drawn((6, 2), 1, profile=profile)
-        failed += sum(not room.score(instance, _solve(solver, instance)).holds for solver in room.solvers)
+        failed += sum(not problem.score(instance, _solve(solver, instance)).holds for solver in problem.solvers)
     yield _figure("10", "solvers whose solution of paper or chain does not hold", failed, "solvers", 0)
     errors = [
         _apart(_worth(_solve(solver, instance)), optimum)

@@ -12,7 +12,7 @@ Axes are (.., association, user) or (.., association, server); what an associati
 """
 
 from collections.abc import Callable
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 
@@ -62,9 +62,7 @@ class Points(NamedTuple):
 
     def pick(self, at: int) -> "Points":
         """One of the points."""
-        kind: Any = Points
-        found: Points = kind(*(array[at : at + 1] for array in self))
-        return found
+        return Points._make(array[at : at + 1] for array in self)
 
 
 def decision(instance: Instance, points: Points, at: int) -> Decision:

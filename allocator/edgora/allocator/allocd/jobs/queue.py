@@ -85,6 +85,9 @@ class _Held:
     noted: int = -1
     """The last progress that became an event, in parts of `_FINENESS`."""
 
+    def update(self, **fields: Any) -> None:
+        self.job = msgspec.structs.replace(self.job, **fields)
+
 
 class Jobs:
     """All jobs of one folder. `open` before anything else, `close` at the end."""
@@ -190,9 +193,7 @@ class Jobs:
             fix = "watch it" if held.job.state != "finished" else "its files hold the result; submit a new job"
             raise Conflict(f"job {name} is {held.job.state}: nothing to resume", field="path.id", fix=fix)
         self._admit_to_queue()
-        held.job = msgspec.structs.replace(
-            held.job, queued_ms=self._now_ms(), ended_ms=None, error=None, result=None, progress=None
-        )
+        held.update(queued_ms=self._now_ms(), ended_ms=None, error=None, result=None, progress=None)
         return await self._enqueue(held)
 
     def remove(self, name: str) -> None:
@@ -266,7 +267,7 @@ class Jobs:
 
     async def _run(self, held: _Held) -> None:
         try:
-            held.job = msgspec.structs.replace(held.job, attempts=held.job.attempts + 1, started_ms=self._now_ms())
+            held.update(attempts=held.job.attempts + 1, started_ms=self._now_ms())
             await self._become(held, "running", label(held.job.request))
             await self._become(held, *await self._outcome(held))
         except Exception as error:
@@ -286,9 +287,9 @@ class Jobs:
             why = f"its process ended with {error.detail}" + (f": {complaint}" if complaint else "")
             return held.end if held.stop.is_set() else "interrupted", f"{why}; it can be resumed"
         except EdgoraError as error:
-            held.job = msgspec.structs.replace(held.job, error=problem_of(error))
+            held.update(error=problem_of(error))
             return "failed", error.detail
-        held.job = msgspec.structs.replace(held.job, result=ended.result)
+        held.update(result=ended.result)
         if ended.finished:
             return "finished", _summary(held.job)
         how = "cancelled" if held.end == "cancelled" else "the allocator was stopped"
@@ -333,13 +334,13 @@ class Jobs:
     async def _become(self, held: _Held, state: JobState, why: str) -> None:
         """Change the state: on disk first, then told."""
         ended = self._now_ms() if state in ENDED else None
-        held.job = msgspec.structs.replace(held.job, state=state, why=why, ended_ms=ended)
+        held.update(state=state, why=why, ended_ms=ended)
         held.folder.save(held.job)
         await self._tell(held, state=state, why=why, error=held.job.error)
 
     async def _progress(self, held: _Held, step: Step) -> None:
-        held.job = msgspec.structs.replace(held.job, progress=step)
-        # A search tells each improvement, of which nobody knows how many come: twice as many for each event.
+        held.update(progress=step)
+        # A search has no known length. Its events get rarer: each one stands for twice as many improvements.
         place = step.done * _FINENESS // step.total if step.total else step.done.bit_length()
         if place > held.noted:
             held.noted = place
@@ -351,7 +352,7 @@ class Jobs:
         event = JobEvent(held.job.event + 1, self._now_ms(), kind, **what)
         held.folder.append(event)
         async with held.changed:
-            held.job = msgspec.structs.replace(held.job, event=event.id)
+            held.update(event=event.id)
             held.changed.notify_all()
 
 

@@ -5,13 +5,13 @@ paid once for a size, not once for a network. AAUCO is the first step of DAUR, s
 DAUR's own record.
 """
 
-import time
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
 from edgora.allocator.dpe import Decision, Model, draw
 from edgora.allocator.dpe.problem import DPE
+from edgora.allocator.goals.measured import timed
 from edgora.allocator.reproduce.item import COLORS, SIZES, Cell, Spread, figure, spread  # released here
 from edgora.allocator.solvers import Found, Search
 
@@ -62,10 +62,7 @@ class Run:
 
 def run(name: str, model: Model, **settings: object) -> Run:
     """Run a solver by its name and options; its decision is audited and valued here."""
-    solver = DPE.solver(name, settings)
-    began = time.process_time()
-    found = solver.solve(model, Search())
-    cpu_s = time.process_time() - began
+    found, cpu_s = timed(DPE.solver(name, settings).solve, model, Search())
     plan: Decision = found.plan
     audit = model.audit(plan)
     assert audit.feasible, audit.violations

@@ -4,7 +4,6 @@ fig3: the rank penalty, and what it is worth.
 """
 
 import dataclasses
-import time
 from itertools import product
 
 import numpy as np
@@ -13,6 +12,7 @@ from edgora.allocator.arrays import Floats, Ints
 from edgora.allocator.dpe import Model, draw
 from edgora.allocator.dpe.association import Rank, Rounding, Shares, StepOptions, associate, nominal, rounded
 from edgora.allocator.dpe.reproduction.methods import COLUMNS, Run, ours, rows, run, warm
+from edgora.allocator.goals.measured import timed
 from edgora.allocator.reproduce.item import SIZES, Note, Printed, Reproduction, Rows, Setting, lines, spread
 
 __all__ = ["fig2", "fig3"]
@@ -44,9 +44,7 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
                 if rank == "keep":
                     closed.append(step.rounds.ended == "rank one")
                 for how in ROUNDINGS:
-                    began = time.process_time()
-                    placed = rounded(step.lifted, how, rng)
-                    cpu_s = time.process_time() - began
+                    placed, cpu_s = timed(rounded, step.lifted, how, rng)
                     even = model.average(placed, 0.0, model.gamma0)
                     value = model.dpe(dataclasses.replace(even, phi=step.phi, p=begin.p, fu=model.best_fu))
                     worth[rank, how].append(value)

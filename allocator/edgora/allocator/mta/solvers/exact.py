@@ -76,11 +76,12 @@ class _Program:
         value, weights = table.value[self.servers, self.tasks], table.weights()
         self.scale = _GREATEST / 2.0 ** math.frexp(float(value.max(initial=1.0)))[1]
         self._sums, most = _sums(table, self.servers, self.tasks, value)
-        rows, room = [sp.csr_array(self.tasks == np.unique(self.tasks)[:, None], dtype=np.float64)], []
+        served, row = np.unique(self.tasks, return_inverse=True)
+        rows, room = [sp.eye_array(len(served), format="csr")[:, row]], []
         for i in np.unique(self.servers).tolist():
             mine = np.flatnonzero(self.servers == i)
             weight, limit = _capacity_row(weights[i, self.tasks[mine]], table.room[i])
-            rows.append(sp.csr_array((weight, (np.zeros(len(mine)), mine)), (1, len(value))))
+            rows.append(sp.csr_array((weight, (np.zeros_like(mine), mine)), (1, len(value))))
             room.append(limit)
         limited, equal = sp.vstack(rows), np.zeros(len(most))
         self.rows = sp.block_array([[limited, None], [self._sums, -sp.eye_array(len(most))]], format="csc")
