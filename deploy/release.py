@@ -1,8 +1,8 @@
 """Builds a release: wheel, source archive, bill of materials, manual, chart, images, and the checksums of all files.
 
-Everything is made from the last commit and dated by it, with the tools that constraints.txt pins. So whoever builds a
-commit again, elsewhere and later, gets the same files. Images are the exception: the engine puts the time into every
-layer. images.txt has their digests.
+The build is reproducible: it uses only the last commit, that commit's timestamp, and the tool versions pinned in
+constraints.txt. Images are the exception, because the container engine puts the build time into every layer. images.txt
+lists their digests.
 """
 
 import argparse
@@ -23,9 +23,9 @@ ROOT = Path(__file__).parent.parent
 UV = (sys.executable, "-m", "uv")
 BILL_TOOL = "cyclonedx-bom==7.5.0"
 NOT_FOR_USERS = {"dev", "docs", "references"}
-"""The extras whose packages are no part of what is released."""
+"""The extras that are left out of the bill of materials, because users do not install them."""
 IMAGES = {"genesis": "edgora-node", "allocator": "edgora-allocator", "fleet": "edgora-fleet"}
-"""The service in docker-compose.yml that builds it, and the image."""
+"""Image names, keyed by the service in docker-compose.yml that builds each image."""
 
 
 def run(*command: str | Path, cwd: Path, **environment: str) -> str:
@@ -38,7 +38,7 @@ def run(*command: str | Path, cwd: Path, **environment: str) -> str:
 
 
 def last_commit(folder: Path) -> int:
-    """Lays the files of the last commit into `folder`, and says when it was made."""
+    """Extract the last commit into `folder`/edgora, and return its Unix timestamp."""
     if changed := run("git", "status", "--porcelain", cwd=ROOT):
         print(f"not in the release, because not committed:\n{changed}", file=sys.stderr)
     run("git", "archive", "--output", folder / "commit.tar", "HEAD", cwd=ROOT)
@@ -48,7 +48,7 @@ def last_commit(folder: Path) -> int:
 
 
 def bill_of_materials(source: Path, wheel: Path, version: str) -> dict[str, Any]:
-    """What an installation with all extras brings along, and what the wheel has copied from npm."""
+    """Return a CycloneDX bill of materials: Python dependencies with all user extras, and vendored npm packages."""
     project = tomllib.loads((source / "pyproject.toml").read_text())["project"]
     extras = ",".join(sorted(project["optional-dependencies"].keys() - NOT_FOR_USERS))
     run(*UV, "venv", "--quiet", "--python", sys.executable, "installed", cwd=source)
@@ -71,7 +71,7 @@ def bill_of_materials(source: Path, wheel: Path, version: str) -> dict[str, Any]
 
 
 def pack(folder: Path, top: str, archive: Path, date: int) -> None:
-    """Packs `folder` under the name `top`, so that the archive depends on names, contents and `date` alone."""
+    """Pack `folder` as `top` into a reproducible .tar.gz that depends only on names, contents and `date`."""
 
     def plain(entry: tarfile.TarInfo) -> tarfile.TarInfo:
         entry.mtime, entry.uid, entry.gid, entry.uname, entry.gname = date, 0, 0, "", ""
@@ -87,7 +87,7 @@ def pack(folder: Path, top: str, archive: Path, date: int) -> None:
 
 
 def save_images(source: Path, out: Path, version: str) -> None:
-    """Builds the images, packs them into one archive for `docker load`, and writes their digests down."""
+    """Build the images, save them in one archive for `docker load`, and write their digests to images.txt."""
     names = [f"{image}:{version}" for image in IMAGES.values()]
     for service, image in IMAGES.items():  # one after the other, as in `make images`
         run("docker", "compose", "build", "--quiet", service, cwd=source)
@@ -116,7 +116,7 @@ def engine_answers() -> bool:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--out", type=Path, default=ROOT / "dist", help="a new or empty folder")
+    parser.add_argument("--out", type=Path, default=ROOT / "dist", help="output folder; must be new or empty")
     parser.add_argument("--no-images", action="store_true", help="leave the container images out")
     given = parser.parse_args()
     out: Path = given.out.resolve()

@@ -1,1 +1,1 @@
-"""Whatever puts a platform up: scenarios, run folders, the embedded platform, processes, the demo, benchmarks, reports."""
+"""Starting and running a platform: scenarios, run folders, in-process and multi-process runs, benchmarks, reports."""

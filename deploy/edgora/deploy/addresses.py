@@ -1,4 +1,4 @@
-"""Addresses of members on hosts of their own: what their documents may say, and where their nodes listen."""
+"""Addresses of members that run on separate hosts: checks of member documents, and default listen addresses."""
 
 from collections.abc import Sequence
 from ipaddress import ip_address
@@ -15,24 +15,24 @@ LINKS_PORT = 7000
 
 
 class Listens(NamedTuple):
-    """Where a node listens, as host:port. Without a host it is every address of the machine."""
+    """The listen addresses of a node, each as host:port. An empty host means all addresses of the machine."""
 
     api: str
     links: str
 
 
 LOCAL = Listens("127.0.0.1:8100", f"127.0.0.1:{LINKS_PORT}")
-"""For a node that only this machine reaches."""
+"""The listen addresses of a node that is reachable from this machine only."""
 
 
 def links_beside(url: str) -> str:
-    """host:port of a node's links, at the host of its REST API. Raises Refused if that is no URL."""
+    """Return the default link address: the host of `url` with port 7000. Raises Refused if `url` is not HTTP(S)."""
     host, _ = _host_and_port(url)
     return f"[{host}]:{LINKS_PORT}" if ":" in host else f"{host}:{LINKS_PORT}"
 
 
 def check_links(links: str) -> None:
-    """Raises Refused if these are not host:port."""
+    """Raise Refused unless `links` is a valid host:port. An IPv6 address must be in brackets."""
     if LinkEndpoint.of(links, "links").host.count(":") and not links.startswith("["):
         raise Refused(
             f"{links!r} is ambiguous", field="links", fix="put the IPv6 address into brackets: [ADDRESS]:7000"
@@ -58,7 +58,7 @@ def _is_loopback(host: str) -> bool:
 
 
 def check_together(members: Sequence[MemberDocument]) -> None:
-    """Raises Refused if some of these members name an address that only their own machine reaches."""
+    """Raise Refused if some members, but not all, have a loopback link address: the others could not reach them."""
     hosts = [LinkEndpoint.of(member.links, "links").host for member in members]
     near = [i for i, host in enumerate(hosts) if _is_loopback(host)]
     if near and len(near) < len(hosts):
@@ -70,9 +70,10 @@ def check_together(members: Sequence[MemberDocument]) -> None:
 
 
 def listens(url: str, links: str) -> Listens:
-    """Where a member's node listens, if nothing else is said: at the ports of its document.
+    """Return the default listen addresses of a node, from the REST URL and the link address in its member document.
 
-    Behind https there is a proxy, which finds the node on this machine.
+    If the link address is on loopback, the node listens on exactly these two addresses. Otherwise it listens on their
+    ports on all interfaces. An https URL implies a reverse proxy on the same machine, so REST then stays on loopback.
     """
     host, port = _host_and_port(url)
     if _is_loopback(LinkEndpoint.of(links, "links").host):

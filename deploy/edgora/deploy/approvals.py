@@ -1,6 +1,7 @@
-"""Files what a validator approves of, signed with the key in its node's home. So only who runs the node can approve.
+"""Submits a validator's approval of new rules or new validators, and the voucher that funds the reward pool.
 
-What the consortium pays for publishing batches is signed with the deployer's key.
+An approval is signed with the key in the node's home, so only the node's operator can approve. The voucher, which pays
+the rewards for publishing batches, is signed with the deployer's key.
 """
 
 from pathlib import Path
@@ -32,7 +33,7 @@ _BINARY = {"content-type": "application/msgpack"}
 
 
 def ask(http: httpx2.Client, address: str, kind: type[R], tx: bytes | None = None) -> R:
-    """The resource at this address, or what became of a transaction that is posted there."""
+    """GET `address`, or POST `tx` to it if one is given, and decode the JSON response as `kind`."""
     try:
         answer = http.get(address) if tx is None else http.post(address, content=tx, headers=_BINARY)
     except (httpx2.HTTPError, httpx2.InvalidURL) as error:
@@ -43,21 +44,22 @@ def ask(http: httpx2.Client, address: str, kind: type[R], tx: bytes | None = Non
 
 
 def file_approval(home: Path, approved: Upgrade | NextMembers) -> None:
-    """Order the approval through the home's own node. Raises RuleRefused if the ledger does not take it."""
-    _order(read_endpoint(home).network_url, read_signing_key(home / "signer.key", "home"), Kind.RECONFIG, approved)
+    """Sign the approval and submit it through the node of `home`. Raises RuleRefused if the ledger rejects it."""
+    _submit(read_endpoint(home).network_url, read_signing_key(home / "signer.key", "home"), Kind.RECONFIG, approved)
 
 
 def file_pool(homes: Path, url: str, cap: int) -> None:
-    """Let rewards take so many wei from the deployer's deposit, in all (market.md 11). Raises RuleRefused."""
+    """Allow rewards to draw up to `cap` wei in total from the deployer's deposit (market.md 11). Raises RuleRefused."""
     with httpx2.Client(timeout=TIMEOUT_S) as http:
         info = ask(http, f"{url}/v1/info", rest.Info)
     genesis = Genesis.read(bytes.fromhex(info.genesis[2:]))
     key, until = read_deployer_key(homes, genesis), info.time_ms // 1_000 + POOL_VALID_S
     signature = key.sign(Voucher(cap, until).digest(genesis.market_domain()))
-    _order(url, key, Kind.POOL, VoucherPart(to_u96(cap), until, signature))
+    _submit(url, key, Kind.POOL, VoucherPart(to_u96(cap), until, signature))
 
 
-def _order(url: str, key: SigningKey, kind: Kind, payload: msgspec.Struct) -> None:
+def _submit(url: str, key: SigningKey, kind: Kind, payload: msgspec.Struct) -> None:
+    """Sign a transaction with `key` and submit it to the node at `url`. Raises RuleRefused if it is rejected."""
     with httpx2.Client(timeout=TIMEOUT_S) as http:
         info = ask(http, f"{url}/v1/info", rest.Info)
         account = ask(http, f"{url}/v1/accounts/0x{key.address.hex()}", rest.Account)

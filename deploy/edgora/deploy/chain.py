@@ -1,6 +1,6 @@
-"""The chain of a local run: anvil where it is installed, else an EVM in this process. It is funded and has our contract.
+"""The chain of a local run: starts anvil or an in-process EVM, funds the accounts, and deploys the contract.
 
-Ether for gas comes from the development chain itself. The keys that anvil publishes are not used.
+Ether for gas comes from setting balances on the development chain. Anvil's well-known test keys are not used.
 """
 
 import asyncio
@@ -42,13 +42,13 @@ __all__ = [
 ]
 
 EVM_CHAIN_ID = 131277322940537
-"""What eth-tester's py-evm calls itself."""
+"""The chain id of eth-tester's py-evm."""
 GAS_MONEY = Wei(100 * 10**18)
 FAUCET_MONEY = Wei(10**6 * 10**18)
 
 
 class GasMeter:
-    """Notes the gas of each settlement; every call is passed on to the chain."""
+    """Wraps a chain and records the gas that each settlement used. All calls are forwarded to the chain."""
 
     def __init__(self, chain: Chain) -> None:
         self._chain = chain
@@ -73,7 +73,7 @@ class GasMeter:
 
 @dataclass(frozen=True, slots=True)
 class RunningChain:
-    """A chain with the contract on it. url is None for the in-process EVM."""
+    """A chain on which the contract is deployed. `url` is None for the in-process EVM."""
 
     chain: Chain
     gas: GasMeter
@@ -88,20 +88,26 @@ class RunningChain:
 
 
 def chain_kind(wanted: str) -> str:
-    """anvil or evm; auto takes anvil where it is installed."""
+    """Resolve "auto" to "anvil" if anvil is installed, else to "evm". Other kinds are returned unchanged.
+
+    Raises Unavailable if "anvil" is wanted but not installed.
+    """
     if wanted == "anvil" and find_anvil() is None:
         raise Unavailable("no anvil is found", field="chain.kind", fix=f"{GET_ANVIL}, or take chain.kind=evm")
     return ("anvil" if find_anvil() else "evm") if wanted == "auto" else wanted
 
 
 async def fund(chain: RpcChain, addresses: Sequence[tuple[bytes, int]]) -> None:
-    """Raise balances of a development chain to at least this much. Raises Refused if another chain's accounts have nothing."""
+    """Top up each address to the given number of wei. This works on development chains only.
+
+    On any other chain the balances stay as they are. Raises Refused if one of them is then zero.
+    """
     empty = []
     for address, wei in addresses:
         have = await chain.balance(address)
         if have < wei:
             try:
-                await chain.rpc("hardhat_setBalance", "0x" + address.hex(), hex(wei))  # anvil knows it, too
+                await chain.rpc("hardhat_setBalance", "0x" + address.hex(), hex(wei))  # anvil supports it, too
             except Refused:
                 empty += [] if have else ["0x" + address.hex()]
     if empty:
@@ -109,12 +115,15 @@ async def fund(chain: RpcChain, addresses: Sequence[tuple[bytes, int]]) -> None:
 
 
 def accounts(genesis: Genesis) -> list[tuple[bytes, int]]:
-    """Who pays gas, and how much they get: the deployer, which also gives deposits away, and each validator."""
+    """Return the accounts that pay gas, with their starting balances: the deployer (also the faucet) and validators."""
     return [(genesis.deployer, FAUCET_MONEY), *((v.address, GAS_MONEY) for v in genesis.validators)]
 
 
 async def server_number(chain: RpcChain, genesis: Genesis, signer: bytes) -> int:
-    """The id that the contract has given to this signer, or will give. Raises Unavailable while it gives none."""
+    """Return the server id that the contract has assigned to `signer`, or will assign when it registers.
+
+    Raises Unavailable if the contract is not deployed yet, or if the signer cannot pay for its stake and gas.
+    """
     if await chain.code_hash(genesis.market_address) is None:
         raise Unavailable(
             f"there is no contract yet at 0x{genesis.market_address.hex()}; `edgora deploy` puts it there"
@@ -130,16 +139,16 @@ async def server_number(chain: RpcChain, genesis: Genesis, signer: bytes) -> int
 
 
 async def deploy(chain: Chain, deployer: SigningKey, genesis: Genesis) -> Deployment:
-    """Put the contract, or the region, where the genesis document says. Does nothing if it is there."""
+    """Deploy the contract, or create the region, at the address in the genesis document. Does nothing if it exists."""
     if isinstance(genesis, RegionGenesis):
         return await begin_region(chain, deployer, genesis.regions, genesis.parameters)
     return await deploy_settlement(chain, deployer, *genesis.parameters)
 
 
 async def deploy_once(chain: Chain, deployer: SigningKey, genesis: Genesis, folder: Path) -> Deployment:
-    """Deploy the contract if it is not there, and write deployment.json; else check that it is the one of that file.
+    """Deploy the contract and write deployment.json. If both exist already, only check that they match.
 
-    The contract of an earlier release stays: its file says which code it has.
+    A contract from an earlier release is kept: it is checked against the code hash in deployment.json.
     """
     path = folder / "deployment.json"
     if path.exists() and await chain.code_hash(genesis.market_address) is not None:
@@ -152,10 +161,10 @@ async def deploy_once(chain: Chain, deployer: SigningKey, genesis: Genesis, fold
 
 
 async def open_chain(kind: str, setup: Setup, port: int = 0) -> RunningChain:
-    """Start a chain of this kind (anvil or evm), or take the one at the scenario's URL (rpc); fund accounts, deploy."""
+    """Start a chain ("anvil", "evm") or connect to the scenario's ("rpc"). Then fund the accounts and deploy."""
     market = setup.genesis.market_address
     if kind == "evm":
-        from edgora.adapters.evm_chain import EvmChain  # py-evm is no part of a node's image
+        from edgora.adapters.evm_chain import EvmChain  # py-evm is not installed in a node's image
 
         chain: Chain = EvmChain(market, dict(accounts(setup.genesis)))
         gas = GasMeter(chain)

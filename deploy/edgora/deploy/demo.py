@@ -1,7 +1,7 @@
-"""`edgora demo`: a whole platform in one process, simulated UEs that load it, and a report.
+"""`edgora demo`: runs a whole platform in one process, loads it with simulated UEs, and makes a report.
 
-Every result is computed again without the sandbox, and every balance is read from the contract. `edgora demo --serve`
-keeps the platform open instead.
+Every result is recomputed outside the sandbox, and every balance is read from the contract. `edgora demo --serve` keeps
+the platform running instead.
 """
 
 import asyncio
@@ -34,17 +34,20 @@ DEMO_SETTINGS = (
     "market.proposal_ms=500",
     "market.solve_ms=150",
 )
-"""Batches and audits come quickly, so that a demo shows them. Proposals get more time than usual: four nodes share one
-interpreter."""
+"""Short batch and audit times, so that a demo shows both.
+
+Proposals get more time than usual, because four nodes share one interpreter.
+"""
 _MINING = ("fleet.mining.policy=ddqn-vec",)
-"""One UE mines, and the report says what that tells others about it."""
+"""Makes one UE mine, so that the report can show what its offloading reveals about it."""
 _LIVE_S = 120.0
+"""How long to wait for all servers to go live."""
 SERVED_PER_MINUTE = 30.0
-"""Enough to see something; few enough for a laptop."""
+"""The default task rate of `edgora demo --serve`: enough to watch, and light enough for a laptop."""
 
 
 class _Progress:
-    """A table that grows on a terminal; elsewhere one line for each task that has ended."""
+    """Shows progress: a live table on a terminal, otherwise one line for each finished task."""
 
     def __init__(self, progress: Console, total: int) -> None:
         self._progress = progress
@@ -90,7 +93,7 @@ class _Progress:
 
 
 async def wait_live(urls: Sequence[str]) -> None:
-    """Wait until every server is registered, advertises and has shown its keys."""
+    """Wait until every server is registered, has an advert and has published its keys. Raises Unavailable."""
     async with AsyncClient(urls) as visitor:
         end = time.monotonic() + _LIVE_S
         while time.monotonic() < end:
@@ -161,12 +164,12 @@ async def run_scenario(scenario: Scenario, keep: Path | None, progress: Console)
 
 
 def scenario_of(path: Path | None, settings: Sequence[str]) -> Scenario:
-    """What `edgora demo` runs: a scenario's file or name, or the built-in city. Raises Refused."""
+    """Load the scenario for `edgora demo` from a file or by name; None gives the built-in city. Raises Refused."""
     return load(path, settings if path is not None else [*DEMO_SETTINGS, *_MINING, *settings])
 
 
 def run_demo(scenario: Path | None, settings: Sequence[str], keep: Path | None, progress: Console) -> Report:
-    """`edgora demo`. settings: changes of the scenario, each as a.b=value."""
+    """Run `edgora demo`. `settings` are overrides of the scenario, each as a.b=value."""
     plan = scenario_of(scenario, settings)
     if keep is not None:
         keep.mkdir(parents=True, exist_ok=True)
@@ -176,9 +179,10 @@ def run_demo(scenario: Path | None, settings: Sequence[str], keep: Path | None, 
 async def serve(
     scenario: Scenario, keep: Path | None, progress: Console, per_minute: float, lan: str | None = None
 ) -> FleetRun:
-    """Run a scenario in this process with its web page, until Ctrl-C. Tasks come at an even rate.
+    """Run a scenario and its web page in this process until Ctrl-C. Tasks arrive at a mean rate of `per_minute`.
 
-    lan: address at which phones may use it, "" for the likely one; None: they may not.
+    `lan` is the address at which phones can open the page. "" chooses one automatically, and None disables phone
+    access.
     """
     own = own_addresses()
     phones = "" if lan is None else choose_address(lan, own)
@@ -208,7 +212,7 @@ def run_serving(
     per_minute: float,
     lan: str | None = None,
 ) -> FleetRun:
-    """`edgora demo --serve`. Nodes of the built-in city can be broken from the web page."""
+    """Run `edgora demo --serve`. With the built-in city, faults can be injected from the web page."""
     plan = load(scenario, settings if scenario is not None else [*DEMO_SETTINGS, "faults.allowed=true", *settings])
     if keep is not None:
         keep.mkdir(parents=True, exist_ok=True)

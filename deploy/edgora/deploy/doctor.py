@@ -1,4 +1,4 @@
-"""Is this machine fit to run a node? Examines ports, clock, chain, disk, WASM engine and speed, and changes nothing."""
+"""Checks whether this machine can run a node: ports, clock, chain, disk, WASM engine and speed. Changes nothing."""
 
 import asyncio
 import shutil
@@ -25,15 +25,18 @@ from edgora.wire.genesis import LinkEndpoint
 __all__ = ["Finding", "examine"]
 
 _SKEW_MS = 1_000
-_FREE_OCTETS = 2 * 1024**3
+"""A clock offset this large between a node and this machine is an error."""
+_MIN_FREE_BYTES = 2 * 1024**3
 _SYNCS = 32
+"""How many synced writes are timed to measure the disk."""
 _SLOW_MS = 20
-_HEAD_S = 60
-"""A head this far from our clock is no live chain."""
+"""A median latency of synced writes above this gives a warning."""
+_MAX_HEAD_AGE_S = 60
+"""A warning is given if the time of the chain's latest block differs from the local clock by more than this."""
 
 
 class Finding(msgspec.Struct):
-    """verdict: ok, warn (works, but) or bad (will not work)."""
+    """The result of one check. `verdict` is "ok", "warn" (works, but needs attention) or "bad" (will not work)."""
 
     name: str
     verdict: str
@@ -62,7 +65,7 @@ def _disk(folder: Path) -> Finding:
             times.append(1000 * (time.perf_counter() - start))
     median, worst = statistics.median(times), max(times)
     verdict, fix = "ok", None
-    if free < _FREE_OCTETS:
+    if free < _MIN_FREE_BYTES:
         verdict, fix = "bad", "free at least 2 GiB: a node that cannot write stops"
     elif median > _SLOW_MS:
         verdict, fix = "warn", "every vote waits for the disk; a faster one shortens each block"
@@ -107,7 +110,7 @@ async def _chain(url: str) -> Finding:
         await chain.close()
     behind = int(time.time()) - head.time_s
     verdict, fix = "ok", None
-    if abs(behind) > _HEAD_S:
+    if abs(behind) > _MAX_HEAD_AGE_S:
         verdict = "warn"
         fix = "look whether the chain makes blocks and has the right time: tasks wait while it is not seen"
     numbers = {"block": head.number, "behind_s": behind}
@@ -115,7 +118,7 @@ async def _chain(url: str) -> Finding:
 
 
 async def _links(address: str) -> Finding:
-    """Whether a validator's port for the other validators is open to this machine."""
+    """Check that this machine can connect to a validator's link port."""
     there = LinkEndpoint.of(address, "links")
     try:
         (await connect(there.host, there.port)).close()
@@ -156,10 +159,10 @@ async def examine(
     advertised: int = 0,
     links: Sequence[str] = (),
 ) -> list[Finding]:
-    """Look at everything asked for; speed takes some seconds.
+    """Run the requested checks. The speed check takes a few seconds, and is skipped if `slots` is 0.
 
-    folder: where the node's data is to be; it need not exist yet.
-    advertised: the fuel/s that a server here is to promise. links: host:port where validators listen for each other.
+    `folder` is the node's data folder, which need not exist yet. `advertised` is the speed in fuel/s that a server on
+    this machine would advertise. `links` are the validators' link addresses, as host:port.
     """
     found = [_port(port) for port in ports]
     found += [await asyncio.to_thread(_disk, folder), _engine(genesis_engine)]

@@ -1,7 +1,7 @@
-"""A whole platform in this process: chain, nodes, allocators, and the web page if wanted.
+"""A whole platform in this process: chain, nodes, allocators, and optionally the web page.
 
-Links between nodes and the bus to the allocators are in memory. The chain is anvil where it is installed, else an EVM in
-this process. Everything else is what separate processes run: consensus, log files, block store, sandbox, REST.
+The links between nodes and the bus to the allocators are in memory. By default the chain is anvil if it is installed,
+else an in-process EVM. Consensus, log files, block store, sandbox and REST are the same as in separate processes.
 """
 
 import asyncio
@@ -72,7 +72,7 @@ class EmbeddedNode:
         await self.stop()
 
     async def stop(self) -> None:
-        """Stop what is still running."""
+        """Shut the node down. Idempotent."""
         if self._stopped:
             return
         self._stopped = True
@@ -83,7 +83,7 @@ class EmbeddedNode:
 
 
 class Cluster:
-    """A running platform: `async with Cluster(scenario) as cluster`. What it started ends with the block."""
+    """A running platform: `async with Cluster(scenario) as cluster`. Leaving the block stops all that it started."""
 
     def __init__(
         self,
@@ -96,13 +96,15 @@ class Cluster:
         network: MemoryNetwork | None = None,
         allocators: bool = True,
     ) -> None:
-        """folder: where ledgers are kept; a temporary one if None.
+        """Configure the platform without starting it.
 
-        board: port of the web page; 0 for a free one, None for no page.
-        phones: address at which phones of the network open the page, at the same port; "" for none.
-        own_ports: serve REST on the scenario's ports. Otherwise on free ones, so that several platforms can run at once.
-        network: what lies between the nodes; None for a new one.
-        allocators: False for none. Then rounds take the plan of the nodes' own greedy algorithm.
+        The ledgers are kept in `folder`, or in a temporary folder if it is None. `board` is the port of the web page: 0
+        picks a free port, and None disables the page. If `phones` is an address, the page is also served there for
+        phones, on the same port.
+
+        With `own_ports`, REST is served on the scenario's ports. Otherwise it uses free ports, so that several
+        platforms can run at once. `network` connects the nodes; None creates a new one. Without `allocators`, every
+        round takes the plan of the nodes' built-in greedy algorithm.
         """
         self.scenario = scenario
         self._keep = folder
@@ -116,12 +118,12 @@ class Cluster:
         """Makes the plans of fleets that have an allocation policy."""
         self._undo = AsyncExitStack()
         self.on_done: Callable[[Done], None] | None = None
-        """For a fleet's clients: writes traces of what they do."""
+        """A callback for a fleet's clients that records a trace span for each finished operation. Set by `start`."""
         self._own_ports, self._allocators = own_ports, allocators
         self._board_port = free_port() if board == 0 else board
         self._phones = phones
         self.faults = self._faults()
-        """Breaks nodes on purpose; None unless the scenario allows it."""
+        """The fault injector; None unless the scenario allows faults."""
 
     def _faults(self) -> "EmbeddedFaults | None":
         if not self.scenario.faults.allowed:
@@ -138,27 +140,27 @@ class Cluster:
 
     @property
     def urls(self) -> Mapping[int, str]:
-        """REST of each server."""
+        """The REST URL of each server."""
         return {i: e.public_url for i, e in enumerate(self.setup.endpoints)}
 
     @property
     def board_url(self) -> str | None:
-        """The page; None without one."""
+        """The URL of the web page; None if there is no page."""
         return None if self._board_port is None else f"http://127.0.0.1:{self._board_port}"
 
     @property
     def phones_url(self) -> str:
-        """The page for phones; "" without one."""
+        """The URL of the page for phones; "" if there is none."""
         return phones_url(self._phones, self._board_port) if self._phones and self._board_port else ""
 
     @property
     def places(self) -> Mapping[int, tuple[float, float]]:
-        """Where each server stands, metres."""
+        """The position of each server, in metres."""
         servers = [self.scenario.server(i) for i in range(self.scenario.consortium.nodes)]
         return {i: (s.x_m, s.y_m) for i, s in enumerate(servers)}
 
     def skipped(self) -> dict[int, list[Skipped]]:
-        """By round: which allocators made no proposal, and why."""
+        """Return, by round, the allocators that made no proposal, with their reasons."""
         found: dict[int, list[Skipped]] = {}
         for node in self.nodes:
             for number, skips in node.api.skipped.items():
@@ -166,11 +168,11 @@ class Cluster:
         return found
 
     def paces(self) -> dict[bytes, Pace]:
-        """By task: the speed that its last executor slowed it down to, and why."""
+        """Return, by offer id, the speed to which an executor throttled the task, with the reason."""
         return {offer_id: pace for node in self.nodes for offer_id, pace in node.api.paces.items()}
 
     async def start(self) -> None:
-        """Chain, contract, nodes, allocators; returns when every node's REST is ready."""
+        """Start the chain, deploy the contract, and start nodes and allocators. Returns when every node serves REST."""
         scenario, clock = self.scenario, SystemClock()
         kind = chain_kind(scenario.chain.kind)
         chain_id = EVM_CHAIN_ID if kind == "evm" else scenario.chain.chain_id
@@ -189,14 +191,14 @@ class Cluster:
             self.nodes.append(await self.start_node(index))
         for index in range(count if self._allocators else 0):
             await self._start_worker(index)
-        self.on_done = partial(client_span, self._sink("client", "fleet"))
+        self.on_done = partial(client_span, self._open_tracing("client", "fleet"))
         if self._board_port is not None:
             await self._start_board(self._board_port)
         if self.faults is not None:
             self._undo.callback(self.faults.let_go)
 
     async def start_node(self, index: int) -> EmbeddedNode:
-        """Start (or start again) one server over its own folder."""
+        """Start or restart one node, using the data in its folder."""
         setup = self.setup
         keys, home, clock = setup.nodes[index], self.folder / f"node{index}", SystemClock()
         identity = Identity(setup.genesis, index, keys.signing, keys.link)
@@ -204,7 +206,7 @@ class Cluster:
         if self.faults is not None:
             links = self.faults.links(identity, links)
         consensus = ConsensusNode(identity, home / "consensus", links, clock, Market.from_genesis(setup.genesis))
-        async with AsyncExitStack() as undo:  # a node that does not come up leaves nothing behind
+        async with AsyncExitStack() as undo:  # if a step fails, stop the parts that have started
             await consensus.start()
             undo.push_async_callback(consensus.stop)
             api = self._api(index, consensus, home / "api", clock)
@@ -226,7 +228,7 @@ class Cluster:
             network_url=url,
             development=True,
             contract_code_hash=self.chain.deployment.code_hash,
-            confirmations=0,  # a chain of this process's own takes no block back
+            confirmations=0,  # a local development chain has no reorgs
             cors_origins=() if self._board_port is None else board_origins("127.0.0.1", self._board_port),
             client_header=CLIENT_HEADER,
             advert=AdvertSettings(**server.advert()),
@@ -248,31 +250,31 @@ class Cluster:
             settings = BoardSettings(nodes=nodes, host=self._phones, scenario=name, certificate=certificate)
             board = build_board(settings, BoardNodes(settings))
             page = await WebServer.start(port, board, "on", self._phones, certificate)
-            self._undo.push_async_callback(page.stop, at_once=True)  # phones read event streams through it, without end
+            self._undo.push_async_callback(page.stop, at_once=True)  # the phones' event streams never end
         settings = BoardSettings(nodes=nodes, port=port, scenario=name, phones=self.phones_url)
         panel = () if self.faults is None else fault_routes(self.faults)
         page = await WebServer.start(port, build_board(settings, BoardNodes(settings), panel), "on")
         self._undo.push_async_callback(page.stop, at_once=True)
 
-    def _sink(self, service: str, instance: str) -> Tracing:
-        """Where spans of a part of the platform go that is no node; closed with the cluster."""
+    def _open_tracing(self, service: str, instance: str) -> Tracing:
+        """Open the trace exporter for a component other than a node. It is closed when the cluster stops."""
         spans = open_tracing(service, instance, from_environment(os.environ))
         self._undo.callback(spans.close)
         return spans
 
     async def _start_worker(self, index: int) -> None:
         name, seed = self.scenario.server(index).policy, self.scenario.seed
-        # In a thread: where numba is installed, a solver that was never used on this machine compiles its kernels here.
+        # Load in a thread: if numba is installed, a solver's first use on this machine triggers JIT compilation.
         policy = await asyncio.to_thread(live_policy, name, seed=seed)
         engine = ThreadEngine(policy, floor_bps=self.setup.genesis.market.floor_bps)
-        solve_ms, spans = self.setup.genesis.market.solve_ms, self._sink("allocator", str(index))
+        solve_ms, spans = self.setup.genesis.market.solve_ms, self._open_tracing("allocator", str(index))
         worker = AllocatorWorker(self._bus, index, engine, solve_ms=solve_ms, tracing=spans)
         working = asyncio.create_task(worker.run())
         self._undo.push_async_callback(asyncio.wait, [working])
         self._undo.callback(working.cancel)
 
     async def stop(self) -> None:
-        """Stop what was started, in reverse; a temporary folder is removed."""
+        """Stop everything in reverse order of starting, and remove the folder if it is temporary."""
         await self._undo.aclose()
 
     async def _stop_nodes(self) -> None:

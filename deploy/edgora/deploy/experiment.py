@@ -1,4 +1,4 @@
-"""A whole platform as work of an experiment: each piece is a run of `edgora demo` with other settings."""
+"""Lets an experiment sweep over platform runs: each piece is one run of `edgora demo` with its own settings."""
 
 import asyncio
 import json
@@ -21,12 +21,12 @@ CITY = "demo"
 
 
 class ScenarioWork:
-    """See `allocator.experiment.pieces.Work`. Settings are the scenario's keys, as `fleet.ues`."""
+    """Implements `allocator.experiment.pieces.Work`. Settings are dotted scenario keys, such as `fleet.ues`."""
 
     shown: tuple[str, ...] = ("total_p50_ms", "utility_share")
 
     def __init__(self, name: str) -> None:
-        """name: of a file, of a scenario that comes with Edgora, or `CITY`. Raises Refused."""
+        """`name` is a scenario file, the name of a bundled scenario, or `CITY`. Raises Refused if it is invalid."""
         self.name = name
         self._scenario({}, 0)
 
@@ -47,7 +47,7 @@ def _mean(values: Iterable[float | None]) -> float | None:
 
 
 def figures(report: Report) -> dict[str, Cell]:
-    """A report's figures by name. `problems` counts the report's problems, and `why` names them."""
+    """Flatten a report into named values. `problems` counts the report's problems, and `why` lists them."""
     found: dict[str, Cell] = {
         "problems": len(report.problems),
         "why": "; ".join(report.problems)[:1000],
@@ -65,7 +65,7 @@ def figures(report: Report) -> dict[str, Cell]:
     for stage in report.latency_ms:
         found |= {f"{stage.stage}_p50_ms": stage.p50, f"{stage.stage}_p99_ms": stage.p99}
     found |= {f"gas_{name}": value for name, value in report.gas.items()}
-    for means in report.privacy[:1]:  # the run's own policy stands first
+    for means in report.privacy[:1]:  # the run's own policy comes first
         told = ("reward", "privacy", "cost", "energy_mj", "latency_ms", "sent")
         found |= {f"mining_{name}": getattr(means, name) for name in told}
     if report.mined:

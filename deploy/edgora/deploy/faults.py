@@ -1,9 +1,9 @@
-"""Break nodes of the embedded platform on purpose, and heal them (`ports.faults`).
+"""Fault injection for the embedded platform. Implements `ports.faults`.
 
-    kill    the node ends as in a crash. Heal starts it again over its folder
-    pause   nothing gets in or out: links and REST hold what they have. Unlike a stopped process, the node goes on inside
+    kill    the node stops as in a crash. Healing restarts it from its folder
+    pause   link and REST traffic is held back. Unlike a suspended process, the node keeps running internally
     cut     the node reaches no other node. REST still answers
-    lie     the node tells the others something wrong (`node.lies`)
+    lie     the node sends false messages or results (`node.lies`)
 
 The cluster imports this module only if its scenario allows faults.
 """
@@ -29,7 +29,7 @@ __all__ = ["EmbeddedFaults", "Gate"]
 
 
 class Gate:
-    """A web application that can be made to wait: with new requests, and in the middle of answers."""
+    """An ASGI wrapper that can be paused. It then blocks both new requests and responses in progress."""
 
     def __init__(self, app: App) -> None:
         self._app = app
@@ -53,7 +53,7 @@ class Gate:
 
 
 class EmbeddedFaults:
-    """Does one act after the other, in the cluster's event loop."""
+    """Injects and heals faults one at a time, in the cluster's event loop."""
 
     def __init__(
         self,
@@ -63,43 +63,43 @@ class EmbeddedFaults:
         restart: Callable[[int], Awaitable[None]],
         clock: Clock,
     ) -> None:
-        """nodes: how many there are. kill, restart: end one as a crash would, and start it again over its folder."""
+        """`nodes` is the node count. `kill` crashes the node with a given index, and `restart` starts it again."""
         self._network, self._count, self._clock = network, nodes, clock
         self._kill, self._restart = kill, restart
         self._lock = asyncio.Lock()
         self._nodes: dict[int, NodeFault] = {}
         self._gates: dict[int, Gate] = {}
 
-    # ---- wrappers around the parts of a node, which carry the faults out
+    # ---- wrappers that inject the faults into the parts of a node
 
     def links(self, identity: Identity, links: Transport) -> Transport:
         domain = identity.genesis.ledger_domain()
-        return EquivocatingLinks(links, identity.signing_key, domain, partial(self._chosen, identity.index))
+        return EquivocatingLinks(links, identity.signing_key, domain, partial(self._current_lie, identity.index))
 
     def runner(self, index: int, runner: Runner) -> Runner:
-        return FalsifyingRunner(runner, partial(self._chosen, index))
+        return FalsifyingRunner(runner, partial(self._current_lie, index))
 
     def duties(self, index: int) -> MoreDuties:
-        return lambda member: (FalseAllocations(member, partial(self._chosen, index)),)
+        return lambda member: (FalseAllocations(member, partial(self._current_lie, index)),)
 
     def task_runner(self, index: int) -> MakeTaskRunner:
-        return partial(FalseSeals, partial(self._chosen, index))
+        return partial(FalseSeals, partial(self._current_lie, index))
 
     def gate(self, index: int, app: App) -> App:
         self._gates[index] = Gate(app)
         return self._gates[index]
 
     def let_go(self) -> None:
-        """Let every paused node go on: the cluster is about to stop them."""
+        """Resume all paused nodes, so that the cluster can stop them."""
         for index, gate in self._gates.items():
             gate.release()
             self._network.release(index)
 
-    def _chosen(self, index: int) -> Lie | None:
+    def _current_lie(self, index: int) -> Lie | None:
         known = self._nodes.get(index)
         return None if known is None else known.lie
 
-    # ---- the port
+    # ---- the interface of `ports.faults`
 
     async def nodes(self) -> Sequence[NodeFault]:
         return [self._node(index) for index in range(self._count)]
@@ -141,7 +141,7 @@ class EmbeddedFaults:
                 self._gates[index].hold()
                 self._network.hold(index)
             case State.UP if found.state is State.KILLED:
-                # Honest before it starts: a liar would begin with the lie that it is being healed of.
+                # Clear the lie first, or the restarted node would begin by lying again.
                 self._nodes[index] = replace(found, lie=None)
                 await self._restart(index)
             case State.UP | State.CUT:
@@ -149,7 +149,7 @@ class EmbeddedFaults:
         self._cut_off({**self._nodes, index: goal})
 
     def _cut_off(self, nodes: dict[int, NodeFault]) -> None:
-        """A way between two nodes is there if neither is cut off."""
+        """Cut every link of the nodes in state CUT, and restore all other links."""
         alone = {index for index, node in nodes.items() if node.state is State.CUT}
         for a, b in combinations(range(self._count), 2):
             (self._network.mend if alone.isdisjoint((a, b)) else self._network.cut)(a, b)

@@ -1,7 +1,7 @@
-"""`edgora reproduce ITEM --live`: a paper's figure, measured on a platform that runs in this process.
+"""`edgora reproduce ITEM --live`: measures a paper's figure on an embedded platform.
 
-Every point of a figure is a scenario with other settings, run as `edgora experiment` runs it (`deploy.live_points`). Runs
-are kept beside the results, so an interrupted figure goes on, and figures share those that they have in common.
+Each point of a figure is a scenario with its own settings (`deploy.live_points`), run as by `edgora experiment`.
+Finished runs are cached in the output folder, so an interrupted figure resumes, and figures share identical runs.
 """
 
 from collections.abc import Callable
@@ -24,7 +24,8 @@ __all__ = ["measure"]
 def measure(item: str, out: Path, setting: Setting, note: Note, work: Callable[[str], Work] = ScenarioWork) -> Live:
     """Run the item's points and write ITEM.live.json into `out`.
 
-    work: makes a scenario's work of its name. Raises Unavailable if a run fails, KeyboardInterrupt on Ctrl-C.
+    `work` builds the experiment's work from a scenario name. Raises Unavailable if a run fails, and KeyboardInterrupt
+    on Ctrl-C.
     """
     make_folder(out)
     asked = LIVE.get(item, "none: its paper does not say how a platform could show it")

@@ -1,4 +1,4 @@
-"""What is run for the live side of each of the papers' figures, or why there is nothing to run."""
+"""For each figure of the papers: the runs that measure it on a live platform, or the reason why there are none."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -11,18 +11,24 @@ __all__ = ["LIVE", "Column", "Points"]
 
 
 class Column(NamedTuple):
+    """One column in the table of a live figure."""
+
     figure: str
-    """Of `deploy.experiment.figures`."""
+    """The key of the value in the result of `deploy.experiment.figures`."""
     words: str
+    """The column heading."""
     unit: float = 1.0
-    """What the figure is divided by."""
+    """The value is divided by this for display."""
     model: bool = False
-    """Whether it is what the paper's model says of the last column."""
+    """Whether this column is the prediction of the paper's model for the last column."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Points:
-    """Runs of a scenario. `reproduce.live.Live` says what the texts are."""
+    """The runs behind one figure. Each point is a run of `scenario` with `fixed` plus the point's own settings.
+
+    `reproduce.live.Live` describes `across`, `simulated` and `differs`.
+    """
 
     scenario: str
     fixed: Settings
@@ -41,7 +47,7 @@ _NO_REFUNDS: Settings = {"plan.cancelled": 0, "plan.expired": 0}
 
 
 def _everywhere(key: str, value: object) -> Settings:
-    """The same for each of the four servers."""
+    """Return settings that set `key` to `value` on all four servers."""
     return {f"servers.{server}.{key}": value for server in range(4)}
 
 
@@ -72,7 +78,7 @@ _MTA: _Figures = {
     "mta.fig4": "none: episodes are a learner's own, and a round sees only the plan that they end in",
 }
 
-# ---- tcr and dpe: the objective by the delays that a plan expects, and by those that its tasks had ----------------------
+# ---- tcr and dpe: the objective with planned delays and with measured delays ----------------------------------------
 
 _WAVE: Settings = {**_NO_REFUNDS, "fleet.planning.every_s": 600, "fleet.planning.budget_s": 20}
 _TWELVE: Settings = {**_WAVE, "fleet.tasks": 12, "fleet.planning.tasks": 12}
@@ -93,7 +99,7 @@ def _methods(paper: str, *solvers: str) -> Mapping[str, Settings]:
 
 
 def _sizes(paper: str, solver: str) -> Points:
-    """How long plans for so many users take."""
+    """Return the runs that measure a solver's wall time for 6, 12 and 24 UEs."""
     return Points(
         scenario=paper,
         fixed={**_WAVE, "fleet.allocation": f"{paper}:{solver}"},
@@ -188,7 +194,7 @@ _DPE: _Figures = {
     ),
 }
 
-# ---- baas: batches are its blocks, rounds its slots --------------------------------------------------------------------
+# ---- baas: the paper's blocks are batches here, and its time slots are rounds ---------------------------------------
 
 _SIXTEEN: Settings = {**_NO_REFUNDS, "fleet.mining.policy": "", "fleet.tasks": 16, "fleet.rate_per_s": 4}
 _BATCHES: Mapping[str, Settings] = {  # nobody mines for the first batch, so there must be several
@@ -285,4 +291,4 @@ _PRIVACY: _Figures = {
 }
 
 LIVE: _Figures = {**_MTA, **_TCR, **_DPE, **_BAAS, **_PRIVACY}
-"""By item of `reproduce.every()`."""
+"""The runs for each item of `reproduce.every()`, or a text that says why the item has none."""

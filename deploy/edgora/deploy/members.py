@@ -1,7 +1,7 @@
-"""Members of a new consortium who trust each other with no secret: each draws its own keys, and all sign the genesis document.
+"""Founding a consortium without sharing secrets: each member generates its own keys, and all sign the genesis document.
 
-    <home>/member.json             what `edgora keys new` hands out: see `wire.member`
-    <genesis folder>/members/<i>.json      the documents that the genesis document was made from, by number
+    <home>/member.json                     the public member document from `edgora keys new` (`wire.member`)
+    <genesis folder>/members/<i>.json      the member documents that the genesis document was made from
     <genesis folder>/agreed/<i>.txt        each member's signature of the genesis document, in hex
 
 A node whose home has a member document starts only with a genesis document that all its members have signed.
@@ -46,21 +46,21 @@ __all__ = [
     "signed",
 ]
 
-_OCTETS = ("signer", "link_key", "sealing_key", "signature")
+_HEX_FIELDS = ("signer", "link_key", "sealing_key", "signature")
 
 
 class Signed(NamedTuple):
-    """Who takes part in a new consortium."""
+    """A genesis document, and which of its members have signed it."""
 
     genesis: Genesis
     agreed: tuple[bool, ...]
-    """By number, whether the member has signed."""
+    """Whether each member has signed, indexed by member number."""
 
 
 def draw_member(home: Path, endpoint: Endpoint, links: str = "") -> MemberDocument:
-    """Draw a node's keys into its home, with the document to hand out. Raises Refused if there are keys already.
+    """Generate a node's keys and its public member document in `home`. Raises Refused if `home` has keys already.
 
-    links: host:port; if empty, port 7000 of the host in the endpoint's URL.
+    `links` is the link address as host:port. It defaults to port 7000 on the host of the endpoint's network URL.
     """
     beside = links_beside(endpoint.network_url)
     links = links or beside
@@ -86,22 +86,22 @@ def _write_member(path: Path, member: MemberDocument, signature: bytes) -> None:
 
 
 def read_member(path: Path) -> MemberDocument:
-    """The member document in a file, or for - on stdin. Raises Refused if it is not whole or not signed by its member."""
-    return _member_in(_octets_of(path), path)
+    """Read a member document from a file, or stdin for "-". Raises Refused if it is malformed or wrongly signed."""
+    return _parse_member(_read_bytes(path), path)
 
 
-def _octets_of(path: Path) -> bytes:
+def _read_bytes(path: Path) -> bytes:
     try:
         return sys.stdin.buffer.read() if str(path) == "-" else path.read_bytes()
     except OSError as error:
         raise Refused(f"{path} cannot be read: {error.strerror}", field="members") from None
 
 
-def _member_in(octets: bytes, path: Path) -> MemberDocument:
+def _parse_member(octets: bytes, path: Path) -> MemberDocument:
     try:
         said = msgspec.json.decode(octets, type=dict[str, str])
         fields: dict[str, Any] = {
-            n: bytes.fromhex(v.removeprefix("0x")) if n in _OCTETS else v for n, v in said.items()
+            n: bytes.fromhex(v.removeprefix("0x")) if n in _HEX_FIELDS else v for n, v in said.items()
         }
         signature = fields.pop("signature")
         member = MemberDocument(**fields)
@@ -117,16 +117,17 @@ def _member_in(octets: bytes, path: Path) -> MemberDocument:
 
 
 def found(scenario: Scenario, documents: Sequence[Path], folder: Path, homes: Path, time_ms: int) -> Genesis:
-    """Make the genesis document of these members, in this order, and the deployer's key in `homes`.
+    """Create the genesis document in `folder` and the deployer's key in `homes`.
 
-    Raises Refused if the folder has a genesis document, or two members have a key in common.
+    Members are numbered in the order of `documents`. Raises Refused if a genesis document or a deployer's key exists
+    already, or if two members share a key or a link address.
     """
     if (folder / "genesis.bin").exists():
         raise Refused(f"{folder} has a genesis document already", field="folder", fix="take a new folder")
     if (homes / "deployer" / "deployer.key").exists():
         raise Refused(f"{homes} has the deployer's key of another consortium", field="homes", fix="take a new folder")
-    contents = [_octets_of(path) for path in documents]
-    members = [_member_in(octets, path) for octets, path in zip(contents, documents, strict=True)]
+    contents = [_read_bytes(path) for path in documents]
+    members = [_parse_member(octets, path) for octets, path in zip(contents, documents, strict=True)]
     for name in ("signer", "link_key", "sealing_key", "links"):
         if len({getattr(member, name) for member in members}) < len(members):
             raise Refused(f"two members have the same {name}", field="members", fix="take one document of each member")
@@ -139,57 +140,57 @@ def found(scenario: Scenario, documents: Sequence[Path], folder: Path, homes: Pa
         deployer.address,
         time_ms,
     )
-    write_deployer(homes, deployer)  # not before everything else is found good: a key that is there is never replaced
+    write_deployer(homes, deployer)  # only after all checks: an existing key would block a retry
     for i, octets in enumerate(contents):
-        target = _document(folder, i)
+        target = _document_path(folder, i)
         target.parent.mkdir(parents=True, exist_ok=True)
         target.write_bytes(octets)
     write_genesis(folder, scenario, genesis)
     return genesis
 
 
-def _document(folder: Path, index: int) -> Path:
+def _document_path(folder: Path, index: int) -> Path:
     return folder / "members" / f"{index}.json"
 
 
 def founders(folder: Path) -> list[MemberDocument]:
-    """Documents of the members who began the consortium, by number; [] if one machine drew all keys."""
+    """Return the founding members' documents in member order; [] if one machine generated all keys."""
     count = len(read_genesis(folder).validators)
-    return [read_member(_document(folder, i)) for i in range(count)] if _document(folder, 0).exists() else []
+    return [read_member(_document_path(folder, i)) for i in range(count)] if _document_path(folder, 0).exists() else []
 
 
 def links_of(folder: Path) -> list[str]:
-    """Where the links of these members are, by number."""
+    """Return the founding members' link addresses in member order."""
     return [member.links for member in founders(folder)]
 
 
 def listens_of(home: Path) -> Listens:
-    """Where the node of this home listens, if nothing else is said."""
+    """Return the default listen addresses of the node in `home`."""
     path = home / "member.json"
     return listens(read_endpoint(home).network_url, read_member(path).links) if path.exists() else LOCAL
 
 
 def signed(folder: Path) -> Signed:
-    """The genesis document of a folder, and who has signed it."""
+    """Read the genesis document in `folder`, and check which members have signed it."""
     genesis = read_genesis(folder)
     digest, agreed = Agreement.to_sign(genesis), []
     for i, address in enumerate(genesis.addresses):
         try:
-            signature = bytes.fromhex(_signature(folder, i).read_text().strip())
+            signature = bytes.fromhex(_signature_path(folder, i).read_text().strip())
         except (OSError, ValueError):
             signature = b""
         agreed.append(recover(digest, signature) == address)
     return Signed(genesis, tuple(agreed))
 
 
-def _signature(folder: Path, index: int) -> Path:
+def _signature_path(folder: Path, index: int) -> Path:
     return folder / "agreed" / f"{index}.txt"
 
 
 def sign(home: Path, folder: Path) -> int:
-    """Sign the genesis document for the member of this home; the member's number.
+    """Sign the genesis document as the member of `home`, and return that member's number.
 
-    Raises Refused if the document does not name this member's keys and addresses as its own member document does.
+    Raises Refused if the genesis document lacks this member, or lists other keys or addresses than its member document.
     """
     genesis, own, keys = read_genesis(folder), read_member(home / "member.json"), read_node_keys(home)
     if own.signer not in genesis.addresses:
@@ -201,14 +202,14 @@ def sign(home: Path, folder: Path) -> int:
             field="folder",
             fix="have it made again from the document of this home",
         )
-    path = _signature(folder, index)
+    path = _signature_path(folder, index)
     path.parent.mkdir(exist_ok=True)
     path.write_text(keys.signing.sign(Agreement.to_sign(genesis)).hex() + "\n")
     return index
 
 
 def check_agreed(home: Path, folder: Path) -> None:
-    """Raises Refused if this home's member founds the consortium, and not all who do have signed its genesis document."""
+    """Raise Refused if the member of `home` is a founder and some founder has not signed the genesis document."""
     if not (home / "member.json").exists():
         return
     signer, found = read_member(home / "member.json").signer, signed(folder)

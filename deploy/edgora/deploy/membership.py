@@ -1,7 +1,7 @@
-"""Changing the validators of a consortium that runs (ledger.md 13): how it stands, and the approval of one node.
+"""Changing the validators of a running consortium (ledger.md 13): query the status, and approve a change as one node.
 
-A quorum of validators has to approve the same set. So it is always the present one with the change that is asked for, in an
-order that everybody comes to.
+A quorum of validators must approve exactly the same set. The new set is therefore derived deterministically, including
+its order, from the current set and the requested change.
 """
 
 import time
@@ -23,25 +23,25 @@ from edgora.wire.members import FEWEST, Member, NextMembers
 __all__ = ["Validators", "approve", "changed", "validators"]
 
 _WAIT_S = 60.0
-"""A node that has started registers in seconds, and the validators attest it some blocks later."""
+"""How long to wait for joining nodes. A node registers within seconds, and validators attest that some blocks later."""
 
 
 class Validators(msgspec.Struct, frozen=True):
-    """Who orders the ledger's blocks, and who is to."""
+    """The current validators, and pending changes to them."""
 
     epoch: int
     quorum: int
     can_change: bool
-    """Whether the nodes' release and the rules that hold allow another set."""
+    """Whether the nodes' release and the rules in force allow the validators to change."""
     validators: Sequence[rest.Validator]
     upcoming: rest.NextValidators | None
-    """Decided."""
+    """The next set, if a quorum has approved one."""
     proposed: Sequence[rest.NextValidators]
-    """Approved by fewer than a quorum."""
+    """The sets that have approvals, but not yet from a quorum."""
 
 
 def validators(url: str) -> Validators:
-    """Ask a node. Raises Refused if its release does not tell."""
+    """Fetch the validators from the node at `url`. Raises Refused if its release is too old to report them."""
     with httpx2.Client(timeout=TIMEOUT_S) as http:
         info = ask(http, f"{url}/v1/info", rest.Info)
     found = info.membership
@@ -55,9 +55,9 @@ def validators(url: str) -> Validators:
 
 
 def approve(home: Path, joining: Sequence[MemberDocument], leaving: Sequence[int]) -> Validators:
-    """Approve the present validators without those who leave and with those who join, for the node of this home.
+    """Approve a change of validators as the node of `home`, and return the status afterwards.
 
-    leaving: server ids. Raises Refused for a set that cannot be the next one. Returns how things stand then.
+    `leaving` holds server ids. Raises Refused if the node is not a validator or the change is not allowed.
     """
     url, key = read_endpoint(home).network_url, read_signing_key(home / "signer.key", "home")
     found = validators(url)
@@ -73,7 +73,7 @@ def approve(home: Path, joining: Sequence[MemberDocument], leaving: Sequence[int
 
 
 def _registered(url: str, joining: Sequence[MemberDocument]) -> Mapping[str, int]:
-    """Server ids by signer, as the ledger has them. Waits a while for those who join: their nodes may just have started."""
+    """Return the ledger's server ids by signer. Waits up to `_WAIT_S` for the joining members to appear there."""
     end = time.monotonic() + _WAIT_S
     with httpx2.Client(timeout=TIMEOUT_S) as http:
         while True:
@@ -87,7 +87,11 @@ def _registered(url: str, joining: Sequence[MemberDocument]) -> Mapping[str, int
 def changed(
     found: Validators, registered: Mapping[str, int], joining: Sequence[MemberDocument], leaving: Sequence[int]
 ) -> NextMembers:
-    """The next set. registered: server ids by signer, as the ledger has them. A newcomer takes the place of who leaves."""
+    """Compute the next validator set. Raises Refused if the change is not allowed.
+
+    `registered` maps signers to their server ids on the ledger. Newcomers take the positions of leaving validators, in
+    order of server id; any others are appended.
+    """
     if not found.can_change:
         raise Refused(
             "the nodes of this consortium do not change their validators",
@@ -131,7 +135,7 @@ def changed(
 
 
 def _member(found: rest.Validator) -> Member:
-    return Member(_octets(found.address), found.server, _octets(found.link_key), found.endpoint)
+    return Member(_from_hex(found.address), found.server, _from_hex(found.link_key), found.endpoint)
 
 
 def _newcomer(document: MemberDocument, found: Validators, registered: Mapping[str, int]) -> Member:
@@ -147,7 +151,7 @@ def _newcomer(document: MemberDocument, found: Validators, registered: Mapping[s
     return Member(document.signer, registered[signer], document.link_key, document.links)
 
 
-def _octets(text: str) -> bytes:
+def _from_hex(text: str) -> bytes:
     return bytes.fromhex(text[2:])
 
 

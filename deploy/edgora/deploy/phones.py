@@ -1,7 +1,7 @@
-"""Letting phones of the local network use a platform: the address, the certificate, and what to tell people.
+"""Access for phones on the local network: the address, the TLS certificate, and the instructions for users.
 
-Browsers give a page keys and the camera over TLS only. So phones get a page of their own, at this machine's address in the
-network, with a certificate that nobody else has signed. Everything else of the platform stays on loopback.
+Browsers allow WebCrypto and camera access only over TLS. Phones therefore get a separate page on this machine's LAN
+address, with a self-signed certificate. The rest of the platform stays on loopback.
 """
 
 import datetime as dt
@@ -25,15 +25,17 @@ from edgora.wire.errors import Refused
 
 __all__ = ["choose_address", "invite", "kept_certificate", "own_addresses", "phones_url"]
 
-_LOCAL = [ipaddress.IPv4Network(net) for net in ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")]
-_REAL = ("wl", "en", "eth")
-"""How Linux and macOS name wireless and wired interfaces; other names are of containers and tunnels."""
-_LASTS, _RENEWED = dt.timedelta(days=397), dt.timedelta(days=30)
-"""Apple's browsers take no certificate that lasts longer. A new one is drawn when so much is left."""
+_PRIVATE_NETWORKS = [ipaddress.IPv4Network(net) for net in ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")]
+_PHYSICAL_PREFIXES = ("wl", "en", "eth")
+"""Name prefixes of wireless and wired interfaces on Linux and macOS. Other interfaces are containers or tunnels."""
+_LASTS = dt.timedelta(days=397)
+"""The lifetime of a certificate. Apple's browsers reject a longer one."""
+_RENEWED = dt.timedelta(days=30)
+"""A certificate is replaced when less than this is left of its lifetime."""
 
 
 def own_addresses() -> dict[str, str]:
-    """The interface of each IPv4 address that this machine has beyond loopback. Nothing is sent to learn them."""
+    """Map each non-loopback IPv4 address of this machine to its interface name. Sends no network traffic."""
     up = {name for name, state in psutil.net_if_stats().items() if state.isup}
     return {
         item.address: name
@@ -46,18 +48,18 @@ def own_addresses() -> dict[str, str]:
 
 
 def choose_address(wanted: str, own: Mapping[str, str]) -> str:
-    """The address that phones are to use; "" for the one that is likely in their network, wireless ones first.
+    """Return the address for phones: `wanted`, or if that is "", a private address of this machine, wireless first.
 
-    An address of the Internet is taken only if it is named. Raises Refused if there is none to take.
+    A public address is used only if `wanted` names it. Raises Refused if there is no suitable address.
     """
     others = ", ".join(f"{address} ({name})" for address, name in own.items()) or "none but loopback"
     if wanted in own or wanted.startswith("127."):  # loopback: to try it without a phone
         return wanted
     if wanted:
         raise Refused(f"{wanted!r} is no IPv4 address of this machine", field="lan", fix=f"it has {others}")
-    for kind in _REAL:
+    for kind in _PHYSICAL_PREFIXES:
         for address, name in own.items():
-            if name.startswith(kind) and any(ipaddress.IPv4Address(address) in net for net in _LOCAL):
+            if name.startswith(kind) and any(ipaddress.IPv4Address(address) in net for net in _PRIVATE_NETWORKS):
                 return address
     raise Refused(
         f"this machine is in no local network; its addresses: {others}",
@@ -71,7 +73,10 @@ def phones_url(address: str, port: int) -> str:
 
 
 def kept_certificate(folder: Path, address: str) -> Path:
-    """Key and certificate for this address, drawn once: a phone that has accepted it is not asked again."""
+    """Return the path of a PEM file with key and certificate for `address`, and create it if necessary.
+
+    The file is reused until it nearly expires, so a phone that has accepted the certificate does not warn again.
+    """
     path, now = folder / "phones" / f"{address}.pem", dt.datetime.now(dt.UTC)
     if path.exists() and x509.load_pem_x509_certificate(path.read_bytes()).not_valid_after_utc > now + _RENEWED:
         return path
@@ -92,7 +97,7 @@ def kept_certificate(folder: Path, address: str) -> Path:
 
 
 def invite(url: str, own: Mapping[str, str], progress: Console) -> None:
-    """Say how a phone gets there, and what it will ask."""
+    """Print the URL for phones, a QR code on a terminal, and how to get past the certificate warning."""
     address = url.removeprefix("https://").partition(":")[0]
 
     def tell(line: str) -> None:

@@ -1,7 +1,8 @@
-"""`edgora up`: the platform as processes on this machine, from one folder that survives restarts.
+"""`edgora up`: runs the platform as processes on this machine, with its state in one folder that survives restarts.
 
-anvil keeps the chain's state in the folder, and each node its log. Redis is started where it is installed; it keeps
-nothing. Without Redis there are no allocators: every round then takes the plan of the nodes' own greedy algorithm.
+anvil keeps the chain's state in the folder, and each node keeps its log there. Redis is started if it is installed,
+without persistence. Without Redis there are no allocators: every round then takes the plan of the nodes' built-in
+greedy algorithm.
 """
 
 import asyncio
@@ -44,14 +45,14 @@ from edgora.wire.ledger import quorum
 
 __all__ = ["Services", "lay_out_local", "node_plans", "prepare_chain", "run_platform", "start_redis", "start_services"]
 
-_LOOK_S = 0.25
-"""Time between two looks whether the chain or Redis has ended, and whether the nodes are up."""
+_POLL_S = 0.25
+"""The interval for polling whether the chain or Redis has exited, and whether the nodes are ready."""
 _REDIS_S = 60.0
 """How long Redis may take to come up on a busy machine."""
 
 
 def start_redis(stack: ExitStack) -> str | None:
-    """Redis on a free port for the life of the stack; None where it is not installed."""
+    """Run Redis on a free port until `stack` closes. Return its URL, or None if Redis is not installed."""
     if shutil.which("redis-server") is None:
         return None
     running = _redis(free_port(), own_group())
@@ -60,7 +61,7 @@ def start_redis(stack: ExitStack) -> str | None:
 
 
 def _redis(port: int, group: ChildGroup) -> Program:
-    """Returns when it answers."""
+    """Start Redis and wait until it accepts connections."""
     options = f"--bind 127.0.0.1 --port {port} --appendonly no --protected-mode yes --save"
     process = subprocess.Popen(
         ["redis-server", *options.split(), ""], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, **group.options
@@ -79,16 +80,16 @@ def _redis(port: int, group: ChildGroup) -> Program:
 
 
 _Part = Callable[[], Sequence[Child]]
-"""Processes that start and end together, made anew for each start."""
+"""A factory for processes that start and stop together. It is called again for each restart."""
 
 
 def _alone(child: Child) -> _Part:
-    """A part of one process."""
+    """Return a `_Part` that consists of a single process."""
     return lambda: [child]
 
 
-class _Backing:
-    """A program that the platform needs beside it. It is started at once, and by `run` whenever it has ended."""
+class _BackingService:
+    """An external service (anvil or Redis). The constructor starts it, and `run` restarts it if it has exited."""
 
     def __init__(self, name: str, start: Callable[[], Program], stack: ExitStack) -> None:
         self._name, self._start = name, start
@@ -96,14 +97,14 @@ class _Backing:
         stack.callback(self._stop)
 
     async def run(self) -> tuple[str, int]:
-        """Until it ends. Returns its name and status."""
+        """Restart the program if necessary, and wait until it exits. Return its name and exit status."""
         if self.running.status() is not None:
-            await asyncio.to_thread(self._again)
+            await asyncio.to_thread(self._restart)
         while (status := self.running.status()) is None:  # noqa: ASYNC110 - it was started outside the event loop
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_POLL_S)
         return self._name, status
 
-    def _again(self) -> None:
+    def _restart(self) -> None:
         self.running = self._start()
 
     def _stop(self) -> None:
@@ -111,7 +112,7 @@ class _Backing:
 
 
 async def prepare_chain(url: str, setup: Setup, folder: Path) -> None:
-    """Give everybody ether for gas, deploy the contract and write deployment.json. Does nothing the second time."""
+    """Fund the deployer and the validators, deploy the contract, and write deployment.json. Idempotent."""
     remote = RpcChain(url, setup.genesis.market_address)
     try:
         await chains.fund(remote, chains.accounts(setup.genesis))
@@ -123,9 +124,9 @@ async def prepare_chain(url: str, setup: Setup, folder: Path) -> None:
 def node_plans(
     setup: Setup, folder: Path, links: Sequence[int], rpc: str, redis_url: str, origins: Sequence[str] = ()
 ) -> list[NodePlan]:
-    """How to run each node on this machine. links: a port for each.
+    """Return the launch configuration of each node on this machine. `links` has one link port per node.
 
-    Only node 0 gives deposits away: two processes that send from one account of the chain would use the same nonces.
+    Only node 0 is a faucet: two processes that send from the same chain account would use the same nonces.
     """
     hosts = [f"127.0.0.1:{port}" for port in links]
     readers = {"EDGORA_CORS_ORIGINS": msgspec.json.encode(origins).decode(), "EDGORA_CLIENT_HEADER": CLIENT_HEADER}
@@ -148,9 +149,9 @@ def node_plans(
 
 
 def lay_out_local(scenario: Scenario, folder: Path) -> Setup:
-    """The setup in a folder, drawn if there is none, for nodes on this machine.
+    """Read the setup in `folder`, or create one for nodes on this machine. Raises Refused if a REST port is in use.
 
-    Ports are chosen once: URLs are part of the certified key documents. Raises Refused if something else has one.
+    The REST ports are chosen only once, because the URLs are part of the certified key documents.
     """
     count, first = scenario.consortium.nodes, scenario.ports.api
     if not first and (folder / "genesis.bin").exists():
@@ -165,13 +166,13 @@ def lay_out_local(scenario: Scenario, folder: Path) -> Setup:
 
 
 class Services(NamedTuple):
-    """The chain of a platform whose nodes are processes, and what is to run beside it."""
+    """The running chain and Redis (`backing`), and the node and allocator processes still to start (`parts`)."""
 
     chain_url: str
     allocator_url: str | None
-    """None without Redis: then there are no allocators."""
+    """The URL of the first allocator. None without Redis, because there are no allocators then."""
     parts: Mapping[str, _Part]
-    backing: Mapping[str, _Backing]
+    backing: Mapping[str, _BackingService]
 
     @property
     def children(self) -> list[Child]:
@@ -190,12 +191,14 @@ def start_services(
     rewire: Callable[[NodePlan], NodePlan] | None = None,
     allocators: bool = True,
 ) -> Services:
-    """Start anvil, unless the scenario names a chain by URL, and Redis where it is installed, until the stack is closed.
+    """Start anvil and Redis until `stack` closes, and deploy the contract. The caller starts nodes and allocators.
 
-    Nodes and allocators are to be started. Without allocators there is no Redis either.
+    anvil is skipped if the scenario names a chain by URL. Redis is skipped if it is not installed or `allocators` is
+    False.
 
-    origins: of web pages that may read the nodes. jobs: whether the first allocator takes `edgora jobs`. group: what the
-    processes end with; None for this process. rewire: changes how a node is to be run, before it starts.
+    `origins` are the CORS origins that the nodes allow. With `jobs`, the first allocator accepts `edgora jobs`. anvil
+    and Redis run in `group`, by default the group that ends with this process. `rewire` may change each node's launch
+    configuration.
     """
     group = group or own_group()
     anvil = partial(
@@ -207,9 +210,9 @@ def start_services(
         group=group,
     )
     chain_url = _chain_by_url(setup.scenario)
-    backing = {} if chain_url else {"the chain": _Backing("anvil", anvil, stack)}
+    backing = {} if chain_url else {"the chain": _BackingService("anvil", anvil, stack)}
     if allocators and shutil.which("redis-server") is not None:
-        backing["Redis"] = _Backing("redis-server", partial(_redis, free_port(), group), stack)
+        backing["Redis"] = _BackingService("redis-server", partial(_redis, free_port(), group), stack)
     chain_url = chain_url or backing["the chain"].running.url
     redis_url = backing["Redis"].running.url if "Redis" in backing else ""
     asyncio.run(prepare_chain(chain_url, setup, folder))
@@ -237,10 +240,11 @@ def run_platform(
     ready: Callable[[Mapping[str, object]], None] | None = None,
     lan: str | None = None,
 ) -> int:
-    """Run until Ctrl-C, and return 0; or until a process does not stay up, and return its status.
+    """Run the platform. Return 0 after Ctrl-C, or a nonzero status if a process keeps exiting.
 
-    ready: hears where everything is; None: lines on `progress` say it.
-    lan: address at which phones may use it, "" for the likely one; None: they may not.
+    Once the platform is up, `ready` is called with its URLs and its folder. If `ready` is None, they are printed to
+    `progress`. `lan` is the address at which phones can open the page. "" chooses one automatically, and None disables
+    phone access.
     """
 
     def say(line: str) -> None:
@@ -311,7 +315,7 @@ def run_platform(
 
 
 async def _once_up(nodes: Sequence[str], announce: Callable[[], None]) -> None:
-    """Announce when enough nodes vote to order something: whoever reads it may submit at once."""
+    """Call `announce` once a quorum of nodes is ready, so that users can submit tasks as soon as they see the URLs."""
     async with httpx2.AsyncClient(timeout=5, trust_env=False) as http:
 
         async def votes(url: str) -> bool:
@@ -321,12 +325,12 @@ async def _once_up(nodes: Sequence[str], announce: Callable[[], None]) -> None:
                 return False
 
         while sum(await asyncio.gather(*map(votes, nodes))) < quorum(len(nodes)):  # noqa: ASYNC110 - other processes
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_POLL_S)
     announce()
 
 
 def _chain_by_url(scenario: Scenario) -> str:
-    """URL of a chain that runs already; empty: one is to be started."""
+    """Return the URL of the scenario's external chain, or "" if a chain has to be started."""
     return scenario.chain.rpc_url if scenario.chain.kind == "rpc" else ""
 
 
@@ -335,7 +339,7 @@ async def _run_part(part: _Part, group: ChildGroup) -> tuple[str, int]:
 
 
 def _port(wanted: int, whose: str, tell: Callable[[str], None]) -> int:
-    """This port, or a free one if somebody has it."""
+    """Return `wanted` if that port is free. If it is taken or 0, return any free port."""
     if wanted and is_free(wanted):
         return wanted
     port = free_port()

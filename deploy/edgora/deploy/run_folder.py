@@ -1,11 +1,11 @@
-"""The setup of a platform: keys, genesis document, addresses. It is drawn once; a run folder keeps it.
+"""The setup of a platform: keys, genesis document, addresses. It is generated once and kept in a run folder.
 
     <folder>/genesis.bin          the genesis document, public
-    <folder>/genesis.json         the same for people to read
-    <folder>/scenario.json        what it was made from
+    <folder>/genesis.json         the genesis document in readable form
+    <folder>/scenario.json        the scenario that the setup was made from
     <folder>/deployer/deployer.key
     <folder>/node<i>/signer.key sealing.pem link.key   secrets of one node, mode 0600
-    <folder>/node<i>/link.spki endpoint.json           its public key and addresses
+    <folder>/node<i>/link.spki endpoint.json           the node's public link key and its URLs
     <folder>/phones/<address>.pem                      key and certificate of the page for phones (`deploy.phones`)
 
 Each node has a folder of its own, so that a container mounts its own secrets and nobody else's.
@@ -67,8 +67,8 @@ __all__ = [
 ]
 
 
-_NAMED = 4
-"""How many values `stays` names. The others are counted."""
+_MAX_LISTED = 4
+"""How many differing settings `stays` lists. It only counts the rest."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,7 +132,7 @@ def make_genesis(
     time_ms: int,
     chain_id: int | None = None,
 ) -> Genesis:
-    """The genesis document of these members, with everything else as the scenario has it."""
+    """Build the genesis document for these members. All other parameters come from the scenario."""
     genesis = Genesis(
         version=NEWEST,
         consortium_id=scenario.consortium.id,
@@ -159,19 +159,22 @@ Ground, draw_ground = Setup, draw_setup  # released names
 
 
 _IDENTITY = ("name", "seed", "consortium", "chain")
-"""What tells a consortium's scenario from another one's."""
+"""The scenario fields that identify a consortium. A folder cannot be reused if one of them differs."""
 
 
 def stays(setup: Setup, asked: Scenario) -> str:
-    """Which values of its own scenario a setup keeps, where others are asked for; empty if there are none."""
+    """Describe the settings in which the setup's stored scenario differs from `asked`; "" if there are none.
+
+    The text shows the stored values, because those stay in force.
+    """
     own, other = (_flat(msgspec.to_builtins(scenario)) for scenario in (setup.scenario, asked))
     changed = [name for name in own | other if own.get(name) != other.get(name)]
     kept = [f"{name} = {msgspec.json.encode(own[name]).decode()}" if name in own else f"no {name}" for name in changed]
-    return ", ".join(kept[:_NAMED]) + (f" and {len(kept) - _NAMED} more" if len(kept) > _NAMED else "")
+    return ", ".join(kept[:_MAX_LISTED]) + (f" and {len(kept) - _MAX_LISTED} more" if len(kept) > _MAX_LISTED else "")
 
 
 def _flat(table: object, above: str = "") -> dict[str, object]:
-    """Values by their dotted names."""
+    """Flatten nested tables and lists into a dict with dotted keys."""
     if not isinstance(table, dict | list):
         return {above: table}
     parts = table.items() if isinstance(table, dict) else enumerate(table)
@@ -181,10 +184,11 @@ def _flat(table: object, above: str = "") -> dict[str, object]:
 def lay_out(
     scenario: Scenario, endpoints: Sequence[Endpoint], folder: Path, time_ms: int, homes: Path | None = None
 ) -> Setup:
-    """Draw a setup and write it to a folder, or read the one that is there. homes: where secrets go instead.
+    """Generate a setup and write it to `folder`, or read the existing one. Secrets go to `homes` if it is given.
 
-    What is there keeps the scenario that it was made from: a later release may ship other values, and the ledger has the old
-    ones. `stays` names them. Raises Refused if a folder belongs to another consortium: keys are never overwritten.
+    An existing setup keeps its original scenario: a later release may ship other values, but the ledger has the old
+    ones. `stays` lists the differences. Raises Refused if the folder belongs to another consortium or was made for
+    other URLs. Keys are never overwritten.
     """
     if (folder / "genesis.bin").exists():
         setup = read_setup(folder, homes)
@@ -218,12 +222,12 @@ def lay_out(
 
 
 def write_home(home: Path, keys: NodeKeys, endpoint: Endpoint) -> None:
-    """Write what one node is started with."""
+    """Write a node's keys and URLs into its home."""
     write_secret(home / "signer.key", keys.signing.secret.hex().encode())
     write_secret(home / "sealing.pem", keys.sealing.to_pem())
     write_secret(home / "link.key", keys.link.secret.hex().encode())
-    _public(home / "link.spki", keys.link.spki)
-    _public(home / "endpoint.json", msgspec.json.encode(endpoint))
+    _write_public(home / "link.spki", keys.link.spki)
+    _write_public(home / "endpoint.json", msgspec.json.encode(endpoint))
 
 
 def write_deployer(homes: Path, key: SigningKey) -> None:
@@ -233,13 +237,13 @@ def write_deployer(homes: Path, key: SigningKey) -> None:
 
 def write_genesis(folder: Path, scenario: Scenario, genesis: Genesis) -> None:
     """Write the public part of a setup."""
-    _public(folder / "scenario.json", msgspec.json.format(msgspec.json.encode(scenario)))
-    _public(folder / "genesis.json", msgspec.json.format(msgspec.json.encode(_readable(genesis))))
-    _public(folder / "genesis.bin", encode(genesis))  # last: it says that the rest is there
+    _write_public(folder / "scenario.json", msgspec.json.format(msgspec.json.encode(scenario)))
+    _write_public(folder / "genesis.json", msgspec.json.format(msgspec.json.encode(_readable(genesis))))
+    _write_public(folder / "genesis.bin", encode(genesis))  # written last: it marks the folder as complete
 
 
 def read_genesis(folder: Path) -> Genesis:
-    """The genesis document of a folder."""
+    """Read the genesis document in `folder`. Raises Refused if there is none."""
     path = folder / "genesis.bin"
     try:
         return Genesis.read(path.read_bytes())
@@ -250,12 +254,12 @@ def read_genesis(folder: Path) -> Genesis:
 
 
 def read_scenario(folder: Path) -> Scenario:
-    """The scenario that a folder was laid out from."""
+    """Read the scenario that `folder` was created from."""
     return msgspec.json.decode((folder / "scenario.json").read_bytes(), type=Scenario)
 
 
 def read_node_keys(home: Path) -> NodeKeys:
-    """One node's secrets from its folder."""
+    """Read a node's secret keys from its home."""
     try:
         return NodeKeys(
             SigningKey(bytes.fromhex((home / "signer.key").read_text())),
@@ -268,7 +272,7 @@ def read_node_keys(home: Path) -> NodeKeys:
 
 
 def rotate_sealing_key(home: Path) -> SealingKey:
-    """Draw a new key for the sealing of inputs. The node takes it at its next start, and keeps the old one."""
+    """Generate a new sealing key for task inputs. The node uses it from its next start, and keeps the old key."""
     path, new = home / "sealing.pem", SealingKey.generate()
     if not path.exists():
         raise Refused(f"{home} is no node's home: it has no sealing.pem", field="home")
@@ -281,7 +285,7 @@ def rotate_sealing_key(home: Path) -> SealingKey:
 
 
 def read_deployer_key(homes: Path, genesis: Genesis) -> SigningKey:
-    """The deployer's key. Raises Refused if it is not there or not the one that genesis names."""
+    """Read the deployer's key. Raises Refused if it is missing or does not match the genesis document."""
     path = homes / "deployer" / "deployer.key"
     try:
         key = SigningKey(bytes.fromhex(path.read_text()))
@@ -295,7 +299,7 @@ def read_deployer_key(homes: Path, genesis: Genesis) -> SigningKey:
 
 
 def read_endpoint(home: Path) -> Endpoint:
-    """Where the node of this folder is reached, as its certified key document says."""
+    """Read the URLs of the node in `home`. They are the ones in its certified key document."""
     try:
         return msgspec.json.decode((home / "endpoint.json").read_bytes(), type=Endpoint)
     except (OSError, msgspec.DecodeError) as error:
@@ -303,7 +307,7 @@ def read_endpoint(home: Path) -> Endpoint:
 
 
 def read_setup(folder: Path, homes: Path | None = None) -> Setup:
-    """Everything that `lay_out` wrote."""
+    """Read the setup that `lay_out` wrote."""
     homes = homes or folder
     genesis = read_genesis(folder)
     scenario = read_scenario(folder)
@@ -348,6 +352,6 @@ def write_secret(path: Path, data: bytes) -> None:
         os.fsync(out.fileno())
 
 
-def _public(path: Path, data: bytes) -> None:
+def _write_public(path: Path, data: bytes) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(data)

@@ -1,7 +1,7 @@
-"""A scenario describes a deployment: who serves at what price, who asks for what, and what may go wrong on purpose.
+"""A scenario describes a deployment: the servers and their prices, the load from UEs, and the faults to inject.
 
-It is one TOML file, for a platform in one process, in several, or in containers. It holds no secrets. An unknown key or
-a value of the wrong type is refused, with its path.
+It is one TOML file, and the same file serves a platform in one process, in several, or in containers. It holds no
+secrets. An unknown key or a value of the wrong type is refused, and the error names its path.
 """
 
 from collections.abc import Mapping, Sequence
@@ -39,19 +39,19 @@ __all__ = [
 P = TypeVar("P", MarketParams, ConsensusParams, WorkParams)
 
 _SHIPPED = (Path(__file__).with_name("scenarios"), Path(__file__).parents[2] / "scenarios")
-"""Where the scenarios are that come with Edgora: in a wheel, in a checkout."""
+"""The folder of the bundled scenarios: first its location in a wheel, then in a source checkout."""
 
 _AUDIT_MAX_MS = 720_000
-"""In this time two servers of the city can audit a task of two billion fuel, the most that a new server may hold."""
+"""Long enough for two servers of `_CITY` to audit a task of two billion fuel, the credit of a new server."""
 
-_MOST = 2**64 - 1
+_MAX_U64 = 2**64 - 1
 """The largest number that a genesis document can hold."""
 
 _NEVER_ZERO = ("block_txs", "block_octets", "timeout_ms", "timeout_cap_ms", "checkpoint_every", "valid_blocks")
-"""Parameters of the consensus. With a 0 in one of them no transaction is ever ordered."""
+"""Consensus parameters that must be positive. If one of them is 0, no transaction is ever ordered."""
 
 NEW = "new"
-"""As `chain.regions`: the consortium's deployer puts the shared contract on the chain."""
+"""The value of `chain.regions` that makes this consortium's deployer deploy the shared contract."""
 
 Positive = Annotated[int, msgspec.Meta(ge=1)]
 Seconds = Annotated[float, msgspec.Meta(gt=0, le=86_400)]
@@ -64,17 +64,17 @@ class Consortium(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, froze
 
 class Chain(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
     kind: Literal["auto", "anvil", "evm", "rpc"] = "auto"
-    """auto: anvil where it is installed, else an EVM in this process. rpc: a chain that runs already."""
+    """`auto` uses anvil if it is installed, else an in-process EVM. `rpc` uses the running chain at `rpc_url`."""
     rpc_url: str = ""
     chain_id: Positive = 31337
     min_stake_gwei: Annotated[int, msgspec.Meta(ge=0, le=2**32 - 1)] = 1_000_000
     unbond_delay_s: Annotated[int, msgspec.Meta(ge=1, le=2**32 - 1)] = 14_400
     regions: str = ""
-    """Address of the contract that several consortia share; "new" to bring one; empty: a contract of its own."""
+    """Address of a contract that several consortia share. "new" deploys one; empty uses an unshared contract."""
 
 
 class Ports(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
-    """The first port of each kind; 0 for any free ones. Outside containers all are on 127.0.0.1."""
+    """The first port of each kind; 0 picks free ports. Outside containers, all ports are on 127.0.0.1."""
 
     api: Annotated[int, msgspec.Meta(ge=0, le=65_000)] = 8100
     api_step: Positive = 10
@@ -84,66 +84,66 @@ class Ports(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tru
 
 
 class Faults(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
-    """Breaking nodes on purpose, from the web page."""
+    """Fault injection from the web page."""
 
     allowed: bool = False
-    """Never where money is real."""
+    """Enables fault injection. Never enable it with real money."""
 
 
 class PlannedFault(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
-    """One fault of `edgora chaos`. Several may be there at a time."""
+    """One fault that `edgora chaos` injects. Faults may overlap in time."""
 
     at_s: Annotated[float, msgspec.Meta(ge=0)]
-    """After the first task."""
+    """Start of the fault, in seconds after the first task."""
     for_s: Seconds
-    """How long it lasts."""
+    """Duration of the fault, in seconds."""
     kind: Literal["kill", "pause", "cut", "slow", "full_disk", "clock"]
-    """[Faults](../faults.md) says what each does."""
+    """The kind of fault. [Faults](../faults.md) describes each kind."""
     nodes: tuple[int, ...]
-    """Whom it befalls. To kill all of them restarts the whole platform."""
+    """The affected nodes. Killing all nodes restarts the whole platform."""
     peers: tuple[int, ...] = ()
-    """cut, slow: the other ends of the links; empty: all other nodes."""
+    """For `cut` and `slow`: the nodes at the other end of the affected links. Empty means all other nodes."""
     one_way: bool = False
-    """cut: only what `nodes` send is held back."""
+    """For `cut`: block only the traffic from `nodes` to `peers`."""
     ms: int = 0
-    """slow: how much later everything arrives. clock: how far it is ahead, or behind if below 0."""
+    """For `slow`: the added latency. For `clock`: how far the clock is ahead, or behind if negative."""
 
 
 class Chaos(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
-    """What `edgora chaos` does to the nodes."""
+    """The fault schedule of `edgora chaos`."""
 
     seconds: Seconds = 60.0
-    """After so long everything is healed."""
+    """Length of the fault phase. All faults are healed by its end."""
     every_s: Annotated[float, msgspec.Meta(ge=1, le=86_400)] = 8.0
-    """Mean time from one drawn fault to the next."""
+    """Mean time between the starts of two random faults."""
     faults: tuple[PlannedFault, ...] = ()
-    """Empty: they are drawn from the scenario's seed."""
+    """The faults to inject. If empty, random faults are generated from the scenario's seed."""
 
 
 class Server(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
-    """What one edge server sells and where it stands."""
+    """One edge server: its speed, capacity, prices and position."""
 
     speed: Positive = 2_000_000
-    """fuel per second, each slot. A node sells no more than it measures at its start."""
+    """Fuel per second of each slot. A node advertises at most the speed that it measures at startup."""
     capacity: Positive = 2_000_000_000
     slots: Positive = 2
     ask: Positive = 20
-    """gwei per Mfuel."""
+    """Asking price, in gwei per Mfuel."""
     uplink: Positive = 12_500_000
-    """octets per second."""
+    """Uplink bandwidth, in bytes per second."""
     forward: Annotated[int, msgspec.Meta(ge=0)] = 1_000
-    """wei per KiB forwarded."""
+    """Forwarding fee, in wei per KiB."""
     x_m: float = 0.0
     y_m: float = 0.0
     policy: str = "greedy-global"
 
     def advert(self) -> dict[str, Any]:
-        """What `node.settings.AdvertSettings` takes."""
+        """Return the keyword arguments for `node.settings.AdvertSettings`."""
         sold = {name: getattr(self, name) for name in ("speed", "capacity", "slots", "ask", "uplink", "forward")}
         return {**sold, "position_m": [self.x_m, self.y_m]}
 
     def environment(self) -> dict[str, str]:
-        """The same as environment variables of a node."""
+        """Return the advert settings as environment variables for a node."""
         return {f"EDGORA_ADVERT__{name.upper()}": str(value) for name, value in self.advert().items()}
 
 
@@ -156,14 +156,14 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
     faults: Faults = Faults()
     chaos: Chaos = Chaos()
     servers: tuple[Server, ...] = ()
-    """One for each node; empty for a small city."""
+    """One entry for each node. If empty, the servers of the built-in city are used."""
     fleet: Fleet = Fleet()
     plan: Refunds = Refunds()
     market: dict[str, int | str] = {}
     """Parameters of the market that differ from their defaults (market.md 9)."""
     consensus: dict[str, int | str] = {}
     work: dict[str, int | str] | None = None
-    """Parameters of work rounds (market.md 11) that differ from their defaults. Without this table there are no such rounds."""
+    """Parameters of work rounds (market.md 11) that differ from their defaults. No table means no work rounds."""
 
     def server(self, index: int) -> Server:
         return self.servers[index] if index < len(self.servers) else _CITY[index % len(_CITY)]
@@ -182,8 +182,8 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
         return None if self.work is None else _params(WorkParams, self.work, "work")
 
 
-# A small city: a fast dear server in the middle, slower cheaper ones around it. An ordinary laptop keeps these speeds for
-# every module; usual programs run a hundred times as fast.
+# The built-in city: a fast, expensive server in the middle, and slower, cheaper ones around it. An ordinary laptop
+# sustains these speeds for any WASM module; typical programs run a hundred times as fast.
 _CITY = (
     Server(speed=4_000_000, ask=24, x_m=200, y_m=200, policy="exact"),
     Server(speed=2_500_000, ask=16, x_m=60, y_m=80),
@@ -200,13 +200,13 @@ def _params(kind: type[P], changes: Mapping[str, object], table: str) -> P:
             raise Refused(f"{path} is no parameter; known: {', '.join(sorted(known))}", field=path)
         if not isinstance(value, known[name]) or isinstance(value, bool):
             raise Refused(f"{path} is {value!r}; a {known[name].__name__} is needed", field=path)
-        if isinstance(value, int) and not 0 <= value <= _MOST:
-            raise Refused(f"{path} is {value}; it must be within 0..{_MOST:,}", field=path)
+        if isinstance(value, int) and not 0 <= value <= _MAX_U64:
+            raise Refused(f"{path} is {value}; it must be within 0..{_MAX_U64:,}", field=path)
     return msgspec.structs.replace(kind(), **changes)
 
 
 def parse(tables: Mapping[str, Any]) -> Scenario:
-    """A scenario from decoded TOML. Raises Refused with the path of the first field at fault."""
+    """Build and validate a scenario from decoded TOML. Raises Refused with the path of the first invalid field."""
     try:
         scenario = msgspec.convert(tables, Scenario)
     except msgspec.ValidationError as error:
@@ -226,10 +226,10 @@ def _check_rules(scenario: Scenario) -> None:
     """Refuse parameters with which the consortium could not work."""
     consensus = scenario.consensus_params()
     ranges = [
-        ("consortium.id", scenario.consortium.id, _MOST),
-        ("chain.chain_id", scenario.chain.chain_id, _MOST),
+        ("consortium.id", scenario.consortium.id, _MAX_U64),
+        ("chain.chain_id", scenario.chain.chain_id, _MAX_U64),
         ("consensus.window", consensus.window, 16),
-        *((f"consensus.{name}", getattr(consensus, name), _MOST) for name in _NEVER_ZERO),
+        *((f"consensus.{name}", getattr(consensus, name), _MAX_U64) for name in _NEVER_ZERO),
     ]
     for name, value, most in ranges:
         if not 1 <= value <= most:
@@ -246,7 +246,10 @@ def _check_rules(scenario: Scenario) -> None:
 
 
 def override(tables: dict[str, Any], settings: Sequence[str]) -> dict[str, Any]:
-    """Apply `a.b=value` settings (value read as JSON, else as a string) to decoded TOML. `a.0.b` is of a's first table."""
+    """Apply `a.b=value` settings to decoded TOML, in place. A value is parsed as JSON, or else taken as a string.
+
+    A number in the path indexes an array of tables: `servers.0.speed` is the speed of the first server.
+    """
     for setting in settings:
         path, equals, text = setting.partition("=")
         if not equals:
@@ -258,7 +261,7 @@ def override(tables: dict[str, Any], settings: Sequence[str]) -> dict[str, Any]:
         *parents, leaf = path.split(".")
         table: Any = tables
         for name in parents:
-            if isinstance(table, list):  # as servers.0.speed
+            if isinstance(table, list):  # e.g. servers.0.speed
                 table = table[int(name)] if name in map(str, range(len(table))) else None
             elif name.isdecimal():
                 above = path.partition(f".{name}.")[0]
@@ -278,20 +281,20 @@ def override(tables: dict[str, Any], settings: Sequence[str]) -> dict[str, Any]:
 
 
 def _file(named: Path) -> Path:
-    """This file, or the scenario of this name that comes with Edgora."""
+    """Return `named` if that file exists, else the bundled scenario of that name if there is one, else `named`."""
     places = (named, *(folder / f"{named}{ending}" for folder in _SHIPPED for ending in (".toml", "")))
     return next((place for place in places if place.is_file()), named)
 
 
 def _lower(value: Any) -> Any:
-    """Tables with their keys in lower case, as all keys of a scenario are."""
+    """Convert all keys to lower case, recursively. Scenario keys are all in lower case."""
     if isinstance(value, dict):
         return {key.lower(): _lower(inner) for key, inner in value.items()}
     return [_lower(inner) for inner in value] if isinstance(value, list) else value
 
 
 def load(path: Path | None, settings: Sequence[str] = ()) -> Scenario:
-    """The scenario in a file, or of a name that comes with Edgora, or the default one; with `--set` overrides."""
+    """Load a scenario from a file or by bundled name, and apply `--set` overrides. None gives the default scenario."""
     tables: dict[str, Any] = {}
     if path is not None:
         path = _file(path)

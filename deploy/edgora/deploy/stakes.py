@@ -1,4 +1,4 @@
-"""What each server of a new consortium must place on the chain, so that lies do not pay."""
+"""The stake that each server of a new consortium must deposit on the chain, so that cheating does not pay."""
 
 from edgora.deploy.scenario import Scenario
 from edgora.market.stakes import least_stake
@@ -7,14 +7,15 @@ from edgora.wire.errors import Refused
 __all__ = ["DEVELOPMENT_CHAIN", "stake_gwei"]
 
 DEVELOPMENT_CHAIN = 31337
-"""What anvil and Hardhat call themselves: money is play money there."""
-_MOST = 2**32 - 1
+"""The default chain id of anvil and Hardhat. Ether on such a chain has no value."""
+_MAX = 2**32 - 1
+"""The largest stake that a genesis document can require, in gwei."""
 
 
 def stake_gwei(scenario: Scenario) -> int:
-    """The scenario's least stake, or more if the fines for what a server may hold need it.
+    """Return the scenario's minimum stake, raised if necessary to cover the fines for a new server's full credit.
 
-    Raises Refused if real money is at stake and no fine could keep servers honest.
+    Raises Refused if audits are disabled on a chain with real money, or if the required stake is too large.
     """
     params, chain = scenario.market_params(), scenario.chain
     if not params.audit_bps:
@@ -27,11 +28,11 @@ def stake_gwei(scenario: Scenario) -> int:
         return chain.min_stake_gwei
     dearest = max(scenario.server(i).ask for i in range(scenario.consortium.nodes))
     needed = -(-least_stake(params, dearest) // 10**9)
-    if needed > _MOST:
+    if needed > _MAX:
         raise Refused(
             f"market.audit_bps is {params.audit_bps}: fines for {params.credit0} fuel at {dearest} gwei/Mfuel need a stake "
-            f"of {needed} gwei, at most {_MOST} may be",
+            f"of {needed} gwei, at most {_MAX} may be",
             field="market.audit_bps",
-            fix=f"set it to {min(10_000, -(-params.audit_bps * needed // _MOST))} or more, or lower market.credit0",
+            fix=f"set it to {min(10_000, -(-params.audit_bps * needed // _MAX))} or more, or lower market.credit0",
         )
     return max(chain.min_stake_gwei, needed)

@@ -1,7 +1,7 @@
-"""Run nodes and allocators as processes: start them, wait, stop them.
+"""Starts, supervises and stops nodes and allocators as child processes.
 
-A node is two processes, consensus and API. If one ends, the other is stopped and the node ends with its status: whoever
-runs the node (Docker Compose, systemd, `edgora up`) decides whether to start it again.
+A node is two processes, consensus and API. If one exits, the other is stopped and the node exits with a nonzero status.
+The node's supervisor (Docker Compose, systemd, `edgora up`) decides whether to restart it.
 """
 
 import asyncio
@@ -42,11 +42,13 @@ __all__ = [
 T = TypeVar("T")
 
 _STOP_S = 35.0
-"""How long a process may take to end: a long run is given 30 s for its checkpoint."""
+"""The time from SIGTERM to SIGKILL. It covers the 30 s that a long run gets to write its checkpoint."""
 PAUSE_S = 1.0
-"""How much longer each further start is put off."""
-_QUICK_S, _TRIES = 120.0, 5
-"""What ends within so many seconds, more often than this in a row, is not started again."""
+"""The step of the linear restart backoff: each further quick exit adds this much delay."""
+_QUICK_S = 120.0
+"""An exit within this time of the start counts as a quick exit."""
+_MAX_RESTARTS = 5
+"""The most restarts in a row. One more quick exit makes `keep_running` give up."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +63,7 @@ class Child:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodePlan:
-    """How to run one node."""
+    """The launch configuration of one node."""
 
     home: Path
     """The node's own folder: secrets, addresses, data."""
@@ -69,11 +71,11 @@ class NodePlan:
     """Folder with genesis.bin and deployment.json."""
     index: int
     links: Sequence[str]
-    """host:port of each validator's links."""
+    """The link address of each validator, as host:port."""
     link_bind: str
-    """host:port, or :port for all addresses of the machine."""
+    """The listen address for links: host:port, or :port for all addresses of the machine."""
     listen: str
-    """The same for REST."""
+    """The listen address for REST, in the same format."""
     chain_rpc: str
     redis_url: str = ""
     faucet_key: Path | None = None
@@ -83,14 +85,14 @@ class NodePlan:
 
 
 def lie_file(home: Path) -> Path:
-    """The file that tells both processes of a node which lie to tell, where the scenario allows faults."""
+    """Return the path of the file from which both processes of a node read the lie to inject, if faults are allowed."""
     return home / "lie"
 
 
 def node_children(plan: NodePlan) -> list[Child]:
-    """The two processes of a node. Writes the configuration of its consensus into its home.
+    """Return the two processes of a node, and write consensus.toml into its home.
 
-    A node that was restored from a backup, perhaps not the newest one, observes and does not vote.
+    A node that was restored from a backup runs as an observer and does not vote, because the backup may be stale.
     """
     if not (plan.home / "signer.key").exists():
         raise Refused(
@@ -147,9 +149,9 @@ def node_children(plan: NodePlan) -> list[Child]:
 def allocator_children(
     scenario: Scenario, redis_url: str, ports: Sequence[int], host: str = "127.0.0.1", jobs: Path | None = None
 ) -> list[Child]:
-    """One allocator a node, with the policy that the scenario gives it. Each of them makes plans for UEs, too.
+    """Return one allocator process per node, with that server's policy. Each allocator also makes plans for UEs.
 
-    The first one takes jobs where it is given a folder for them.
+    If `jobs` is given, the first allocator accepts jobs and keeps them in that folder.
     """
     params = scenario.market_params()
     return [
@@ -176,9 +178,10 @@ def allocator_children(
 async def start_children(
     children: Sequence[Child], group: ChildGroup | None = None, errors: int | None = None
 ) -> list[asyncio.subprocess.Process]:
-    """Start all, in order; if one cannot be started, those before it are stopped again.
+    """Start the children in order. If one cannot be started, stop those that already run.
 
-    group: what they end with; None for this process. errors: their stderr, as `subprocess.Popen` takes it.
+    They run in `group`, by default the group that ends with this process. `errors` is their `stderr`, as for
+    `subprocess.Popen`.
     """
     options = (group or own_group()).options
     running: list[asyncio.subprocess.Process] = []
@@ -201,7 +204,7 @@ async def start_children(
 
 
 async def stop_children(running: Sequence[asyncio.subprocess.Process]) -> None:
-    """SIGTERM to all that run, SIGKILL to those that do not end in time; returns when none is left."""
+    """Send SIGTERM to all processes, and SIGKILL to those still running after `_STOP_S`. Wait until all have exited."""
     for process in running:
         if process.returncode is None:
             with contextlib.suppress(ProcessLookupError):
@@ -217,7 +220,7 @@ async def stop_children(running: Sequence[asyncio.subprocess.Process]) -> None:
 
 
 async def run_until_one_ends(children: Sequence[Child], group: ChildGroup | None = None) -> tuple[str, int]:
-    """Run all until one of them ends, then stop the rest. Returns its name and status. When cancelled, stops them all."""
+    """Run the children until one exits, and return its name and status. The rest are stopped, also on cancellation."""
     running = await start_children(children, group)
     try:
         ends = {asyncio.ensure_future(process.wait()): child for process, child in zip(running, children, strict=True)}
@@ -229,7 +232,7 @@ async def run_until_one_ends(children: Sequence[Child], group: ChildGroup | None
 
 
 async def until_signal(work: Collection[Awaitable[T]]) -> T | None:
-    """Do all of this until SIGINT or SIGTERM comes or one of it is done. Returns its result; None after a signal."""
+    """Run `work` concurrently, and return the first result, or None on SIGINT or SIGTERM. The rest is cancelled."""
     stop = asyncio.ensure_future(end_signal().wait())
     tasks = [asyncio.ensure_future(item) for item in work]
     try:
@@ -242,7 +245,10 @@ async def until_signal(work: Collection[Awaitable[T]]) -> T | None:
 
 
 async def run_children(children: Sequence[Child]) -> int:
-    """Run all until a signal comes or one of them ends. Returns 0 after a signal, else that process's status or 1."""
+    """Run the children until a signal arrives or one exits.
+
+    Return 0 after a signal. Otherwise return the child's exit status if it is positive, else 1.
+    """
     ended = await until_signal([run_until_one_ends(children)])
     if ended is None:
         return 0
@@ -252,21 +258,22 @@ async def run_children(children: Sequence[Child]) -> int:
 
 
 def ending(status: int) -> str:
-    """How a process ended, in words."""
+    """Describe an exit status in words."""
     return f"was ended by {signal.Signals(-status).name}" if status < 0 else f"ended with status {status}"
 
 
 async def keep_running(name: str, run: Callable[[], Awaitable[tuple[str, int]]], tell: Callable[[str], None]) -> int:
-    """Run something again whenever it ends, and tell so. run: returns which process ended first, and its status.
+    """Call `run` again whenever it returns, with backoff, and report each restart through `tell`.
 
-    Returns that status if it does not stay up.
+    `run` returns the name and status of the process that exited. After too many quick exits in a row, give up and
+    return that status if it is positive, else 1.
     """
     loop, quick = asyncio.get_running_loop(), 0
     while True:
         began = loop.time()
         process, status = await run()
         quick = quick + 1 if loop.time() - began < _QUICK_S else 1
-        if quick > _TRIES:
+        if quick > _MAX_RESTARTS:
             tell(f"{process} {ending(status)}, {quick} times in a row; giving up")
             return max(status, 0) or 1
         tell(f"{process} {ending(status)}; starting {name} again")

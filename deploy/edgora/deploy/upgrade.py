@@ -1,4 +1,4 @@
-"""Switching a consortium to newer rules (ledger.md 13): how it stands, and the approval of one node."""
+"""Switching a consortium to newer rules (ledger.md 13): query the status, and approve the switch as one node."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -17,26 +17,27 @@ __all__ = ["NodeRules", "RulesStatus", "approve", "rules_status"]
 
 
 class NodeRules(msgspec.Struct, frozen=True):
-    """What one node says of itself."""
+    """One node's release, and the versions of the rules that it supports and has approved."""
 
     server: int
     url: str
     release: str
-    """Empty if the node does not answer."""
+    """The node's software version; empty if the node does not answer."""
     knows: int
     """The newest version of the rules that its release knows; 0 if the node does not answer."""
     approved: int | None
-    """The version that its validator has approved, if no quorum has yet."""
+    """The version that this validator has approved, as long as that version lacks a quorum."""
 
 
 class RulesStatus(msgspec.Struct, frozen=True):
-    """How a consortium stands to its rules."""
+    """The rules version of a consortium, and the progress of an upgrade."""
 
     version: int
-    """That holds for the next block."""
+    """The version in force for the next block."""
     upcoming: rest.Upgrade | None
-    """What a quorum has approved and does not hold yet."""
+    """The upgrade that a quorum has approved but that is not yet in force."""
     newest: int
+    """The newest version that the local release knows."""
     changes: str
     """What the newest version changes."""
     quorum: int
@@ -44,7 +45,7 @@ class RulesStatus(msgspec.Struct, frozen=True):
 
 
 def rules_status(url: str) -> RulesStatus:
-    """Ask this node for the rules, and every other one which it knows."""
+    """Fetch the rules in force from the node at `url`, and ask every other node which version it supports."""
     with httpx2.Client(timeout=TIMEOUT_S) as http:
         own = ask(http, f"{url}/v1/info", rest.Info)
         servers = ask(http, f"{url}/v1/servers", rest.ServerList)
@@ -67,7 +68,7 @@ def rules_status(url: str) -> RulesStatus:
 
 
 def _validators(info: rest.Info) -> Sequence[int]:
-    """Server ids. A release that does not tell them has the founders alone."""
+    """Return the validators' server ids. Releases that do not report them have only the founders as validators."""
     if info.membership is None:
         return range(len(info.validators))
     return [validator.server for validator in info.membership.validators]
@@ -80,9 +81,9 @@ def _node(number: int, url: str, info: rest.Info | None, rules: rest.Rules) -> N
 
 
 def approve(home: Path, from_height: int = 0) -> RulesStatus:
-    """File a node's approval of the newest rules, which counts from a height on. Returns how things stand then.
+    """Approve the newest rules as the node of `home`, counting from `from_height`. Return the status afterwards.
 
-    Raises Refused while a node runs a release that does not know them.
+    Raises Refused if a reachable validator runs a release that does not know these rules.
     """
     url = read_endpoint(home).network_url
     found = rules_status(url)

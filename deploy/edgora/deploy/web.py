@@ -1,4 +1,4 @@
-"""Web servers in this process: uvicorn in the event loop that is running already."""
+"""Runs uvicorn web servers inside an event loop that is already running."""
 
 import asyncio
 import contextlib
@@ -23,13 +23,13 @@ App = Callable[[Message, Receive, Send], Awaitable[None]]
 """An ASGI 3 application."""
 
 _GRACE_S = 5
-"""How long a server that ends waits for requests to end."""
+"""How long a server waits for open requests when it shuts down."""
 
 
 def listening(
     port: int, field: str = "ports", fix: str = "stop what uses it, or give another port", host: str = "127.0.0.1"
 ) -> socket.socket:
-    """A socket that is bound to this address. Raises Refused if something else has the port."""
+    """Return a socket bound to `host` and `port`. Raises Refused, with `field` and `fix`, if binding fails."""
     opened = socket.socket()
     try:
         opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -44,7 +44,7 @@ def listening(
 
 
 class Uvicorn(uvicorn.Server):
-    """Leaves signals to whoever runs the loop."""
+    """A uvicorn server that installs no signal handlers. The owner of the event loop handles signals."""
 
     @contextlib.contextmanager
     def capture_signals(self) -> Iterator[None]:
@@ -52,7 +52,7 @@ class Uvicorn(uvicorn.Server):
 
 
 class WebServer:
-    """An application that is served, on 127.0.0.1 unless another address is given."""
+    """A running server for one ASGI application, by default on 127.0.0.1."""
 
     def __init__(self, server: Uvicorn, serving: "asyncio.Task[None]") -> None:
         self.server, self.serving = server, serving
@@ -66,12 +66,12 @@ class WebServer:
         host: str = "127.0.0.1",
         certificate: Path | None = None,
     ) -> Self:
-        """Returns when it answers. Raises Refused if something else has the port.
+        """Start serving `app`, and wait until the server is ready. Raises Refused if the port is in use.
 
-        certificate: PEM file with key and certificate, for TLS.
+        `certificate` enables TLS. It is a PEM file with both the key and the certificate.
         """
         opened = listening(port, host=host)
-        # log_config None: uvicorn's own would close the log handlers of whoever runs us.
+        # log_config=None: uvicorn's default configuration would close the host program's log handlers.
         config = uvicorn.Config(
             app,
             http=HttpConnection,
@@ -80,7 +80,7 @@ class WebServer:
             lifespan=lifespan,
             timeout_graceful_shutdown=_GRACE_S,
             ssl_certfile=certificate,
-            proxy_headers=False,  # or every client on this machine could name another's address
+            proxy_headers=False,  # otherwise any local client could spoof its address
         )
         server = Uvicorn(config)
         serving = asyncio.create_task(server.serve(sockets=[opened]))
@@ -89,20 +89,20 @@ class WebServer:
         return cls(server, serving)
 
     async def stop(self, *, at_once: bool = False) -> None:
-        """Let requests end, then close every connection. at_once: break the requests off instead."""
+        """Wait for open requests, then close every connection. With `at_once`, abort the requests instead."""
         self.server.should_exit = True
         if at_once:
-            self._break_off()
+            self._abort_connections()
         await self.serving
-        # A connection that was accepted meanwhile is not told of the end: kept alive, it would be served on.
-        self._break_off()
+        # uvicorn misses connections accepted during shutdown. With keep-alive they would still be served.
+        self._abort_connections()
 
     def kill(self) -> None:
-        """Break connections at once; requests end without an answer."""
+        """Abort all connections immediately. Open requests get no response."""
         self.server.force_exit = True
-        self._break_off()
+        self._abort_connections()
 
-    def _break_off(self) -> None:
+    def _abort_connections(self) -> None:
         for connection in list(self.server.server_state.connections):
             connection.transport.abort()
         for task in list(self.server.server_state.tasks):

@@ -1,4 +1,4 @@
-"""Relays between the nodes of a platform on this machine, so that the links between them can be cut and slowed down."""
+"""TCP relays between the nodes of a local platform, so that their links can be cut or delayed."""
 
 from dataclasses import replace
 from typing import Self
@@ -10,14 +10,14 @@ __all__ = ["Wires"]
 
 
 class Wires:
-    """They run while the `async with` block does."""
+    """One relay for each pair of nodes. Call `rewire` for each node first; the relays run inside `async with`."""
 
     def __init__(self) -> None:
         self._relays: dict[tuple[int, int], LinkRelay] = {}
-        """(who dials, who is dialled): the higher index dials."""
+        """Keyed by (connecting node, listening node). The node with the higher index connects."""
 
     def rewire(self, plan: NodePlan) -> NodePlan:
-        """Lead a node's links through our relays."""
+        """Return a copy of `plan` in which the node's outgoing connections go through relays."""
         links = list(plan.links)
         for peer in range(plan.index):
             host, _, port = links[peer].rpartition(":")
@@ -35,5 +35,5 @@ class Wires:
             await relay.stop()
 
     def way(self, source: int, target: int) -> Way:
-        """What carries messages from one node to another, in this direction."""
+        """Return the relay direction that carries messages from `source` to `target`."""
         return self._relays[source, target].there if source > target else self._relays[target, source].back

@@ -1,7 +1,7 @@
-"""`edgora chaos`: a platform of processes under load, faults by a schedule, and a proof that nothing was lost.
+"""`edgora chaos`: injects scheduled faults into a multi-process platform under load, then checks that nothing was lost.
 
-schedule   the faults of a run, drawn from a seed, and the file that repeats them
-injury     what is wrong with whom at a moment, done to processes, links, disks and clocks
-proof      what must hold when all is healed
-run        these three in turn
+schedule   generates the faults from a seed, and writes the file that replays them
+injury     applies faults to processes, links, disks and clocks
+proof      checks the invariants after all faults are healed
+run        runs these three steps in order
 """

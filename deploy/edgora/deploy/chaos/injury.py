@@ -1,13 +1,13 @@
-"""What is wrong with whom: the faults of a moment, done to the processes, links, disks and clocks of a platform.
+"""Applies faults to the processes, links, disks and clocks of a running platform.
 
-`Injuries.set` takes all faults that are to be there now, and makes the difference to those before. So faults may overlap and
-end in any order.
+`Injuries.set` takes the full set of faults that should be active, and applies the difference from the previous set.
+Faults may therefore overlap and end in any order.
 
     kill       SIGKILL to both halves of the node; they start again when the fault ends
-    pause      SIGSTOP to both, and SIGCONT at the end
-    cut, slow  relays through which all links between nodes go
-    full_disk  the node may write no file beyond the size that its block store has now (RLIMIT_FSIZE)
-    clock      a file that the node's clock reads (`node.lies`)
+    pause      SIGSTOP to both halves, and SIGCONT when the fault ends
+    cut, slow  the relays between the nodes block or delay traffic
+    full_disk  the node's files are limited to the current size of its block store (RLIMIT_FSIZE)
+    clock      an offset is written to a file that the node's clock reads (`node.lies`)
 """
 
 import asyncio
@@ -27,41 +27,41 @@ from edgora.node.lies import set_clock
 
 __all__ = ["Injuries"]
 
-_LOOK_S = 0.25
-_ENDING_S = 10.0
-"""A process that could not write may need so long to end."""
-_PAUSE_S = 1.0
-"""What has ended by itself is started again after so long, as `edgora up` does."""
+_POLL_S = 0.25
+_EXIT_GRACE_S = 10.0
+"""An exit within this time after a full disk was healed is attributed to that fault, and is not a crash."""
+_RESTART_DELAY_S = 1.0
+"""The delay before a node that exited by itself is restarted."""
 
 
 class Injuries:
-    """Of a running platform. `run` keeps its nodes up, apart from those that are to be down."""
+    """The active faults of a running platform. `run` keeps all nodes up, except those that a fault has killed."""
 
     def __init__(self, nodes: NodeProcesses, wires: Wires, folder: Path, tell: Callable[[str], None]) -> None:
         self._nodes, self._wires, self._folder, self._tell = nodes, wires, folder, tell
         self._lock = asyncio.Lock()
         self._down: set[int] = set()
         self._paused: set[int] = set()
-        self._room: dict[int, int] = {}
-        """Of a node whose disk is full: the octets that a file of it may have."""
-        self._had_room = dict.fromkeys(nodes.urls, 0.0)
-        """Since when, on the monotonic clock."""
+        self._size_limits: dict[int, int] = {}
+        """The file size limit, in bytes, of each node whose disk is full."""
+        self._last_full_at = dict.fromkeys(nodes.urls, 0.0)
+        """The monotonic time at which each node's disk was last known to be full; 0 if it never was."""
         self._clocks = dict.fromkeys(nodes.urls, 0)
         self.crashes: list[str] = []
-        """Processes that ended by themselves, though their disk had room."""
+        """One message for each unexpected exit that a full disk does not explain."""
 
     async def set(self, faults: Sequence[PlannedFault]) -> None:
-        """Let exactly these faults be there. Returns when it is so."""
+        """Make exactly these faults active, and heal all others."""
         async with self._lock:
-            down, paused, full = (_whom(faults, kind) for kind in ("kill", "pause", "full_disk"))
+            down, paused, full = (_affected_nodes(faults, kind) for kind in ("kill", "pause", "full_disk"))
             for node in down - self._down:
                 await self._nodes.kill(node)
             starting, self._down = self._down - down, down
             self._paused -= down | starting
             for node in self._paused - paused:
                 self._signal(node, signal.SIGCONT)
-            self._had_room |= dict.fromkeys(self._room, time.monotonic())
-            self._room = {node: self._room.get(node) or self._size(node) for node in full}
+            self._last_full_at |= dict.fromkeys(self._size_limits, time.monotonic())
+            self._size_limits = {node: self._size_limits.get(node) or self._store_size(node) for node in full}
             for node in self._nodes.urls:
                 off_ms = sum(fault.ms for fault in faults if fault.kind == "clock" and node in fault.nodes)
                 if off_ms != self._clocks[node]:
@@ -72,18 +72,18 @@ class Injuries:
                 self._signal(node, signal.SIGSTOP)
             self._paused = paused - down
             for node in self._nodes.urls:
-                self._limit(node)
-            self._wire(faults)
+                self._apply_size_limit(node)
+            self._apply_link_faults(faults)
 
     def wake(self) -> None:
-        """Let paused nodes go on: they are about to be stopped."""
+        """Resume all paused nodes, so that they can be stopped."""
         for node in self._paused:
             self._signal(node, signal.SIGCONT)
 
     async def run(self) -> None:
-        """Start nodes again that end by themselves."""
+        """Restart nodes that exit by themselves. Runs until it is cancelled."""
         while True:
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_POLL_S)
             for node in self._nodes.urls:
                 async with self._lock:
                     ended = {
@@ -95,23 +95,23 @@ class Injuries:
                         continue
                     said = "; ".join(f"{name} {ending(status)}" for name, status in ended.items())
                     self._tell(said)
-                    if node not in self._room and time.monotonic() - self._had_room[node] > _ENDING_S:
+                    if node not in self._size_limits and time.monotonic() - self._last_full_at[node] > _EXIT_GRACE_S:
                         self.crashes.append(f"{said}, though nothing was done to it")
                     await self._nodes.kill(node)
-                    await asyncio.sleep(_PAUSE_S)
+                    await asyncio.sleep(_RESTART_DELAY_S)
                     await self._nodes.start(f"node {node}")
-                    self._limit(node)
+                    self._apply_size_limit(node)
 
     def _signal(self, node: int, number: signal.Signals) -> None:
         for half in self._nodes.halves(node).values():
             with suppress(ProcessLookupError):
                 half.send_signal(number)
 
-    def _size(self, node: int) -> int:
+    def _store_size(self, node: int) -> int:
         return (self._folder / f"node{node}" / "consensus" / "blocks.sqlite").stat().st_size
 
-    def _limit(self, node: int) -> None:
-        """Tell the system how large this node's files may be."""
+    def _apply_size_limit(self, node: int) -> None:
+        """Set RLIMIT_FSIZE on both processes of a node, or lift the limit if its disk is not full."""
         if sys.platform != "linux":  # `schedule.planned` refuses a full disk there
             return
         import resource
@@ -119,13 +119,13 @@ class Injuries:
         for half in self._nodes.halves(node).values():
             with suppress(ProcessLookupError):
                 _, most = resource.prlimit(half.pid, resource.RLIMIT_FSIZE)
-                resource.prlimit(half.pid, resource.RLIMIT_FSIZE, (self._room.get(node, most), most))
+                resource.prlimit(half.pid, resource.RLIMIT_FSIZE, (self._size_limits.get(node, most), most))
 
-    def _wire(self, faults: Sequence[PlannedFault]) -> None:
+    def _apply_link_faults(self, faults: Sequence[PlannedFault]) -> None:
         for source, target in permutations(self._nodes.urls, 2):
             cut, late_ms = False, 0
             for fault in faults:
-                there, back = _joins(fault, source, target), _joins(fault, target, source)
+                there, back = _affects_link(fault, source, target), _affects_link(fault, target, source)
                 if fault.kind == "cut":
                     cut |= there or (back and not fault.one_way)
                 elif fault.kind == "slow" and (there or back):
@@ -133,10 +133,10 @@ class Injuries:
             self._wires.way(source, target).set(cut=cut, delay_s=late_ms / 1000)
 
 
-def _whom(faults: Sequence[PlannedFault], kind: str) -> set[int]:
+def _affected_nodes(faults: Sequence[PlannedFault], kind: str) -> set[int]:
     return {node for fault in faults if fault.kind == kind for node in fault.nodes}
 
 
-def _joins(fault: PlannedFault, node: int, peer: int) -> bool:
+def _affects_link(fault: PlannedFault, node: int, peer: int) -> bool:
     """Whether a fault is about the link from one of its nodes to one of its peers."""
     return node in fault.nodes and peer in fault.peers

@@ -1,6 +1,6 @@
-"""What must hold when all faults are over: no acknowledged task, no wei and no vote is missing.
+"""The checks after all faults are healed: no accepted task or money is lost, and no node forked or equivocated.
 
-Each loss is a sentence that names what is lost and where.
+Each violation is called a loss, and is reported as a sentence that says what is wrong and where.
 """
 
 import asyncio
@@ -25,31 +25,34 @@ from edgora.wire.market_events import TaskOpened, TaskRefunded, TaskSettled
 
 __all__ = ["Proof", "contradictions", "forks", "lost_tasks", "not_paid", "prove", "until_caught_up"]
 
-_LOOK_S = 0.25
+_POLL_S = 0.25
 _PAGE = 10_000
-_NAMED = 5
-"""Blocks of a kind that are named in a loss; one disagreement makes all later ones differ."""
+_MAX_FORKS_LISTED = 5
+"""The most differing heights reported per node. After the first one, all later heights differ too."""
 
 
 class Proof(msgspec.Struct, kw_only=True):
     accepted: int
-    """Tasks that a client was told are on the ledger."""
+    """The number of tasks whose client was told that they are on the ledger."""
     settled: int
     refunded: int
-    """Of all tasks on the ledger; a client may not have heard of one that is there."""
+    """`settled` and `refunded` count all tasks on the ledger, including any whose client got no confirmation."""
     blocks: int
     money: Money
     losses: list[str]
 
 
 async def until_caught_up(nodes: NodeProcesses, patience_s: float) -> list[str]:
-    """Wait until every node is where the highest one was, and no task is open. Returns who is not after this time."""
+    """Wait until every node has reached the highest height seen at the start, and no task is open.
+
+    Return one message for each node that is not there after `patience_s`; [] on success.
+    """
     end, height, behind = time.monotonic() + patience_s, 0, ["no node answers"]
     while behind and time.monotonic() < end:
         statuses = {status.server: status for status in await nodes.statuses()}
         height = height or max((status.committed_height for status in statuses.values()), default=0)
         behind = [line for node in nodes.urls if (line := _behind(node, statuses.get(node), height))]
-        await asyncio.sleep(_LOOK_S)
+        await asyncio.sleep(_POLL_S)
     return behind
 
 
@@ -62,7 +65,7 @@ def _behind(node: int, status: rest.Status | None, height: int) -> str:
 
 
 async def not_paid(urls: Mapping[int, str], keys: Wallet) -> list[str]:
-    """Have a task of a new user computed and paid. Returns why it was not."""
+    """Check that a new user's task is computed and settled. Return the failure message in a list; [] on success."""
     async with AsyncClient(list(urls.values()), keys) as ue:
         try:
             await ue.fund(10**15)
@@ -103,9 +106,9 @@ async def _prove(nodes: NodeProcesses, stores: Mapping[int, SqliteReader], run: 
 
 
 def lost_tasks(records: Sequence[TaskRecord], events: Sequence[TimedEvent]) -> Iterable[str]:
-    """Accepted tasks that are not on the ledger, tasks without an end, and money for wrong results.
+    """Yield a loss for each task that is missing, unfinished, paid for a wrong result, or misreported to its client.
 
-    A client may have lost patience before the end. What counts then is the ledger.
+    A client may have timed out before its task ended. The ledger alone then decides whether the task is finished.
     """
     opened, settled = {e.offer_id for _, e in of_kind(events, TaskOpened)}, _settled(events)
     for record in records:
@@ -132,20 +135,20 @@ def _refunded(events: Sequence[TimedEvent]) -> set[bytes]:
 
 
 def forks(stores: Mapping[int, SqliteReader]) -> Iterable[str]:
-    """Heights at which two nodes have another block or another state."""
+    """Yield a loss for each height at which two nodes have different blocks or state roots."""
     known: dict[int, tuple[int, bytes, bytes]] = {}
     for node, store in stores.items():
         after = found = 0
         while page := store.roots(after, _PAGE):
             for height, block, root in page:
                 first, *said = known.setdefault(height, (node, block, root))
-                if said != [block, root] and (found := found + 1) <= _NAMED:
+                if said != [block, root] and (found := found + 1) <= _MAX_FORKS_LISTED:
                     yield f"nodes {first} and {node} have another block or state at height {height}"
             after = page[-1][0]
 
 
 async def contradictions(urls: Mapping[int, str]) -> Iterable[str]:
-    """Validators that are proven to have contradicted themselves, and nodes that do not say what they know of it."""
+    """Return a loss for each piece of evidence against a validator, and for each node that cannot be asked."""
     found = set()
     async with httpx2.AsyncClient(timeout=10, trust_env=False) as http:
         for node, url in urls.items():

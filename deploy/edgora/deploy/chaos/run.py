@@ -1,4 +1,4 @@
-"""One run of `edgora chaos`: load, faults, healing, proof."""
+"""One run of `edgora chaos`: start the load, inject the faults, heal them, and check that nothing was lost."""
 
 import asyncio
 import shutil
@@ -36,9 +36,9 @@ CHAOS_SETTINGS = (
     "fleet.desired_ms=5000",
     "fleet.patience_ms=20000",
 )
-"""Tasks end soon, so that a short run can wait for all of them."""
+"""Short deadlines and batch times, so that a short run can wait for every task to end."""
 _AFTER_S = 5.0
-"""Tasks go on for so long after everything is healed."""
+"""How long new tasks keep arriving after all faults are healed."""
 _CATCH_UP_S = 120.0
 
 
@@ -48,20 +48,24 @@ class ChaosResult(msgspec.Struct, kw_only=True):
     seconds: float
     faults: tuple[PlannedFault, ...]
     tasks: int
-    """That clients wanted to send."""
+    """The number of tasks that clients tried to submit."""
     not_accepted: dict[str, int]
-    """What clients were told of those that were not accepted, and how often. That is no loss: nothing was promised."""
+    """The tasks that were not accepted, counted by error. They are not losses, because nothing was promised."""
     proof: Proof
     caught_up_s: float
-    """After everything was healed, until all nodes had all blocks and every task had its end."""
+    """The time from healing until all nodes had all blocks and every task had ended."""
     losses: list[str]
-    """Of the proof, and nodes that ended by themselves or did not catch up."""
+    """The losses in `proof`, plus nodes that crashed or did not catch up, and a failure of the final test task."""
     folder: str | None
-    """Ledgers, logs and the schedule of a run with a loss."""
+    """The folder with the ledgers, logs and schedule; None if it was temporary and has been removed."""
 
 
 def run_chaos(scenario: Scenario, folder: Path | None, progress: Console) -> ChaosResult:
-    """folder: a new one, which is kept; None: a temporary one, which is kept if something is lost."""
+    """Run `edgora chaos`.
+
+    `folder` must be new or empty, and is kept. None uses a temporary folder, which is kept only after a loss or an
+    error.
+    """
     if folder is not None and folder.exists() and (not folder.is_dir() or any(folder.iterdir())):
         raise Refused(f"{folder} is there already, and not empty", field="folder", fix="name a new folder")
     ports = replace(scenario.ports, api=0, links=0, chain=0, board=0)
@@ -115,7 +119,7 @@ async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResu
             await asyncio.wait((begun, load), return_when=asyncio.FIRST_COMPLETED)
             if not begun.done():
                 begun.cancel()
-                await load  # the clients did not come as far as a task, and this says why
+                await load  # the fleet ended before its first task; raise its error
             started = time.monotonic()
             await _injure(chaos, injuries, tally, tell)
             healed = time.monotonic()
@@ -129,7 +133,7 @@ async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResu
                 behind = await not_paid(nodes.urls, newcomer)
             proof = await prove(nodes, replace(run, addresses=[*run.addresses, f"0x{newcomer.address.hex()}"]))
             if keeping.done():
-                await keeping  # it ends by an error only
+                await keeping  # it ends only on an error; raise that error
         finally:
             for task in (load, keeping):
                 task.cancel()
@@ -150,7 +154,7 @@ async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResu
 
 
 async def _injure(chaos: Chaos, injuries: Injuries, tally: Counter[str], tell: Callable[[str], None]) -> None:
-    """Let each fault begin and end at its time."""
+    """Start and end each fault at its scheduled time."""
     began = time.monotonic()
     moments = {at for fault in chaos.faults for at in (fault.at_s, fault.at_s + fault.for_s)}
     for moment in sorted(moments | {chaos.seconds}):
@@ -158,9 +162,9 @@ async def _injure(chaos: Chaos, injuries: Injuries, tally: Counter[str], tell: C
         now = [fault for fault in chaos.faults if fault.at_s <= moment < fault.at_s + fault.for_s]
         await injuries.set(now)
         begun = [told(fault) for fault in now if fault.at_s == moment]
-        tell("; ".join(begun) or f"{len(now)} faults left; tasks so far: {_said(tally)}")
+        tell("; ".join(begun) or f"{len(now)} faults left; tasks so far: {_describe_tally(tally)}")
 
 
-def _said(tally: Counter[str]) -> str:
+def _describe_tally(tally: Counter[str]) -> str:
     words = {"SEALING": "never accepted"}
     return ", ".join(f"{n} {words.get(state, state.lower())}" for state, n in sorted(tally.items())) or "none has ended"

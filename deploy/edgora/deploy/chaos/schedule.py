@@ -1,4 +1,4 @@
-"""The faults of a run: drawn from a seed, checked, and written as the file that repeats them."""
+"""The fault schedule of a run: generates it from a seed, validates it, and writes the file that replays it."""
 
 import math
 import random
@@ -17,13 +17,15 @@ from edgora.wire.ledger import faulty
 __all__ = ["planned", "told", "written"]
 
 _FIRST_S = 1.0
+"""The start time of the first random fault."""
 _LEAST_S = 0.5
-_ONE = {"kill": 4, "pause": 3, "cut": 4, "slow": 3, "full_disk": 2, "clock": 2}
-"""How often each kind comes."""
+"""No random fault starts when less than this is left of the fault phase."""
+_KIND_WEIGHTS = {"kill": 4, "pause": 3, "cut": 4, "slow": 3, "full_disk": 2, "clock": 2}
+"""The relative frequency of each kind among random faults."""
 
 
 def planned(scenario: Scenario) -> Scenario:
-    """The scenario with all its faults named. Raises Refused for one that cannot happen."""
+    """Return the scenario with explicit faults, random ones if it has none. Raises Refused for an invalid fault."""
     chaos, nodes = scenario.chaos, range(scenario.consortium.nodes)
     if not chaos.faults:
         chaos = replace(chaos, faults=tuple(_draw(scenario)))
@@ -53,9 +55,9 @@ def _with_peers(fault: PlannedFault, nodes: Sequence[int]) -> PlannedFault:
 
 
 def _draw(scenario: Scenario) -> Iterable[PlannedFault]:
-    """Mostly as many nodes at a time as the others can do without; now and then more, or all."""
+    """Generate random faults. 75 % hit at most the f nodes that PBFT tolerates, 15 % hit f + 1, and 10 % hit all."""
     draw, count, chaos = random.Random(f"chaos {scenario.seed}"), scenario.consortium.nodes, scenario.chaos
-    kinds = {kind: often for kind, often in _ONE.items() if kind != "full_disk" or sys.platform == "linux"}
+    kinds = {kind: often for kind, often in _KIND_WEIGHTS.items() if kind != "full_disk" or sys.platform == "linux"}
     at = _FIRST_S
     while at + _LEAST_S <= chaos.seconds:
         left_s = math.floor(10 * (chaos.seconds - at)) / 10
@@ -79,7 +81,7 @@ def _draw(scenario: Scenario) -> Iterable[PlannedFault]:
 
 
 def told(fault: PlannedFault) -> str:
-    """A fault in words."""
+    """Describe a fault in words."""
     who = f"node{'s' * (len(fault.nodes) > 1)} {', '.join(map(str, fault.nodes))}"
     others = ", ".join(map(str, fault.peers))
     match fault.kind:
@@ -99,19 +101,19 @@ def told(fault: PlannedFault) -> str:
 
 
 def written(scenario: Scenario) -> str:
-    """The scenario as a TOML file."""
-    return "# Repeats this run: edgora chaos --scenario FILE\n" + tomlkit.dumps(_chosen(scenario))
+    """Return the scenario as TOML text, without the values that equal their defaults."""
+    return "# Repeats this run: edgora chaos --scenario FILE\n" + tomlkit.dumps(_without_defaults(scenario))
 
 
-def _chosen(value: object) -> Any:
-    """The value without those fields, at any depth, that have their default."""
+def _without_defaults(value: object) -> Any:
+    """Convert structs to dicts, recursively, and omit the fields that have their default value."""
     if isinstance(value, tuple):
-        return [_chosen(inner) for inner in value]
+        return [_without_defaults(inner) for inner in value]
     if not isinstance(value, msgspec.Struct):
         return value
     found = {}
     for field in msgspec.structs.fields(value):
         usual = field.default if field.default_factory is msgspec.NODEFAULT else field.default_factory()
         if getattr(value, field.name) != usual:
-            found[field.name] = _chosen(getattr(value, field.name))
+            found[field.name] = _without_defaults(getattr(value, field.name))
     return found

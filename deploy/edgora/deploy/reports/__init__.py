@@ -1,9 +1,9 @@
-"""What a run of a platform came to, read from its ledger and its chain. `run` puts the parts together.
+"""The report of a platform run, read from its ledger and its chain. The module `run` assembles these parts.
 
-money           every sum by the ledger beside the same sum on the chain
-rounds          who won each allocation round, and how near to the best plan
-work_rounds     races by proof of work, beside their simulation
-plans           what a fleet's policy planned for each UE, beside what its tasks met
+money           balances according to the ledger, compared with those on the chain
+rounds          the winner of each allocation round, and its distance from the optimum
+work_rounds     proof-of-work races, compared with their simulation
+plans           what a fleet's policy planned for each UE, compared with what was measured
 papers          one sentence for each paper that took part
-ledger_events   the events that all of them read
+ledger_events   reads the ledger's events for the other modules
 """

@@ -21,7 +21,7 @@ class TimedEvent(msgspec.Struct):
 
 
 def read_events(*stores: BlockReader) -> list[TimedEvent]:
-    """All events, in order. A node that was far behind has skipped some; another one's store has them."""
+    """Return the events of all stores, merged and in order. A node that fell far behind may lack some events."""
     found: dict[int, StoredEvent] = {}
     for store in stores:
         after = 0
@@ -32,5 +32,5 @@ def read_events(*stores: BlockReader) -> list[TimedEvent]:
 
 
 def of_kind(events: Iterable[TimedEvent], kind: type[E]) -> list[tuple[int, E]]:
-    """Events of one kind, each after its time."""
+    """Return the events of one type as (ledger time in ms, event) pairs."""
     return [(t.time_ms, t.event) for t in events if isinstance(t.event, kind)]

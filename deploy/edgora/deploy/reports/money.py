@@ -1,4 +1,4 @@
-"""Where the money of a run went: every sum by the ledger beside the same sum on the chain."""
+"""Reconciles the money of a run: compares the balances that follow from the ledger with those on the chain."""
 
 from collections import defaultdict
 from collections.abc import Sequence
@@ -36,13 +36,13 @@ class Money(msgspec.Struct, kw_only=True):
     stakes: int
     contract_balance: int
     checks: dict[str, tuple[int, int]]
-    """Sums by name, each by the ledger and on the chain. Both must be equal."""
+    """Named pairs of (amount according to the ledger, amount on the chain). The two must be equal."""
 
 
 async def count_money(
     genesis: Genesis, events: Sequence[TimedEvent], chain: Chain, addresses: Sequence[bytes]
 ) -> Money:
-    """addresses: the accounts of all users of the run."""
+    """Total the ledger's payments and compare them with the chain. `addresses` are the accounts of all users."""
     deposits: dict[bytes, int] = defaultdict(int)
     for _, applied in of_kind(events, FactApplied):
         if isinstance(applied.fact, Deposited):
@@ -76,7 +76,10 @@ async def count_money(
     if deposits[genesis.deployer]:  # the pool for rewards
         addresses = [*addresses, genesis.deployer]
     rewarded = {part.to for _, verdict in of_kind(events, Verdict) for part in verdict.penalties}
-    """They get of a fine what the server at fault can bear, which the ledger does not know."""
+    """Servers that receive part of a fine. Their earnings cannot be checked one by one.
+
+    The amount depends on how much the fined server can pay, which the ledger does not know.
+    """
     checks: dict[str, tuple[int, int]] = {}
     accounts = 0
     for address in addresses:
@@ -93,7 +96,7 @@ async def count_money(
             stakes += registered.stake
             fined += genesis.min_stake_gwei * 10**9 - registered.stake
         else:
-            left = True  # and took its stake along, so nobody knows what it was fined
+            left = True  # the server withdrew its stake, so its fines are unknown
         if server.id not in rewarded:
             checks[f"earnings of server {server.id}"] = (earned[server.id], view.balance)
     balance = await chain.balance(genesis.market_address)

@@ -1,4 +1,4 @@
-"""What each paper did in a run, in one sentence with numbers."""
+"""Summarises each paper's contribution to a run, in one sentence with numbers."""
 
 from collections.abc import Sequence
 
@@ -10,16 +10,16 @@ from edgora.ue.records import FleetRun
 
 __all__ = ["paper_parts"]
 
-_OWN = {"greedy", "greedy-global", "associated"}
-"""Policies of the platform, not of a paper."""
+_BUILT_IN_POLICIES = {"greedy", "greedy-global", "associated"}
+"""The policies that are built into the platform and belong to no paper."""
 
 
 def paper_parts(run: FleetRun, mining: str, rounds: Sequence[RoundLine], miners: Sequence[MinerLine]) -> dict[str, str]:
-    """By paper. Papers that took no part are not in it. mining: the policy of UEs that mine."""
+    """Return a summary for each paper that took part in the run. `mining` is the policy of the mining UEs."""
     found = {part.paper: [part.says] for part in fleet_parts(run.waves, run.records, run.mined, mining)}
     won: dict[str, list[RoundLine]] = {}
     for line in rounds:
-        if line.winner not in _OWN:
+        if line.winner not in _BUILT_IN_POLICIES:
             won.setdefault(papers.split(line.winner, "mta")[0], []).append(line)
     for paper, lines in won.items():
         share = 100 * sum(line.value for line in lines) / max(1, sum(line.optimum for line in lines))

@@ -1,6 +1,7 @@
-"""What a fleet's allocation policy planned for each UE, beside what the UE's tasks met.
+"""Compares what a fleet's allocation policy planned for each UE with what was measured for that UE's tasks.
 
-Air times and the UE's own part are measured by the UE, run times by ledger time, and speeds by the executors.
+A wave is one plan and the tasks that follow it. In field names, "met" means measured. The UE measures radio times and
+its local computing time. Run times come from ledger time, and speeds from the executors.
 """
 
 import statistics
@@ -19,33 +20,33 @@ PARTS = ("upload", "run", "download", "local", "total")
 
 
 class WaveLine(msgspec.Struct, kw_only=True):
-    """One plan of the run."""
+    """The summary of one wave."""
 
     wave: int
     at_ms: int
     policy: str
     objective: float | None
-    """TCR or DPE."""
+    """The plan's objective value: TCR or DPE, depending on the policy's paper."""
     bound: float | None
     solver_s: float
     status: str
     ues: int
     tasks: int
-    """That followed it."""
+    """The number of tasks that followed the plan."""
     at_source: int
-    """Of these, served by the server that the plan chose."""
+    """How many of those tasks ran on the server that the plan chose."""
     split: int
-    """Of these, computed in two parts."""
+    """How many of those tasks were split between the UE and a server."""
     planned: float | None = None
-    """The objective again, of the tasks that came: with the delays that were planned for them ..."""
+    """The objective recomputed for the delivered tasks, using their planned delays."""
     met: float | None = None
-    """... and with those that they had. Energy is the model's in both."""
+    """The same objective using the measured delays. Both values take energy from the model."""
     why: str
-    """Why it is not the policy's plan, or why servers do not know it; empty where all went as asked."""
+    """Why a fallback plan was used, or why the servers were not told their shares; empty if neither happened."""
 
 
 class PlanLine(msgspec.Struct, kw_only=True):
-    """What one wave gave one UE, and what the UE's tasks of that wave met: means over them, null without any."""
+    """One UE's allocation in one wave, and the means measured for its tasks (null or empty if it had none)."""
 
     wave: int
     ue: int
@@ -53,6 +54,7 @@ class PlanLine(msgspec.Struct, kw_only=True):
     tasks: int
     at_source: int
     phi: float
+    """The planned share of each task that the server computes."""
     phi_met: float | None
     bandwidth_hz: int
     power_up_uw: int
@@ -60,17 +62,17 @@ class PlanLine(msgspec.Struct, kw_only=True):
     rate_up: int
     rate_down: int
     speed: int
-    """fuel/s"""
+    """The planned speed of the UE's tasks on the server, in fuel/s."""
     speed_met: float | None
-    """What executors paced to."""
+    """The mean speed to which executors throttled the tasks, in fuel/s."""
     local_speed: int
     expected_ms: dict[str, float]
-    """Of the mean task that was planned with."""
+    """The delays that the plan expected for the UE's average task."""
     planned_ms: dict[str, float]
-    """By the same formulas, of the tasks that came."""
+    """The delays that the same formulas give for the actual tasks."""
     met_ms: dict[str, float]
     reasons: list[str]
-    """Where the plan was not taken as it was solved, and why tasks were not split."""
+    """Why the solver's result had to be adjusted, and why tasks were not split."""
 
 
 def _mean(values: Iterable[float]) -> float | None:
@@ -89,13 +91,13 @@ def _by_wave(records: Sequence[TaskRecord], wave: int) -> list[TaskRecord]:
     return [r for r in records if r.followed is not None and r.followed.wave == wave]
 
 
-def _home(record: TaskRecord) -> bool:
-    """Whether the server that the plan chose computed the task."""
+def _ran_as_planned(record: TaskRecord) -> bool:
+    """Return whether the task ran on the server that the plan chose."""
     return record.followed is not None and record.executor == record.followed.server
 
 
 def wave_lines(run: FleetRun) -> list[WaveLine]:
-    """Each wave with what followed it."""
+    """Return one summary line for each wave."""
     number = {address: ue for ue, address in enumerate(run.addresses)}
     return [_wave_line(wave, _by_wave(run.records, wave.number), number) for wave in run.waves]
 
@@ -132,7 +134,7 @@ def _wave_line(wave: Wave, followed: Sequence[TaskRecord], number: Mapping[str, 
         status=plan.status,
         ues=len(plan.ues),
         tasks=len(followed),
-        at_source=sum(_home(r) for r in followed),
+        at_source=sum(_ran_as_planned(r) for r in followed),
         split=sum(r.followed is not None and r.followed.phi_met < 1 for r in followed),
         planned=planned,
         met=met,
@@ -141,7 +143,7 @@ def _wave_line(wave: Wave, followed: Sequence[TaskRecord], number: Mapping[str, 
 
 
 def plan_lines(run: FleetRun, paces: Mapping[bytes, Pace]) -> list[PlanLine]:
-    """Each UE of each wave, in order."""
+    """Return one line for each UE of each wave, in order."""
     number = {address: ue for ue, address in enumerate(run.addresses)}
     lines = []
     for wave in run.waves:
@@ -157,7 +159,7 @@ def plan_lines(run: FleetRun, paces: Mapping[bytes, Pace]) -> list[PlanLine]:
                     ue=number[share.ue],
                     server=share.server,
                     tasks=len(mine),
-                    at_source=sum(_home(r) for r in mine),
+                    at_source=sum(_ran_as_planned(r) for r in mine),
                     phi=share.phi,
                     phi_met=_mean(f.phi_met for f in told),
                     bandwidth_hz=share.bandwidth_hz,

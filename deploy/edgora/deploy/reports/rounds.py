@@ -1,4 +1,4 @@
-"""The allocation rounds of a run: who won each, and how near the best possible plan that was."""
+"""The allocation rounds of a run: the winner of each, and how close its plan was to the optimum."""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -21,11 +21,11 @@ from edgora.wire.market_events import RoundClosed, RoundOpened
 __all__ = ["RoundLine", "late_proposals", "round_lines"]
 
 _OPTIMUM_S = 2.0
-"""Wall time to prove the optimum of one round."""
+"""The solver's time limit for proving the optimum of one round."""
 
 
 class RoundLine(msgspec.Struct, kw_only=True):
-    """One closed round, in wei. optimum is proven unless proven is false; then it is an upper bound."""
+    """One closed round, with values in wei. If `proven` is false, `optimum` is normally only an upper bound."""
 
     round: int
     tasks: int
@@ -37,35 +37,38 @@ class RoundLine(msgspec.Struct, kw_only=True):
     optimum: int
     proven: bool
     proposals: int
-    """Accepted ones."""
+    """The number of accepted proposals."""
     refused: int
     late: int
-    """Ordered when the round was over."""
+    """The number of proposals that were ordered after the round had closed."""
     why: str
-    """Why that plan won, in words."""
+    """Why the winning plan won, in words."""
     skipped: list[str]
     """Which allocators made no proposal, and why."""
 
 
 def _optimum(instance: RoundInstance) -> tuple[int, bool]:
-    """The best total value of a round in wei if the policy `exact` proves it, else an upper bound on it."""
+    """Return a round's optimal value in wei, and whether the policy `exact` proved it.
+
+    An unproven value is an upper bound, or the best value found if the solver gives no bound.
+    """
     live = LiveRound(instance)
     if not live.wanted.any():
         return 0, True
     try:
         found = live_policy("exact").propose(live, _OPTIMUM_S)
-    except Refused:  # it is not installed
+    except Refused:  # the solver is not installed
         return live.bound(live.table.priced_bound(np.zeros(live.table.n)), 0), False
     value = live.value(live.complete(found.plan))
     if found.bound is None:
         return value, False
     bound = live.bound(found.bound, value)
-    # The solver works on floats of W / max W: within its tolerance the value that it reached is the optimum.
+    # The solver works on values scaled to floats (W / max W), so a gap within its tolerance counts as optimal.
     return (value, True) if bound - value <= max(1, value // 10**7) else (bound, False)
 
 
 def late_proposals(store: BlockReader) -> Counter[int]:
-    """By round: proposals that were ordered when it was over. They change nothing, so no event tells of them."""
+    """Count, by round, the proposals ordered after it had closed. They emit no event, so this scans the blocks."""
     late: Counter[int] = Counter()
     for height in range(1, store.height() + 1):
         stored = store.block(height)

@@ -1,7 +1,7 @@
-"""What a run came to: how each task ended, how long each stage took, rounds, gas, money.
+"""The report of a run: task outcomes, the latency of each stage, rounds, gas and money.
 
-Tasks and rounds are read from the ledger, and money from the contract. `problems` has a sentence for everything that is
-not as it must be; a run is good if there is none.
+Tasks and rounds are read from the ledger, and money from the contract. `problems` has one sentence for each failed
+check. A run is good if there are none.
 """
 
 import statistics
@@ -49,7 +49,7 @@ __all__ = [
 
 
 class Latency(msgspec.Struct, kw_only=True):
-    """Milliseconds of one stage."""
+    """The latency of one stage, in milliseconds. `what` says where the stage begins and ends."""
 
     stage: str
     tasks: int
@@ -74,25 +74,25 @@ class Report(msgspec.Struct, kw_only=True):
     gas: dict[str, float]
     rounds: list[RoundLine]
     utility: int
-    """Sum of the winners' values, wei."""
+    """The total value of the winning plans, in wei."""
     optimum: int
     money: Money
     policies: dict[str, int]
-    """Rounds that each policy won; "greedy" is the built-in."""
+    """The number of rounds that each policy won. "greedy" is the nodes' built-in algorithm."""
     waves: list[WaveLine] = []
-    """Plans of the fleet's allocation policy; none without one."""
+    """The plans of the fleet's allocation policy; empty if the fleet has no such policy."""
     plans: list[PlanLine] = []
-    """Of each wave, each UE's part, planned and met."""
+    """The planned and measured values for each UE in each wave."""
     privacy: list[Means] = []
-    """Of UEs that mine: their policy's means a slot, and those of others on the same data, channel and levels."""
+    """Per-slot means of the mining UEs' policy, then of other policies on the same data, channel and levels."""
     mined: list[MinedSlot] = []
-    """Their slots."""
+    """The time slots of the mining UEs."""
     miners: list[MinerLine] = []
-    """Servers in work rounds; none without them."""
+    """The results of each server in work rounds; empty if there were none."""
     predictions: list[Compared] = []
-    """What the simulation says of the same work rounds."""
+    """Measurements of the work rounds, compared with the simulation's predictions."""
     papers: dict[str, str] = {}
-    """What each paper did that took part."""
+    """A summary for each paper that took part."""
     records: list[TaskRecord]
     problems: list[str]
 
@@ -102,7 +102,7 @@ class Report(msgspec.Struct, kw_only=True):
 
 
 def percentile(values: Sequence[float], share: float) -> float:
-    """The value below which this share of them lies."""
+    """Return the quantile `share` (0 to 1) of `values`, rounded to one decimal."""
     ordered = sorted(values)
     return round(ordered[min(len(ordered) - 1, int(share * len(ordered)))], 1)
 
@@ -183,10 +183,11 @@ async def report_run(
     paces: Mapping[bytes, Pace],
     mining: Mining,
 ) -> Report:
-    """Put the report together.
+    """Assemble the report of a finished run.
 
-    settle_gas gives what settlements cost, as the relayers saw it; skipped, by round, the allocators without a proposal;
-    paces, by offer id, what executors paced runs to; mining, of the fleet.
+    `settle_gas` returns the gas that settlements used, as the relayers saw it. `skipped` lists, by round, the
+    allocators that made no proposal. `paces` gives, by offer id, the speed to which the executor throttled the task.
+    `mining` holds the fleet's mining settings.
     """
     events = read_events(store)
     rounds = round_lines(events, late_proposals(store), skipped, genesis.market.prefer)

@@ -1,4 +1,4 @@
-"""The work rounds of a run, beside what the simulation predicts for the same grants (market.md 11)."""
+"""Compares the work rounds of a run with the simulation's predictions for the same grants (market.md 11)."""
 
 import random
 import statistics
@@ -26,6 +26,7 @@ __all__ = ["Compared", "MinerLine", "compared", "miner_lines"]
 
 _GWEI = 10**9
 _DRAWS = 1_000
+"""The number of Monte Carlo samples behind each prediction."""
 
 
 class MinerLine(msgspec.Struct, kw_only=True):
@@ -33,18 +34,18 @@ class MinerLine(msgspec.Struct, kw_only=True):
 
     server: int
     reputation: float
-    """At the end; 1 is as good as can be."""
+    """The reputation at the end of the run; 1 is the best."""
     granted: float
-    """Hash power, mean over the rounds."""
+    """The granted hash power, averaged over the rounds."""
     wins: int
     orphans: int
     published: int
-    """Batches that it was the first to be allowed to publish."""
+    """The number of batches for which this server had the first turn to publish."""
     reward_gwei: int
 
 
 class Compared(msgspec.Struct, kw_only=True):
-    """A figure of the run, the simulation's mean, and the interval that 95 % of its runs are in."""
+    """A measured value, the simulation's mean, and the interval that holds 95 % of the simulated runs."""
 
     what: str
     live: float
@@ -58,7 +59,7 @@ class Compared(msgspec.Struct, kw_only=True):
 
 
 def miner_lines(events: Sequence[TimedEvent]) -> list[MinerLine]:
-    """By server; none in a consortium without work rounds."""
+    """Return one line for each server; [] if the run had no work rounds."""
     opened = [e for _, e in of_kind(events, WorkRoundOpened)]
     powers: dict[int, list[int]] = defaultdict(list)
     for round_ in opened:
@@ -87,7 +88,7 @@ def miner_lines(events: Sequence[TimedEvent]) -> list[MinerLine]:
 
 
 def compared(events: Sequence[TimedEvent], params: WorkParams) -> list[Compared]:
-    """Wins, rewards, orphans and times of the run beside their predictions."""
+    """Compare the measured wins, rewards, orphans and times with their predictions."""
     won = {e.round: e for _, e in of_kind(events, WorkWon)}
     paid = {e.batch_id: from_u96(e.wei) // _GWEI for _, e in of_kind(events, RewardPaid)}
     rewards = {e.round: paid.get(e.batch_id, 0) for _, e in of_kind(events, BatchPublisher)}
@@ -105,19 +106,19 @@ def compared(events: Sequence[TimedEvent], params: WorkParams) -> list[Compared]
     for line in miner_lines(events):
         live |= {f"wins {line.server}": float(line.wins), f"reward {line.server}": float(line.reward_gwei)}
     names = sorted(live, key=lambda name: (name.split()[0] != "wins", name.split()[0] != "reward", name))
-    shown = [_compared(_words(name), live[name], found[name]) for name in names if name in found]
+    shown = [_compared(_label(name), live[name], found[name]) for name in names if name in found]
     return [*shown, *_latency(events)]
 
 
-def _words(name: str) -> str:
-    """What the simulation calls `wins 2`, as a reader finds it."""
+def _label(name: str) -> str:
+    """Turn a key of the simulation into a label: `wins 2` becomes "wins of server 2"."""
     kind, _, server = name.partition(" ")
     units = {"reward": ", gwei", "round": ", ms, mean"}.get(kind, "")
     return f"{kind} of server {server}{units}" if server.isdecimal() else f"{kind}{units}"
 
 
 def _latency(events: Sequence[TimedEvent]) -> list[Compared]:
-    """How long tasks took, beside the market's own model: the time for all of a task's fuel and its transfers."""
+    """Compare the mean task latency with the market's estimate, which covers a task's full fuel and its transfers."""
     model = {(e.offer_id, e.executor): float(e.expected_ms) for _, e in of_kind(events, TaskAssigned)}
     took = {(e.offer_id, e.server): float(e.actual_ms) for _, e in of_kind(events, TrustChanged) if e.paid}
     both = [key for key in took if key in model]
