@@ -1,8 +1,8 @@
-"""Edgora: edge servers trade compute and nobody has to be trusted.
+"""Edgora: edge servers trade compute without having to trust each other.
 
-The source folders (contracts, services, allocator, clients, deploy, cli) are portions of this one package. `extend_path`
-joins them in an editable install; a wheel holds them merged. Importing `edgora` alone loads nothing heavy: the client is
-looked up on first use.
+The source folders (contracts, services, allocator, clients, deploy, cli) each hold a part of this package. In an
+editable install, `extend_path` joins them; in a wheel, they are already merged. Importing `edgora` is cheap, because
+the client is imported on first use.
 """
 
 from pkgutil import extend_path

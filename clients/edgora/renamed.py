@@ -1,6 +1,7 @@
-"""Module names of earlier releases: a program that imports one gets the module that has its place today.
+"""Keeps the module names of earlier releases importable: importing an old name returns the current module.
 
-Each line of `RENAMED` is one alias. What is below a renamed package follows it, unless a longer line says otherwise.
+Each entry of `RENAMED` is one alias. The alias of a package also covers its submodules, unless a more specific entry
+exists.
 """
 
 import importlib
@@ -119,7 +120,7 @@ RENAMED = {
     "edgora.ue.work": "edgora.ue.workload",
     "edgora.wire.market_codes": "edgora.wire.codes",
 }
-"""Name in an earlier release -> name today."""
+"""Maps each module name of an earlier release to its current name."""
 
 
 def _follow(name: str, aliases: Mapping[str, str]) -> str | None:
@@ -137,25 +138,29 @@ def _in_present_package(name: str) -> str:
 
 
 _ALIASES = RENAMED | {_in_present_package(old): new for old, new in RENAMED.items()}
-"""For `from edgora.lab import gas`, Python asks the package for its name and then imports `edgora.deploy.gas`."""
+"""`RENAMED`, plus each old module name under the current name of its package.
+
+The extra entries serve `from edgora.lab import gas`: Python reads the package's `__name__` and then imports
+`edgora.deploy.gas`.
+"""
 
 
 def today(name: str) -> str | None:
-    """The name that a module of an earlier release has now; None if it never moved."""
+    """Return the current name of a module from an earlier release, or None if it never moved."""
     return _follow(name, _ALIASES)
 
 
 class _Alias(importlib.abc.InspectLoader):
-    """Loads a module under its old name: the very same object, so that classes and state exist once."""
+    """Loads a module under its old name. Both names refer to one module object, so classes and state exist once."""
 
     def __init__(self, target: str) -> None:
         self._target = target
 
     def exec_module(self, module: ModuleType) -> None:
-        """Also name what a package has loaded already.
+        """Register the target under the old name, along with its submodules that are already loaded.
 
-        Python would do it at the next import, and then replace the package's attribute of that name by the module, though
-        it may be a function, such as `table2` from the module `table2`.
+        Otherwise Python would import such a submodule again under its old name and assign it to the package attribute
+        of the same name. That could overwrite a function, such as `table2` from the module `table2`.
         """
         old = module.__name__
         sys.modules[old] = importlib.import_module(self._target)
@@ -191,6 +196,10 @@ class _Finder(importlib.abc.MetaPathFinder):
 
 
 def install() -> None:
-    """Make the old names importable. First in line: below an alias, the ordinary finder would load a module twice."""
+    """Make the old names importable.
+
+    The finder goes first in `sys.meta_path`, because the standard finder would load the submodules of an aliased
+    package a second time.
+    """
     if not any(isinstance(finder, _Finder) for finder in sys.meta_path):
         sys.meta_path.insert(0, _Finder())

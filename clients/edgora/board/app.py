@@ -1,10 +1,10 @@
-"""The web page over a running platform: static files, /board.json, and routes that break nodes where that is allowed.
+"""The board's web server: static files, /board.json and, if enabled, the fault injection routes.
 
-Everything that the page shows comes from the nodes themselves. The Content-Security-Policy allows scripts, styles and
-pictures from here only, and connections to the nodes only. Requests for other host names than ours are refused, so that
-a foreign site cannot reach the page through a name of its own (DNS rebinding).
+All data on the page comes from the nodes. The Content-Security-Policy allows scripts, styles and images only from the
+board, and connections only to the board and the nodes. Requests with a foreign Host header are refused, which prevents
+DNS rebinding.
 
-`edgora board` runs it; so does `python -m edgora.board.app`, for process managers.
+Run it with `edgora board`, or with `python -m edgora.board.app` from a process manager.
 """
 
 import argparse
@@ -45,7 +45,7 @@ __all__ = ["STATIC", "build_board", "main", "policy", "run_board"]
 
 STATIC = Path(__file__).parent / "static"
 CLIENT = Path(__file__).parent.parent / "js"
-"""The client in JavaScript, which pages load from /static/edgora."""
+"""The folder of the JavaScript client, which is served at /static/edgora."""
 VERSION = importlib.metadata.version("edgora")
 _HEADERS = {
     "X-Content-Type-Options": "nosniff",
@@ -56,11 +56,11 @@ _HEADERS = {
     "Permissions-Policy": "camera=(), geolocation=(), microphone=()",
 }
 _REVALIDATE = "no-cache"
-"""Browsers keep files, but ask whether they changed: a newer board is seen at the next load."""
+"""Browsers may cache files but must revalidate them, so a board update shows at the next page load."""
 
 
 def policy(urls: Sequence[str]) -> str:
-    """The Content-Security-Policy of a page that reads these nodes."""
+    """Return the Content-Security-Policy for a page that connects to the nodes at `urls`."""
     return "; ".join(
         (
             "default-src 'none'",
@@ -75,11 +75,11 @@ def policy(urls: Sequence[str]) -> str:
     )
 
 
-class _Strict:
-    """ASGI middleware: puts the security headers on every answer."""
+class _SecurityHeaders:
+    """ASGI middleware that adds the security headers to every response."""
 
     def __init__(self, app: ASGIApp, *, elsewhere: Callable[[], Sequence[str]]) -> None:
-        """elsewhere: other origins that the page reads now."""
+        """`elsewhere` returns the other origins that the page may currently connect to."""
         self._app, self._elsewhere = app, elsewhere
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -100,7 +100,7 @@ class _Strict:
 
 
 def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[BaseRoute] = ()) -> Starlette:
-    """The board's application. faults: routes of the fault panel; none unless the scenario allows it."""
+    """Build the board's application. `faults` holds the fault panel's routes, if the scenario allows faults."""
     static = StaticFiles(directory=STATIC)
     shipped = shipped_kernels()
     relay = HttpRelay() if settings.certificate else None
@@ -154,7 +154,7 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
             Mount("/static", static),
         ],
         middleware=[
-            Middleware(_Strict, elsewhere=lambda: [] if relay else [node.url for node in nodes.nodes]),
+            Middleware(_SecurityHeaders, elsewhere=lambda: [] if relay else [node.url for node in nodes.nodes]),
             Middleware(TrustedHostMiddleware, allowed_hosts=names, www_redirect=False),
             Middleware(GZipMiddleware, compresslevel=6),
         ],
@@ -181,7 +181,7 @@ def run_board(settings: BoardSettings) -> None:
 
 
 def listen_at(text: str) -> tuple[str, int]:
-    """host and port of HOST:PORT. Raises Refused if it is none."""
+    """Parse HOST:PORT into host and port. Raises Refused if the text is malformed."""
     host, colon, port = text.rpartition(":")
     if not (colon and host and port.isascii() and port.isdigit() and int(port) <= 65_535):
         raise Refused(f"{text!r} is no host:port", field="listen", fix="give --listen 127.0.0.1:8080")
@@ -189,16 +189,16 @@ def listen_at(text: str) -> tuple[str, int]:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Exit status: 0 after a signal, 2 for a refused start."""
-    parser = argparse.ArgumentParser(prog="edgora.board.app", description="The live page over the nodes' REST.")
-    parser.add_argument("--node", action="append", default=[], help="base URL of a node; once for each that is known")
-    parser.add_argument("--listen", default="127.0.0.1:8080", help="host:port of the page")
+    """Run the board. Return the exit status: 0 after a signal, 2 if the start is refused, 1 for other errors."""
+    parser = argparse.ArgumentParser(prog="edgora.board.app", description="Serve a live web page of the platform.")
+    parser.add_argument("--node", action="append", default=[], help="base URL of a node; repeat for more nodes")
+    parser.add_argument("--listen", default="127.0.0.1:8080", help="host:port to listen on")
     parser.add_argument("--scenario", default="", help="name shown on the page")
-    parser.add_argument("--inside", action="store_true", help="the URLs are of the deployment's own network")
-    parser.add_argument("--faults", default="", help="base URL of the sidecar for faults; none: no fault panel")
-    parser.add_argument("--phones", default="", help="URL at which phones open the page; it is shown as a code to scan")
+    parser.add_argument("--inside", action="store_true", help="the node URLs are internal to the deployment")
+    parser.add_argument("--faults", default="", help="base URL of the fault sidecar; enables the fault panel")
+    parser.add_argument("--phones", default="", help="URL at which phones open the page; shown as a QR code")
     parser.add_argument(
-        "--certificate", type=Path, help="PEM file with key and certificate: serve phones, with TLS and the nodes' REST"
+        "--certificate", type=Path, help="PEM file with key and certificate; enables TLS and a node proxy for phones"
     )
     given = parser.parse_args(sys.argv[1:] if arguments is None else arguments)
     try:

@@ -1,12 +1,12 @@
-"""Two routes of the web page that break nodes on purpose and heal them.
+"""The board's two routes for injecting faults into nodes and healing them.
 
     GET  /faults   {"nodes": [{"index": 0, "state": "up", "lie": null, "since_ms": ...}, ...]}
     POST /faults   {"node": 0, "act": "kill|pause|cut|lie|heal", "lie": "equivocate|false_allocation|false_result|false_seal"}
 
-They exist only where the scenario allows faults. A foreign site cannot use a visitor's browser to call them: POST needs a
-header that a browser does not send to another site without asking, and the Origin is checked as well.
+The routes exist only if the scenario allows faults. POST has two defences against cross-site request forgery: it
+requires a custom header, which forces a CORS preflight, and it checks the Origin header.
 
-For containers `edgora faults` serves the same routes to the page (`fault_service`).
+With containers, the sidecar `edgora faults` serves the same routes to the board (`fault_service`).
 """
 
 from urllib.parse import urlsplit
@@ -27,13 +27,13 @@ from edgora.wire.errors import EdgoraError, Forbidden, Refused, TooLarge
 __all__ = ["HEADER", "fault_routes", "fault_service"]
 
 HEADER = "X-Edgora-Board"
-"""Set to 1 by our own page and by scripts that mean it."""
+"""The header that every POST must set to 1. The board's page sets it, and scripts must set it too."""
 _ORDER_OCTETS = 1_024
 _orders = msgspec.json.Decoder(FaultOrder)
 
 
 def fault_routes(faults: Faults) -> list[Route]:
-    """What `build_board` adds to the page's own routes."""
+    """Return the fault routes, to be passed to `build_board`."""
 
     async def shown(_: Request) -> Response:
         return _json(FaultList(nodes=tuple(await faults.nodes())))
@@ -46,7 +46,7 @@ def fault_routes(faults: Faults) -> list[Route]:
 
 
 def fault_service(faults: Faults, names: list[str]) -> Starlette:
-    """The sidecar's application; it answers only under its own names."""
+    """Build the sidecar's application. It answers only requests whose Host header is in `names`."""
 
     async def healthz(_: Request) -> Response:
         return _json({"ok": True, "detail": "up"})
@@ -63,11 +63,12 @@ def _json(document: object) -> Response:
 
 
 def _own(request: Request) -> None:
+    """Raise Forbidden if the request lacks `HEADER` or comes from a page of another origin."""
     if request.headers.get(HEADER) != "1":
         raise Forbidden(f"{HEADER} is missing", field=HEADER, fix=f"send the header {HEADER}: 1")
     origin = request.headers.get("origin")
     if origin is None:
-        return  # no browser: those name the page's origin with every POST
+        return  # not a browser: browsers send Origin with every POST
     found = urlsplit(origin)
     if (found.scheme, found.netloc) != (request.url.scheme, request.headers.get("host")):
         raise Forbidden(f"a page of {origin} may not break our nodes", field="Origin", fix="use the board's own page")

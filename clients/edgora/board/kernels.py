@@ -1,4 +1,4 @@
-"""The shipped kernels as /board.json lists them: names for the digests on the ledger, and the options of each."""
+"""The bundled kernels as /board.json lists them. The page uses the list to name digests and to offer options."""
 
 from dataclasses import dataclass
 from typing import Final, Literal
@@ -18,21 +18,21 @@ _FILES: Final[dict[str, FileKind]] = {
     "spin": "nothing",
     "cachemiss": "nothing",
 }
-"""What a kernel's file is. matmul draws its matrices where it is given no file, which is how the page calls it."""
+"""The kind of input file that each kernel takes. The page runs matmul without one, on generated matrices."""
 _FROM_FILE: Final = {"width", "height", "channels"}
-"""Arguments that follow from a picture."""
+"""The arguments that are derived from the input picture, and therefore not offered as options."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KernelOption:
-    """A whole number that a user may give as `--arg name=value`."""
+    """An integer option that a user can set with `--arg name=value`."""
 
     name: str
     meaning: str
     least: int
     most: int | None
     default: int | None
-    """What the kernel's manifest takes; null: the client chooses one that fits the file."""
+    """The default from the kernel's manifest. With None, the client chooses a value that fits the file."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,7 +47,7 @@ class BoardKernel:
 
 
 def _options(manifest: Manifest) -> list[KernelOption]:
-    if _FILES[manifest.name] == "json":  # all of it stands in the file
+    if _FILES[manifest.name] == "json":  # the JSON file holds all arguments
         return []
     return [
         KernelOption(name=a.name, meaning=a.meaning, least=a.least, most=a.most, default=a.default)
@@ -57,7 +57,7 @@ def _options(manifest: Manifest) -> list[KernelOption]:
 
 
 def shipped_kernels() -> list[BoardKernel]:
-    """All of them, by name."""
+    """Return all bundled kernels."""
     return [
         BoardKernel(
             digest=f"0x{load(name).digest.hex()}",

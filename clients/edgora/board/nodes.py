@@ -1,9 +1,10 @@
-"""Where a browser reaches the nodes.
+"""Discovers the URLs at which a browser can reach the nodes.
 
-The board is given at least one URL. It asks that node for the list of servers, whose certified key documents hold the
-public URL of each; inside the deployment's network a node has another one. Until there is a list, the given URLs are used.
+The board starts with at least one node URL and asks for the list of servers. Each server's certified key document holds
+its public URL, which may differ from its URL inside the deployment's network. Until the list arrives, the board uses
+the configured URLs, unless they are internal.
 
-These URLs go into a security header, so each must be a bare origin, and their number is limited.
+The URLs go into the Content-Security-Policy header, so each must be a bare origin and their number is limited.
 """
 
 import asyncio
@@ -19,11 +20,11 @@ from edgora.wire.errors import EdgoraError, Refused
 __all__ = ["BoardNode", "BoardNodes", "Learned", "ask_nodes"]
 
 _log = logging.getLogger("edgora.board")
-_SERVERS = 64
+_MAX_SERVERS = 64
 SOON_S = 1.0
-"""Until the first answer."""
+"""The polling interval until a node has answered."""
 LATER_S = 30.0
-"""Afterwards: servers join seldom."""
+"""The polling interval after the first answer. It is long because servers rarely join."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -31,19 +32,22 @@ class BoardNode:
     index: int
     """Server id."""
     url: str
-    """Its REST, as a browser on the visitor's machine reaches it."""
+    """The base URL of the node's REST API, as reachable from the visitor's browser."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Learned:
-    """What a node said of the consortium."""
+    """A node's answer: the list of servers, and whether the platform is in development mode."""
 
     servers: Sequence[rest.Server]
     development: bool
 
 
 def ask_nodes(settings: BoardSettings) -> Callable[[], Awaitable[Learned]]:
-    """A question that any of the nodes can answer. Each asking trusts anew: the platform may have been laid out again."""
+    """Return a function that fetches the list of servers from any of the configured nodes.
+
+    Each call uses a new client, which does not pin the earlier genesis: the platform may have been set up again.
+    """
     wallet: list[Wallet] = []
 
     async def ask() -> Learned:
@@ -57,7 +61,7 @@ def ask_nodes(settings: BoardSettings) -> Callable[[], Awaitable[Learned]]:
 
 
 class BoardNodes:
-    """The nodes as the page is told them. `run` keeps learning until it is cancelled."""
+    """The list of nodes that the page receives. `run` keeps it up to date until cancelled."""
 
     def __init__(self, settings: BoardSettings, ask: Callable[[], Awaitable[Learned]] | None = None) -> None:
         given = [] if settings.inside else [origin_of(url) for url in settings.nodes]
@@ -72,9 +76,9 @@ class BoardNodes:
         return tuple(BoardNode(index=i, url=url) for i, url in sorted(self._urls.items()))
 
     async def learn(self) -> None:
-        """Ask once. Raises EdgoraError if no node answers."""
+        """Fetch the list of servers once and update the URLs. Raises EdgoraError if no node answers."""
         found = await self._ask()
-        for server in found.servers[:_SERVERS]:
+        for server in found.servers[:_MAX_SERVERS]:
             if server.keys is not None:
                 try:
                     self._urls[server.id] = origin_of(server.keys.public_url)
@@ -86,7 +90,7 @@ class BoardNodes:
         self.learned.set()
 
     async def run(self) -> None:
-        """Learn now, then again from time to time; patient with nodes that are not up yet."""
+        """Poll the nodes forever. Errors are logged and retried, because the nodes may not be up yet."""
         while True:
             try:
                 await self.learn()

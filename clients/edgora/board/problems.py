@@ -1,4 +1,4 @@
-"""Errors of the board's own routes, as the nodes answer theirs: problem+json with a stable code (RFC 9457)."""
+"""Error responses of the board, in the nodes' format: problem+json with a stable code (RFC 9457)."""
 
 import msgspec
 from starlette.exceptions import HTTPException
@@ -12,7 +12,7 @@ __all__ = ["answer_problem"]
 
 
 async def answer_problem(_: Request, error: Exception) -> Response:
-    """Exception handler for typed errors and for what the framework refuses by itself."""
+    """Convert an `EdgoraError` or a Starlette `HTTPException` into a problem+json response."""
     if isinstance(error, EdgoraError):
         status, code, detail, fix = error.status, error.code, error.detail, error.fix
     else:

@@ -1,7 +1,8 @@
-"""The nodes as phones reach them: below /nodes of the board's own page.
+"""A reverse proxy under /nodes, through which phones reach the nodes.
 
-Nodes listen on loopback, and a phone accepts the board's certificate for one origin. What pages may not ask of a node is
-not passed on (`wire.rest.pages`): metrics, health, telling positions, other transactions.
+Phones cannot connect directly: nodes listen on loopback, and a phone accepts the board's certificate for one origin
+only. The proxy forwards only the requests that `wire.rest.pages` allows. That excludes metrics, health checks, position
+reports, and transactions other than those of UEs.
 """
 
 from starlette.exceptions import HTTPException
@@ -35,9 +36,9 @@ class _Relay:
             async with self._relay.ask(request.method, f"{url}/v1{path}{query}", headers, body) as answer:
                 await StreamingResponse(answer.octets, answer.status, answer.headers)(scope, receive, send)
         except ClientDisconnect:
-            return  # it left while it sent
+            return  # the client disconnected during its upload
 
 
 def relay_route(nodes: BoardNodes, relay: HttpRelay) -> Route:
-    """/nodes/<server id>/v1/..."""
+    """Return the proxy route, /nodes/<server id>/v1/<path>."""
     return Route("/nodes/{index:int}/v1/{path:path}", _Relay(nodes, relay), methods=["GET", "HEAD", "PUT", "POST"])

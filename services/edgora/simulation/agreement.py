@@ -1,7 +1,7 @@
 """Checks that all correct machines publish the same chain (ledger.md 19: P1, P2, P6, P7).
 
-The first machine that publishes a height says which block is there. All others must have the same block, and the
-receipts and state root that `Reference` computes from it.
+The first machine that publishes a height determines the expected block and state root. All other machines must publish
+the same. `Reference` re-executes each block to check the receipts and, periodically, the state root.
 """
 
 from edgora.crypto.proof import check_certificate
@@ -14,7 +14,7 @@ from edgora.wire.ledger import Certificate, Phase
 __all__ = ["ROOT_EVERY", "Agreement"]
 
 ROOT_EVERY = 40
-"""The state root is checked after each so many blocks, since that is slow."""
+"""The number of blocks between two recomputations of the state root, which are slow."""
 
 
 class Agreement:
@@ -26,7 +26,7 @@ class Agreement:
         self.bodies: dict[int, Executed] = {}
 
     def published(self, host: Host, executed: Executed) -> bool:
-        """A correct machine publishes a block. True if it is the first one at this height."""
+        """Check a block that a correct machine publishes. Return True if no machine published this height before."""
         reference, header = self._reference, executed.block.header
         height, block_hash = header.height, bytes(header.struct_hash())
         first = height == reference.height + 1
@@ -66,7 +66,7 @@ class Agreement:
         self.certificates[height] = certificate
 
     def installed(self, host: Host, image: SnapshotImage) -> None:
-        """A correct machine took its state from its peers."""
+        """Check a snapshot that a correct machine installed from its peers."""
         if image.height > self._reference.height or self._hashes[image.height] != image.block_hash:
             raise Violation("P1", f"replica {host.name} takes the state of an unknown block at height {image.height}")
         if image.state_root != self._reference.roots[image.height]:
@@ -74,7 +74,7 @@ class Agreement:
         host.height = max(host.height, image.height)
 
     def results_certified(self) -> bool:
-        """Whether certified headers name all results."""
+        """Whether every receipt so far is covered by a header that has a commit certificate."""
         reference = self._reference
         results = next((h for h in range(reference.height, 0, -1) if reference.receipts[h]), 0)
         top = max(self.certificates, default=0)

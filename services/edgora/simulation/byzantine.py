@@ -1,8 +1,8 @@
-"""A Byzantine replica: a real one whose messages somebody else controls (ledger.md 19).
+"""A Byzantine replica: a real replica whose outgoing messages an adversary controls (ledger.md 19).
 
-`rewrite` may drop a message, send it to a few only, or replace it by a lie under the replica's own signature. `tick` sends
-what no replica would. Each behaviour is a known way to break a PBFT that checks too little. Nobody can forge the signatures
-of others.
+`rewrite` may drop a message, send it to only a few peers, or replace it with a false one that is signed with the
+replica's key. `tick` sends messages that no correct replica would send. Each behaviour is a known attack on PBFT
+implementations that validate too little. The adversary cannot forge the signatures of other replicas.
 """
 
 import random
@@ -24,10 +24,10 @@ from edgora.wire.units import Digest
 __all__ = ["Byzantine", "Letter"]
 
 Letter = tuple[int, bytes, int]
-"""(receiver, octets, extra delay in ms)."""
+"""A message to send, as (receiver, encoded message, extra delay in ms)."""
 
 Letters = list[Letter] | None
-"""What a behaviour sends instead of a message; None if it leaves the message as it is."""
+"""The letters that a behaviour sends instead of a message, or None if it leaves the message unchanged."""
 
 _REWRITTEN = (
     ("silent_primary", pbft.PrePrepare | pbft.NewView),
@@ -42,10 +42,14 @@ _REWRITTEN = (
     ("withhold", pbft.PutBlocks | pbft.PutBody | pbft.PutChunk | pbft.SnapshotOffer | pbft.TxGossip),
     ("malleate", pbft.Prepare | pbft.Commit),
 )
-"""Behaviours, each a method, and the messages that they may change; the first that changes a message counts."""
+"""Pairs of a behaviour and the message types that it may rewrite.
+
+`rewrite` looks up the method `_<behaviour>` by name. The first behaviour that does not return None wins.
+"""
 
 TICK_MS = 250
-_HUGE = (2**20, 2**40, 2**63, 2**64 - 1)
+"""The interval between calls of `Byzantine.tick`."""
+_HUGE_VIEWS = (2**20, 2**40, 2**63, 2**64 - 1)
 
 
 class Byzantine:
@@ -54,56 +58,56 @@ class Byzantine:
         self._signer, self._domain, self._genesis = signer, domain, genesis
         self._n, self._index, self._timeout_ms = options.n, index, options.timeout_ms
         self._others = [i for i in range(options.n) if i != index]
-        self._does = frozenset(options.behaviours)
+        self._behaviours = frozenset(options.behaviours)
         self._favourite = options.seed % 9
         self._lies: dict[tuple[int, int], Header] = {}
-        """The second header that we proposed at a (view, height)."""
+        """The conflicting header that this replica proposed, by (view, height)."""
         self._believers: frozenset[int] = frozenset()
         self._old_view_changes: list[pbft.ViewChange] = []
-        self._heard: list[pbft.Message] = []
+        self._received: list[pbft.Message] = []
         self._made_up: dict[bytes, Block] = {}
         self._proposed: deque[SignedTx] = deque(maxlen=200)
-        """What we proposed lately."""
+        """The transactions that this replica proposed recently."""
 
-    # ---- the two hooks -------------------------------------------------------------------------------------------------
+    # ---- hooks that `Post` calls -------------------------------------------------------------------------------------
 
     def rewrite(self, send: Send) -> list[Letter]:
-        """What leaves the machine instead of this send."""
+        """Return the letters that the machine sends in place of `send`."""
         targets = self._others if send.dest == ALL else [send.dest]
         for name, kinds in _REWRITTEN:
-            if name in self._does and isinstance(send.message, kinds):
+            if name in self._behaviours and isinstance(send.message, kinds):
                 letters: Letters = getattr(self, f"_{name}")(send.message, targets)
                 if letters is not None:
                     return letters
         return self._post(send.message, targets)
 
     def overhear(self, peer: int, message: pbft.Message) -> list[Letter]:
-        """Keep a message to send it again. Answer questions for a block that we made up."""
-        if len(self._heard) < 400 or self._rng.random() < 0.1:
-            self._heard.append(message)
-            del self._heard[: len(self._heard) - 400]
+        """Record a received message for later replay. If it requests a fabricated block, return the reply."""
+        if len(self._received) < 400 or self._rng.random() < 0.1:
+            self._received.append(message)
+            del self._received[: len(self._received) - 400]
         if isinstance(message, pbft.GetBody) and message.block_hash in self._made_up:
             return self._post(pbft.PutBody(message.epoch, self._made_up[message.block_hash]), [peer])
         return []
 
     def tick(self, host: Host) -> list[Letter]:
-        """What we say without being asked."""
+        """Return the unsolicited letters to send now, including replays of received messages."""
         if not host.up:
             return []
         status = host.status()
         letters: list[Letter] = []
-        if "huge_views" in self._does:
+        if "huge_views" in self._behaviours:
             letters += self._huge_views(status.epoch, status.height)
-        if "garbage" in self._does:
+        if "garbage" in self._behaviours:
             letters += self._garbage()
-        if "foreign" in self._does:
+        if "foreign" in self._behaviours:
             letters += self._foreign(status.epoch, status.view, status.height)
-        if "stale_view_change" in self._does and self._old_view_changes:
+        if "stale_view_change" in self._behaviours and self._old_view_changes:
             letters += self._post(self._rng.choice(self._old_view_changes), self._others)
-        if "lying_sync" in self._does:
+        if "lying_sync" in self._behaviours:
             letters += self._false_status(status.epoch, status.view, status.height)
-        if self._heard and self._rng.random() < 0.3:
-            letters += self._post(self._rng.choice(self._heard), [self._rng.choice(self._others)])
+        if self._received and self._rng.random() < 0.3:
+            letters += self._post(self._rng.choice(self._received), [self._rng.choice(self._others)])
         return letters
 
     # ---- tools -----------------------------------------------------------------------------------------------------------
@@ -115,18 +119,18 @@ class Byzantine:
     def _sign(self, body: Vote | pbft.ViewChangeBody | pbft.NewViewBody | CheckpointBody) -> bytes:
         return self._signer.sign(body.digest(self._domain))
 
-    def _half(self) -> list[int]:
+    def _some_peers(self) -> list[int]:
         return self._rng.sample(self._others, self._rng.randint(1, len(self._others) - 1))
 
-    def _holding(self, header: Header, txs: tuple[SignedTx, ...]) -> Header:
-        """The header, changed to name these transactions."""
+    def _with_txs(self, header: Header, txs: tuple[SignedTx, ...]) -> Header:
+        """Return a copy of `header` whose transaction count and root match `txs`."""
         root = merkle_root(tx_leaves(txs, [signed.tx.digest(self._domain) for signed in txs]))
         return replace(header, tx_count=len(txs), tx_root=root)
 
-    def _divided(
+    def _lie_to_some(
         self, lie: pbft.Message, truth: pbft.Message, targets: list[int], fooled: Container[int]
     ) -> list[Letter]:
-        """Tell some a lie and the others the truth."""
+        """Send `lie` to the targets in `fooled` and `truth` to the other targets."""
         told = self._post(lie, [t for t in targets if t in fooled])
         return told + self._post(truth, [t for t in targets if t not in fooled])
 
@@ -146,24 +150,24 @@ class Byzantine:
             header, txs = message.header, message.txs[1:]
             above = self._lies.get((message.view, header.height - 1))
             if above is None:
-                self._believers = frozenset(self._half())
+                self._believers = frozenset(self._some_peers())
             parent = header.parent if above is None else above.struct_hash()
-            lie = self._holding(replace(header, time_ms=header.time_ms + 1, parent=parent), txs)
+            lie = self._with_txs(replace(header, time_ms=header.time_ms + 1, parent=parent), txs)
             self._lies[message.view, header.height] = lie
-            return self._divided(self._proposal(message, lie, txs), message, targets, self._believers)
+            return self._lie_to_some(self._proposal(message, lie, txs), message, targets, self._believers)
         lied = self._lies.get((message.view, message.height))
         if lied is None:
             return None
         false = replace(message, block_hash=lied.struct_hash())
-        return self._divided(replace(false, signature=self._sign(false.vote())), message, targets, self._believers)
+        return self._lie_to_some(replace(false, signature=self._sign(false.vote())), message, targets, self._believers)
 
     def _bad_blocks(self, message: pbft.PrePrepare, targets: list[int]) -> Letters:
         header, txs, rng = message.header, message.txs, self._rng
         old = tuple(self._proposed)
         self._proposed.extend(txs)
         luck = rng.random()
-        # Most lies cost us the view. A block with an old transaction does not, so we propose that most often. Otherwise
-        # each liar has a favourite lie, so that each lie is told in a few seeds.
+        # Most invalid blocks cause a view change. Repeating an old transaction (case 2) does not, so it is the most
+        # frequent case. Otherwise the seed picks a favourite case, so that each case is well covered by some seeds.
         lie = 2 if luck < 0.6 else self._favourite if luck < 0.9 else rng.randrange(9)
         if luck < 0.3 or (lie < 2 and not txs) or (lie == 2 and not old):
             return None
@@ -188,15 +192,15 @@ class Byzantine:
                 header = replace(header, exec_height=header.height)
             case _:
                 header = replace(header, next_epoch=rng.randbytes(32))
-        return self._post(self._proposal(message, self._holding(header, txs), txs), targets)
+        return self._post(self._proposal(message, self._with_txs(header, txs), txs), targets)
 
     def _few_backups(self, message: pbft.Message, targets: list[int]) -> Letters:
-        """Serve one backup fewer than a quorum needs, or two."""
+        """Send the message to only quorum - 1 or quorum - 2 backups."""
         served, start = quorum(self._n) - 1 - self._rng.randrange(2), self._rng.randrange(2)
         return self._post(message, targets[start : start + served])
 
     def _slow_drip(self, message: pbft.Message, targets: list[int]) -> Letters:
-        """Propose just before the others lose patience."""
+        """Delay the proposal until shortly before the backups time out."""
         return self._post(message, targets, self._timeout_ms * 8 // 10)
 
     # ---- as voter ------------------------------------------------------------------------------------------------------
@@ -205,14 +209,14 @@ class Byzantine:
         return self._post(message, [self._rng.choice(targets)]) if self._rng.random() < 0.5 else []
 
     def _stale_view_change(self, message: pbft.ViewChange, targets: list[int]) -> Letters:
-        """Claim to know less than we do."""
+        """Send some peers a VIEW_CHANGE that omits the prepared tip and may name an old commit."""
         if message.signer != self._index:
             return None
         self._old_view_changes.append(message)
         base = self._rng.choice(self._old_view_changes)
         body = replace(base.body, new_view=message.body.new_view, tip_view=0, tip_height=0, tip_hash=bytes(32))
         stale = replace(base, body=body, tip=None, headers=(), signature=self._sign(body))
-        return self._divided(stale, message, targets, self._half())
+        return self._lie_to_some(stale, message, targets, self._some_peers())
 
     def _forged_view_change(self, message: pbft.ViewChange, targets: list[int]) -> Letters:
         """Claim a tip that no quorum prepared."""
@@ -220,7 +224,7 @@ class Byzantine:
             return None
         rng, body = self._rng, message.body
         source, headers = message.tip, message.headers
-        donor = next((m for m in reversed(self._heard) if isinstance(m, pbft.PrePrepare)), None)
+        donor = next((m for m in reversed(self._received) if isinstance(m, pbft.PrePrepare)), None)
         if donor is not None and (source is None or rng.random() < 0.7):
             header = replace(donor.header, parent=body.commit_hash, height=body.commit_height + 1)
             headers, height, block_hash = (header,), header.height, header.struct_hash()
@@ -237,7 +241,7 @@ class Byzantine:
         return self._post(lie, targets)
 
     def _malleate(self, message: pbft.Prepare | pbft.Commit, targets: list[int]) -> Letters:
-        """Change the octets of a signature."""
+        """Corrupt the signature of a vote: flip its v, use its high-s form, or send random or zero bytes."""
         if self._rng.random() < 0.5:
             return None
         old, rng = message.signature, self._rng
@@ -276,7 +280,7 @@ class Byzantine:
         return None
 
     def _false_status(self, epoch: int, view: int, height: int) -> list[Letter]:
-        """Claim to be far ahead, so that others ask us for blocks."""
+        """Claim to be ahead, so that a peer requests blocks from this replica."""
         rng = self._rng
         ahead = height + rng.choice((1, 100, 2**40))
         status = pbft.Status(
@@ -288,7 +292,7 @@ class Byzantine:
 
     def _huge_views(self, epoch: int, height: int) -> list[Letter]:
         rng = self._rng
-        view, zero = rng.choice(_HUGE), bytes(32)
+        view, zero = rng.choice(_HUGE_VIEWS), bytes(32)
         body = pbft.ViewChangeBody(epoch, view, 0, 0, self._genesis, 0, 0, zero)
         view_change = pbft.ViewChange(epoch, self._index, body, None, None, (), self._sign(body))
         vote = Vote(rng.choice((Phase.PREPARE, Phase.COMMIT)), epoch, view, height + 1, rng.randbytes(32))
@@ -302,15 +306,15 @@ class Byzantine:
         ]
 
     def _garbage(self) -> list[Letter]:
-        """Send octets that are no message, and messages that make no sense."""
+        """Send random or corrupted bytes, and a well-formed message with nonsensical content."""
         rng = self._rng
         data = rng.randbytes(rng.randint(0, 60))
-        if self._heard and rng.random() < 0.7:
-            whole = bytearray(pbft.encode_message(rng.choice(self._heard)))
+        if self._received and rng.random() < 0.7:
+            whole = bytearray(pbft.encode_message(rng.choice(self._received)))
             for _ in range(rng.randint(1, 3)):
                 whole[rng.randrange(len(whole))] ^= 1 << rng.randrange(8)
             data = bytes(whole[: rng.randint(1, len(whole))]) if rng.random() < 0.3 else bytes(whole)
-        letters = [(target, data, 0) for target in self._half()]
+        letters = [(target, data, 0) for target in self._some_peers()]
         body = CheckpointBody(0, rng.choice((8, 16, 128, 2**50)), rng.randbytes(32), rng.randbytes(32))
         wanted: list[pbft.Message] = [
             pbft.GetBlocks(0, rng.choice((0, 1, 2**60))),
@@ -321,7 +325,7 @@ class Byzantine:
         return letters + self._post(rng.choice(wanted), [rng.choice(self._others)])
 
     def _foreign(self, epoch: int, view: int, height: int) -> list[Letter]:
-        """Send votes of other epochs and chains."""
+        """Send votes that belong to another epoch or another chain."""
         rng = self._rng
         block_hash = rng.randbytes(32)
         vote = Vote(Phase.COMMIT, epoch, view, height + 1, block_hash)

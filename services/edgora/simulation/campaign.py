@@ -1,6 +1,7 @@
-"""Runs many simulated schedules, counts them, and shrinks those that fail (ledger.md 19).
+"""Runs many simulated schedules, summarises the results, and shrinks failing schedules (ledger.md 19).
 
-Each schedule follows from its number alone, so one command repeats a failure, in however many processes the campaign ran.
+A schedule depends only on its number. One command therefore reproduces a failure, regardless of how many processes the
+campaign used.
 """
 
 import statistics
@@ -29,10 +30,15 @@ __all__ = [
     "summarise",
 ]
 
-FORK, LOST, STUCK = "P1", "P3", "P5"
+FORK = "P1"
+"""The id of the agreement property."""
+LOST = "P3"
+"""The id of the durability property."""
+STUCK = "P5"
+"""The id of the liveness property."""
 
 Generator = Literal["seed", "scenario", "members"]
-"""How a number becomes a schedule. In those of `members` the set of validators changes."""
+"""The method that turns a number into a schedule. In `members` schedules, the validator set changes."""
 
 
 class Job(NamedTuple):
@@ -44,27 +50,27 @@ class Job(NamedTuple):
     real_crypto: bool = False
 
     def command(self) -> str:
-        """What repeats this schedule alone."""
+        """Return the command line that reruns only this schedule."""
         flag = {"seed": "--seeds", "scenario": "--scenarios", "members": "--members"}[self.generator]
         extra = ("" if self.app == "counter" else f" --app {self.app}") + (" --real-crypto" if self.real_crypto else "")
         return f"edgora sim {flag} {self.number}..{self.number}{extra}"
 
     def options(self) -> Options:
-        """What the number means; a scenario has none."""
+        """Return the options that the number expands to. They do not apply to a `scenario` job."""
         return expand_members(self.number) if self.generator == "members" else expand(self.number, self.app)
 
 
 class SeedResult(Report, frozen=True, kw_only=True):
     job: Job
     options: str = ""
-    """Of a run that failed, as JSON."""
+    """The schedule as JSON if the run failed, and empty otherwise."""
 
 
 Outcome = SeedResult  # released name
 
 
 class Summary(msgspec.Struct, frozen=True, kw_only=True):
-    """A campaign in figures."""
+    """The statistics of a campaign."""
 
     schedules: int
     events_min: int
@@ -89,7 +95,7 @@ def jobs_of(
 
 
 def world_of(job: Job, options: Options | None = None) -> World:
-    """The world in which a job runs. Options replace those of its seed."""
+    """Build the world for a job. `options`, if given, replaces the options of the job's seed."""
     registry = Registry() if job.real_crypto else StubRegistry()
     if job.generator == "scenario":
         return ScenarioWorld(draw(job.number), registry)
@@ -102,12 +108,12 @@ def world_of(job: Job, options: Options | None = None) -> World:
 
 
 def described(options: Options | Scenario) -> str:
-    """Options as one line of JSON."""
+    """Return the options or the scenario as one line of JSON."""
     return msgspec.json.encode(options).decode()
 
 
 def run_job(job: Job, options: Options | None = None, tell: Callable[[str], None] | None = None) -> SeedResult:
-    """Run a schedule to its end or its first finding. `tell` gets the story, line by line."""
+    """Run a schedule to its end or to the first violation. `tell` is called with each line of the run's log."""
     world = world_of(job, options)
     world.tell = tell
     report = world.run()
@@ -116,7 +122,7 @@ def run_job(job: Job, options: Options | None = None, tell: Callable[[str], None
 
 
 def campaign(jobs: Sequence[Job], workers: int) -> Iterator[SeedResult]:
-    """Results as they come; in order if one process does all."""
+    """Run the jobs and yield each result as it completes. With one worker, the results are in job order."""
     for _, result in (HERE if workers <= 1 else Processes(workers)).run(run_job, jobs):
         if isinstance(result, Lost):
             raise result
@@ -124,7 +130,7 @@ def campaign(jobs: Sequence[Job], workers: int) -> Iterator[SeedResult]:
 
 
 def summarise(results: Sequence[SeedResult], seconds: float) -> Summary:
-    """Figures over at least one result."""
+    """Compute the statistics of `results`, which must not be empty."""
     events, blocks = [o.events for o in results], [o.blocks for o in results]
     rules = [o.rule for o in results if o.rule]
     return Summary(
@@ -149,7 +155,7 @@ def summarise(results: Sequence[SeedResult], seconds: float) -> Summary:
 
 
 def shrink(job: Job, rule: str, progress: Callable[[str], None] = lambda _: None) -> Options:
-    """The smallest options found that still break the same property."""
+    """Greedily simplify the job's options for as long as the run still violates `rule`. Return the result."""
     best = job.options()
 
     def fails(options: Options) -> bool:
@@ -169,7 +175,7 @@ def shrink(job: Job, rule: str, progress: Callable[[str], None] = lambda _: None
 
 
 def _smaller(options: Options) -> Iterator[Options]:
-    """Options with one thing less, the largest steps first."""
+    """Yield variants of `options` with one simplification each, the largest simplifications first."""
     replace = msgspec.structs.replace
     faults = options.faults
     if len(faults) > 1:

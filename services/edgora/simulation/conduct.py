@@ -1,11 +1,12 @@
-"""Checks that a correct replica sends only what it may (ledger.md 12, 14 and 19: P3, P4).
+"""Checks every message that a correct replica sends (ledger.md 12, 14 and 19: P3, P4, P5).
 
-For each replica a book is kept, over all its crashes, of what is durable and what it sent. Before a message leaves:
+For each replica, a `Conduct` records the durable log records and the sent messages, across crashes. It enforces these
+rules before a message leaves:
 
-- the record that it stands for must be durable;
-- it must not contradict an earlier message of this replica;
-- a VIEW_CHANGE must name everything for which the replica voted;
-- a VIEW_CHANGE must not ask for a view that only a liar can have named.
+- The log record behind the message must be durable.
+- The message must not contradict an earlier message of the same replica.
+- A VIEW_CHANGE must cover every block for which the replica voted COMMIT.
+- A VIEW_CHANGE may request at most one view beyond the highest that any correct replica has requested.
 """
 
 from collections import Counter
@@ -37,13 +38,13 @@ def _facts(record: pbft.WalRecord) -> list[Fact]:
 
 
 class Frontier:
-    """What the correct replicas did together. All books share it."""
+    """Facts about all correct replicas together. All `Conduct` instances of a run share one."""
 
     def __init__(self) -> None:
         self.views: Counter[int] = Counter()
-        """The highest view for which one has asked, by epoch."""
+        """The highest view that any correct replica has requested, by epoch."""
         self.split = False
-        """Whether two of them voted for different blocks in one place: then its primary proposed both."""
+        """Whether correct replicas prepared different blocks at one (epoch, view, height): the primary equivocated."""
         self._prepared: dict[tuple[int, int, int], bytes] = {}
 
     def prepared(self, place: tuple[int, int, int], block_hash: bytes) -> None:
@@ -57,15 +58,15 @@ class Conduct:
         self._durable: set[Fact] = set()
         self._votes: dict[tuple[int, int, int, int], bytes] = {}
         self._left: Counter[int] = Counter()
-        """The highest view that it has asked for, by epoch."""
+        """The highest view that this replica has requested, by epoch."""
         self._checkpoints: dict[int, bytes] = {}
 
     def durable(self, record: pbft.WalRecord) -> None:
-        """This record will survive any crash."""
+        """Note that `record` has become durable."""
         self._durable.update(_facts(record))
 
     def sends(self, message: pbft.Message) -> None:
-        """Raises Violation if a correct replica could not send this now."""
+        """Record an outgoing message. Raises Violation if a correct replica must not send it now."""
         match message:
             case pbft.PrePrepare():
                 block_hash = message.header.struct_hash()
@@ -77,18 +78,18 @@ class Conduct:
             case pbft.ViewChange():
                 self._view_change(message)
             case pbft.NewView() if self._leads(message):
-                self._need(("entered", message.epoch, message.view), f"NEW_VIEW of view {message.view}")
+                self._require_durable(("entered", message.epoch, message.view), f"NEW_VIEW of view {message.view}")
             case pbft.CheckpointVote():
                 self._checkpoint(message)
             case _:
                 pass
 
     def _leads(self, message: pbft.NewView) -> bool:
-        """Whether the NEW_VIEW is its own. Those of others may be passed on."""
+        """Whether the replica has durably requested or entered this view. If not, it only relays the NEW_VIEW."""
         place = message.epoch, message.view
         return ("left", *place) in self._durable or ("entered", *place) in self._durable
 
-    def _need(self, fact: Fact, what: str) -> None:
+    def _require_durable(self, fact: Fact, what: str) -> None:
         if fact not in self._durable:
             raise Violation("P4", f"replica {self.index} sends {what} before it is durable")
 
@@ -101,16 +102,16 @@ class Conduct:
                 self._frontier.prepared((epoch, view, height), block_hash)
         elif known != block_hash:
             raise Violation("P3", f"replica {self.index} signs two hashes: {what}")
-        if known is None and view < self._left[epoch]:  # an old vote may be sent again byte for byte
+        if known is None and view < self._left[epoch]:  # resending an identical old vote is allowed
             raise Violation("P3", f"replica {self.index} left for view {self._left[epoch]} and sends {what}")
         record = "accepted" if phase == Phase.PREPARE else "tip"
-        self._need((record, epoch, view, height, block_hash), what)
+        self._require_durable((record, epoch, view, height, block_hash), what)
         if view:
-            self._need(("entered", epoch, view), f"a vote in view {view} (its NEW_VIEW)")
+            self._require_durable(("entered", epoch, view), f"a vote in view {view} (its NEW_VIEW)")
 
     def _view_change(self, message: pbft.ViewChange) -> None:
         body, epoch, asked = message.body, message.epoch, self._frontier.views
-        self._need(("left", epoch, body.new_view), f"VIEW_CHANGE to {body.new_view}")
+        self._require_durable(("left", epoch, body.new_view), f"VIEW_CHANGE to {body.new_view}")
         self._left[epoch] = max(self._left[epoch], body.new_view)
         if body.new_view > asked[epoch] + 1:
             why = f"no correct one had asked for more than {asked[epoch]}"
@@ -135,4 +136,4 @@ class Conduct:
         body = message.body
         if self._checkpoints.setdefault(body.height, body.state_root) != body.state_root:
             raise Violation("P3", f"replica {self.index} signs two checkpoints at height {body.height}")
-        self._need(("checkpoint", body.height, body.state_root), f"CHECKPOINT {body.height}")
+        self._require_durable(("checkpoint", body.height, body.state_root), f"CHECKPOINT {body.height}")

@@ -1,6 +1,6 @@
 """A small application with registers, counters and alarms (ledger.md 19: P6).
 
-Each answer carries the value after the operation, so the answers show in which order operations took effect.
+Each answer contains the value after the operation, so the answers reveal the order in which operations took effect.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -17,12 +17,13 @@ from edgora.wire.units import Millis
 __all__ = ["LIMIT", "OVER_LIMIT", "AlarmRang", "CounterApp", "CounterOp", "Do"]
 
 LIMIT = 1_000_000
-"""A counter never passes this; an addition that would is refused."""
+"""The maximum value of a counter. An addition that would exceed it is refused."""
 
 OVER_LIMIT = 16
-"""Receipt code: the addition would pass LIMIT."""
+"""The receipt code of an addition that would exceed LIMIT."""
 
 _RUNG = b"n/rung"
+"""The state key of the number of alarms that have fired."""
 
 
 class Do(IntEnum):
@@ -30,7 +31,7 @@ class Do(IntEnum):
     PUT = 1
     READ = 2
     ALARM = 3
-    """Ring `amount` ms after the block's time."""
+    """Set an alarm that fires `amount` ms after the block's time."""
     ENROL = 4
     """Make the address in `key` a known sender."""
 

@@ -1,7 +1,7 @@
 """A simulated disk (ledger.md 12 and 19).
 
-A crash keeps everything that was synced and a random part of the rest, which may end inside a record. Then the product's
-own code reads the log. Its octets are only made when a crash needs them.
+A crash keeps all synced data and a random prefix of the rest, which may end inside a record. The production code then
+scans the torn log. Records are encoded to bytes only when a crash needs them.
 """
 
 import random
@@ -17,10 +17,10 @@ from edgora.wire import pbft
 __all__ = ["Disk"]
 
 _PREALLOCATED = 64
-"""Zeros behind the content of a segment, as a preallocated file has them."""
+"""The number of zero bytes after the content of a segment, as in a preallocated file."""
 
-_FORGOTTEN = 30
-"""Most records that a lying disk loses at a time."""
+_MAX_LOST_RECORDS = 30
+"""The maximum number of synced records that a lying disk loses in one crash."""
 
 
 class _Segment(NamedTuple):
@@ -34,26 +34,26 @@ class Disk:
     def __init__(
         self, rng: random.Random, segment_octets: int = SEGMENT_OCTETS, *, begun: bool = True, lies: bool = False
     ) -> None:
-        """lies: whether a crash may lose what was synced, too."""
+        """If `lies` is true, a crash may also lose synced records."""
         self._rng, self._lies = rng, lies
         self.begun = begun
-        """See `DurableState`."""
+        """Whether the log is known to hold everything that this validator signed (see `DurableState.begun`)."""
         self._segment_octets = segment_octets
         self._segments = [_Segment(0, [])]
         self._next_index = 0
         self._synced_index = 0
         self._unsynced: list[pbft.WalRecord] = []
         self._snapshots: list[tuple[int, SnapshotImage]] = []
-        """(log index at which it was written, image), old to new."""
+        """The snapshots, oldest first, as (log index at the time of writing, image)."""
         self._drop: list[tuple[int, int]] = []
-        """(index that must be durable first, first index that is then kept)."""
+        """The pending compactions, as (log index that must be durable first, first log index to keep)."""
         self.merging = False
-        """Whether the store is busy with blocks: a snapshot waits for it, and so does what the snapshot replaces in the log."""
+        """Whether the store is busy merging blocks. Meanwhile snapshots stay unwritten and the log is not compacted."""
         self._waiting: list[tuple[int, SnapshotImage]] = []
 
     @property
     def written(self) -> int:
-        """Index after the last record."""
+        """The log index after the last written record."""
         return self._next_index
 
     @property
@@ -61,7 +61,7 @@ class Disk:
         return self._synced_index
 
     def append(self, records: Sequence[pbft.WalRecord], snapshot: SnapshotImage | None, *, compacted: bool) -> None:
-        """Take the records and the snapshot of one step."""
+        """Write the records and the snapshot of one step, without syncing them."""
         if snapshot is not None:
             image = snapshot._replace(state=dict(snapshot.state))
             (self._waiting if self.merging else self._snapshots).append((self._next_index + len(records), image))
@@ -73,7 +73,7 @@ class Disk:
         self._next_index += len(records)
 
     def sync(self, position: int) -> list[pbft.WalRecord]:
-        """A sync that started at this position has ended. Returns the records that became durable."""
+        """Complete an fsync that covers the log up to `position`. Return the records that became durable."""
         count = max(0, position - self._synced_index)
         fresh, self._unsynced = self._unsynced[:count], self._unsynced[count:]
         self._synced_index += count
@@ -85,13 +85,13 @@ class Disk:
         return fresh
 
     def merged(self) -> None:
-        """The store has caught up."""
+        """End the store's busy period and write the snapshots that waited."""
         self.merging = False
         self._snapshots += self._waiting
         self._waiting.clear()
 
     def layout(self, end: int | None = None) -> list[tuple[int, bytearray]]:
-        """The segments as (first index, octets): all that was written, synced or not, or the records below `end`."""
+        """Encode the log, synced or not, as (first index, bytes) per segment. `end` is an exclusive index limit."""
         files: list[tuple[int, bytearray]] = []
         for segment in self._segments:
             cursor = LogCursor(segment.first, None, 0, self._segment_octets)
@@ -102,9 +102,11 @@ class Disk:
         return files
 
     def crash(self) -> None:
-        """Lose a random part of what was not synced; the rest is what the next boot reads."""
+        """Lose a random part of the unsynced data. The next boot reads what remains."""
         if self._lies:
-            self._synced_index = max(self._segments[0].first, self._synced_index - self._rng.randint(0, _FORGOTTEN))
+            self._synced_index = max(
+                self._segments[0].first, self._synced_index - self._rng.randint(0, _MAX_LOST_RECORDS)
+            )
         survivors = self._torn()
         read = scan([(first, bytes(data)) for first, data in survivors], self._segment_octets)
         synced = self._synced_index
@@ -121,7 +123,7 @@ class Disk:
             home.records.append(record)
         self._segments = [s for s in self._segments if s.records] or [_Segment(kept, [])]
         self._next_index = self._synced_index = kept
-        # a snapshot is a file of its own, which is there or not, whatever became of the records
+        # A snapshot is a separate file: an unsynced one survives whole or not at all, independently of the records.
         self._snapshots = [
             (min(at, kept), decode_snapshot(encode_snapshot(image)))
             for at, image in self._snapshots
@@ -129,12 +131,12 @@ class Disk:
         ]
 
     def boot(self) -> tuple[SnapshotImage | None, tuple[pbft.WalRecord, ...]]:
-        """The newest snapshot and every record that is still there."""
+        """Return the newest snapshot and all records that remain in the log."""
         newest = self._snapshots[-1][1] if self._snapshots else None
         return newest, tuple(r for s in self._segments for r in s.records)
 
     def _torn(self) -> list[tuple[int, bytearray]]:
-        """The octets that a crash leaves: everything synced, then a tear somewhere in the rest."""
+        """Return the segment files as a crash leaves them: all synced bytes, then a random prefix of the rest."""
         files, synced = self.layout(), {first: len(data) for first, data in self.layout(self._synced_index)}
         keep = self._rng.randint(0, sum(len(data) - synced.get(first, 0) for first, data in files))
         survivors: list[tuple[int, bytearray]] = []

@@ -1,4 +1,4 @@
-"""What all parts of a simulation share: a virtual clock, the machines, and the chain on which they must agree."""
+"""The state that all parts of a simulation share: the virtual clock, the machines and the reference chain."""
 
 import hashlib
 import heapq
@@ -30,9 +30,9 @@ class Environment:
     reference: Reference
     agreement: Agreement
     machines: list[list[Host]]
-    """By validator. A twin has two."""
+    """The machines by index. Each list holds one machine, or two for a validator that runs as twins."""
     doors: list[Host]
-    """All machines, which clients may ask."""
+    """All machines in one flat list. Clients may send to any of them."""
     correct: list[Host]
 
     def __init__(self, options: Options, registry: Registry) -> None:
@@ -46,17 +46,17 @@ class Environment:
         self.rng = random.Random(f"world:{options.seed}")
         self.trace = hashlib.blake2b(digest_size=16)
         self.tell: Callable[[str], None] | None = None
-        """Gets the story of the run, line by line."""
+        """An optional callback that is called with each line of a readable log of the run."""
         self._queue: list[tuple[int, int, Callable[..., None], tuple[object, ...]]] = []
         self._sequence = 0
 
     def at(self, when_ms: int, act: Callable[..., None], *args: object) -> None:
-        """Do something at a virtual instant; equal instants keep the order in which they were asked for."""
+        """Schedule `act(*args)` at a virtual time. Events with equal times run in the order of scheduling."""
         self._sequence += 1
         heapq.heappush(self._queue, (when_ms, self._sequence, act, args))
 
     def run_until(self, when_ms: int, done: Callable[[], bool] | None = None) -> bool:
-        """Let time pass; True as soon as `done` holds after an event, False when the time is up."""
+        """Run events up to `when_ms`. Return True as soon as `done` holds after an event, or False on timeout."""
         queue = self._queue
         while queue and queue[0][0] <= when_ms:
             self.now, _, act, args = heapq.heappop(queue)
@@ -68,17 +68,17 @@ class Environment:
         return False
 
     def note(self, *words: object) -> None:
-        """Add to the trace, which must be the same in each run of a seed."""
+        """Add an entry to the trace, which must be identical in every run of a seed."""
         self.trace.update(repr((self.now, *words)).encode())
         if self.tell is not None and words[0] != "to":
             self.tell(f"{self.now:>7} {' '.join(map(str, words))}")
 
     def passes(self, _host: Host, _receiver: Host, _message: pbft.Message) -> bool:
-        """Whether a message comes as far as the network. A scenario decides that itself."""
+        """Whether a message is handed to the network. `ScenarioWorld` overrides this to withhold messages."""
         return True
 
     def sides(self) -> int:
-        """Whom twins talk to, see `post.on_side`. It changes every two seconds."""
+        """Return the mask of the peers that each twin talks to (see `post.on_side`). It changes every two seconds."""
         return random.Random(f"twins:{self.options.seed}:{self.now // 2_000}").getrandbits(2 * self.options.n)
 
     @property
@@ -88,7 +88,7 @@ class Environment:
 
     @property
     def live(self) -> list[Host]:
-        """Correct machines that are up, without those that were never validators: nobody need know them."""
+        """The correct machines that are up, except spares that were never validators: peers need not know those."""
         reference = self.reference
         return [
             host
@@ -98,7 +98,7 @@ class Environment:
 
     @property
     def settled(self) -> bool:
-        """Whether all live machines have everything, and all results are certified."""
+        """Whether all live machines have reached the highest block and all results are certified."""
         if any(host.height != self.height for host in self.live):
             return False
         return self.agreement.results_certified()

@@ -1,11 +1,11 @@
-"""Checks what clients were told (ledger.md 8 and 19: P6, P7).
+"""Checks the answers that clients received (ledger.md 8 and 19: P6, P7).
 
-First, answers are linearizable (Herlihy and Wing, 1990). All operations have one order, the chain's. So two checks are
-enough. Each answer must be the one that the chain gives. An operation that was answered before another one was invoked must
-come before it on the chain. An operation without an answer may be on the chain or not.
+First, the history must be linearizable (Herlihy and Wing, 1990). The chain already puts all operations in a total
+order, so two checks suffice. Each answer must equal the receipt on the chain. An operation that was answered before
+another was invoked must precede it on the chain. An unanswered operation may or may not be on the chain.
 
-Second, answers can be proven offline. Proofs are made of what the replicas published. The product's own check must accept
-them, and refuse them once a bit is changed.
+Second, answers must be provable offline. Proofs are built from the blocks and certificates that the replicas published.
+The production verifier must accept each proof, and must reject it after one bit is flipped.
 """
 
 import random
@@ -32,16 +32,16 @@ class Operation:
     hash: bytes
     invoked_ms: int
     honest: bool
-    """Whether its client may expect that it is executed."""
+    """Whether a correct client sent the transaction and must get an answer."""
     sent_ms: int = -1
     answered_ms: int | None = None
     receipt: Receipt | None = None
     asked: set[str] = field(default_factory=set)
-    """The machines that were asked for the answer."""
+    """The names of the machines that the transaction was sent to."""
 
 
 def check_history(operations: Iterable[Operation], chain: Mapping[bytes, Receipt]) -> None:
-    """Raises Violation. chain: the first receipt of each transaction, by its hash."""
+    """Raise Violation unless the history is linearizable. `chain` maps transaction hashes to their first receipts."""
     placed: list[tuple[tuple[int, int], Operation]] = []
     invoked: dict[bytes, int] = {}
     for operation in operations:
@@ -72,13 +72,13 @@ def check_history(operations: Iterable[Operation], chain: Mapping[bytes, Receipt
 
 
 SAMPLES = 3
-"""Answers whose proofs are checked, beside the last answer."""
+"""The number of random answers whose proofs are checked, in addition to the last answer."""
 FLIPS = 4
-"""Changed copies of each proof that must be refused."""
+"""The number of copies of each proof that are checked with one flipped bit."""
 
 
 def _chain(world: Environment, height: int) -> tuple[tuple[Header, ...], Certificate] | None:
-    """Headers from this height up to the first one that a certificate signs."""
+    """Return the headers from `height` up to the first certified one, and its certificate. None if there is none."""
     for top in range(height, world.height + 1):
         certificate = world.agreement.certificates.get(top)
         if certificate is not None:
@@ -87,7 +87,7 @@ def _chain(world: Environment, height: int) -> tuple[tuple[Header, ...], Certifi
 
 
 def tx_proof(world: Environment, receipt: Receipt) -> TxProof | None:
-    """Proves the transaction of this receipt; None if no certificate covers it yet."""
+    """Build the inclusion proof of the receipt's transaction. Return None if no certificate covers it yet."""
     chain = _chain(world, receipt.height)
     if chain is None:
         return None
@@ -98,7 +98,7 @@ def tx_proof(world: Environment, receipt: Receipt) -> TxProof | None:
 
 
 def receipt_proof(world: Environment, receipt: Receipt) -> ReceiptProof | None:
-    """Proves this receipt; None if no certified header names it yet."""
+    """Build the proof of a receipt. Return None if no certified header covers it yet."""
     headers = world.reference.headers
     top = next((h.height for h in headers[receipt.height + 1 :] if h.exec_height >= receipt.height), None)
     chain = None if top is None else _chain(world, top)
@@ -111,7 +111,7 @@ def receipt_proof(world: Environment, receipt: Receipt) -> ReceiptProof | None:
 
 
 def check_proofs(world: Environment, operations: Iterable[Operation]) -> None:
-    """Check P7 for the last answer and some others."""
+    """Check the proofs (P7) of the last answer and of a random sample of answers."""
     rng = random.Random(f"proofs:{world.options.seed}")
     answered = [operation.receipt for operation in operations if operation.receipt is not None]
     for receipt in [*rng.sample(answered, min(SAMPLES, len(answered))), *answered[-1:]]:

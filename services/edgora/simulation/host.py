@@ -1,7 +1,7 @@
 """One simulated machine: a real replica with a simulated clock and disk.
 
-What a step sends waits in the outbox until the disk has synced what this step and those before it demand. The replica goes
-on meanwhile. A crash loses everything that was not synced.
+The messages of a step wait in the outbox until the disk has completed the fsyncs that this step and earlier steps
+requested. Meanwhile the replica keeps processing inputs. A crash loses the outbox and may lose any unsynced write.
 """
 
 import random
@@ -37,11 +37,13 @@ from edgora.wire.ledger import SignedTx
 __all__ = ["Clock", "Host", "Surroundings"]
 
 MAX_BACKLOG = 3_000
-"""Messages that wait for a paused machine. More are lost."""
-_TOGETHER = 64
-"""Most inputs that a replica takes before it acts."""
-_BUSY, _BUSY_MS = 0.5, 3
-"""Share of the machines that are busy, and how long one lets its inputs wait."""
+"""The maximum number of inputs queued for a paused or busy machine. Further inputs are dropped."""
+_MAX_BATCH = 64
+"""The maximum number of queued inputs that a replica processes as one batch."""
+_BUSY_SHARE = 0.5
+"""The probability that a machine is busy, which means that it queues its inputs briefly."""
+_BUSY_MS = 3
+"""The maximum time for which a busy machine leaves an input in its queue."""
 
 
 class Clock(NamedTuple):
@@ -62,7 +64,7 @@ class Clock(NamedTuple):
 
 
 class Surroundings(Protocol):
-    """What a host needs of the world around it."""
+    """The interface that a host needs from the simulated world."""
 
     now: int
     epoch_ms: int
@@ -77,7 +79,10 @@ class Surroundings(Protocol):
 
 
 class Host:
-    """The machine with the number `index`, which is its place among the first validators. The names of twins differ."""
+    """One machine. `index` is its position in the first validator set; spares get the numbers after that.
+
+    Twins have the same index and different names.
+    """
 
     def __init__(
         self,
@@ -94,10 +99,10 @@ class Host:
         self.address, self.signer = bytes(signer.address), signer
         self.index = index
         self.conduct = conduct
-        """None if the replica need not behave."""
+        """The checker of this replica's messages, or None if the replica is Byzantine."""
         self.replica: Replica | None = None
         self.height = 0
-        """The highest block that it ever published."""
+        """The highest height that this machine has published, across restarts."""
         self.boots = 0
         self.paused_until = self.slow_until = 0
         self._registry, self._application = registry, application
@@ -110,17 +115,17 @@ class Host:
         segment_octets = (4_096, 64 * 2**20)[options.seed % 2]
         self.disk = Disk(self._rng, segment_octets, begun=config.index >= 0, lies=lies)
         self._outbox: deque[tuple[int, Effects]] = deque()
-        """What steps let out once the disk is synced up to a position."""
+        """The effects that wait for an fsync, each with the log position that must be durable first."""
         self._unstored: list[Effects] = []
         """Blocks and snapshots that wait for a busy store."""
-        self._needs = 0
+        self._sync_target = 0
         self._syncing = False
         self._timers: dict[str, int] = {}
         self._backlog: deque[Input] = deque()
-        self._busy = random.Random(f"busy:{options.seed}:{name}").random() < _BUSY
-        """Whether it takes up to a few ms to come to its inputs. Then it takes several at a time."""
+        self._busy = random.Random(f"busy:{options.seed}:{name}").random() < _BUSY_SHARE
+        """Whether the machine lets inputs queue for a few ms and then processes them in a batch."""
 
-    # ---- life --------------------------------------------------------------------------------------------------------
+    # ---- lifecycle ---------------------------------------------------------------------------------------------------
 
     @property
     def up(self) -> bool:
@@ -128,32 +133,32 @@ class Host:
         return self.replica is not None
 
     def status(self) -> ReplicaStatus:
-        """What the replica of a running process says of itself."""
+        """Return the replica's status. The process must be running."""
         assert self.replica is not None
         return self.replica.status(self.local_ms())
 
     def local_ms(self) -> int:
-        """What this machine's clock shows."""
+        """Return the Unix time on this machine's own clock."""
         return self.world.epoch_ms + self._clock.local(self.world.now)
 
     def boot(self) -> None:
-        """Start the process on what the disk holds."""
+        """Start the process from the state on disk."""
         if self.up:
             return
         self.boots += 1
         self.replica = Replica(self.config, self.signer, self._application(), self._registry.recover)
         snapshot, records = self.disk.boot()
-        self._needs = self.disk.written
+        self._sync_target = self.disk.written
         self._durable(records)
         self.step(Boot(DurableState(snapshot, records, self._rng.getrandbits(63), self.disk.begun)))
 
     def lose_disk(self) -> None:
-        """Power off, and nothing but the keys is left."""
+        """Crash and wipe the disk. Only the keys remain."""
         self.crash()
         self.disk, self.height = Disk(self._rng, begun=False), 0
 
     def crash(self) -> None:
-        """Power off: everything volatile is gone."""
+        """Simulate a power failure: all volatile state is lost."""
         if not self.up:
             return
         self.replica = None
@@ -162,27 +167,27 @@ class Host:
         self._timers.clear()
         self._backlog.clear()
         self._syncing = False
-        self.boots += 1  # syncs and checks under way belong to a life that is over
+        self.boots += 1  # cancels pending fsyncs and signature checks, see `_later`
         self.disk.crash()
 
     def pause(self, until_ms: int) -> None:
-        """Stop for a while, as SIGSTOP does. Messages wait."""
+        """Suspend the process until `until_ms`, as SIGSTOP does. Inputs are queued meanwhile."""
         self.paused_until = max(self.paused_until, until_ms)
         self.world.at(until_ms, self.resume)
 
     def resume(self) -> None:
-        """Take all inputs that wait."""
+        """Process all queued inputs, unless the machine is still paused."""
         if self.world.now < self.paused_until:
             return
         backlog, self._backlog = self._backlog, deque()
         for place, event in enumerate(backlog, 1):
             if self.up:
-                self.step(event, more=place < len(backlog) and place % _TOGETHER > 0)
+                self.step(event, more=place < len(backlog) and place % _MAX_BATCH > 0)
 
     # ---- inputs ------------------------------------------------------------------------------------------------------
 
     def offer(self, event: Input) -> None:
-        """An input. A paused machine takes it later, a dead one never."""
+        """Deliver an input. A paused or busy machine queues it, and a crashed machine drops it."""
         if not self.up:
             return
         paused = self.world.now < self.paused_until
@@ -194,12 +199,12 @@ class Host:
                 self._later(self.world.now + self._rng.randint(0, _BUSY_MS), self.resume)
 
     def submit(self, tx: SignedTx, tx_hash: bytes) -> None:
-        """What the API does: check the signature, hand the transaction over."""
+        """Check a transaction's signature and pass the transaction to the replica, as the API half does."""
         if self._registry.recover(tx_hash, tx.signature) == tx.tx.sender:
             self.offer(ClientTx(tx, tx_hash))
 
     def step(self, event: Input, *, more: bool = False) -> None:
-        """Give the replica an input, and do what follows at once. more: another one comes at once."""
+        """Give the replica an input and perform its effects. `more` says that another input follows immediately."""
         assert self.replica is not None
         life = self.boots
         todo: deque[Input] = deque((event,))
@@ -213,7 +218,7 @@ class Host:
         if effects.voting_status is VotingStatus.VOTES:
             self.disk.begun = True
         if effects.sync:
-            self._needs = self.disk.written
+            self._sync_target = self.disk.written
         for timer in effects.timers:
             self._arm(timer.name, timer.deadline_ms)
         for work in effects.verify:
@@ -221,11 +226,11 @@ class Host:
         if effects.alarm is not None:
             self.world.alarmed(self, effects.alarm)
         if effects.send or effects.executed or effects.answers or effects.snapshot is not None:
-            self._outbox.append((self._needs, effects))
+            self._outbox.append((self._sync_target, effects))
         self._flush()
 
     def _later(self, when_ms: int, act: Callable[..., None], *args: object) -> None:
-        """Do this at a virtual instant, unless the machine has crashed until then."""
+        """Schedule `act(*args)` at a virtual time. The call is skipped if the machine crashes before then."""
         life = self.boots
         self.world.at(when_ms, lambda: act(*args) if life == self.boots else None)
 
@@ -250,9 +255,10 @@ class Host:
         else:
             todo.append(result)
 
-    # ---- the disk and what waits for it --------------------------------------------------------------------------------
+    # ---- fsync and the outbox ----------------------------------------------------------------------------------------
 
     def _flush(self) -> None:
+        """Release the effects whose records are durable, and start an fsync if one is needed."""
         life = self.boots
         while self._outbox and self._outbox[0][0] <= self.disk.synced:
             _, effects = self._outbox.popleft()
@@ -261,7 +267,7 @@ class Host:
                 self._release(effects)
             if life != self.boots:
                 return
-        if not self._syncing and self._needs > self.disk.synced:
+        if not self._syncing and self._sync_target > self.disk.synced:
             self._syncing = True
             span = (50, 400) if self.world.now < self.slow_until else self._options.sync_ms
             position, delay = self.disk.written, self._rng.randint(*span)
@@ -284,7 +290,10 @@ class Host:
                 self.conduct.durable(record)
 
     def _release(self, effects: Effects) -> None:
-        """A snapshot's messages wait until it is stored."""
+        """Send a step's messages and publish its blocks.
+
+        While the store is busy, the blocks wait. So do the messages of a step that has a snapshot.
+        """
         if effects.snapshot is None or not self.disk.merging:
             self._send(effects)
         if self.disk.merging:
@@ -293,7 +302,7 @@ class Host:
             self._publish(effects)
 
     def stored(self) -> None:
-        """The store has caught up."""
+        """End the store's busy period and release the effects that waited for it."""
         self.disk.merged()
         unstored, self._unstored = self._unstored, []
         for effects in unstored:

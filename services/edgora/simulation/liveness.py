@@ -1,7 +1,7 @@
 """Checks that a consortium recovers once its faults are over (ledger.md 19: P5, P8, P10).
 
-Each check lets virtual time pass, and raises `Violation` if what must happen does not. The bounds are multiples of T, the
-timeout of a view.
+The liveness checks advance virtual time and raise `Violation` if the expected state is not reached by a deadline.
+Deadlines are multiples of T, the view timeout. `check_message_count` and `check_caps` only inspect the current state.
 """
 
 from edgora.simulation.environment import Environment
@@ -14,19 +14,19 @@ __all__ = ["check_caps", "check_drained", "check_message_count", "check_progress
 
 NEW_BLOCKS = 5
 PATIENCE = 20
-"""P5: NEW_BLOCKS within PATIENCE times T."""
+"""P5 requires NEW_BLOCKS more blocks within PATIENCE times T."""
 
 KILL_PATIENCE = 10
-"""After the death of a primary the next blocks come within so many T."""
+"""After the primary crashes, two more blocks must commit within this multiple of T."""
 
 RESTARTS_MS = 150
-"""By then the machines that healing brings back have booted."""
+"""The time after healing by which all restarted machines have booted."""
 
 
 def check_progress(world: Environment) -> None:
-    """P5: every live correct machine gets new blocks."""
+    """Check P5: every live correct machine commits new blocks."""
     world.run_until(world.now + RESTARTS_MS)
-    patience = _patience(world)
+    patience = _longest_timeout_ms(world)
     goal = world.height + NEW_BLOCKS
     deadline = world.now + PATIENCE * patience
     if not world.run_until(deadline, lambda: all(host.height >= goal for host in world.live)):
@@ -34,22 +34,22 @@ def check_progress(world: Environment) -> None:
 
 
 def check_together(world: Environment) -> None:
-    """P5: all live machines are in one active view."""
+    """Check P5: all live validators converge on the same view. Skipped if a replica is Byzantine."""
     if world.options.byzantine is not None:
         return
-    deadline = world.now + PATIENCE * _patience(world)
+    deadline = world.now + PATIENCE * _longest_timeout_ms(world)
     if not world.run_until(deadline, lambda: len(_views(world)) == 1):
         raise Violation("P5", f"views {sorted(_views(world))} side by side {PATIENCE} T after healing; one is left out")
 
 
 def _views(world: Environment) -> set[tuple[int, bool]]:
-    """(view, active) of the live validators."""
+    """Return the distinct (view, active) pairs of the live validators."""
     stands = [host.status() for host in world.live]
     return {(stand.view, stand.active) for stand in stands if stand.index >= 0}
 
 
 def check_takeover(world: Environment) -> None:
-    """If nobody else is faulty, the death of the primary costs little time."""
+    """Crash the primary and check that the others soon commit again. Skipped if another replica is faulty."""
     options = world.options
     if options.byzantine is not None or options.dead or faulty(options.n) == 0:
         return
@@ -64,9 +64,9 @@ def check_takeover(world: Environment) -> None:
 
 
 def check_drained(world: Environment, load: Load) -> None:
-    """P5 for clients: once they ask nothing new, everything is answered and certified."""
+    """Check P5 for clients: after the load stops, all pending operations are answered and certified."""
     load.stop()
-    deadline = world.now + 2 * PATIENCE * _patience(world)
+    deadline = world.now + 2 * PATIENCE * _longest_timeout_ms(world)
     if not world.run_until(deadline, lambda: not load.unfinished() and world.settled):
         waiting = [o.hash.hex()[:12] for o in load.unfinished()]
         heights = {host.name: host.height for host in world.live}
@@ -74,14 +74,14 @@ def check_drained(world: Environment, load: Load) -> None:
 
 
 def check_message_count(world: Environment, sent: int) -> None:
-    """P10: without faults a block costs at most 4 n^2 messages."""
+    """Check P10: without faults, a block costs at most 4 n^2 messages on average."""
     limit = 4 * world.options.n**2
     if sent > limit * max(1, world.height):
         raise Violation("P10", f"{sent} messages for {world.height} blocks; {limit} a block are allowed")
 
 
 def check_caps(world: Environment) -> None:
-    """P10 and P8: pools stay within their limits, and nobody correct is accused."""
+    """Check P10 and P8: pools stay within their limits, and no evidence accuses a correct replica."""
     for host in world.live:
         status = host.status()
         if status.pool > world.params.pool_txs or status.pool_octets > world.params.pool_octets:
@@ -91,11 +91,11 @@ def check_caps(world: Environment) -> None:
 
 
 def _accused(world: Environment, evidence: Evidence) -> int:
-    """Number of the machine."""
+    """Return the index of the machine that the evidence accuses."""
     address = world.reference.epochs[evidence.epoch][evidence.accused]
     return next(number for number, hosts in enumerate(world.machines) if hosts[0].address == address)
 
 
-def _patience(world: Environment) -> int:
-    """The longest T of a live correct machine, in ms."""
+def _longest_timeout_ms(world: Environment) -> int:
+    """Return the largest current view timeout T of any live correct machine, in ms."""
     return max(world.options.timeout_ms, *(host.status().timeout_ms for host in world.live))

@@ -1,7 +1,8 @@
-"""Clients of a simulated ledger (ledger.md 8 and 19).
+"""The clients of a simulated ledger (ledger.md 8 and 19).
 
-A client that gets no answer sends the same octets to another machine. It signs a sequence number anew only when the old
-transaction can no longer be ordered. Clients that misbehave must not change what the others see.
+A client that gets no answer resends the same signed transaction to a random machine. It signs a new transaction with
+the same sequence number only when the old one can no longer be executed. Misbehaving clients must not affect the
+answers that correct clients get.
 """
 
 import random
@@ -21,21 +22,23 @@ from edgora.wire.members import NextMembers
 __all__ = ["CounterLoad", "Load"]
 
 RETRY_MS = 1_500
+"""The time that a client waits for an answer before it resends a transaction."""
 IN_FLIGHT = 3
+"""The number of pending transactions in a lane at which a client stops adding more."""
 VALID_BLOCKS = 300
-"""V_max of simulated ledgers: short, so that transactions expire."""
+"""The validity window (V_max) of simulated ledgers. It is short, so that transactions expire."""
 
 UPGRADE_LANE = 60
 
 KINDS = (Kind.TASK,) * 8 + (Kind.NOOP, Kind.EVIDENCE)
-"""Mostly one for the application. The ledger answers the other two itself."""
+"""The transaction kinds that clients draw from. Most are TASK, which goes to the application."""
 
 
 class Load:
-    """Transactions that wait for an answer, and the application that they are for."""
+    """Base class of workloads. A load supplies the application and tracks its clients' pending transactions."""
 
     validators: Sequence[Signer] | None = None
-    """The validators' keys if the application must know them; None leaves them to the world."""
+    """The validators' keys if the application must know them. With None, the world generates the keys."""
     _world: Environment
 
     def __init__(self, rng: random.Random) -> None:
@@ -47,7 +50,7 @@ class Load:
         self._stopped = False
 
     def application(self) -> Application:
-        """A fresh instance in its genesis state."""
+        """Return a new instance of the application in its genesis state."""
         raise NotImplementedError
 
     def start(self, world: Environment) -> None:
@@ -57,22 +60,25 @@ class Load:
         """Check the application after a block. Raises Violation."""
 
     def stop(self) -> None:
-        """Invoke nothing new; go on asking for what is under way."""
+        """Stop starting new operations. Pending operations are still retried."""
         self._stopped = True
 
     def unfinished(self) -> list[Operation]:
-        """What correct clients still wait for."""
+        """Return the operations that correct clients are still waiting for."""
         return [operation for operation in self._waiting.values() if operation.honest]
 
     def published(self, host: Host, receipts: Sequence[Receipt]) -> None:
-        """A correct machine published a block's receipts."""
+        """Answer the pending operations in `receipts` that were sent to `host`, a correct machine."""
         for receipt in receipts:
             operation = self._waiting.get(receipt.tx_hash)
             if operation is not None and host.name in operation.asked:
                 self._answer(operation, self._world.reference.first_receipt[receipt.tx_hash])
 
     def approve(self, signer: Signer, wanted: Upgrade | NextMembers, lane: int = UPGRADE_LANE) -> None:
-        """A validator approves an upgrade or a set, at every machine and only once: it may be lost."""
+        """Send a validator's approval of an upgrade or a validator set to every machine.
+
+        The approval may be lost: no check requires an answer to it.
+        """
         until = self._world.height + VALID_BLOCKS
         tx = Tx(Kind.RECONFIG, signer.address, lane, 0, until, encode(wanted))
         operation = self._signed(signer, tx, honest=False)
@@ -80,7 +86,7 @@ class Load:
             self._send(operation, host)
 
     def _under_way(self, sender: bytes, lane: int) -> int:
-        """How many transactions of this lane wait for an answer."""
+        """Return the number of pending transactions in the sender's lane."""
         return sum((o.tx.tx.sender, o.tx.tx.lane) == (sender, lane) for o in self._waiting.values())
 
     def _signed(self, signer: Signer, tx: Tx, *, honest: bool) -> Operation:
@@ -94,12 +100,12 @@ class Load:
         world = self._world
         host = door or self._rng.choice(world.doors)
         operation.sent_ms = world.now
-        if not host.up or operation.hash not in self._waiting:  # it may be answered meanwhile
+        if not host.up or operation.hash not in self._waiting:  # another machine may have answered it
             return
         operation.asked.add(host.name)
         receipt = world.reference.first_receipt.get(operation.hash)
         if receipt is not None and receipt.height <= host.height:
-            self._answer(operation, receipt)  # this machine has it already
+            self._answer(operation, receipt)  # this machine has already executed it
         else:
             host.submit(operation.tx, operation.hash)
 
@@ -112,7 +118,7 @@ class Load:
 
 
 class CounterLoad(Load):
-    """Correct clients, and if wanted strangers, of the counter application."""
+    """The clients of the counter application: correct ones and, optionally, misbehaving ones (`strangers`)."""
 
     def __init__(self, seed: int, clients: Sequence[Signer], strangers: Sequence[Signer], ops_per_s: int) -> None:
         super().__init__(random.Random(f"load:{seed}"))
@@ -128,12 +134,12 @@ class CounterLoad(Load):
         world.at(world.now + 1, self._tick)
 
     def attach(self, world: Environment) -> None:
-        """Know the world, invoke nothing by itself."""
+        """Connect to the world and start the retry timer, without generating operations."""
         self._world = world
         world.at(world.now + RETRY_MS, self._retry)
 
     def invoke(self, count: int) -> None:
-        """Have clients invoke so many operations now, each at every machine."""
+        """Start `count` operations now and send each of them to every machine."""
         for i in range(count):
             operation = self._order(self._clients[i % len(self._clients)], 0)
             for host in self._world.doors:
@@ -155,7 +161,7 @@ class CounterLoad(Load):
             self._misbehave(rng.choice(self._strangers))
 
     def _order(self, client: Signer, lane: int) -> Operation:
-        """A client's next operation in this lane."""
+        """Create and sign the client's next operation in this lane."""
         seq = self._next[client.address, lane]
         self._next[client.address, lane] += 1
         return self._sign(client, lane, seq, self._payload(), honest=True)
@@ -181,13 +187,13 @@ class CounterLoad(Load):
         for _ in range(rng.randint(1, 3)):
             self._send(operation)
 
-    # ---- asking and being answered --------------------------------------------------------------------------------------
+    # ---- answers and retries -----------------------------------------------------------------------------------------
 
     def _answer(self, operation: Operation, receipt: Receipt) -> None:
         super()._answer(operation, receipt)
         if operation.honest and receipt.code == LedgerCode.SEQ_GAP:
-            # A faulty primary ordered it too early, and it keeps this receipt. Its number must be used all the same, or
-            # the lane stands still.
+            # A faulty primary ordered the transaction too early, and its receipt is final. The sequence number is still
+            # unused and would block the lane, so sign a new transaction with it.
             self._renewed(operation)
 
     def _retry(self) -> None:
@@ -198,10 +204,10 @@ class CounterLoad(Load):
                 continue
             tx, placed = operation.tx.tx, operation.hash in world.reference.first_receipt
             if not placed and tx.seq < world.reference.due(tx):
-                # The same order ran under an earlier signature.
+                # An earlier transaction with the same sequence number was executed after all.
                 self._forget(operation)
             elif not placed and world.height > tx.valid_until:
-                # It can never be ordered: the sequence number is free for a new transaction.
+                # The transaction has expired, so its sequence number is free for a new one.
                 self._forget(operation)
                 if operation.honest:
                     self._send(self._renewed(operation))
@@ -209,7 +215,7 @@ class CounterLoad(Load):
                 self._send(operation)
 
     def _renewed(self, operation: Operation) -> Operation:
-        """A client's order, signed anew for the same place of its lane."""
+        """Sign a new transaction with the same sender, lane, sequence number and payload."""
         tx = operation.tx.tx
         client = next(client for client in self._clients if client.address == tx.sender)
         return self._sign(client, tx.lane, tx.seq, tx.payload, honest=True)

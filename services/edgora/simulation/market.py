@@ -1,6 +1,7 @@
-"""The market on a simulated ledger: everybody who takes part, and its invariants after every block.
+"""Runs the market and all its participants on a simulated ledger, and checks its invariants after every block.
 
-`market_load` says who would send what. This signs it, with one transaction of each lane under way at a time.
+`market_load` decides which transactions to send. This module signs and sends them, with at most one pending transaction
+per lane.
 """
 
 import random
@@ -24,13 +25,13 @@ from edgora.wire.market import MarketParams
 __all__ = ["MarketWorldLoad"]
 
 TICK_MS = 100
-"""How often the actors look at the state."""
+"""The interval at which the participants poll the market state."""
 
 TASKS_PER_S = 4.0
 
 
 def params(n: int) -> MarketParams:
-    """Short periods and many audits: whatever the market does by time happens within a schedule."""
+    """Return market parameters with short periods and many audits, so that timed events occur within one run."""
     f = (n - 1) // 3
     return MarketParams(
         batch_ms=2_000,
@@ -44,7 +45,7 @@ def params(n: int) -> MarketParams:
 
 
 class MarketWorldLoad(Load):
-    """All actors of a consortium on a simulated ledger."""
+    """The load that drives all market participants of a consortium on a simulated ledger."""
 
     def __init__(self, options: Options, registry: Registry) -> None:
         super().__init__(random.Random(f"market world:{options.seed}"))
@@ -53,7 +54,7 @@ class MarketWorldLoad(Load):
             f"sim {options.n}", servers=options.n, params=params(options.n), ledger_domain=LEDGER_DOMAIN
         )
         self.validators = [registry.wrap(key) for key in self._consortium.keys]
-        liars = None if options.byzantine is None else frozenset({options.byzantine})  # None: the load draws some
+        liars = None if options.byzantine is None else frozenset({options.byzantine})  # None lets `MarketLoad` pick
         self._liars = {self._consortium.keys[liar].address for liar in liars or ()}
         self._actors = MarketLoad(self._consortium, options.seed, ues=4, tasks_per_s=TASKS_PER_S, liars=liars)
 
@@ -79,12 +80,12 @@ class MarketWorldLoad(Load):
                 continue
             expired = world.height > operation.tx.tx.valid_until
             if expired and operation.hash not in world.reference.first_receipt:
-                self._forget(operation)  # what is still due comes again as another order
+                self._forget(operation)  # if the duty is still open, `MarketLoad` orders it again
             else:
                 self._send(operation)
 
     def _take(self, order: Order) -> None:
-        """Sign and send an order, if the rules have its kind by now: a pool refuses others."""
+        """Sign and send an order. Skip it if the current rules lack its kind, because a pool would refuse it."""
         if order.kind > Kind.CANCEL and self._market.core.version < 2:
             return
         sender, until = order.key.address, self._world.height + self._rng.choice((60, 150, 250))

@@ -1,4 +1,4 @@
-"""Servers, UEs and a chain for simulations and tests of the market. Everything follows from a label and the calls."""
+"""Servers, UEs and a chain for market simulations and tests. All keys derive from a label; nothing is random."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
@@ -49,18 +49,18 @@ from edgora.wire.work import WorkParams
 __all__ = ["Consortium", "DevChain", "Seller", "Ue", "ordered"]
 
 _CHAIN_LENGTH = 1024
-"""Shorter than the product's, because that is faster."""
+"""The length of a seller's audit hash chain. It is shorter than in production, to save time."""
 
 
 def ordered(domain: Domain, key: SigningKey, kind: Kind, payload: object, *, lane: int = 0, seq: int = 0) -> OrderedTx:
-    """A transaction as the ledger gives it to the market."""
+    """Build a transaction in the form in which the ledger passes it to the market."""
     data = payload if isinstance(payload, bytes) else encode(payload)
     tx = Tx(kind, key.address, lane, seq, 2**32, data)
     return OrderedTx(tx_hash(tx, domain), tx)
 
 
 class Consortium:
-    """A genesis with all its keys. Simulations of the ledger bring keys and domain of their own."""
+    """A genesis document with all its keys. Callers may pass their own keys and ledger domain."""
 
     def __init__(
         self,
@@ -76,7 +76,7 @@ class Consortium:
         min_stake_gwei: int = 10**9,
         work: WorkParams | None = None,
     ) -> None:
-        """work: with work rounds of these parameters."""
+        """`work` enables work rounds with the given parameters."""
         self.label = label
         self.keys = list(keys or (SigningKey.derived(f"{label} server {i}") for i in range(servers)))
         genesis = Genesis(
@@ -98,19 +98,19 @@ class Consortium:
         self.sellers = [Seller(self, i, key) for i, key in enumerate(self.keys)]
 
     def market(self) -> Market:
-        """A fresh market of this genesis."""
+        """Return a new market in the genesis state."""
         return Market(self.genesis, self.ledger_domain)
 
     def ue(self, number: int) -> "Ue":
         return Ue(self, SigningKey.derived(f"{self.label} ue {number}"))
 
     def stored(self, offer: Offer, offer_id: bytes) -> bytes:
-        """The source says that it has the input. For a source that does not exist, server 0 does."""
+        """Return the source's signature that it stores the input. Server 0 signs if the source does not exist."""
         key = self.keys[offer.source if offer.source < len(self.keys) else 0]
         return key.sign(Stored(offer_id).digest(self.ledger_domain))
 
     def registrations(self) -> list[ServerRegistered]:
-        """What the chain says of the genesis servers once all have registered."""
+        """Return the chain's registration facts for all genesis servers."""
         return [ServerRegistered(s.id, s.signer, s.signer, s.meta_hash, to_u96(10**18)) for s in self.genesis.servers]
 
 
@@ -124,7 +124,7 @@ class Ue:
         self.nonce = 0
 
     def offer(self, *, deadline_ms: int, source: int = 0, **fields: object) -> Offer:
-        """A fresh offer: 10 Mfuel at 100 gwei/Mfuel with a 10 KiB input, unless fields say otherwise."""
+        """Return a new offer: 10 Mfuel at 100 gwei/Mfuel with a 10 KiB input. `fields` overrides these defaults."""
         self.nonce += 1
         offer = Offer(
             ue=self.address,
@@ -156,7 +156,7 @@ class Ue:
         return TaskPayload(offer, self.consortium.stored(offer, self.offer_id(offer)), voucher)
 
     def voucher_for(self, market: Market, offer: Offer) -> VoucherPart:
-        """A voucher that is enough for this offer beside all unfinished ones."""
+        """Return a voucher that covers this offer in addition to the UE's past spending and unfinished tasks."""
         account = market.account(self.address)
         spent, reserved = (account.spent, account.reserved) if account else (0, 0)
         p = market.params
@@ -167,7 +167,7 @@ class Ue:
 
 
 class Seller:
-    """A server: sells compute, stores inputs and results, audits."""
+    """A server that sells compute, stores inputs and results, and audits."""
 
     def __init__(self, consortium: Consortium, number: int, key: SigningKey) -> None:
         self.consortium = consortium
@@ -209,7 +209,10 @@ class Seller:
         output: bytes = b"output",
         sealed: bytes | None = None,
     ) -> ResultHash:
-        """RESULT_HASH of an executor, held by those servers. sealed: what it sealed, if that is not the output."""
+        """Build an executor's RESULT_HASH payload, with the signature of each server in `holders`.
+
+        Pass `sealed` to simulate an executor that seals something other than `output`.
+        """
         digest, cipher = keccak(offer_id + output), self.cipher(offer_id, output if sealed is None else sealed)
         sellers = self.consortium.sellers
         held = [sellers[i].held(offer_id, digest, cipher, seen_ms) for i in holders]
@@ -226,7 +229,10 @@ class Seller:
         output: bytes = b"output",
         proven: bool = True,
     ) -> ResultHash:
-        """proven: the executor proved its run, as all do from version 2 of the rules on."""
+        """Build an auditor's RESULT_HASH payload.
+
+        `proven` says that the executor filed a proof of its run, as all executors do since version 2 of the rules.
+        """
         filing = ResultHash(offer_id, code, keccak(offer_id + output), fuel_used)
         if not proven or code not in PAID_CODES:
             return filing
@@ -234,13 +240,13 @@ class Seller:
         return replace(filing, result_digest=digest, held=(self.proof(offer_id, output),))
 
     def proof(self, offer_id: bytes, output: bytes) -> HeldPart:
-        """That it computed this output."""
+        """Return this server's proof that it computed `output`."""
         key = SigningKey.derived(f"run {(offer_id + output).hex()}")
         return proof_of_run(key, offer_id, self.id, self.consortium.ledger_domain)
 
     @staticmethod
     def cipher(offer_id: bytes, output: bytes) -> bytes:
-        """Digest of a sealed output."""
+        """Return a stand-in for the digest of a sealed output."""
         return keccak(b"cipher" + offer_id + output)
 
     def draw(self, market: Market, up_to: int) -> Draw | None:
@@ -251,7 +257,7 @@ class Seller:
     def proposal(
         self, market: Market, pairs: Sequence[tuple[int, int]], value: int, policy: str = "test"
     ) -> Allocation:
-        """A proposal for the open round."""
+        """Build a proposal for the open allocation round."""
         view = market.round_state()
         assert view is not None
         return Allocation(view.instance.round, view.digest, tuple(pairs), to_u128(value), None, policy, 5)
@@ -266,16 +272,16 @@ class _ChainAccount:
 
 @dataclass
 class DevChain:
-    """The contract as the market sees it. Each change returns the fact for validators to attest."""
+    """A model of the settlement contract. Each state change returns the fact that validators then attest."""
 
     consortium: Consortium
     facts: list[ChainFact] = field(default_factory=list)
     accounts: dict[bytes, _ChainAccount] = field(default_factory=dict)
     locks: dict[bytes, tuple[int, int]] = field(default_factory=dict)
-    """Lock key -> (wei, deadline in seconds)."""
+    """The open locks by lock key, as (wei, deadline in seconds)."""
     batch_id: int = 0
     earned: int = 0
-    """Wei that settlements moved to servers."""
+    """The total wei that settlements paid to servers."""
 
     def _fact(self, fact: Fact) -> ChainFact:
         number = len(self.facts)
@@ -304,7 +310,7 @@ class DevChain:
         return self._fact(OfferOpened(offer_id, ue, to_u96(wei), deadline_s))
 
     def refund(self, ue: bytes, offer_id: bytes, now_s: int) -> ChainFact | None:
-        """None where the contract would revert: no lock, or its deadline has not passed."""
+        """Refund a lock. Return None if the contract would revert: there is no lock, or it has not expired."""
         wei, deadline_s = self.locks.get(lock_key(ue, offer_id), (0, 0))
         if not wei or now_s <= deadline_s:
             return None
@@ -326,7 +332,7 @@ class DevChain:
         return self._fact(Exited(ue, to_u96(wei)))
 
     def settle(self, batch_id: int, task_root: bytes, data: bytes, now_s: int) -> ChainFact | None:
-        """Pay or skip each section and lock, as the contract does. None if it would revert."""
+        """Pay or skip each section and lock of a batch, as the contract does. Return None if it would revert."""
         if batch_id != self.batch_id + 1:
             return None
         payload = decode_payload(data, len(self.consortium.genesis.servers))

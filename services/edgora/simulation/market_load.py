@@ -1,9 +1,10 @@
-"""What everybody would send to a market now, given its state (market.md 10).
+"""Generates the transactions that UEs and servers would send to a market in its current state (market.md 10).
 
-Duties are read off the state, so what was lost or refused comes again. At most f servers lie about everything they can. UEs
-cancel, dispute, run out of money and offer nonsense.
+Duties are derived from the state, so a lost or refused transaction is generated again. At most f servers lie in every
+way they can. UEs cancel, dispute, run out of money and make invalid offers.
 
-The caller signs each `Order` with the next number of its lane, and has one transaction of a lane under way at a time.
+The caller signs each `Order` with the next sequence number of its lane, and keeps at most one transaction per lane
+pending.
 """
 
 import random
@@ -43,10 +44,11 @@ __all__ = ["MarketLoad", "Order"]
 _PRICES = (40, 61, 103, 150, 401)
 _FUELS = (1_000_000, 20_000_000, 300_000_000)
 RESULT_LANE = 100
+"""The first of the eight lanes that servers use for results."""
 
 
 class Order(NamedTuple):
-    """A transaction that somebody would send now."""
+    """An unsigned transaction that a UE or server wants to send now."""
 
     key: SigningKey
     kind: Kind
@@ -55,7 +57,7 @@ class Order(NamedTuple):
 
 
 class MarketLoad:
-    """All actors of one consortium."""
+    """Simulates all UEs and servers of one consortium, and its chain."""
 
     def __init__(
         self,
@@ -75,16 +77,16 @@ class MarketLoad:
         self.liars = liars if liars is not None else frozenset(self._rng.sample(range(n), faulty(n)))
         self._last_ms: int | None = None
         self._locked: list[tuple[Ue, Offer]] = []
-        """Offers whose lock is on the chain and not yet in the state."""
+        """The offers whose lock is on the chain but not yet in the market state."""
         self.stopped = False
-        """Set to True: no new tasks, what is under way comes to its end."""
+        """Set this to True to stop offering new tasks. Existing tasks still run to completion."""
 
     def orders(self, market: Market, now_ms: int) -> list[Order]:
-        """What everybody sends at this instant."""
+        """Advance the chain and return the orders of all participants at `now_ms`, in random order."""
         if self._last_ms is None:
             self._last_ms = now_ms
             self.chain.register_all()
-            for ue in self._ues[1:]:  # the first one stays a stranger until it is given something
+            for ue in self._ues[1:]:  # the first UE has no account until a later random deposit
                 self.chain.deposit(ue.address, self._rng.choice((10**13, 10**15, 10**18)))
         elapsed, self._last_ms = now_ms - self._last_ms, now_ms
         self._move_chain(market, now_ms)
@@ -119,7 +121,7 @@ class MarketLoad:
             self.chain.advance_epoch(market.meta.chain_epoch + 1, market.height)
 
     def _facts(self, market: Market, seller: Seller, now_ms: int) -> Iterator[Order]:
-        """A validator attests the next fact that it has not attested yet. A liar leaves some out."""
+        """Attest the validator's next unattested fact, and the chain head if due. A liar often holds the fact back."""
         for fact in self.chain.facts:
             if not market.has_fact(fact, seller.id):
                 if seller.id not in self.liars or self._rng.random() < 0.5:
@@ -224,7 +226,7 @@ class MarketLoad:
 
     @staticmethod
     def truth(offer_id: bytes, offer: Offer) -> tuple[ResultCode, int]:
-        """What an honest run of this offer gives."""
+        """Return the result code and the fuel used by an honest run of this offer."""
         number = int.from_bytes(keccak(b"truth" + offer_id)[:8], "big")
         code = (ResultCode.OK, ResultCode.OK, ResultCode.OK, ResultCode.TRAP, ResultCode.OUT_OF_FUEL)[number % 5]
         return code, offer.fuel_limit if code == ResultCode.OUT_OF_FUEL else 1 + number % offer.fuel_limit
@@ -271,7 +273,7 @@ class MarketLoad:
     # ---- allocation ------------------------------------------------------------------------------------------------------
 
     def _proposes(self, market: Market, seller: Seller) -> Iterator[Order]:
-        """Greedy's plan with some random changes. Liars claim too much or break a rule."""
+        """Propose the greedy plan with random improvements. A liar may overstate its value or send a bad plan."""
         rng, book = self._rng, market.book()
         view = market.round_state()
         if book is None or view is None or any(v.server == seller.id and v.pairs is not None for v in view.voters):
@@ -294,7 +296,7 @@ class MarketLoad:
             if lie == 1:
                 pairs = [(j, rng.choice(table.ids)) for j in range(len(table.instance.tasks))]
                 value = plan_value(table, pairs)
-            if lie == 2:  # far below greedy, but honest about it
+            if lie == 2:  # much worse than greedy, but with its true value
                 pairs, value = pairs[:1], plan_value(table, pairs[:1])
         proposal = seller.proposal(market, pairs, max(value, 0), policy="load")
         yield _order(seller, Kind.ALLOCATION, proposal)
@@ -331,5 +333,5 @@ class MarketLoad:
 
 
 def _order(sender: Ue | Seller, kind: Kind, payload: object, lane: int | None = None) -> Order:
-    """An order in a lane of its kind's number, unless another one is given."""
+    """Build an order. The lane defaults to the number of the transaction kind."""
     return Order(sender.key, kind, kind if lane is None else lane, encode(payload))

@@ -1,7 +1,8 @@
-"""Validators come and go while a simulated consortium works (ledger.md 13 and 19: P12).
+"""Changes the validator set while a simulated consortium runs (ledger.md 13 and 19: P12).
 
-Some machines are no validators at first. They only follow, until a change brings them in. Every validator approves each
-change, and whoever is faulty at that moment may miss it. So some changes are never decided, which must do no harm.
+Spare machines are not validators at first. They only follow the chain until a change adds them. The current validators
+approve each change, but a fault can lose their approvals. Some changes therefore never reach a quorum, which must be
+harmless.
 """
 
 from edgora.simulation.environment import Environment
@@ -13,10 +14,10 @@ from edgora.wire.members import FEWEST, Member, NextMembers
 __all__ = ["Membership"]
 
 PATIENCE = 40
-"""After healing a change is in force within so many times T."""
+"""After healing, a change must take effect within this multiple of T, the view timeout."""
 
 _LANE = 1_000
-"""Each approval has a lane of its own from here on, so that one that is lost holds up no other."""
+"""The base lane for approvals. Each change uses a new lane, so that a lost approval does not block later ones."""
 
 
 class Membership:
@@ -25,12 +26,12 @@ class Membership:
         self._asked = 0
 
     def plan(self) -> None:
-        """Put all changes of the options on the clock."""
+        """Schedule all validator changes in the options."""
         for at_ms in self._world.options.changes:
             self._world.at(at_ms, self.change)
 
     def change(self) -> None:
-        """Ask the present validators for another set: one more, one fewer, one in place of another, or one's new link key."""
+        """Propose a random change: add, remove or replace a validator, or rotate a validator's link key."""
         world, reference = self._world, self._world.reference
         if reference.upcoming is not None:
             return
@@ -59,16 +60,16 @@ class Membership:
         self._asked += 1
         for host in self.hosts():
             if not host.disk.begun:
-                continue  # it holds its transactions back until it knows that its key is new
+                continue  # such a node sends no transactions until it knows that its key has not been used before
             self._load.approve(host.signer, wanted, _LANE + self._asked)
 
     def hosts(self) -> list[Host]:
-        """The machines of the present validators, by index."""
+        """Return the machines of the current validators, in the order of the validator set."""
         machines = {hosts[0].address: hosts[0] for hosts in self._world.machines}
         return [machines[address] for address in self._world.reference.validators]
 
     def check_change(self) -> None:
-        """P12: once all faults are over, validators can be changed, and every machine follows."""
+        """Check P12: after healing, a validator change succeeds and every live machine enters the new epoch."""
         world = self._world
         deadline = world.now + PATIENCE * world.options.timeout_ms
         if not world.run_until(deadline, lambda: world.reference.upcoming is None):
@@ -77,7 +78,7 @@ class Membership:
         self.change()
 
         def begun() -> bool:
-            """Everywhere, also on a machine that has just become a validator."""
+            """Whether all live machines are in the new epoch, including any that has just become a validator."""
             return world.reference.epoch == epoch and all(host.status().epoch == epoch for host in world.live)
 
         if not world.run_until(deadline, begun):

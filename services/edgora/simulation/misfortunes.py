@@ -1,7 +1,7 @@
-"""Lets faults happen to the machines of a simulation (ledger.md 19).
+"""Injects faults into the machines of a simulation (ledger.md 19).
 
-Most faults have a time. A nemesis waits for a moment instead, such as the first vote or the gap between writing and sending.
-It then crashes or cuts off the machine that has just reached that moment.
+Most faults start at a fixed time. A nemesis instead waits for a protocol event, such as a COMMIT vote or the gap
+between persisting and sending. It then crashes or cuts off the correct machine on which that event occurs.
 """
 
 from edgora.ledger.effects import Effects
@@ -20,23 +20,23 @@ class Misfortunes:
         self._nemeses: list[Fault] = []
 
     def plan(self) -> None:
-        """Put every fault of the options on the clock."""
+        """Schedule all faults in the options."""
         for fault in self._world.options.faults:
-            self._world.at(fault.at_ms, self._befall, fault)
+            self._world.at(fault.at_ms, self._inject, fault)
 
     def end(self) -> None:
-        """No nemesis waits any longer."""
+        """Cancel the nemeses that have not struck yet."""
         self._nemeses.clear()
 
     def crash(self, host: Host, down_ms: int) -> None:
-        """A machine goes down and boots again after a while."""
+        """Crash a machine and restart it after `down_ms`."""
         host.crash()
         self._world.at(self._world.now + down_ms, host.boot)
 
-    # ---- moments ---------------------------------------------------------------------------------------------------------
+    # ---- events that trigger a nemesis -------------------------------------------------------------------------------
 
     def hear(self, host: Host, message: pbft.Message) -> None:
-        """A machine is about to send this."""
+        """Trigger a nemesis that waits for `host` to send a message of this type."""
         match message:
             case pbft.ViewChange():
                 self.strike("view_change", host)
@@ -46,7 +46,7 @@ class Misfortunes:
                 pass
 
     def releasing(self, host: Host, effects: Effects) -> None:
-        """A step is durable, and its messages are about to leave."""
+        """Trigger a nemesis that waits for the gap between persisting a step and sending its messages."""
         kinds = {type(send.message) for send in effects.send}
         if pbft.NewView in kinds and self.strike("new_view", host):
             return
@@ -54,7 +54,7 @@ class Misfortunes:
             self.strike("persist_send", host)
 
     def strike(self, moment: str, host: Host) -> bool:
-        """Whether a nemesis waited for this moment of this machine, and struck."""
+        """Let a nemesis that waits for `moment` strike `host`, if the host is correct. Return whether one struck."""
         fault = next((f for f in self._nemeses if f.kind == f"nemesis:{moment}"), None)
         if fault is None or host.conduct is None:
             return False
@@ -69,7 +69,7 @@ class Misfortunes:
 
     # ---- planned faults --------------------------------------------------------------------------------------------------
 
-    def _befall(self, fault: Fault) -> None:
+    def _inject(self, fault: Fault) -> None:
         world = self._world
         world.note(*fault.kind.split(":"), fault.mask, fault.ms)
         until = world.now + fault.ms

@@ -1,6 +1,7 @@
-"""The simulated network: it loses, repeats, delays and reorders messages (ledger.md 19).
+"""The simulated network, which drops, duplicates, delays and reorders messages (ledger.md 19).
 
-`fates` says when which copies of a message arrive. Cuts and filters end at their time, or all at once by `heal`.
+`Network.fates` decides how many copies of a message arrive, and when. Each partition or filter ends at its deadline.
+`Network.heal` ends them all at once.
 """
 
 import random
@@ -12,14 +13,14 @@ from edgora.wire import pbft
 __all__ = ["Filter", "Network"]
 
 LATE_MS = (2_000, 5_000)
-"""How late votes come that are held back. Their view has often passed by then."""
+"""The range of delays for votes that `old_votes_last` holds back. Their view has often ended when they arrive."""
 
 Filter = Callable[[int, int, int, pbft.Message], bool]
-"""(now in ms, from, to, message): whether it may pass."""
+"""A predicate on (time in ms, sender, receiver, message) that is true if the message may pass."""
 
 
 class Network:
-    """Decides what becomes of each message. Masks are bit sets of validators."""
+    """Decides whether and when each message arrives. Masks are bit sets of validator indices."""
 
     def __init__(self, options: Options) -> None:
         self._options = options
@@ -29,38 +30,40 @@ class Network:
         self._healed = False
 
     def heal(self) -> None:
-        """From now on everything arrives, soon and once."""
+        """End all faults: from now on every message arrives exactly once, within 8 ms."""
         self._healed = True
 
     def admit(self, rule: Filter, until_ms: int) -> None:
+        """Until `until_ms`, deliver only the messages that `rule` accepts."""
         self._filters.append((until_ms, rule))
 
     def split(self, mask: int, until_ms: int) -> None:
+        """Partition the masked validators from the others."""
         self.admit(lambda _now, source, target, _m: not (mask >> source ^ mask >> target) & 1, until_ms)
 
     def one_way(self, mask: int, until_ms: int) -> None:
-        """The masked validators hear the others, who do not hear them."""
+        """Drop messages from the masked validators to the others. The opposite direction still works."""
         self.admit(lambda _now, source, target, _m: not (mask >> source & ~mask >> target) & 1, until_ms)
 
     def flap(self, mask: int, until_ms: int, period_ms: int) -> None:
-        """A split that is open half of the time."""
+        """Like `split`, but switch the partition on and off every `period_ms`."""
         self.admit(lambda now, s, t, _m: now // period_ms % 2 == 1 or not (mask >> s ^ mask >> t) & 1, until_ms)
 
     def starve(self, mask: int, until_ms: int) -> None:
-        """The masked validators get votes but no block bodies."""
+        """Drop block bodies sent to the masked validators. They still receive votes."""
         kinds = (pbft.PrePrepare, pbft.PutBlocks, pbft.PutBody)
         self.admit(lambda _now, _s, target, m: not (mask >> target & 1 and isinstance(m, kinds)), until_ms)
 
     def few_commits(self, allowed: int, until_ms: int) -> None:
-        """Only the allowed validators get COMMIT votes."""
+        """Deliver COMMIT votes only to the validators in the mask `allowed`."""
         self.admit(lambda _now, _s, target, m: bool(allowed >> target & 1) or not isinstance(m, pbft.Commit), until_ms)
 
     def old_votes_last(self, mask: int, until_ms: int) -> None:
-        """Votes to the masked validators come seconds late."""
+        """Delay votes to the masked validators by several seconds."""
         self._late.append((mask, until_ms))
 
     def fates(self, now_ms: int, source: int, target: int, message: pbft.Message) -> tuple[int, ...]:
-        """Delays in ms of the copies that arrive; none if it is lost."""
+        """Return the delay in ms of each copy of the message that arrives. The tuple is empty if it is lost."""
         options, rng = self._options, self._rng
         if self._healed:
             return (rng.randint(1, 8),)

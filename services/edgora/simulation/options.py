@@ -1,7 +1,7 @@
-"""What a seed means: all choices of a simulated schedule (ledger.md 19).
+"""Expands a seed into a schedule: all the settings and faults of one simulated run (ledger.md 19).
 
-At most one replica is Byzantine. Any number may crash, pause or be cut off for a while. In the end Byzantine and dead
-replicas together are at most f.
+At most one replica is Byzantine. Any number of replicas may crash, pause or be partitioned for a while. After the
+safety phase, at most f replicas are Byzantine or dead.
 """
 
 import random
@@ -34,8 +34,11 @@ BEHAVIOURS = (
     "twin",
     "lying_disk",
 )
-"""What a Byzantine replica may do. Each is a method of `Byzantine`, but for the last two. `twin`: a second machine with the same
-key. `lying_disk`: an honest replica whose disk forgets in a crash what it called durable."""
+"""The ways in which a Byzantine replica can misbehave.
+
+All but the last two are methods of `Byzantine`, with a leading underscore. `twin` runs a second machine with the same
+key. `lying_disk` runs an honest replica on a disk that loses synced records in a crash.
+"""
 
 FAULT_KINDS = (
     "crash",
@@ -50,27 +53,30 @@ FAULT_KINDS = (
     "few_commits",
     "half_merged",
 )
-"""`half_merged`: a machine's store is busy with blocks, so that snapshots wait, until the machine crashes."""
+"""The faults that start at a fixed time. `Misfortunes` injects them, and `Network` implements the network faults.
+
+In `half_merged`, a machine's store is busy merging blocks, so snapshots stay unwritten until the machine crashes.
+"""
 
 NEMESES = ("first_commit", "first_prepare", "persist_send", "view_change", "new_view")
-"""Moments at which a nemesis strikes a replica."""
+"""The protocol events that can trigger a nemesis: a fault that waits for an event instead of a fixed time."""
 
 
 class Fault(msgspec.Struct, frozen=True, array_like=True):
-    """One planned misfortune. Masks are bit sets of validator indices."""
+    """One scheduled fault. `mask` is the bit set of the validator indices that it affects."""
 
     at_ms: int
     kind: str
-    """One of FAULT_KINDS, or "nemesis:" and one of NEMESES, which strikes once after at_ms."""
+    """One of FAULT_KINDS, or "nemesis:" followed by one of NEMESES. A nemesis strikes once, after `at_ms`."""
     mask: int
     ms: int
-    """How long it lasts; for a crash, until the restart."""
+    """The duration of the fault. For a crash, this is the time until the restart."""
     strike: str = ""
-    """Of a nemesis: "crash" or "cut"."""
+    """What a nemesis does to its victim: "crash" or "cut". Empty for other faults."""
 
 
 class Options(msgspec.Struct, frozen=True, kw_only=True):
-    """A schedule. Times in ms of virtual time, rates per mille."""
+    """A schedule. Times are in ms of virtual time. `drop`, `duplicate` and `burst` are per mille of all messages."""
 
     seed: int
     app: App = "counter"
@@ -84,57 +90,61 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
     duplicate: int = 0
     delay_ms: tuple[int, int] = (1, 10)
     burst: int = 0
-    """Per mille of messages that take up to 600 ms."""
+    """The rate of messages whose delay is drawn from 1 to 600 ms instead of from `delay_ms`."""
     skew_ms: tuple[int, ...] = ()
-    """Clock offset by validator."""
+    """The clock offset of each validator."""
     drift_ppm: tuple[int, ...] = ()
     sync_ms: tuple[int, int] = (0, 3)
+    """The minimum and maximum latency of an fsync."""
     verify_ms: int = 0
-    """How long a check of signatures may take; 0: it is done within the step."""
+    """The maximum latency of a signature check. With 0, the check completes within the replica's step."""
     clients: int = 3
     ops_per_s: int = 6
     stranger: bool = False
-    """Whether some clients misbehave."""
+    """Whether misbehaving clients run in addition to the correct ones."""
     safety_ms: int = 15_000
+    """The minimum duration of the safety phase, in which faults occur."""
     byzantine: int | None = None
     behaviours: tuple[str, ...] = ()
     dead: tuple[int, ...] = ()
-    """Those that crash in the end and never come back."""
+    """The validators that crash at the end of the safety phase and never restart."""
     faults: tuple[Fault, ...] = ()
     version: int = NEWEST
-    """Of the rules, with which the consortium begins."""
+    """The version of the rules that the consortium starts with."""
     upgrade_ms: int = 0
-    """When its validators approve the newest version."""
+    """The time at which the validators approve the newest version."""
     spares: int = 0
-    """Machines beside those of the first n validators."""
+    """The number of extra machines, which can become validators later."""
     changes: tuple[int, ...] = ()
-    """When the validators are asked to change their set, in ms."""
+    """The times at which a change of the validator set is proposed."""
 
     @property
     def calm(self) -> bool:
-        """Whether nothing goes wrong at all."""
+        """Whether the schedule is free of faults."""
         return not (self.drop or self.duplicate or self.burst or self.faults or self.dead or self.byzantine is not None)
 
 
-def _some(rng: random.Random, n: int) -> int:
-    """A random set of validators, neither empty nor all n, as a mask."""
+def _random_subset(rng: random.Random, n: int) -> int:
+    """Return the bit mask of a random set of validators that is neither empty nor complete."""
     return sum(1 << i for i in rng.sample(range(n), rng.randint(1, n - 1)))
 
 
 def _fault(rng: random.Random, n: int, until_ms: int) -> Fault:
     at = rng.randrange(200, until_ms)
     one = 1 << rng.randrange(n)
-    # `half_merged`, the last kind, is left to `expand`.
+    # The last kind, `half_merged`, is drawn separately in `expand`.
     kind = rng.choices((*FAULT_KINDS[:-1], "nemesis"), (4, 1, 1, 3, 2, 1, 1, 1, 1, 2, 5))[0]
     match kind:
         case "crash":
-            return Fault(at, kind, _some(rng, n) if rng.random() < 0.2 else one, rng.choice((50, 400, 2_000, 6_000)))
+            return Fault(
+                at, kind, _random_subset(rng, n) if rng.random() < 0.2 else one, rng.choice((50, 400, 2_000, 6_000))
+            )
         case "crash_all":
             return Fault(at, kind, (1 << n) - 1, rng.randint(20, 2_000))
         case "pause":
             return Fault(at, kind, one, rng.choice((300, 3_000, 10_000)))
         case "split" | "one_way" | "flap":
-            return Fault(at, kind, _some(rng, n), rng.choice((300, 1_500, 4_000, 8_000)))
+            return Fault(at, kind, _random_subset(rng, n), rng.choice((300, 1_500, 4_000, 8_000)))
         case "slow_disk":
             return Fault(at, kind, one, rng.choice((1_000, 5_000)))
         case "starve" | "old_votes_last" | "few_commits":
@@ -145,9 +155,9 @@ def _fault(rng: random.Random, n: int, until_ms: int) -> Fault:
 
 
 def expand(seed: int, app: App = "counter") -> Options:
-    """The schedule of a seed."""
+    """Return the schedule of a seed."""
     rng = random.Random(f"options:{seed}")
-    later = random.Random(f"later:{seed}")  # draws what was added later, so that older seeds keep their meaning
+    later = random.Random(f"later:{seed}")  # a separate stream: its draws do not shift those of `rng`
     n = rng.choices((4, 5, 7), (6, 2, 1))[0]
     if later.random() < 0.04:
         n = 10
@@ -197,7 +207,7 @@ def expand(seed: int, app: App = "counter") -> Options:
 
 
 def expand_members(seed: int) -> Options:
-    """The schedule of a seed in which validators change."""
+    """Return a variant of the seed's schedule in which the validator set changes."""
     rng = random.Random(f"members:{seed}")
     options = expand(seed)
     until = options.safety_ms

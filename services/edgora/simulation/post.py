@@ -1,7 +1,11 @@
-"""Carries messages between simulated machines, as octets (ledger.md 19).
+"""Carries encoded messages between simulated machines (ledger.md 19).
 
-On its way a message passes the Byzantine machine, if that sends it and may say something else; the wall between twins, which
-talk to different machines; the gate of a scenario, which may withhold it; and the network.
+A message goes through four steps:
+
+1. If the sender is Byzantine, `Byzantine.rewrite` may replace the message.
+2. If one end is a twin, the message is dropped unless that twin talks to the other end.
+3. A scenario may withhold the message.
+4. The network may drop, duplicate or delay it.
 """
 
 from typing import NamedTuple
@@ -18,7 +22,7 @@ __all__ = ["Envelope", "Gate", "Post", "on_side"]
 
 
 class Envelope(NamedTuple):
-    """Octets under way, and the message in them, if they are one."""
+    """The bytes in transit, and the message that they decode to. `message` is None if decoding fails."""
 
     data: bytes
     message: pbft.Message | None
@@ -35,7 +39,7 @@ Gate = Environment  # released name
 
 
 def on_side(sides: int, twin: Host, other: Host) -> bool:
-    """Whether a twin talks with another machine. sides has two bits for each identity, one for each twin."""
+    """Whether `twin` talks to `other`. `sides` has two bits per machine index, one for each twin."""
     return bool(sides >> (2 * other.index + (twin.name[-1] == "'")) & 1)
 
 
@@ -46,19 +50,19 @@ class Post:
         self._misfortunes = misfortunes
         self._led: set[tuple[str, int, int]] = set()
         self.sent = 0
-        """Messages of correct machines, without gossip and STATUS. Each receiver counts."""
+        """The number of messages that correct machines sent, once per receiver, excluding gossip and STATUS."""
         self.octets = 0
-        """Of all that arrived, with gossip and STATUS."""
+        """The total bytes of all messages that arrived, including gossip and STATUS."""
         self.views = 0
-        """Views that a machine began to lead."""
+        """The number of NEW_VIEW messages from correct machines and twins, counted once per machine and view."""
 
     def start(self, first_ms: int = TICK_MS) -> None:
-        """From then on the Byzantine machine, if there is one, also speaks unprompted."""
+        """Start the periodic unsolicited messages of the Byzantine machine, if there is one, at `first_ms`."""
         if self._byzantine is not None:
             self._world.at(first_ms, self._tick)
 
     def transmit(self, host: Host, send: Send) -> None:
-        """A machine says something to one or to all."""
+        """Send a machine's message to one peer or to all."""
         options = self._world.options
         if self._byzantine is not None and host.index == options.byzantine and options.behaviours != ("twin",):
             for target, data, extra in self._byzantine.rewrite(send):
@@ -88,14 +92,14 @@ class Post:
                     world.at(world.now + delay + extra_ms, self.deliver, receiver, host.index, envelope)
 
     def _connected(self, host: Host, receiver: Host) -> bool:
-        """Whether these two talk. Twins talk to a part of the others, and never to each other."""
+        """Whether two machines are connected. Each twin is connected to only some of the other machines."""
         for twin, other in ((host, receiver), (receiver, host)):
             if len(self._world.machines[twin.index]) > 1:
                 return on_side(self._world.sides(), twin, other)
         return True
 
     def deliver(self, receiver: Host, source: int, envelope: Envelope) -> None:
-        """One copy arrives."""
+        """Deliver one copy of a message."""
         world, message = self._world, envelope.message
         self.octets += len(envelope.data)
         world.note("to", receiver.name, source, len(envelope.data))
@@ -103,7 +107,7 @@ class Post:
             down = "" if receiver.up else " (down)"
             world.tell(f"{world.now:>7} {source} -> {receiver.name}{down} {_short(message)}")
         if message is None:
-            return  # a link drops what does not decode, and the peer loses credit
+            return  # a real link also drops undecodable bytes, and penalises the peer
         if self._byzantine is not None and receiver.index == world.options.byzantine:
             for target, data, extra in self._byzantine.overhear(source, message):
                 self._post(receiver, target, Envelope.of(data), extra)
@@ -120,7 +124,7 @@ class Post:
 
 
 def _short(message: pbft.Message | None) -> str:
-    """A message in a few words."""
+    """Return a short description of a message for the log."""
     match message:
         case None:
             return "octets that are no message"

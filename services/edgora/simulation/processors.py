@@ -1,6 +1,7 @@
-"""Processors of simulated machines: what work costs there, and who waits for whom.
+"""The CPUs of simulated machines: the CPU time of each operation, and the queueing for cores.
 
-Virtual time has whole milliseconds. What is left of a shorter job is added to the next one, so that sums are right.
+Virtual time advances in whole milliseconds. The remainder of a job below 1 ms carries over to the next job, so the
+total time is exact.
 """
 
 from collections import Counter, deque
@@ -12,46 +13,47 @@ import msgspec
 __all__ = ["Cores", "Meter", "Prices", "Program"]
 
 Job = Callable[[], int]
-"""Does something and returns how many microseconds of a core it takes."""
+"""A function that performs some work and returns its simulated CPU time in microseconds."""
 
 
 class Prices(msgspec.Struct, frozen=True, kw_only=True):
-    """Microseconds of a core for one piece of work. `edgora bench growth` measures them."""
+    """The CPU microseconds that each kind of operation takes. `edgora bench growth` measures them."""
 
     message: int
-    """To send a message to another server and to receive it there: one half at each end."""
+    """Sending and receiving one message between servers. Each end is charged half."""
     step: int
-    """What a replica does with a received message."""
+    """Processing one received message in the replica."""
     check: int
-    """To check a signature."""
+    """Verifying one signature."""
     sign: int
     execute: int
-    """To execute a transaction and store it."""
+    """Executing and storing one transaction in the consensus half."""
     follow: int
-    """To take over an executed transaction in the half of a node that answers requests."""
+    """Applying one executed transaction in the API half."""
     block: int
-    """What each server does for a block beyond its messages and transactions."""
+    """The fixed cost of one block on each server, excluding its messages and transactions."""
     request: int
-    """To answer a phone."""
+    """Answering one request from a phone."""
     ask: int
-    """To answer another server."""
+    """Answering one request from another server."""
     run: int
-    """To run a small task and seal its result."""
+    """Running one small task and sealing its result."""
     phone: int
-    """What a phone does itself for a task."""
+    """The phone's own work for one task."""
     second: int = 0
-    """What an idle server does in a second: it looks at the chain and at the other servers."""
+    """One second of a server's background work: polling the chain and the other servers."""
 
 
 class Meter:
-    """Adds up what work costs."""
+    """Counts operations and converts them to CPU time."""
 
     def __init__(self, prices: Prices) -> None:
         self._prices: dict[str, int] = msgspec.structs.asdict(prices)
         self.done = Counter[str]()
-        """How many pieces of each kind of work were done, by the name of its price."""
+        """The number of operations of each kind, keyed by the field name in `Prices`."""
 
     def cost(self, work: str, count: float = 1) -> int:
+        """Record `count` operations of the kind `work` and return their CPU microseconds."""
         self.done[work] += count  # type: ignore[assignment]
         return round(count * self._prices[work])
 
@@ -63,7 +65,7 @@ class _Clock(Protocol):
 
 
 class Cores:
-    """Some equal cores. Who has waited longest gets the next free one."""
+    """A pool of identical cores that serves jobs first come, first served."""
 
     def __init__(self, clock: _Clock, count: int) -> None:
         self._clock, self._free = clock, count
@@ -72,7 +74,7 @@ class Cores:
         self.busy_us = 0
 
     def take(self, job: Job, then: Callable[[], None]) -> None:
-        """Have a job done. `then` is called when its time has passed."""
+        """Queue a job. `then` is called once the job has run and its CPU time has elapsed."""
         self._waiting.append((job, then))
         self._next()
 
@@ -92,11 +94,11 @@ class Cores:
 
 
 class Program:
-    """What runs on some cores, at known prices."""
+    """A process that runs on a pool of cores and is charged for its operations by a `Meter`."""
 
     def __init__(self, cores: Cores, meter: Meter) -> None:
         self._cores, self._meter = cores, meter
 
     def do(self, work: str, then: Callable[[], None] = lambda: None, *, count: float = 1) -> None:
-        """Do `count` pieces of this work, then call `then`."""
+        """Queue `count` operations of the kind `work`, and call `then` when they are done."""
         self._cores.take(lambda: self._meter.cost(work, count), then)

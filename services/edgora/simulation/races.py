@@ -1,7 +1,7 @@
-"""What work rounds come to on average: the race of market.md 11 run again many times with the grants that it had.
+"""Predicts the results of work rounds (market.md 11) by replaying them many times with their real grants.
 
-Each server's first winning try is drawn, so nothing is hashed. An orphan is a valid proof that is found while another one is being
-ordered.
+Nothing is hashed: the number of tries before a server's first valid proof is drawn from a geometric distribution. An
+orphan is a valid proof that is found while the winner's proof is being ordered.
 """
 
 import math
@@ -11,21 +11,23 @@ from typing import NamedTuple
 
 __all__ = ["Prediction", "Race", "predict"]
 
-_ALL = 2.0**256
+_HASH_SPACE = 2.0**256
 
 
 class Race(NamedTuple):
-    """One work round as it was held."""
+    """The parameters of one work round that took place."""
 
     base: int
+    """The hash target for one unit of hash power."""
     grants: tuple[tuple[int, int], ...]
+    """The (server, hash power) pairs of the round."""
     tries_per_s: int
     reward: int
-    """For the batch that its winner published first, in gwei."""
+    """The reward for the batch that the round's winner published first, in gwei."""
 
 
 class Prediction(NamedTuple):
-    """Mean over all runs, and the interval that 95 % of them are in."""
+    """The mean over all runs, and the interval that contains the central 95 % of them."""
 
     mean: float
     low: float
@@ -39,9 +41,10 @@ class Prediction(NamedTuple):
 
 
 def predict(races: Sequence[Race], order_ms: float, runs: int) -> dict[str, Prediction]:
-    """`wins SERVER`, `reward SERVER`, `orphans`, and `round ms`, the mean time until a proof is executed.
+    """Replay all `races` `runs` times. `order_ms` is the time that the ledger takes to order a proof.
 
-    order_ms: how long the ledger takes to order a proof.
+    The keys of the result are `wins SERVER`, `reward SERVER`, `orphans` and `round ms`. The last is the mean time from
+    the start of a round until its winning proof is executed.
     """
     rng = random.Random("races 0")
     servers = sorted({server for race in races for server, _ in race.grants})
@@ -49,7 +52,7 @@ def predict(races: Sequence[Race], order_ms: float, runs: int) -> dict[str, Pred
     for _ in range(runs):
         wins, rewards, orphans, spent = dict.fromkeys(servers, 0), dict.fromkeys(servers, 0), 0, 0.0
         for race in races:
-            done = sorted((_first_ms(rng, race, power), server) for server, power in race.grants)
+            done = sorted((_first_proof_ms(rng, race, power), server) for server, power in race.grants)
             won_ms, winner = done[0]
             wins[winner] += 1
             rewards[winner] += race.reward
@@ -63,8 +66,8 @@ def predict(races: Sequence[Race], order_ms: float, runs: int) -> dict[str, Pred
     return {name: Prediction.of(values) for name, values in found.items()}
 
 
-def _first_ms(rng: random.Random, race: Race, power: int) -> float:
-    """When the server's first valid proof counts."""
-    chance = race.base / _ALL * power
+def _first_proof_ms(rng: random.Random, race: Race, power: int) -> float:
+    """Draw the time at which a server with this hash power finds its first valid proof."""
+    chance = race.base / _HASH_SPACE * power
     tries = math.floor(math.log(1.0 - rng.random()) / math.log1p(-chance)) if chance > 0 else math.inf
     return 1_000.0 * tries / race.tries_per_s

@@ -1,6 +1,6 @@
-"""Executes each committed block a second time, slowly, to check the ledger (ledger.md 19: P2, P6).
+"""A slow reference implementation that re-executes each committed block (ledger.md 19: P2, P6).
 
-It follows ledger.md 3 and 8 and shares no code with the ledger, so that a mistake there shows.
+It follows ledger.md 3 and 8 and shares no execution code with the ledger, so a bug in the ledger shows as a mismatch.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -38,12 +38,12 @@ def _runs(tx: Tx, version: int) -> bool:
 
 
 def _least_quorum(n: int) -> int:
-    """So many that any two such sets share a correct one of n."""
+    """Return the smallest size at which any two sets out of `n` validators share a correct validator."""
     return next(q for q in range(n + 1) if 2 * q - n > (n - 1) // 3)
 
 
 def state_root_of(state: Mapping[bytes, bytes]) -> bytes:
-    """The state root, from nothing but the keys and values."""
+    """Compute the state root from scratch, from the keys and values alone."""
     buckets: dict[int, list[bytes]] = {}
     for key in sorted(state):
         value = state[key]
@@ -61,7 +61,7 @@ def state_root_of(state: Mapping[bytes, bytes]) -> bytes:
 
 
 class Reference:
-    """The chain as it should be."""
+    """The expected chain: its headers, receipts, validator sets and state."""
 
     def __init__(
         self,
@@ -78,21 +78,21 @@ class Reference:
         self.first_receipt: dict[bytes, Receipt] = {}
         """The first receipt of each transaction, by its hash."""
         self.ran: tuple[list[OrderedTx], Applied] = [], Applied((), {}, ())
-        """What the application got of the last block, and what came of it."""
+        """The transactions of the last block that the application executed, and their result."""
         self.application = application
         self.epochs = [tuple(validators)]
         """The validators of each epoch, by index."""
         self.upcoming: tuple[int, NextMembers] | None = None
-        """The set that a quorum has approved, and the first block of its epoch."""
+        """The approved change that is not yet in effect, as (first height of the new epoch, validator set)."""
         self._sets: dict[bytes, NextMembers] = {}
         self.domain, self.recover, self._params = domain, recover, params
         self._next: dict[bytes, dict[int, int]] = {}
         self.upgrades = [Upgrade(version, 0)]
-        """Since which height each version of the rules holds."""
+        """Each version of the rules, with the height at which it takes effect."""
         self._approvals: dict[bytes, Upgrade] = {}
         self._state: dict[bytes, bytes] = dict(application.snapshot())
         self.roots = [state_root_of(self._state)]
-        """As reported, by height."""
+        """The state root after each height, as reported by the first replica that published it."""
 
     @property
     def height(self) -> int:
@@ -100,7 +100,7 @@ class Reference:
 
     @property
     def epoch(self) -> int:
-        """Of the next block."""
+        """The epoch of the next block."""
         return len(self.epochs) - 1
 
     @property
@@ -108,7 +108,7 @@ class Reference:
         return self.epochs[-1]
 
     def commit(self, block: Block, reported_root: bytes) -> None:
-        """Check and execute the next block. Raises Violation. `check_root` compares the reported root now and then."""
+        """Validate and execute the next block. Raises Violation. `reported_root` is only stored, for `check_root`."""
         hashes = self._check(block)
         receipts = self._execute(block, hashes)
         self.headers.append(block.header)
@@ -118,7 +118,7 @@ class Reference:
             self.first_receipt.setdefault(receipt.tx_hash, receipt)
 
     def due(self, tx: Tx) -> int:
-        """The sequence number that the transaction's lane runs next."""
+        """Return the next expected sequence number in the transaction's lane."""
         return self._next.get(tx.sender, {}).get(tx.lane, 0)
 
     def check_root(self) -> None:
@@ -209,7 +209,7 @@ class Reference:
         return tuple(receipts)
 
     def _approve_upgrade(self, tx: Tx) -> Outcome:
-        """A validator approves an upgrade."""
+        """Execute a validator's approval of an upgrade."""
         try:
             wanted = decode(tx.payload, Upgrade)
         except WireError:
@@ -224,7 +224,7 @@ class Reference:
         return Outcome(OK)
 
     def _decide_upgrade(self, height: int) -> None:
-        """A version that a quorum has approved holds 16 blocks later."""
+        """If a quorum has approved a version, schedule it to take effect 16 blocks later."""
         present = [approval for validator, approval in self._approvals.items() if validator in self.validators]
         for version in {approval.version for approval in present}:
             approvals = [a for a in present if a.version == version and a.height <= height]
@@ -236,7 +236,7 @@ class Reference:
                 return
 
     def _announced(self, height: int) -> bytes:
-        """What the header of this height says of the next epoch."""
+        """Return the expected `next_epoch` field of the header at this height."""
         if self.upcoming is None or self.upcoming[0] != height + 1:
             return bytes(32)
         members = self.upcoming[1].members
@@ -244,7 +244,7 @@ class Reference:
         return Epoch(self.epoch + 1, height + 1, addresses, keccak(encode(members))).struct_hash()
 
     def _approve_set(self, tx: Tx, version: int) -> Outcome | None:
-        """A validator approves the set of the next epoch. None if the transaction does not say that."""
+        """Execute an approval of the next validator set. Return None if `tx` does not count as one."""
         try:
             wanted = decode(tx.payload, NextMembers)
         except WireError:
@@ -260,7 +260,7 @@ class Reference:
         return Outcome(OK)
 
     def _change_epoch(self, header: Header) -> None:
-        """Decide on the next set, or go over to it."""
+        """Enter the upcoming epoch if it is due. If there is none, schedule the set that a quorum has approved."""
         height = header.height
         if self.upcoming is not None:
             first, wanted = self.upcoming

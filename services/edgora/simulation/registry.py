@@ -1,7 +1,7 @@
-"""Signatures of a simulation: real ones, or stubs that cost little (ledger.md 19).
+"""Signatures for simulations: real ones or cheap stubs (ledger.md 19).
 
-A stub is the signer and the digest in 65 octets. It is good if the registry has noted that this signer made it, so nobody can
-forge one.
+A stub signature is the signer's address and the digest, padded to 65 bytes. It is valid only if the registry recorded
+that the signer made it, so it cannot be forged.
 """
 
 from dataclasses import dataclass
@@ -14,11 +14,11 @@ from edgora.wire.units import NOBODY, Address
 __all__ = ["RealRegistry", "Registry", "Signer", "StubRegistry"]
 
 _TAIL = bytes(12) + b"\x1b"
-"""Pads signer and digest to 65 octets and ends in a legal v."""
+"""The padding that extends address and digest to 65 bytes. Its last byte is a valid recovery id (v)."""
 
 
 class Signer(Protocol):
-    """What signs digests: `crypto.sign.SigningKey` or a stub of it."""
+    """A key that signs digests: `crypto.sign.SigningKey` or a stub."""
 
     @property
     def address(self) -> Address: ...
@@ -26,13 +26,13 @@ class Signer(Protocol):
 
 
 class Registry:
-    """Makes keys by label and says who signed."""
+    """Derives keys from labels and recovers signers, with real cryptography."""
 
     def key(self, label: str) -> Signer:
         return SigningKey.derived(label)
 
     def wrap(self, key: SigningKey) -> Signer:
-        """A given key, to sign in the way of this simulation."""
+        """Return a signer with the address of `key` that uses this registry's kind of signature."""
         return key
 
     def recover(self, digest: bytes, signature: bytes) -> Address:

@@ -1,6 +1,7 @@
-"""What becomes of reputation, hash power and rewards over many tasks: one server behaves otherwise than the honest ones.
+"""Simulates reputation, hash power and rewards over many tasks, while one server deviates from honest behaviour.
 
-Sums, limits and grants are those of the ledger. Who wins a work round is counted by its chance, so results have no luck in them.
+Reputation and grants are computed by the market's own code. Rewards are expected values: each server gets its share of
+the hash power, and no winners are drawn.
 """
 
 import random
@@ -18,21 +19,21 @@ SERVERS = 4
 DESIRED_MS = 5_000
 TASKS_A_BATCH = 10
 LATE = 4
-"""A task that is late or wrong counts as one that took so many times the desired time (market.md 6)."""
+"""A late or wrong task counts as taking this multiple of the desired time (market.md 6)."""
 
 
 class Conduct(NamedTuple):
-    """What server 0 does."""
+    """The behaviour of server 0."""
 
     name: str
     slower: float = 1.0
-    """By what factor it is slower than it says."""
+    """The factor by which the server is slower than it advertises."""
     wrong: float = 0.0
-    """Share of its results that it makes up. Audits find the share `AUDITED` of them."""
+    """The share of results that the server fabricates. Audits detect the share `AUDITED` of those."""
     away: tuple[float, float] = (0.0, 0.0)
-    """From and to which part of the run its tasks are late."""
+    """The start and end of an outage in which all its tasks are late, as fractions of the run."""
     own: bool = False
-    """Whether it orders tasks from itself, one for each real one, with much time for little work."""
+    """Whether the server orders one task from itself per real task, with a long desired time and little work."""
 
 
 CONDUCTS = (
@@ -44,36 +45,36 @@ CONDUCTS = (
     Conduct("is twice as slow and its own customer", slower=2.0, own=True),
 )
 AUDITED = 0.05
-"""Share of the results that are computed again."""
+"""The share of results that are audited."""
 OWN_MS = trust.HEAVIEST_MS * 2 // 3
-"""How long a server takes for a task that it ordered from itself. This time lifts its reputation most."""
+"""The time that a server spends on a task ordered from itself. This value raises its reputation most."""
 
 
 class Standing(msgspec.Struct, frozen=True):
-    """Server 0 after the run, beside an honest one that had the same tasks."""
+    """The results of server 0, compared with an honest server that got the same tasks."""
 
     conduct: str
     tasks: int
     least: float
-    """Its lowest reputation."""
+    """The server's lowest reputation during the run."""
     last: float
-    """Its reputation at the end, mean of the last tenth."""
+    """The server's mean reputation over the last tenth of the run."""
     reward: float
-    """Its part of the hash power, and so of all rewards, in %."""
+    """The server's mean share of the hash power, and therefore of the rewards, in %."""
     honest: float
-    """What honest work gets of them."""
+    """The share of the rewards that the server would get if it were honest, in %."""
     busy: float
-    """How long it works, as a multiple of honest work."""
+    """The server's working time, as a multiple of an honest server's."""
 
 
 def live_through(tasks: int = 10_000, seed: int = 1) -> list[Standing]:
-    """Each conduct on the same tasks."""
+    """Simulate each of `CONDUCTS` on the same tasks and return the results."""
     plain = _run(CONDUCTS[0], tasks, seed, 0.0)
     return [_run(conduct, tasks, seed, plain.reward) for conduct in CONDUCTS]
 
 
 def _run(conduct: Conduct, tasks: int, seed: int, honest: float) -> Standing:
-    """honest: the reward of honest work; 0 if this is it."""
+    """Simulate one conduct. `honest` is the reward share of the honest run, or 0 if this is the honest run."""
     params, rng = WorkParams(), random.Random(f"reputation {seed}")
     miners = [Miner() for _ in range(SERVERS)]
     scores: list[float] = []

@@ -1,8 +1,9 @@
-"""Short simulations that lose exactly the messages that matter (ledger.md 19).
+"""Short simulations that drop exactly the messages that make a view change hard (ledger.md 19).
 
-Random loss almost never does that. Here each of three to six views has a stage, which says who gets the votes of which
-height, who is cut off, and who restarts. After a short while the view falls silent, and the replicas leave it. In the end
-everything heals, late messages may arrive, and the same checks are made as after a long run.
+Random loss almost never produces these cases. A scenario has three to six views, and each view has a `Stage`. The stage
+says which replicas receive the votes of each height, which are cut off, and which restart. After `STAGE_MS`, all
+proposals and votes of the view are dropped, which forces a view change. At the end the network heals, the withheld
+messages may arrive, and the chain and the clients' answers are checked as after a long run.
 """
 
 import random
@@ -22,36 +23,42 @@ from edgora.wire import pbft
 __all__ = ["Scenario", "ScenarioWorld", "Stage", "draw", "play"]
 
 HEIGHTS = 4
-"""Relative heights that a stage tells apart; all above count as the last."""
+"""The number of relative heights that a stage distinguishes. Votes for higher ones use the mask of the last."""
 
 STAGE_MS = 40
-"""How long a view may speak before it falls silent."""
+"""The time for which the proposals and votes of a view can be delivered."""
 
 TIMEOUT_MS = 100
 LIMIT_MS = 6_000
-"""Virtual time after which a scenario stops waiting for its views and heals."""
+"""The maximum virtual time that a scenario waits for its last view before it heals."""
 
 
 class Stage(msgspec.Struct, frozen=True, array_like=True):
-    """What arrives in one view. Masks are bit sets of receivers; tuples go by height above the lowest head."""
+    """The delivery rules for one view. Masks are bit sets of replica indices.
+
+    Heights are relative: 0 is the block above the shortest chain of a correct replica when the view starts.
+    """
 
     txs: int
-    """Transactions that wait as the view begins."""
+    """The number of transactions that are pending when the view starts."""
     propose_up_to: tuple[int, ...]
-    """By receiver: how many heights' proposals reach it."""
+    """For each receiver, the number of heights whose proposals it receives."""
     prepare_to: tuple[int, ...]
+    """For each height, the mask of the replicas that receive PREPARE votes."""
     commit_to: tuple[int, ...]
+    """For each height, the mask of the replicas that receive COMMIT votes."""
     cut: int
-    """Cut off while the view speaks."""
+    """The replicas that are cut off during the first `STAGE_MS` of the view."""
     mute: int
-    """Cut off once it has fallen silent."""
+    """The replicas that are cut off after that, during the view change."""
     new_view_to: int
     view_change_to: int
     sync: bool
-    """Whether replicas can catch up meanwhile."""
+    """Whether catch-up messages are delivered during this stage."""
     restart: int
+    """The replicas that crash and restart when the next view starts."""
     twin_sides: int
-    """See `post.on_side`."""
+    """The mask of the peers that each twin talks to (see `post.on_side`)."""
 
 
 class Scenario(msgspec.Struct, frozen=True, kw_only=True):
@@ -63,23 +70,23 @@ class Scenario(msgspec.Struct, frozen=True, kw_only=True):
     behaviours: tuple[str, ...]
     block_txs: int
     late: bool
-    """Whether what was withheld arrives in the end."""
+    """Whether the withheld messages are delivered after healing."""
     load_first: bool
-    """Whether the first stage starts above some committed blocks."""
+    """Whether a few blocks are committed before the first stage starts."""
 
 
 def _mask(rng: random.Random, n: int, victim: int) -> int:
-    """A random set of receivers. The victim is often the only one, or the only one left out."""
+    """Return a random mask of receivers. It often holds only the victim, or everyone except the victim."""
     everyone = (1 << n) - 1
     one = 1 << (victim if rng.random() < 0.6 else rng.randrange(n))
     return rng.choice((0, one, one, everyone & ~one, everyone, everyone, rng.randrange(1 << n)))
 
 
 def _stage(rng: random.Random, n: int, victim: int, was_alone: bool) -> Stage:
-    """One view. was_alone: in the view before, the victim alone learnt something."""
+    """Draw a stage. `was_alone` says that some votes of the previous stage reached only the victim."""
     everyone = (1 << n) - 1
     last = rng.choice((0, 0, 1)) if was_alone else rng.randrange(HEIGHTS)
-    # What matters is how the highest one to three heights end. Those below mostly go through.
+    # The top one to three heights are the critical ones. Votes for lower heights are delivered more often.
     critical = last + 1 - rng.choice((1, 1, 2, 2, 3))
     prepared = everyone if was_alone and rng.random() < 0.6 else _mask(rng, n, victim)
     committed = _mask(rng, n, victim) if rng.random() < 0.6 else 0
@@ -94,7 +101,7 @@ def _stage(rng: random.Random, n: int, victim: int, was_alone: bool) -> Stage:
     cut = mute = 0
     if rng.random() < (0.7 if was_alone else 0.2):
         cut = 1 << (victim if rng.random() < 0.9 else rng.randrange(n))
-    if 1 << victim in {prepared, committed}:  # only the victim learns how the highest heights end
+    if 1 << victim in {prepared, committed}:  # some votes of the critical heights reach only the victim
         mute = 1 << victim if rng.random() < 0.7 else 0
     elif rng.random() < 0.5:
         mute = 1 << rng.choice([i for i in range(n) if i != victim])  # so that the victim's VIEW_CHANGE counts
@@ -114,7 +121,7 @@ def _stage(rng: random.Random, n: int, victim: int, was_alone: bool) -> Stage:
 
 
 def _braid(rng: random.Random, n: int) -> list[Stage]:
-    """Three views: one replica alone gets the highest certificates; the others go on without it; then it comes back."""
+    """Draw three stages: one replica alone gets the highest certificates, the others go on without it, it rejoins."""
     everyone = (1 << n) - 1
     alone = rng.randrange(n)
     other = rng.choice([i for i in range(n) if i != alone])
@@ -166,7 +173,7 @@ def _stages(rng: random.Random, n: int) -> tuple[Stage, ...]:
 
 
 def draw(number: int) -> Scenario:
-    """The scenario of a number."""
+    """Return the scenario that `number` seeds."""
     rng = random.Random(f"scenario:{number}")
     n = rng.choices((4, 5, 7), (8, 1, 1))[0]
     byzantine: int | None = None
@@ -232,7 +239,7 @@ class ScenarioWorld(World):
         return self.scenario.stages[min(view, len(self.scenario.stages) - 1)]
 
     def _enter(self, view: int) -> None:
-        """A view begins, so the stage before it is over."""
+        """Start the stage of `view`, and restart the machines that the previous stage names."""
         self._view = view
         self._stage_since[view] = self.now
         self._base[view] = min(host.height for host in self.correct)
@@ -243,7 +250,10 @@ class ScenarioWorld(World):
         self._clients.invoke(max(0, self._stage(view).txs - len(self._clients.unfinished())))
 
     def passes(self, host: Host, receiver: Host, message: pbft.Message) -> bool:
-        """What the present stage does not let through is kept for the end, when everything is delivered."""
+        """Whether the current stage lets a message through.
+
+        Blocked messages, except gossip and STATUS, are saved so that `heal` can deliver them late.
+        """
         lets = self._lets(host, receiver, message)
         if not lets and not isinstance(message, pbft.TxGossip | pbft.Status):
             self._withheld.append((receiver, host.index, message))
@@ -253,7 +263,7 @@ class ScenarioWorld(World):
         if self._healed or not self._stage_since:
             return True
         if isinstance(message, pbft.TxGossip):
-            return False  # every client has told every machine
+            return False  # not needed: clients send each transaction to every machine
         current = self._stage(self._view)
         silent = self.now - self._stage_since[self._view] > STAGE_MS
         unheard = current.mute if silent else current.cut
@@ -269,12 +279,12 @@ class ScenarioWorld(World):
                     self._enter(message.view)
                 return bool(self._stage(message.view).new_view_to >> receiver.index & 1) or self._overdue()
             case pbft.Status(suspects=True):
-                return True  # a view that has fallen silent is left
+                return True  # replicas need these to leave a stalled view
             case _:
                 return current.sync
 
     def _overdue(self) -> bool:
-        """Whether a view has lasted so long that everything may pass."""
+        """Whether the view has lasted so long that cuts are lifted and all view change messages pass."""
         return self.now - self._stage_since.get(self._view, 0) > 6 * TIMEOUT_MS
 
     def _vote_passes(self, receiver: Host, message: pbft.PrePrepare | pbft.Prepare | pbft.Commit) -> bool:
@@ -326,7 +336,7 @@ class ScenarioWorld(World):
         self._withheld = []
 
     def _settle(self) -> None:
-        """Everything that was invoked must be answered, and all machines must catch up."""
+        """Check liveness (P5): every invoked operation must be answered, and all machines must catch up."""
         self.run_until(self.now + 70)
         self._clients.invoke(1)
         patience = 20 * self.options.timeout_cap_ms

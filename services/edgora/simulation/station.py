@@ -1,7 +1,7 @@
-"""A simulated machine whose work takes time: a replica, and the half of its node that answers requests.
+"""A simulated machine whose work takes CPU time, in both the consensus half and the API half.
 
-The replica takes what waits in turns, as a node does. What a turn wants to send leaves at its end, when the disk has what it
-wrote.
+Like a real node, the replica processes its queued inputs in batches, called turns. The messages of a turn are sent
+after the turn ends and its writes are synced.
 """
 
 from functools import lru_cache
@@ -17,20 +17,20 @@ from edgora.wire.market import ResultHash
 
 __all__ = ["Station"]
 
-_TURN = 64
-"""Most inputs of a turn."""
+_MAX_TURN_INPUTS = 64
+"""The maximum number of inputs in one turn."""
 _SIGNED = (pbft.PrePrepare, pbft.Prepare, pbft.Commit, pbft.CheckpointVote, pbft.ViewChange, pbft.NewView)
-_USUAL = 3
-"""Signatures in a result of four servers, which are a part of the price of `execute`."""
+_INCLUDED_SIGNATURES = 3
+"""The number of signatures in a result when there are four servers. `Prices.execute` already includes them."""
 
 
 class Station(Host):
     def __init__(self, own: Cores, api: Cores, meter: Meter, *machine: Any) -> None:
-        """own: cores of the replica. api: those of the other half. machine: what a `Host` takes."""
+        """The consensus half runs on `own` and the API half on `api`. `machine` holds the arguments of `Host`."""
         super().__init__(*machine)
         self._cores, self._meter = own, meter
         self.api = Program(api, meter)
-        """Of the half that answers requests."""
+        """The API half of the node."""
         self._in_turn = self._stepping = self._writing = False
         self._spent_us = 0
 
@@ -45,9 +45,9 @@ class Station(Host):
             self._cores.take(self._turn, self._end)
 
     def _turn(self) -> int:
-        """Step through the next inputs. Returns the microseconds that it takes."""
+        """Process the next batch of inputs. Return its CPU microseconds."""
         self._spent_us, self._stepping = 0, True
-        events = [self._backlog.popleft() for _ in range(min(_TURN, len(self._backlog)))]
+        events = [self._backlog.popleft() for _ in range(min(_MAX_TURN_INPUTS, len(self._backlog)))]
         for place, event in enumerate(events, 1):
             if isinstance(event, Recv):
                 self._charge("message", 0.5)
@@ -56,7 +56,7 @@ class Station(Host):
         return self._spent_us
 
     def _end(self) -> None:
-        """Write what the turn has to write. The next turn begins once the disk has it."""
+        """Sync the turn's writes. The next turn starts when the fsync completes."""
         self._stepping, self._writing = False, True
         self._flush()
         self._written()
@@ -87,16 +87,16 @@ class Station(Host):
         for executed in effects.executed:
             self._charge("block")
             self._charge("execute", len(executed.receipts))
-            self._charge("check", _more_signatures(executed))
+            self._charge("check", _extra_signatures(executed))
         super()._perform(effects, todo)
 
 
-def _more_signatures(executed: Executed) -> int:
-    """Signatures in the results of a block, beyond the usual ones."""
+def _extra_signatures(executed: Executed) -> int:
+    """Count the signatures in a block's results that `Prices.execute` does not include."""
     results = [signed.tx.payload for signed in executed.block.txs if signed.tx.kind == Kind.RESULT_HASH]
-    return sum(map(_more, results))
+    return sum(map(_extra_in_result, results))
 
 
 @lru_cache(maxsize=1_024)
-def _more(result: bytes) -> int:
-    return max(0, len(decode(result, ResultHash).held) - _USUAL)
+def _extra_in_result(result: bytes) -> int:
+    return max(0, len(decode(result, ResultHash).held) - _INCLUDED_SIGNATURES)

@@ -1,7 +1,8 @@
-"""What lying earns: the same market once for each strategy of one server, while everybody else is honest.
+"""Measures what cheating earns: the same market runs once for each strategy of server 0.
 
-The market, its parameters and its fines are the real ones. The contract is modelled: who is paid and who is fined, to the wei.
-Computing costs money, so a server that files without computing saves it.
+The other servers are honest, unless the strategy involves them. The market, its parameters and its fines are the real
+ones. A model of the contract tracks payments and fines to the wei. Computing costs money, so a server saves money if it
+files a result without computing it.
 """
 
 import random
@@ -35,37 +36,39 @@ from edgora.wire.versions import NEWEST
 __all__ = ["STRATEGIES", "Earnings", "Strategy", "compare"]
 
 SERVERS = 7
-"""f is 2, so a liar can have a friend."""
-ASK, PRICE = 50, 60
-"""gwei/Mfuel: what each server asks, and what UEs pay."""
+"""With seven servers f is 2, so a cheater can have an accomplice."""
+ASK = 50
+"""The price that each server asks, in gwei/Mfuel."""
+PRICE = 60
+"""The price that UEs offer, in gwei/Mfuel."""
 COST = 40
-"""gwei/Mfuel that computing costs a server."""
-_HONEST = 4
-"""From this server on all are honest."""
+"""A server's cost of computing, in gwei/Mfuel."""
+_FIRST_HONEST = 4
+"""Servers with this number or a higher one are honest in every strategy."""
 TICK_MS = 500
 START_MS = 1_700_000_000_000
 
 
 class Strategy(NamedTuple):
-    """What server 0 does otherwise than an honest one."""
+    """The ways in which server 0 deviates from honest behaviour."""
 
     name: str
     claims: int = 0
-    """Percent of the fuel that it did not use, and claims."""
+    """The percentage of a task's unused fuel that the server claims as used."""
     computes: bool = True
     files: bool = True
     seals: bool = True
-    """Whether the UE can open what it seals."""
+    """Whether the server seals the real output, so that the UE can open it."""
     shows: int = 7
-    """It gives key and input to auditors with a lower number only."""
+    """If the server is also the source, it gives the key and input only to auditors numbered below this value."""
     copies: bool = False
-    """As an auditor it files what the executor filed, and does not compute."""
+    """Whether the server, as an auditor, copies the executor's result instead of computing it."""
     refuses: ResultCode | None = None
-    """What it files as an auditor instead of computing."""
+    """The code that the server files as an auditor instead of computing. None means that it does not refuse."""
     friend: bool = False
-    """Server 1 confirms as an auditor whatever server 0 filed, and gets from it what proves the run."""
+    """Whether server 1 is an accomplice: it gets the proof of each run from server 0 and confirms the result."""
     copiers: bool = False
-    """Servers 0 to 3 copy when they audit."""
+    """Whether servers 0 to 3 copy the executor's result when they audit."""
 
 
 STRATEGIES = (
@@ -86,33 +89,33 @@ STRATEGIES = (
 
 
 class Earnings(msgspec.Struct, frozen=True):
-    """Amounts in gwei, of server 0; with its friend if it has one."""
+    """The earnings of server 0, together with its accomplice if it has one. Amounts are in gwei."""
 
     seed: int
     strategy: str
     paid: int
     fined: int
     cost: int
-    """Of computing."""
+    """The cost of computing."""
     gain: int
-    """Paid, less fines and cost."""
+    """The payments minus the fines and the cost."""
     honest: int
-    """What honest work gains in the same market."""
+    """The gain of the same servers in the same market if they are honest."""
     tasks: int
-    """That it was paid for."""
+    """The number of paid tasks."""
     caught: int
-    """Verdicts against it."""
+    """The number of audit verdicts against these servers."""
 
 
 class _Contract:
-    """What the settlement contract does to earnings and stakes."""
+    """A model of the settlement contract's effect on earnings and stakes."""
 
     def __init__(self, stake: int, lambda_bps: int) -> None:
         self.stakes, self.earned, self.tasks = [stake] * SERVERS, [0] * SERVERS, [0] * SERVERS
         self._lambda = lambda_bps
 
     def settle(self, payload: Payload) -> None:
-        """A batch, of which no section is skipped."""
+        """Apply the payments and fines of a batch, assuming that no section is skipped."""
         ids = [row.id for row in payload.servers]
         for line in (line for section in payload.sections for line in section.lines):
             source, rest = split(line_amount(line), self._lambda)
@@ -128,13 +131,13 @@ class _Contract:
                 self.earned[ids[fine.beneficiary]] += taken
 
 
-class _Trade:
-    """One market from its first task until all are paid or ended."""
+class _MarketRun:
+    """One run of the market, until every task is paid or has ended."""
 
     def __init__(
         self, strategy: Strategy, seed: int, tasks: int, params: MarketParams, version: int, stake: int
     ) -> None:
-        self.strategy, self.seed, self._left, self.stake = strategy, seed, tasks, stake
+        self.strategy, self.seed, self._tasks_left, self.stake = strategy, seed, tasks, stake
         self._rng = random.Random(f"strategies {seed}")
         label = f"strategies {seed}"
         self.consortium = Consortium(
@@ -151,7 +154,7 @@ class _Trade:
 
     def run(self) -> None:
         state = self.market.core.state
-        while self._left or state.open or state.assigned or state.done or state.queue or state.batch:
+        while self._tasks_left or state.open or state.assigned or state.done or state.queue or state.batch:
             self._height += 1
             self._now_ms += TICK_MS
             block_hash = keccak(b"block %d" % self._height + self._rng.randbytes(8))
@@ -167,7 +170,7 @@ class _Trade:
         return ordered(self.consortium.ledger_domain, seller.key, kind, payload, seq=self._height)
 
     def _txs(self) -> Iterator[OrderedTx]:
-        """What everybody sends now."""
+        """Yield the transactions of all servers and the UE for the next block."""
         market, now = self.market, self._now_ms
         batch = duties.settlement_duty(market)
         if batch is not None and not batch.certify:
@@ -191,8 +194,8 @@ class _Trade:
                     seller, Kind.SETTLEMENT, SettlementPayload(batch.batch.record.id, batch.batch.record.hash)
                 )
             yield from self._work(market, seller)
-        if self._left and market.chain_seen() and len(market.core.live()) == SERVERS:
-            self._left -= 1
+        if self._tasks_left and market.chain_seen() and len(market.core.live()) == SERVERS:
+            self._tasks_left -= 1
             offer = self._ue.offer(
                 deadline_ms=now + 60_000,
                 source=self._rng.choice((0, 0, 0, 1, 2, 3, 4, 5, 6)),
@@ -203,7 +206,7 @@ class _Trade:
             yield ordered(self.consortium.ledger_domain, self._ue.key, Kind.TASK, payload, seq=self._height)
 
     def _work(self, market: Market, seller: Seller) -> Iterator[OrderedTx]:
-        """Results of what it runs and audits."""
+        """Yield the server's results for the tasks and audits that it owes."""
         cheat = self.strategy if seller.id == 0 else STRATEGIES[0]
         for run in duties.runs_owed(market, seller.id):
             if cheat.files and self._now_ms >= run.assigned_ms + run.expected_ms:
@@ -213,7 +216,7 @@ class _Trade:
 
     @staticmethod
     def _fuel(offer_id: bytes, offer: Offer) -> int:
-        """What the task takes: a fifth of its limit, up to all of it."""
+        """Return the fuel that the task really needs: 20 to 100 % of its limit."""
         return offer.fuel_limit * (20 + int.from_bytes(keccak(offer_id)[:4], "big") % 81) // 100
 
     def _result(self, seller: Seller, cheat: Strategy, offer_id: bytes, offer: Offer) -> ResultHash:
@@ -238,20 +241,20 @@ class _Trade:
             return seller.audit(audit.offer_id, fuel_used=filed.fuel_used, proven=audit.proven)
         if cheat.refuses is not None:
             return seller.audit(audit.offer_id, code=cheat.refuses, fuel_used=0)
-        if cheat.copies or (self.strategy.copiers and seller.id < _HONEST):
+        if cheat.copies or (self.strategy.copiers and seller.id < _FIRST_HONEST):
             copied = ResultHash(audit.offer_id, filed.code, filed.result_digest, filed.fuel_used)
             if not audit.proven:
                 return copied
             digest = audit_digest(filed.result_digest, task.result.cipher_digest or b"")
             return replace(copied, result_digest=digest, held=(seller.proof(audit.offer_id, b"not computed"),))
-        if audit.executor == audit.offer.source == 0 and seller.id >= self.strategy.shows:  # else the source shows it
+        if audit.executor == audit.offer.source == 0 and seller.id >= self.strategy.shows:  # only if 0 is the source
             return seller.audit(audit.offer_id, code=ResultCode.NO_KEY, fuel_used=0)
         fuel = self._fuel(audit.offer_id, audit.offer)
         self.computed[seller.id] += fuel
         return seller.audit(audit.offer_id, fuel_used=fuel, proven=audit.proven)
 
     def outcome(self, servers: Sequence[int], honest: int | None = None) -> Earnings:
-        """What these servers earned together."""
+        """Return the combined earnings of `servers`."""
         contract, gwei = self.contract, 10**9
         paid = sum(contract.earned[i] for i in servers) // gwei
         fined = sum(self.stake - contract.stakes[i] for i in servers) // gwei
@@ -279,11 +282,11 @@ def compare(
     stake: int | None = None,
     strategies: Sequence[Strategy] = STRATEGIES,
 ) -> list[Earnings]:
-    """What each strategy earns. stake: wei of each server; None for what a new consortium asks."""
+    """Return the earnings of each strategy. `stake` is in wei per server; None uses a new consortium's minimum."""
     params = MarketParams(file_ms=10_000 * (faulty(SERVERS) + 1), auditors=2 * faulty(SERVERS))
     trades = {}
     for strategy in {STRATEGIES[0]: None} | dict.fromkeys(strategies):
-        trades[strategy] = _Trade(strategy, seed, tasks, params, version, stake or least_stake(params, ASK))
+        trades[strategy] = _MarketRun(strategy, seed, tasks, params, version, stake or least_stake(params, ASK))
         trades[strategy].run()
     found = []
     for strategy in strategies:

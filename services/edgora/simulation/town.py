@@ -1,6 +1,7 @@
-"""A town in virtual time: servers whose work takes time, and phones with tasks. Nothing breaks.
+"""A performance simulation without faults: servers whose work takes CPU time, and phones that send tasks.
 
-The ledger and the market are the real ones. `town_life` says what everybody does, `station` how a server's processor is shared.
+The ledger and the market are the real code. `town_life` models the behaviour of phones and servers, and `station`
+models a server's CPU.
 """
 
 import msgspec
@@ -18,11 +19,11 @@ from edgora.simulation.world import World
 __all__ = ["Plan", "Seen", "Town"]
 
 _IDLE_MS = 100
-"""How often an idle server's work is charged: each time a part of `Prices.second`."""
+"""The interval at which a server is charged its share of the background work, `Prices.second`."""
 
 
 class Seen(msgspec.Struct, kw_only=True):
-    """What happened in a span of virtual time."""
+    """The measurements over a span of virtual time."""
 
     seconds: float
     delivered: int
@@ -31,11 +32,11 @@ class Seen(msgspec.Struct, kw_only=True):
     messages: int
     octets: int
     busy_us: int
-    """Of the servers' cores."""
+    """The total CPU time of the servers' cores."""
     done: dict[str, float]
-    """Pieces of work, by the name of their price."""
+    """The number of operations of each kind, keyed by the field name in `Prices`."""
     views: int
-    """How often a primary was replaced."""
+    """The number of NEW_VIEW messages sent (see `Post.views`). It is 0 unless a primary was replaced."""
 
 
 class Town(World):
@@ -45,7 +46,7 @@ class Town(World):
         life.keys(registry)
         self.life = life
         self._cores = [Cores(self, 1)] if plan.shared else []
-        """Of the servers."""
+        """The cores of all servers."""
         life.hands = Program(self._cores[0] if plan.shared else Cores(self, plan.phones or 1), self.meter)
         life.stations = self.stations = list[Station]()
         delay, sync = (plan.delay_ms, plan.delay_ms), (plan.sync_ms, plan.sync_ms)
@@ -64,7 +65,7 @@ class Town(World):
         return params_of(self._plan.consensus)
 
     def start(self) -> None:
-        """Boot all servers. Phones begin at once."""
+        """Boot all servers and start the phones."""
         for station in self.stations:
             self.at(0, station.boot)
             self.at(station.index % _IDLE_MS, self._idle, station)
@@ -75,7 +76,7 @@ class Town(World):
         self.at(self.now + _IDLE_MS, self._idle, station)
 
     def watch(self, span_ms: int, tasks: int | None = None) -> Seen:
-        """Let so much time pass, or less if so many results come before."""
+        """Run for `span_ms`, or until `tasks` more results are delivered, and return the measurements."""
         begun, blocks, sent, octets, views = self.now, self.height, self.post.sent, self.post.octets, self.views
         busy, done = sum(cores.busy_us for cores in self._cores), self.meter.done.copy()
         before = len(self.life.took_ms)

@@ -1,7 +1,7 @@
-"""What phones and servers do in a simulated town, and the market that all its replicas share.
+"""The behaviour of phones and servers in a simulated town, and the market instance that all replicas share.
 
-Each phone sends its next task as soon as it has the last result. Everybody is honest. A server does what a node does for a task,
-but nothing is computed: each piece of work has its price (`processors.Prices`).
+Each phone sends its next task as soon as it has the previous result. All participants are honest. A server goes through
+the same steps as a real node, but runs no kernel: each step is only charged its CPU time (`processors.Prices`).
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -31,44 +31,49 @@ from edgora.wire.versions import NEWEST
 
 __all__ = ["Life", "Plan"]
 
-_DEPOSIT, _CHAIN_MS, _VALID = 10**18, 2_000, 1_000
+_DEPOSIT = 10**18
+"""The initial deposit of each phone, in wei."""
+_CHAIN_MS = 2_000
+"""The latency of a settlement on the chain."""
+_VALID_BLOCKS = 1_000
+"""The number of blocks for which a transaction stays valid."""
 _RESULT_LANES = 8
 
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True):
-    """What to simulate."""
+    """The settings of a town simulation."""
 
     servers: int
     phones: int
     prices: Prices
     seed: int = 1
     shared: bool = False
-    """Whether all servers and phones share one core, as in one process. Otherwise each half of a server has its own."""
+    """Whether all servers and phones share one core, as in one process. Otherwise each node half has its own core."""
     delay_ms: int = 0
-    """Between two servers."""
+    """The one-way network latency between two servers."""
     sync_ms: int = 0
-    """How long a replica waits for its disk. That needs no core."""
+    """The latency of an fsync. It uses no CPU time."""
     once: bool = False
-    """Whether a phone has one task only."""
+    """Whether each phone sends only one task."""
     slots: int = 16
     market: MarketParams
     consensus: ConsensusParams = ConsensusParams()
 
 
 class Shared:
-    """The market, and what came of each block: whoever comes first to one executes it for all."""
+    """One market for all replicas. The first replica to reach a block executes it, and the result is cached."""
 
     def __init__(self, market: Market) -> None:
         self.market, self.begin = market, dict(market.snapshot())
         self.blocks: dict[int, tuple[Applied, Millis | None]] = {0: (Applied((), {}, ()), market.wake_at())}
 
     def replica(self) -> Application:
-        """For one replica."""
+        """Return the application for one replica."""
         return _Replica(self)
 
 
 class _Replica:
-    """What one replica has executed of it."""
+    """One replica's view of the shared market. It tracks only the height that the replica has executed."""
 
     def __init__(self, shared: Shared) -> None:
         self._shared, self._height = shared, 0
@@ -94,7 +99,7 @@ class _Replica:
         return self._shared.begin
 
     def restore(self, state: Mapping[bytes, bytes]) -> None:
-        """Nothing to do: what a replica needs to know of the state is shared."""
+        """Do nothing: the state is in the shared market."""
 
     def precheck(self, tx: OrderedTx) -> Outcome:
         return self._shared.market.precheck(tx)
@@ -112,7 +117,7 @@ class Life(Load):
     stations: Sequence[Station]
     """The servers' machines."""
     hands: Program
-    """What phones do themselves."""
+    """The program that the phones' own work is charged to."""
 
     def __init__(self, plan: Plan) -> None:
         super().__init__(Random(f"town:{plan.seed}"))
@@ -122,15 +127,15 @@ class Life(Load):
         )
         self._chain = DevChain(self._consortium)
         self._phones = [_Phone(self._consortium.ue(i), i, i % n) for i in range(plan.phones)]
-        self._shared = Shared(self._opened())
+        self._shared = Shared(self._open_market())
         self._begun: set[object] = set()
-        """Duties that somebody has begun."""
+        """The duties that a server has already started."""
         self._awaited: list[dict[bytes, _Phone]] = [{} for _ in range(n)]
-        """Phones that wait for the result of an offer, by the server that they ask."""
+        """For each server, the phones that wait for a result from it, by offer id."""
         self._filed: dict[bytes, int] = {}
-        """In which block the result of an offer was filed."""
+        """The height at which each result was filed, by offer id."""
         self.took_ms: list[tuple[int, int]] = []
-        """When each result was there, and how long its phone had waited."""
+        """The (delivery time, latency) of each result."""
 
     def keys(self, registry: StubRegistry) -> None:
         self._registry = registry
@@ -139,8 +144,8 @@ class Life(Load):
     def application(self) -> Application:
         return self._shared.replica()
 
-    def _opened(self) -> Market:
-        """The market once all servers sell and all phones have a deposit."""
+    def _open_market(self) -> Market:
+        """Return a market in which all servers have advertised and all phones have a deposit."""
         consortium, chain = self._consortium, self._chain
         market, sellers, now_ms = consortium.market(), consortium.sellers, EPOCH_MS - 60_000
         chain.register_all()
@@ -182,7 +187,7 @@ class Life(Load):
         self.hands.do("phone", upload)
 
     def _offer(self, phone: _Phone) -> None:
-        """The source has the input: the phone signs its offer."""
+        """Sign and submit the phone's offer, after its input has reached the source."""
         world, market, ue = self._world, self._shared.market, phone.ue
         offer = ue.offer(deadline_ms=EPOCH_MS + world.now + 60_000, source=phone.source, input_octets=4_096)
         payload = encode(ue.task(offer, ue.voucher_for(market, offer)))
@@ -204,12 +209,12 @@ class Life(Load):
         lane = kind if lane is None else lane
         number = self._next[key.address, lane]
         self._next[key.address, lane] += 1
-        tx = Tx(kind, key.address, lane, number, self._world.height + _VALID, payload)
+        tx = Tx(kind, key.address, lane, number, self._world.height + _VALID_BLOCKS, payload)
         operation = self._signed(self._registry.wrap(key), tx, honest=True)
         self._send(operation, self.stations[server])
 
     def _retry(self) -> None:
-        """What a full pool refused comes again."""
+        """Resend the unanswered transactions, which a full pool may have refused."""
         world = self._world
         world.at(world.now + RETRY_MS, self._retry)
         for operation in list(self._waiting.values()):
@@ -232,15 +237,15 @@ class Life(Load):
         host.api.do("follow", partial(self._followed, host, host.height), count=len(receipts))
 
     def _followed(self, host: Station, height: int) -> None:
-        """A server's other half knows a block: phones get their results, and it does its duties."""
+        """Deliver certified results and start new duties, after a server's API half has applied a block."""
         certified = self._world.reference.headers[height].exec_height
         awaited = self._awaited[host.index]
         for offer_id in [o for o in awaited if self._filed.get(o, height + 1) <= certified]:
             host.api.do("request", partial(self._delivered, awaited.pop(offer_id)))
         self._serve(host, self._consortium.sellers[host.index])
 
-    def _new(self, *duty: object) -> bool:
-        """Whether nobody has begun this."""
+    def _claim(self, *duty: object) -> bool:
+        """Mark a duty as started. Return False if it was already started."""
         fresh = duty not in self._begun
         self._begun.add(duty)
         return fresh
@@ -248,28 +253,28 @@ class Life(Load):
     def _serve(self, host: Station, seller: Seller) -> None:
         market, number = self._shared.market, seller.id
         for run in duties.runs_owed(market, number):
-            if self._new("run", run.offer_id, run.assigned_ms):
+            if self._claim("run", run.offer_id, run.assigned_ms):
                 fetched = partial(host.api.do, "run", partial(self._ran, seller, run.offer_id))
                 if run.offer.source == number:
                     fetched()
                 else:
                     self.stations[run.offer.source].api.do("ask", fetched)
         for audit in duties.audits_owed(market, number):
-            if self._new("audit", audit.offer_id, number):
+            if self._claim("audit", audit.offer_id, number):
                 filing = encode(seller.audit(audit.offer_id, proven=audit.proven))
                 host.api.do("run", partial(self._result, seller, audit.offer_id, filing))
         waiting = duties.draw_due(market, number)
-        if waiting and self._new("draw", number, market.server(number).tip):  # type: ignore[union-attr]
+        if waiting and self._claim("draw", number, market.server(number).tip):  # type: ignore[union-attr]
             draw = seller.draw(market, market.height)
             if draw is not None:
                 self._file(number, seller.key, Kind.DRAW, encode(draw))
         for fact in self._chain.facts[len(self._consortium.sellers) + len(self._phones) :]:
-            if self._new("fact", fact, number):
+            if self._claim("fact", fact, number):
                 self._file(number, seller.key, Kind.CHAIN_FACT, encode(fact))
         self._settle(seller)
 
     def _ran(self, seller: Seller, offer_id: bytes) -> None:
-        """The result is sealed: f + 1 others keep it, and then it is filed."""
+        """Store a sealed result on f + 1 other servers, then file it."""
         n = self._plan.servers
         holders = [(seller.id + 1 + i) % n for i in range(faulty(n) + 1)]
         missing = set(holders)
@@ -287,14 +292,14 @@ class Life(Load):
         self._file(seller.id, seller.key, Kind.RESULT_HASH, filing, 100 + offer_id[-1] % _RESULT_LANES)
 
     def _settle(self, seller: Seller) -> None:
-        """Whose turn it is certifies a batch and pays it on the chain, which takes a while."""
+        """If it is this server's turn, certify the pending batch or pay it on the chain. Paying takes `_CHAIN_MS`."""
         duty = duties.settlement_duty(self._shared.market)
         if duty is None or duty.first != seller.id:
             return
         record, world = duty.batch.record, self._world
-        if duty.certify and self._new("certify", record.id):
+        if duty.certify and self._claim("certify", record.id):
             self._file(seller.id, seller.key, Kind.SETTLEMENT, encode(duty.payload))
-        elif not duty.certify and self._new("pay", record.id):
+        elif not duty.certify and self._claim("pay", record.id):
             world.at(world.now + _CHAIN_MS, self._pay, record.id, record.task_root, record.payload)
 
     def _pay(self, batch: int, task_root: bytes, payload: bytes) -> None:

@@ -1,10 +1,13 @@
-"""What a simulation finds wrong."""
+"""The exception that a simulation raises when a check fails."""
 
 __all__ = ["Violation"]
 
 
 class Violation(Exception):
-    """A property of ledger.md 19 does not hold, or one of the market (J), or a correct replica stopped (HALT)."""
+    """A failed check.
+
+    `rule` is the id of a property in ledger.md 19, "J" for a market invariant, or "HALT" if a correct replica halted.
+    """
 
     def __init__(self, rule: str, detail: str) -> None:
         super().__init__(f"{rule}: {detail}")

@@ -1,9 +1,10 @@
 """One simulated consortium under a virtual clock (ledger.md 19).
 
-First everything may go wrong that the options plan, and the replicas must stay safe. Then all faults end, and they must make
-progress and answer every client. Checks run all the time, and the first `Violation` ends the run.
+A run has two phases. In the safety phase, the faults in the options occur and the replicas must stay safe. Then all
+faults end, and the replicas must make progress and answer every client. The first `Violation` ends the run.
 
-`post` and `network` carry messages, `misfortunes` lets faults happen, `agreement`, `conduct` and `liveness` check.
+`post` and `network` carry messages, and `misfortunes` injects faults. `agreement`, `conduct` and `liveness` hold the
+checks.
 """
 
 import gc
@@ -41,17 +42,21 @@ from edgora.wire.versions import NEWEST
 
 __all__ = ["EPOCH_MS", "LEDGER_DOMAIN", "Report", "World"]
 
-LEAST_EVENTS, LEAST_BLOCKS = 3_000, 20
-"""The first phase goes on until it has had so many events and blocks ..."""
+LEAST_EVENTS = 3_000
+"""The safety phase is extended until the run has had this many events."""
+
+LEAST_BLOCKS = 20
+"""The safety phase is also extended until the chain has this many blocks."""
 
 LONGEST_MS = 90_000
-"""... or until this virtual time."""
+"""The virtual time after which the safety phase is no longer extended."""
 
 PROBE_MS = 500
+"""The interval between two runs of `check_caps`."""
 
 
 class Report(msgspec.Struct, frozen=True, kw_only=True):
-    """What a schedule came to."""
+    """The result of one run."""
 
     events: int
     blocks: int
@@ -59,11 +64,12 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     answered: int
     seconds: float
     trace: str
+    """The digest of the run's trace, in hex. Two runs of one seed must give the same digest."""
     rule: str = ""
-    """The property that broke; empty if none did. RAISED: the program itself failed."""
+    """The id of the violated property, "RAISED" after an unexpected exception, or empty if the run passed."""
     detail: str = ""
     states: tuple[str, ...] = ()
-    """How each machine stood as the run failed."""
+    """One line per machine that describes its state when the run failed."""
 
 
 class World(Environment):
@@ -123,18 +129,18 @@ class World(Environment):
         strangers = [key(f"stranger {i}") for i in range(3)] if options.stranger else []
         return CounterLoad(options.seed, clients, strangers, options.ops_per_s)
 
-    # ---- what hosts ask for ----------------------------------------------------------------------------------------------
+    # ---- callbacks from hosts ----------------------------------------------------------------------------------------
 
     @property
     def views(self) -> int:
-        """How many views a correct machine, or a twin, began to lead."""
+        """The number of NEW_VIEW messages sent, as counted by `Post.views`."""
         return self.post.views
 
     def transmit(self, host: Host, send: Send) -> None:
         self.post.transmit(host, send)
 
     def published(self, host: Host, executed: Executed) -> None:
-        """A machine publishes a block."""
+        """Check a block that a correct machine publishes, and pass its receipts to the clients."""
         if host.conduct is None:
             return
         header = executed.block.header
@@ -147,7 +153,7 @@ class World(Environment):
             self.misfortunes.strike("first_commit", host)
 
     def installed(self, host: Host, image: SnapshotImage) -> None:
-        """A machine took its state from its peers."""
+        """Check a snapshot that a correct machine installed from its peers."""
         if host.conduct is None:
             return
         self.note("installed", host.name, image.height)
@@ -163,9 +169,9 @@ class World(Environment):
     # ---- the run -----------------------------------------------------------------------------------------------------------
 
     def run(self) -> Report:
-        """Run the whole schedule, or until something is found."""
+        """Run the schedule to its end or to the first violation."""
         started, collecting = time.perf_counter(), gc.isenabled()
-        gc.disable()  # it would cost a tenth of the time and find little
+        gc.disable()  # garbage collection would take a tenth of the run time and free little
         rule = detail = ""
         try:
             self._run()
@@ -192,7 +198,7 @@ class World(Environment):
         self.start()
         self.run_until(self.options.safety_ms)
         while (self.events < LEAST_EVENTS or self.height < LEAST_BLOCKS) and self.now < LONGEST_MS:
-            self.run_until(self.now + 1_000)  # a slow schedule gets more time, so that each one is long
+            self.run_until(self.now + 1_000)  # extend a slow run until it has enough events and blocks
         self.heal()
         check_progress(self)
         if self._calm:
@@ -203,12 +209,12 @@ class World(Environment):
         check_takeover(self)
         check_drained(self, self.load)
         self.check_end()
-        # A scenario may lose all that its replicas ever say about a view, so there nobody need be convicted.
+        # `ScenarioWorld` skips this check: a scenario may drop all messages of a view, and with them the evidence.
         if self.frontier.split and not any(host.status().evidence for host in self.live):
             raise Violation("P8", "a primary proposed two blocks for one place, and nobody can prove it")
 
     def start(self) -> None:
-        """Boot everything and plan the faults."""
+        """Schedule the boots, faults, validator changes, client load and the upgrade."""
         for host in self.doors:
             self.at(self.rng.randint(0, 20), host.boot)
         self.misfortunes.plan()
@@ -219,13 +225,16 @@ class World(Environment):
         self.at(self.options.upgrade_ms, self._upgrade)
 
     def _upgrade(self) -> None:
-        """Validators approve the newest rules, some for later. One that lies approves others."""
+        """Have each validator approve the newest version of the rules, some only from a later height.
+
+        The Byzantine validator approves a version that does not exist.
+        """
         for index, signer in enumerate(self._signers):
             lies = index == self.options.byzantine
             self.load.approve(signer, Upgrade(NEWEST + lies, index * self.options.seed % 50))
 
     def heal(self) -> None:
-        """End of the safety phase."""
+        """End the safety phase: stop all faults, crash the machines in `options.dead` and restart the others."""
         self._calm = self._calm and self.views == 0
         self.misfortunes.end()
         self.network.heal()
