@@ -1,6 +1,6 @@
-"""What the ledger needs of an application, and gives to it.
+"""The interface between the ledger and the application that it replicates.
 
-An application is deterministic: equal calls in equal order have equal results on every replica.
+An application must be deterministic: the same calls in the same order give the same results on every replica.
 """
 
 from collections.abc import Mapping, Sequence
@@ -14,14 +14,14 @@ from edgora.wire.units import Millis
 __all__ = ["LEDGER_KEYS", "Application", "Applied", "Outcome", "Writes"]
 
 LEDGER_KEYS = b"\x00ledger/"
-"""Keys of the state that begin so are the ledger's own. An application must not write them."""
+"""State keys with this prefix belong to the ledger. An application must not write them."""
 
 Writes = Mapping[bytes, bytes | None]
 """New values of state keys; None deletes a key."""
 
 
 class Outcome(msgspec.Struct, frozen=True, array_like=True):
-    """What one transaction came to, as its receipt will say. Code 0 is success."""
+    """The outcome of one transaction, which goes into its receipt. Code 0 means success."""
 
     code: int
     output: bytes = b""
@@ -32,34 +32,34 @@ class Applied(msgspec.Struct, frozen=True):
     """One for each transaction, in order."""
     writes: Writes
     events: Sequence[msgspec.Struct]
-    """What happened, in order. The ledger hands it on."""
+    """The block's events, in order. The ledger only passes them on."""
 
 
 class Application(Protocol):
     def apply(self, block: BlockContext, txs: Sequence[OrderedTx]) -> Applied:
-        """Execute one committed block. Time passes in empty ones too."""
+        """Execute one committed block. Empty blocks also advance the time."""
         ...
 
     def knows(self, sender: bytes) -> bool:
-        """Whether the state names this sender. The ledger runs nothing for strangers."""
+        """Return whether the state knows this sender. The ledger executes no transactions of unknown senders."""
         ...
 
     def may_validate(self, address: bytes, server: int, /) -> bool:
-        """Whether the server of this number and address can be a validator of the next epoch."""
+        """Return whether the server with this id and address may be a validator in the next epoch."""
         ...
 
     def wake_at(self) -> Millis | None:
-        """When time alone next changes something, in header time; None if it does not."""
+        """Return the header time at which the next timer is due, or None if no timer is pending."""
         ...
 
     def snapshot(self) -> Mapping[bytes, bytes]:
-        """The whole state: what all writes so far add up to."""
+        """Return the whole state, which is the result of all writes so far."""
         ...
 
     def restore(self, state: Mapping[bytes, bytes]) -> None:
-        """Take over this state."""
+        """Replace the current state with `state`."""
         ...
 
     def precheck(self, tx: OrderedTx) -> Outcome:
-        """What executing the transaction now would answer."""
+        """Return the outcome that the transaction would have now, without changing the state."""
         ...

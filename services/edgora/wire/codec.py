@@ -1,7 +1,7 @@
-"""Values as MessagePack arrays, in one encoding each (ledger.md 2).
+"""Canonical MessagePack: structures are arrays, and each value has exactly one encoding (ledger.md 2).
 
-`decode` encodes again what it read and refuses any difference. Integers wider than 64 bits are fixed-length binary, big
-endian.
+`decode` re-encodes what it read and refuses the input if the bytes differ. Integers wider than 64 bits are
+fixed-length, big-endian byte strings.
 """
 
 from typing import Annotated, Any, TypeVar
@@ -40,7 +40,7 @@ U32 = Annotated[int, msgspec.Meta(ge=0, le=2**32 - 1)]
 U40 = Annotated[int, msgspec.Meta(ge=0, le=2**40 - 1)]
 U48 = Annotated[int, msgspec.Meta(ge=0, le=2**48 - 1)]
 U56 = Annotated[int, msgspec.Meta(ge=0, le=2**56 - 1)]
-U64 = Annotated[int, msgspec.Meta(ge=0)]  # MessagePack itself ends at 2^64 - 1
+U64 = Annotated[int, msgspec.Meta(ge=0)]  # MessagePack itself limits integers to 2^64 - 1
 B20 = Annotated[bytes, msgspec.Meta(min_length=20, max_length=20)]
 B32 = Annotated[bytes, msgspec.Meta(min_length=32, max_length=32)]
 B65 = Annotated[bytes, msgspec.Meta(min_length=65, max_length=65)]
@@ -52,7 +52,7 @@ _decoders: dict[Any, msgspec.msgpack.Decoder[Any]] = {}
 
 
 def to_u96(value: int) -> bytes:
-    """Wei on the wire. Raises OverflowError outside 0..2^96-1."""
+    """Encode an amount of wei in 12 bytes. Raises OverflowError outside 0..2^96-1."""
     return value.to_bytes(12, "big")
 
 
@@ -73,7 +73,7 @@ def encode(value: object) -> bytes:
 
 
 def decode(data: bytes, kind: type[T]) -> T:
-    """The structure in data. Raises WireError for a wrong shape, type, width or length, and for any second encoding."""
+    """Decode `data` as `kind`. Raises WireError for a wrong shape, type, width or length, or a non-canonical form."""
     decoder: msgspec.msgpack.Decoder[T] | None = _decoders.get(kind)
     if decoder is None:
         decoder = _decoders[kind] = msgspec.msgpack.Decoder(kind)
@@ -81,7 +81,7 @@ def decode(data: bytes, kind: type[T]) -> T:
 
 
 def decode_with(decoder: msgspec.msgpack.Decoder[T], data: bytes, what: str) -> T:
-    """`decode` for a union of structures, which has a decoder of its own."""
+    """Like `decode`, but with a given decoder, e.g. for a union of structures. `what` names the data in errors."""
     try:
         value: T = decoder.decode(data)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:

@@ -1,7 +1,8 @@
-"""Every code that a receipt can have, with the one sentence that goes with it (market.md 3 and 8).
+"""All receipt codes, each with its sentence (market.md 3 and 8).
 
-A refused operation uses up its place in its lane and changes nothing else. Its receipt holds the code, and as output
-the numbers that the sentence names: what was wrong, with which value, and what to do. Amounts are whole gwei.
+A refused operation uses up its sequence number, unless its code is in NOT_EXECUTED, and changes nothing else. Its
+receipt holds the code, and the receipt's output holds the numbers for the sentence. The sentence says what was wrong,
+with which value, and what to do. Amounts of money are in whole gwei.
 """
 
 from enum import IntEnum, unique
@@ -14,11 +15,11 @@ __all__ = ["LEDGER_CODES", "NOT_EXECUTED", "Code", "LedgerCode", "code_name", "r
 
 
 class _ReceiptCode(IntEnum):
-    """A number with its sentence; {0} and so on are the receipt's numbers."""
+    """A code with a sentence template. The receipt's numbers fill {0}, {1} and so on."""
 
     sentence: str
 
-    def __new__(cls, number: int, sentence: str = "") -> Self:  # a look-up names the number alone
+    def __new__(cls, number: int, sentence: str = "") -> Self:  # a lookup passes only the number
         code = int.__new__(cls, number)
         code._value_, code.sentence = number, sentence
         return code
@@ -26,7 +27,7 @@ class _ReceiptCode(IntEnum):
 
 @unique
 class LedgerCode(_ReceiptCode):
-    """What the ledger itself answers: 0 to 15."""
+    """The codes of the ledger itself: 0 to 15."""
 
     OK = 0, "done"
     DUPLICATE = 1, "this sequence number of the lane was executed already; nothing to do"
@@ -191,7 +192,7 @@ LEDGER_CODES = {code: code.sentence for code in LedgerCode}  # released name
 NOT_EXECUTED = frozenset(
     (LedgerCode.DUPLICATE, LedgerCode.SEQ_GAP, LedgerCode.UNKNOWN_SENDER, LedgerCode.TOO_MANY_LANES)
 )
-"""The transaction is on the ledger but did not run, so it used up no sequence number."""
+"""The codes of transactions that are on the ledger but were not executed, and so used up no sequence number."""
 
 
 def _known(code: int) -> LedgerCode | Code:
@@ -207,7 +208,7 @@ def code_name(code: int) -> str:
 
 
 def refusal_numbers(output: bytes) -> tuple[int, ...]:
-    """The numbers in a refused receipt's output, which comes without the ledger's uint16 kind."""
+    """Decode the numbers in a refused receipt's output. The caller must first strip the leading uint16 kind."""
     try:
         return decode(output, tuple[int, ...]) if output else ()
     except WireError:
@@ -215,7 +216,7 @@ def refusal_numbers(output: bytes) -> tuple[int, ...]:
 
 
 def refusal_sentence(code: int, numbers: tuple[int, ...] = ()) -> str:
-    """What was wrong, with which value, and what to do."""
+    """Return the code's sentence, filled with `numbers`."""
     try:
         return _known(code).sentence.format(*(f"{x:,}" for x in numbers))
     except (ValueError, IndexError):

@@ -1,4 +1,4 @@
-"""Money as people write and read it: amounts such as `0.01ether` and `5 gwei`, exact to the wei, and addresses."""
+"""Parse and format amounts such as `0.01ether` and `5 gwei`, exact to the wei, and parse addresses."""
 
 import re
 from typing import Final
@@ -9,32 +9,32 @@ from edgora.wire.units import NOBODY, Address, Wei
 
 __all__ = ["address_in", "ether", "wei_of"]
 
-_DIGITS: Final = {"wei": 0, "gwei": 9, "ether": 18}
-_MOST: Final = 2**96
+_DECIMALS: Final = {"wei": 0, "gwei": 9, "ether": 18}
+_WEI_LIMIT: Final = 2**96
 
 
 def wei_of(text: str, field: str) -> Wei:
-    """What an amount with its unit is in wei. Raises Refused, naming the field."""
+    """Parse an amount with a unit into wei. Raises Refused, naming `field`."""
     match = re.fullmatch(r"(\d{1,30})(?:\.(\d{1,18}))?\s*(wei|gwei|ether)", text.strip(), re.ASCII)
     if match is None:
         raise Refused(f"{text!r} is no amount with a unit", field=field, fix="write it as 0.01ether, 5gwei or 1000wei")
     whole, rest, unit = match[1], (match[2] or "").rstrip("0"), match[3]
-    if len(rest) > _DIGITS[unit]:
+    if len(rest) > _DECIMALS[unit]:
         raise Refused(f"{text!r} is no whole number of wei", field=field, fix="leave out the last decimals")
-    wei = int(whole + rest.ljust(_DIGITS[unit], "0"))
-    if not 0 < wei < _MOST:
+    wei = int(whole + rest.ljust(_DECIMALS[unit], "0"))
+    if not 0 < wei < _WEI_LIMIT:
         raise Refused(f"{text!r} is not above 0 and below 2^96 wei", field=field)
     return Wei(wei)
 
 
 def ether(wei: int) -> str:
-    """The amount in ether, to the last wei."""
+    """Format an amount in ether, without rounding."""
     whole, rest = divmod(abs(wei), 10**18)
     return f"{'-' if wei < 0 else ''}{whole:,}.{rest:018}".rstrip("0").rstrip(".") + " ether"
 
 
 def address_in(text: str, field: str) -> Address:
-    """The address in a text. Letters of both cases are a check sum (EIP-55). Raises Refused, naming the field."""
+    """Parse a hex address. Mixed case must match the EIP-55 checksum. Raises Refused, naming `field`."""
     digits = text.strip().removeprefix("0x")
     if re.fullmatch(r"[0-9a-fA-F]{40}", digits) is None:
         raise Refused(f"{text!r} is no address", field=field, fix="write it as 0x and 40 hex digits")

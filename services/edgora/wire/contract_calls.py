@@ -1,4 +1,4 @@
-"""Proofs of the ledger as arguments of contract calls (contracts.md 7)."""
+"""Convert ledger proofs into arguments for contract calls (contracts.md 7)."""
 
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -9,7 +9,7 @@ __all__ = ["CertificateArguments", "certificate_arguments", "epoch_arguments", "
 
 
 def exact_quorum(certificate: Certificate, validators: int) -> Certificate:
-    """The certificate with no more signatures than a quorum needs: the contract takes exactly so many."""
+    """Return the certificate without surplus signatures. The contract requires exactly a quorum."""
     spare = len(certificate.signatures) - quorum(validators)
     if spare <= 0:
         return certificate
@@ -34,7 +34,7 @@ class CertificateArguments(NamedTuple):
 
 
 def certificate_arguments(proof: ReceiptProof) -> CertificateArguments:
-    """A receipt's proof as `settle` and `verifyTask` take it. Its certificate must have gone through `exact_quorum`."""
+    """Convert a receipt proof for `settle` and `verifyTask`. First trim its certificate with `exact_quorum`."""
     return CertificateArguments(
         view=proof.certificate.vote.view,
         receipt_height=proof.receipt.height,

@@ -1,9 +1,9 @@
-"""EIP-712 structures: the form in which everything is hashed and signed (ledger.md 2).
+"""Hash typed structures for signing, as EIP-712 specifies (ledger.md 2).
 
-A structure has a type string beside its fields, which come in the same order there.
+Each structure has a type string, which lists its fields in the order of their declaration.
 
     digest(s, domain) = H(0x1901 || domain separator || hashStruct(s))
-    hashStruct(s)     = H(typeHash || one 32-byte word a field), `bytes` fields as H(bytes)
+    hashStruct(s)     = H(typeHash || one 32-byte word per field); the word of a `bytes` or `string` field is its hash
 """
 
 from collections.abc import Callable
@@ -45,9 +45,10 @@ def _word_of(solidity: str) -> _Word:
 
 @cache
 def _packer(kind: type["Typed"]) -> Callable[["Typed"], bytes]:
-    """Puts type hash and words together, as one expression made from the type string.
+    """Return a function that concatenates a structure's type hash and field words.
 
-    A loop over the fields takes twice as long, and nodes hash each transaction and receipt many times.
+    The function is a single expression, generated from the type string. A loop over the fields takes twice as long, and
+    nodes hash each transaction and receipt many times.
     """
     names: dict[str, object] = {"join": b"".join, "type_hash": kind.TYPE_HASH}
     words = ["type_hash"]
@@ -65,7 +66,7 @@ def _packer(kind: type["Typed"]) -> Callable[["Typed"], bytes]:
 
 
 class Typed(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """A structure with an EIP-712 type. Subclasses set TYPE, and their fields follow it."""
+    """A structure with an EIP-712 type. A subclass sets TYPE and declares its fields in the same order."""
 
     TYPE: ClassVar[str]
     TYPE_HASH: ClassVar[bytes]
@@ -75,19 +76,19 @@ class Typed(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=
         cls.TYPE_HASH = keccak(cls.TYPE.encode())
 
     def struct_hash(self) -> Digest:
-        """Raises ValueError for a field that does not fit its type."""
+        """Return the EIP-712 hashStruct. Raises ValueError if a field does not fit its type."""
         try:
             return keccak(_packer(type(self))(self))
         except OverflowError as error:
             raise ValueError(f"a number does not fit into {self.TYPE}: {error}") from None
 
     def digest(self, domain: "Domain") -> Digest:
-        """What is signed: this structure within a domain."""
+        """Return the digest to sign for this structure in `domain`."""
         return keccak(b"\x19\x01" + domain.separator + self.struct_hash())
 
 
 class Domain:
-    """Which deployment a signature is for. Ledger and market have a domain each."""
+    """An EIP-712 domain, which binds a signature to one deployment. The ledger and the market each have their own."""
 
     __slots__ = ("separator",)
 

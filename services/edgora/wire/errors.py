@@ -1,20 +1,20 @@
-"""Errors that a caller gets to see.
+"""The errors that callers see.
 
 EdgoraError
-|-- Refused          the caller's input is at fault: names the field, the value and the fix; 4xx
+|-- Refused          the caller's input is wrong; the error names the field, the value and the fix; 4xx
 |   |-- WireError        bytes that are not a canonical structure
-|   |-- BadSignature     nobody, or somebody else, signed
-|   |-- Forbidden        a page of another site asks
+|   |-- BadSignature     the signature is malformed or from the wrong signer
+|   |-- Forbidden        the request comes from a web page of another origin
 |   |-- TooLarge         over a limit
-|   |-- NotFound         no such thing, or not any more
-|   |-- Conflict         contradicts what is already here
-|   |-- TooMany          a rate or pool limit; retry_after_s says when
-|   `-- RuleRefused      the ledger executed the transaction and its rule said no; carries the receipt's code
-|-- Unavailable      this node cannot serve it now, another may; 503
-|   `-- Unknown          a wait ran out: the outcome is unknown, send the identical bytes again; 504
-`-- Broken           our own fault: a divergence, a failed sync, a corrupt file; the process stops
+|   |-- NotFound         the resource does not exist, or no longer exists
+|   |-- Conflict         the request conflicts with existing state
+|   |-- TooMany          a rate or pool limit; retry_after_s says when to retry
+|   `-- RuleRefused      the ledger executed the transaction and refused it; carries the receipt's code
+|-- Unavailable      this node cannot serve the request now, but another node may; 503
+|   `-- Unknown          a timeout left the outcome unknown; send the identical bytes again; 504
+`-- Broken           an internal failure (diverged state, failed fsync, corrupt file); the process stops
 
-The API answers with problem+json (RFC 9457), which has the `code`. The CLI exits with 2 for Refused, else with 1.
+The API returns errors as problem+json (RFC 9457), with their `code`. The CLI exits with 2 for Refused, else with 1.
 """
 
 import copyreg
@@ -38,9 +38,10 @@ __all__ = [
 
 
 class EdgoraError(Exception):
-    """detail says in one sentence what is wrong, with which value; fix says what to do; field names the input at fault.
+    """The base class of the errors in this module.
 
-    Errors can be pickled, so that a worker process can raise them in its parent.
+    `detail` says in one sentence what is wrong, and with which value. `fix` says what to do. `field` names the wrong
+    input. Errors can be pickled, so that a worker process can raise them in its parent.
     """
 
     code: ClassVar[str] = "internal"
@@ -53,7 +54,7 @@ class EdgoraError(Exception):
         self.fix = fix
 
     def __reduce__(self) -> tuple[Any, ...]:
-        # The default calls the class with the detail alone, and subclasses have required arguments of their own.
+        # By default, unpickling calls the class with only `detail`. That fails for subclasses that require more.
         return copyreg.__newobj__, (type(self), *self.args), vars(self)  # type: ignore[attr-defined]
 
 

@@ -1,4 +1,4 @@
-"""What makes evidence good: two signed items that no correct validator signs both (ledger.md 14)."""
+"""Verify evidence: two signed items of which a correct validator would sign at most one (ledger.md 14)."""
 
 from collections.abc import Callable
 
@@ -16,7 +16,7 @@ def _contradictory(offence: int, first: pbft.SignedItem, second: pbft.SignedItem
             same_slot = (a.phase, a.epoch, a.view, a.height) == (b.phase, b.epoch, b.view, b.height)
             return same_slot and a.block_hash != b.block_hash
         case pbft.Offence.FORGOTTEN_TIP, pbft.SignedVote(vote), pbft.SignedViewChange(body):
-            # A committed block need not be named as the tip any more, even if an older view has committed it.
+            # A view change need not name a committed block as its tip, even if the commit is from an older view.
             named = max((body.tip_view, body.tip_height), (body.commit_view, body.commit_height))
             forgotten = named < vote.rank and body.commit_height < vote.height
             return vote.phase == Phase.COMMIT and vote.epoch == body.epoch and vote.view < body.new_view and forgotten
@@ -26,9 +26,9 @@ def _contradictory(offence: int, first: pbft.SignedItem, second: pbft.SignedItem
 
 
 def guilty(item: pbft.Evidence, domain: Domain, recover: Callable[[bytes, bytes], bytes]) -> bytes | None:
-    """Address of the validator that this evidence convicts; None if it proves nothing.
+    """Return the address of the validator that the evidence convicts, or None if it proves nothing.
 
-    recover: tells who signed a digest, as `crypto.sign.recover` does.
+    `recover(digest, signature)` returns the signer's address, like `crypto.sign.recover`.
     """
     if not _contradictory(item.offence, item.first, item.second):
         return None

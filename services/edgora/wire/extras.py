@@ -1,4 +1,4 @@
-"""Extras: libraries that some parts need and a device does not. Every package may name the command that adds one."""
+"""Build the command that installs an extra: optional libraries that some packages need and a device does not."""
 
 import importlib.util
 import shlex
@@ -8,8 +8,8 @@ __all__ = ["install"]
 
 
 def install(extra: str) -> str:
-    """The command that adds an extra to the Python that runs this."""
+    """Return the shell command that installs `extra` into the running Python environment."""
     python, wanted = shlex.quote(sys.executable), shlex.quote(f"edgora[{extra}]")
-    if importlib.util.find_spec("pip") is None:  # uv makes environments without it
+    if importlib.util.find_spec("pip") is None:  # uv creates environments without pip
         return f"uv pip install --python {python} {wanted}"
     return f"{python} -m pip install {wanted}"

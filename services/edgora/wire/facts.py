@@ -1,4 +1,4 @@
-"""Facts of the chain, as validators attest them to the market (contracts.md 9)."""
+"""Events on the chain that validators attest to the market (contracts.md 9)."""
 
 import msgspec
 
@@ -88,7 +88,7 @@ class Exited(_Fact, frozen=True, tag=10):
 
 
 class BatchSettled(_Fact, frozen=True, tag=11):
-    """Skipped are the UEs whose section, and the lock keys whose line, was not paid."""
+    """The contract settled a batch. `skipped_ues` and `skipped_locks` identify the unpaid sections and lock lines."""
 
     batch_id: U64
     task_root: B32
@@ -114,7 +114,7 @@ Fact = (
 
 
 class ChainFact(_Fact, frozen=True):
-    """What one validator has seen on the chain, and where."""
+    """A fact that one validator saw on the chain, with its position there."""
 
     block_hash: B32
     tx_index: U32

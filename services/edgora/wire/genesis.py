@@ -1,6 +1,7 @@
-"""The genesis document: all that a consortium agrees on before it starts (ledger.md 22).
+"""The genesis document: everything that a consortium agrees on before it starts (ledger.md 22).
 
-Its hash is part of everything that is signed. It alone holds the consensus parameters, so no node can have other ones.
+Its hash is part of the ledger's and the market's signing domains. The consensus parameters exist only in this document,
+so all nodes use the same ones.
 """
 
 from typing import Self
@@ -37,26 +38,31 @@ class ConsensusParams(msgspec.Struct, frozen=True, array_like=True, forbid_unkno
     """Parameters of the ledger."""
 
     window: int = 4
-    """Most blocks in flight, W (ledger.md 7)."""
+    """Maximum number of blocks in flight, W (ledger.md 7)."""
     block_txs: int = 500
-    """Most transactions of a block."""
+    """Maximum number of transactions in a block."""
     block_octets: int = 512 * 1024
-    """Largest block."""
+    """Maximum size of a block, in bytes."""
     block_gap_ms: int = 25
-    """Least time between two proposals under load. It grows up to fourfold while commits take long."""
+    """Minimum time between two proposals under load, unless a block is full.
+
+    It grows up to fourfold while commits are slow.
+    """
     first_tx_delay_ms: int = 0
-    """How long a transaction waits at least for company."""
+    """Minimum time that the primary waits for more transactions before it proposes a block that is not full."""
     seal_delay_ms: int = 50
-    """How long results wait for a header that certifies them; those of a lone transaction wait only `first_tx_delay_ms`
-    (ledger.md 3)."""
+    """How long the primary waits before it proposes an empty block to certify executed results (ledger.md 3).
+
+    After a lone transaction, it waits only `first_tx_delay_ms`.
+    """
     timeout_ms: int = 1_000
     """Time without progress after which a replica suspects the primary, T (ledger.md 10)."""
     timeout_cap_ms: int = 16_000
-    """Where that stops to double."""
+    """Upper limit for the exponential backoff of `timeout_ms`."""
     checkpoint_every: int = 128
     """Blocks between two checkpoints, K (ledger.md 9)."""
     valid_blocks: int = 5_000
-    """Most blocks for which a transaction stays valid, V_max (ledger.md 8)."""
+    """Maximum number of blocks for which a transaction stays valid, V_max (ledger.md 8)."""
     clock_skew_ms: int = 2_000
     """How far a header's time may be from a replica's clock (ledger.md 3)."""
 
@@ -73,11 +79,11 @@ class GenesisServer(msgspec.Struct, frozen=True, array_like=True, forbid_unknown
     id: U16
     signer: B20
     meta_hash: B32
-    """Of its `metadata.ServerMetadata`."""
+    """The hash of the server's `metadata.ServerMetadata`."""
 
 
 class LinkEndpoint(msgspec.Struct, frozen=True, array_like=True):
-    """Where a validator's links listen. This is not part of the genesis document."""
+    """The address at which a validator listens for links. It is not part of the genesis document."""
 
     host: str
     port: U16
@@ -109,11 +115,11 @@ class Genesis(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
 
     @classmethod
     def read(cls, document: bytes) -> "Genesis":
-        """The genesis in these octets, with or without a gas price, work rounds and a shared contract.
+        """Decode a genesis document, with or without a gas price, work rounds or a shared contract.
 
         Raises WireError.
         """
-        parts = document[0] - 0x90 if document else 0  # MessagePack: an array of so many
+        parts = document[0] - 0x90 if document else 0  # a short MessagePack array starts with 0x90 + its length
         plain, priced = _BY_PARTS.get(parts, (Genesis, _PricedGenesis))
         try:
             return decode(document, plain)
@@ -140,7 +146,7 @@ class Genesis(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
 
     @property
     def parameters(self) -> Parameters:
-        """What the contract is told."""
+        """The parameters with which the contract is deployed."""
         market, stake = self.market, self.min_stake_gwei * 10**9
         terms = (market.lambda_bps, market.exit_delay_s, stake, self.unbond_delay_s)
         return Parameters(self.addresses, self.consortium_id, self.id, *terms)
@@ -164,7 +170,10 @@ class _PricedGenesis(Genesis, frozen=True):
 
 
 class WorkGenesis(Genesis, frozen=True, forbid_unknown_fields=True):
-    """The genesis document of a consortium with work rounds: one part longer, so that others stay as they are."""
+    """The genesis document of a consortium with work rounds.
+
+    It has one extra field. Consortia without work rounds use `Genesis`, so their encoding and hash are unaffected.
+    """
 
     work: WorkParams = WorkParams()
 
@@ -174,7 +183,7 @@ class _PricedWorkGenesis(WorkGenesis, frozen=True):
 
 
 class RegionGenesis(Genesis, frozen=True, forbid_unknown_fields=True):
-    """The genesis document of a consortium that shares a contract with others: two parts longer."""
+    """The genesis document of a consortium that shares a contract with others. It has two extra fields."""
 
     work: WorkParams | None = None
     regions: B20 = bytes(20)
@@ -193,16 +202,16 @@ _BY_PARTS = {
     len(plain.__struct_fields__): (plain, priced)
     for plain, priced in ((WorkGenesis, _PricedWorkGenesis), (RegionGenesis, _PricedRegionGenesis))
 }
-"""Types of the longer documents, by their number of parts: without a gas price, and with one."""
+"""The (unpriced, priced) classes of the longer documents, by their number of fields."""
 
 
 def with_work(genesis: Genesis, work: WorkParams) -> WorkGenesis:
-    """The same consortium with work rounds."""
+    """Return a copy of `genesis` with work rounds enabled."""
     return WorkGenesis(**{name: getattr(genesis, name) for name in Genesis.__struct_fields__}, work=work)
 
 
 def in_region(genesis: Genesis, regions: Address) -> RegionGenesis:
-    """The same consortium as a region of the shared contract at this address."""
+    """Return a copy of `genesis` as a region of the shared contract at address `regions`."""
     base = {name: getattr(genesis, name) for name in Genesis.__struct_fields__}
     return RegionGenesis(**base, work=work_params(genesis), regions=regions)
 

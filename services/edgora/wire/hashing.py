@@ -1,6 +1,7 @@
 """keccak-256 and Merkle trees (ledger.md 2).
 
-leaf = H(0x00 || data), node = H(0x01 || left || right), an odd last node moves up unchanged, empty tree = H("").
+A leaf is H(0x00 || data), and an inner node is H(0x01 || left || right). The last node of a level moves up unchanged if
+it has no sibling. The root of an empty tree is H("").
 """
 
 from collections.abc import Callable, Sequence
@@ -15,7 +16,7 @@ __all__ = ["EMPTY_ROOT", "keccak", "merkle_leaf", "merkle_path", "merkle_root", 
 
 
 keccak = cast(Callable[[bytes], Digest], keccak256)
-"""keccak-256 of these octets."""
+"""Return the keccak-256 hash of the bytes."""
 
 EMPTY_ROOT = keccak(b"")
 
@@ -51,7 +52,7 @@ def merkle_path(leaves: Sequence[bytes], index: int) -> list[bytes]:
     return path
 
 
-@lru_cache(64)  # the transactions of a block are proven one by one
+@lru_cache(64)  # each transaction of a block gets its own proof from the same tree
 def _rows(leaves: tuple[bytes, ...]) -> Sequence[Sequence[bytes]]:
     """All hashes below the root, row by row."""
     rows: list[list[bytes]] = []

@@ -1,7 +1,7 @@
-"""What is inside a sealed input: the module's arguments and its data. And what is inside a sealed log.
+"""The plaintext of a sealed input (arguments and data) and of a sealed run log.
 
-A WASI command gets `args`, split at NUL octets, as arguments and `data` on standard input. A bare module gets both in
-one buffer and must know where its arguments end.
+A WASI command gets `args`, split at NUL bytes, as its command line, and `data` on standard input. A bare module gets
+both in one buffer and must know where its arguments end.
 """
 
 import msgspec
@@ -20,7 +20,7 @@ class TaskInput(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fie
 
     @classmethod
     def unpack(cls, plaintext: bytes) -> "TaskInput":
-        """Raises WireError, which does not show the content."""
+        """Decode a task input. Raises WireError, whose message does not reveal the content."""
         return decode(plaintext, cls)
 
     def __repr__(self) -> str:
@@ -28,21 +28,21 @@ class TaskInput(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fie
 
 
 class RunLog(msgspec.Struct, frozen=True, array_like=True):
-    """What a run says to its owner beside its output. The server that ran it says so; no quorum certifies it."""
+    """Diagnostics of a run, for the task's owner. They come from the executor alone, and no quorum certifies them."""
 
     reason: str = ""
-    """What ended the run, with the limit that it met."""
+    """Why the run ended, including any limit that it hit."""
     exit_status: int | None = None
-    """Of a WASI command that called exit."""
+    """The exit status, if the module is a WASI command that called exit."""
     stderr: bytes = b""
-    """The end of standard error."""
+    """The tail of standard error."""
 
     def pack(self) -> bytes:
         return encode(self)
 
     @classmethod
     def unpack(cls, plaintext: bytes) -> "RunLog":
-        """Raises WireError."""
+        """Decode a run log. Raises WireError."""
         return decode(plaintext, cls)
 
     def __repr__(self) -> str:

@@ -1,6 +1,6 @@
-"""What the ledger hashes, signs and proves: transactions, headers, votes, receipts (ledger.md 2, 3 and 8).
+"""The structures that the ledger hashes, signs and proves (ledger.md 2, 3 and 8).
 
-The EIP-712 type strings are normative. `wire.pbft` has the messages in which replicas send these to each other.
+The EIP-712 type strings are normative. `wire.pbft` has the messages that carry these structures between replicas.
 """
 
 from collections.abc import Iterable
@@ -57,7 +57,7 @@ class Kind(IntEnum):
     DRAW = 10
     CANCEL = 11
     DISPUTE = 12
-    """From version 2 of the rules on, as all that follow."""
+    """This kind and all later ones exist from version 2 of the rules on."""
     WORK = 13
     """A proof of work."""
     GRANTS = 14
@@ -65,7 +65,7 @@ class Kind(IntEnum):
     POOL = 15
     """Money for rewards."""
     ABSENT = 16
-    """A server that has tasks is not heard any more."""
+    """A report that a server with assigned tasks is unreachable."""
 
 
 class Phase(IntEnum):
@@ -74,17 +74,17 @@ class Phase(IntEnum):
 
 
 def faulty(n: int) -> int:
-    """f: how many of n replicas may be Byzantine."""
+    """Return f, the number of Byzantine replicas that `n` replicas tolerate."""
     return (n - 1) // 3
 
 
 def quorum(n: int) -> int:
-    """q: votes that certify, so many that any two quorums share a correct replica. Not always 2f+1: n=5 needs 4."""
+    """Return the quorum size q, at which any two quorums share a correct replica. It can exceed 2f+1: n=5 needs 4."""
     return (n + faulty(n)) // 2 + 1
 
 
 class Tx(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """An order of one sender. In each of the sender's lanes seq runs 0, 1, 2 ..., and each number executes once."""
+    """A transaction. In each lane of a sender, `seq` counts 0, 1, 2, ..., and each number executes only once."""
 
     TYPE = "Tx(uint16 kind,address sender,uint32 lane,uint64 seq,uint64 validUntil,bytes payload)"
     kind: U16
@@ -92,7 +92,7 @@ class Tx(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
     lane: U32
     seq: U64
     valid_until: U64
-    """The last height at which it may execute."""
+    """The last height at which the transaction may execute."""
     payload: bytes
 
 
@@ -109,7 +109,10 @@ class SignedTx(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fiel
 
 
 class Header(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """Its struct hash names the block. The view is not in it, so a block that is proposed again keeps its hash."""
+    """A block header. Its struct hash is the block's hash.
+
+    The header does not include the view, so a block that is proposed again in a later view keeps its hash.
+    """
 
     TYPE = (
         "Header(uint64 epoch,uint64 height,bytes32 parent,bytes32 txRoot,uint32 txCount,uint64 execHeight,"
@@ -133,7 +136,7 @@ class Header(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
         return self.struct_hash()
 
     def packed(self) -> bytes:
-        """The 220 octets that the contract reads."""
+        """Return the 220-byte encoding that the contract reads."""
         return b"".join(
             (
                 self.epoch.to_bytes(8, "big"),
@@ -167,7 +170,7 @@ class Vote(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
 
     @property
     def rank(self) -> tuple[int, int]:
-        """(view, height): the order of tips."""
+        """The sort key (view, height). A replica's tip is its prepare certificate of the highest rank."""
         return self.view, self.height
 
 
@@ -180,7 +183,7 @@ class CheckpointBody(Typed, frozen=True, array_like=True, forbid_unknown_fields=
 
 
 class Receipt(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """What execution made of a transaction. The output starts with the transaction's kind, as uint16."""
+    """The outcome of executing a transaction. `output` starts with the transaction's kind as a uint16."""
 
     TYPE = "Receipt(bytes32 txHash,uint64 height,uint32 index,uint16 code,bytes output)"
     tx_hash: B32
@@ -199,24 +202,27 @@ class Epoch(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
 
 
 def validators_hash(validators: tuple[bytes, ...]) -> Digest:
-    """keccak of the concatenated 20-octet addresses in index order."""
+    """Return the keccak hash of the 20-byte addresses, concatenated in index order."""
     return keccak(b"".join(validators))
 
 
 class Certificate(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """Signatures of a quorum under one vote. No hash covers it: two replicas may hold different ones for a block."""
+    """A quorum's signatures over one vote.
+
+    No hash covers a certificate, so two replicas may hold different certificates for the same block.
+    """
 
     vote: Vote
     bitmap: U64
     signatures: tuple[B65, ...]
-    """In ascending signer index, one for each set bit."""
+    """One signature for each set bit of `bitmap`, by ascending signer index."""
 
     def signers(self) -> list[int]:
         return [i for i in range(self.bitmap.bit_length()) if self.bitmap >> i & 1]
 
 
 class TxProof(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """A transaction is in a certified block: the first header's. The certificate signs the last header."""
+    """A proof that a transaction is in the block of the first header. The certificate signs the last header."""
 
     tx: SignedTx
     index: U32
@@ -226,11 +232,14 @@ class TxProof(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
 
 
 class ReceiptProof(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """A receipt is under the first header's receipt root, which covers parent.execHeight + 1 to execHeight."""
+    """A proof that a receipt is under the first header's receipt root. The certificate signs the last header.
+
+    That root covers the receipts of the blocks from the parent's `exec_height` + 1 to the header's own `exec_height`.
+    """
 
     receipt: Receipt
     leaf: U32
-    """Its place among the receipts under that root."""
+    """The receipt's index among the receipts under that root."""
     path: tuple[B32, ...]
     headers: tuple[Header, ...]
     certificate: Certificate
@@ -242,37 +251,37 @@ class ReceiptProof(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_
 
 
 class BlockContext(msgspec.Struct, frozen=True, array_like=True):
-    """What execution may know of its block."""
+    """The information about a block that is available while executing it."""
 
     height: int
     time_ms: int
     hash: bytes
     proposer: bytes
     version: int = 1
-    """Of the rules that hold for it (`wire.versions`)."""
+    """The version of the rules that applies to this block (`wire.versions`)."""
     validators: tuple[bytes, ...] = ()
-    """Addresses of its epoch, by index. Empty in the first one: then they are those of the genesis document."""
+    """The addresses of the epoch's validators, by index. Empty in the first epoch: see the genesis document."""
 
 
 class OrderedTx(msgspec.Struct, frozen=True, array_like=True):
-    """A transaction as the application gets it: signature and sequence number are right."""
+    """A transaction as the application receives it. Its signature and sequence number are already verified."""
 
     hash: bytes
     tx: Tx
 
 
 def tx_hash(tx: Tx, domain: Domain) -> Digest:
-    """Name of a transaction: the digest that its sender signed."""
+    """Return the transaction's hash, which is the digest that its sender signed."""
     return tx.digest(domain)
 
 
 def tx_leaves(txs: Iterable[SignedTx], hashes: Iterable[bytes]) -> list[bytes]:
-    """What a header's tx_root covers. The signatures are part of it, so a block fixes which ones it holds."""
+    """Return the Merkle leaves of `tx_root`. Each is a hash and its signature, so a block commits to the signatures."""
     return [name + signed.signature for name, signed in zip(hashes, txs, strict=True)]
 
 
 def follow(headers: Iterable[Header], parent: bytes, height: int) -> bytes | None:
-    """Hash of the last header if they continue the chain from a parent at that height; None if they do not."""
+    """Return the hash of the last header if `headers` extend block `parent` at `height`. Otherwise return None."""
     for header in headers:
         height += 1
         if header.parent != parent or header.height != height:

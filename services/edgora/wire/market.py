@@ -1,6 +1,6 @@
-"""What the market is told: offers, payloads of transactions, what a round allocates (market.md 2 to 6).
+"""The market's inputs: offers, transaction payloads, round instances and parameters (market.md 2 to 6).
 
-`market_events` has what happens then. Integers wider than 64 bits are fixed-length binary.
+`market_events` has the market's outputs. Integers wider than 64 bits are fixed-length byte strings.
 """
 
 from enum import IntEnum, IntFlag
@@ -99,11 +99,11 @@ MAX_OUTPUT = 16 * 1024 * 1024
 MAX_PAGES = 1024
 MAX_MODULE = 4 * 1024 * 1024
 MAX_DEADLINE_MS = 3_600_000
-"""How far ahead a deadline or the end of an advert may be."""
+"""How far in the future a deadline or an advert's expiry may be."""
 MAX_OPEN = 10_000
 MAX_OPEN_PER_UE = 256
 MAX_SERVERS = 64
-"""Most servers that are live at a time. Under version 1 of the rules their numbers are below this, too."""
+"""The most servers that can be live at once. Under version 1 of the rules, server ids are also below this number."""
 
 # ---- enumerations ----------------------------------------------------------------------------------------------------
 
@@ -121,21 +121,21 @@ class ResultCode(IntEnum):
     BAD_MODULE = 7
     UNAVAILABLE = 8
     NO_KEY = 9
-    """Only an auditor says this: the executor gave it no fitting key."""
+    """Only auditors file this code. It means that the executor did not give the auditor a matching key."""
 
 
 PAID_CODES = frozenset((ResultCode.OK, ResultCode.TRAP, ResultCode.OUT_OF_FUEL, ResultCode.MEMORY, ResultCode.OUTPUT))
-"""An executor is paid for these. Equal runs end alike, so they can be audited."""
+"""The codes for which an executor is paid. They are deterministic, so the runs can be audited."""
 
 DETERMINISTIC_CODES = PAID_CODES | {ResultCode.BAD_INPUT, ResultCode.BAD_MODULE}
-"""With these an auditor says something about the task, with the others only that it could not look."""
+"""The codes with which an auditor judges the task. Any other code only says that the auditor could not run it."""
 
 AUDITOR_CODES = frozenset(ResultCode)
 EXECUTOR_CODES = AUDITOR_CODES - {ResultCode.NO_KEY}
 
 
 class TaskState(IntEnum):
-    """Life of a task. SETTLED and REFUNDED are the two ends."""
+    """The state of a task. SETTLED and REFUNDED are the two terminal states."""
 
     OPEN = 0
     ASSIGNED = 1
@@ -155,7 +155,7 @@ class TaskState(IntEnum):
 class OfferFlag(IntFlag):
     AUDITABLE = 1
     BY_LOCK = 2
-    """Payment by lock; without this flag by voucher."""
+    """The task is paid by lock. Without this flag, it is paid by voucher."""
     LOCK_LANE = BY_LOCK  # released name
 
 
@@ -183,10 +183,10 @@ class Offer(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
     memory_pages: U16
     fuel_limit: U48
     price: U32
-    """gwei per Mfuel."""
+    """Gwei per Mfuel."""
     desired_ms: U32
     deadline_ms: U48
-    """Unix instant."""
+    """Unix time."""
     result_key: B32
     """Digest of the RSA key that the result is sealed to."""
     key_commit: B32
@@ -195,14 +195,14 @@ class Offer(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
 
 
 class Stored(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """The source says that it keeps the sealed input."""
+    """The source's statement that it stores the sealed input."""
 
     TYPE = "Stored(bytes32 offerId)"
     offer_id: B32
 
 
 class Held(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """Another server says that it keeps the sealed result."""
+    """The statement of a server other than the executor that it stores the sealed result."""
 
     TYPE = "Held(bytes32 offerId,bytes32 resultDigest,bytes32 cipherDigest,uint64 seenMs)"
     offer_id: B32
@@ -212,7 +212,7 @@ class Held(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
 
 
 class Computed(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """This server ran the task. It signs with a key that follows from the run itself, so nobody else could."""
+    """A server's proof that it ran the task. Only running the task yields the key that signs this structure."""
 
     TYPE = "Computed(bytes32 offerId,uint16 server)"
     offer_id: B32
@@ -220,7 +220,7 @@ class Computed(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
 
 
 class Upload(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """An account says that it uploads something, so that a node keeps it as that account's. No ledger has it."""
+    """An account's claim to an upload, so that the node attributes the upload to it. It never goes on the ledger."""
 
     TYPE = "Upload(bytes32 content)"
     content: B32
@@ -231,24 +231,24 @@ class Upload(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
 
 
 class Advert(_Wire, frozen=True):
-    """What a server sells until when; capacity 0 withdraws it."""
+    """The capacity that a server sells until `until_ms`, and its terms. A capacity of 0 withdraws the advert."""
 
     speed: U48
-    """Fuel per second, of each slot."""
+    """Fuel per second for each slot."""
     capacity: U48
     slots: U16
     ask: U32
     uplink: U40
-    """Octets per second."""
+    """Bytes per second."""
     forward: U64
     """Wei per KiB forwarded."""
     until_ms: U48
     tip: B32 | None = None
-    """Of a new audit chain."""
+    """The tip of a new audit hash chain, if the server starts one."""
 
 
 class TaskPayload(_Wire, frozen=True):
-    """Payment by lock has no voucher."""
+    """The payload of TASK. `voucher` is None if the task is paid by lock."""
 
     offer: Offer
     stored: B65
@@ -267,7 +267,7 @@ class Allocation(_Wire, frozen=True):
     round: U64
     digest: B32
     pairs: tuple[tuple[U16, U16], ...]
-    """(index of the task in the instance, server id), ascending."""
+    """Pairs of (task index in the instance, server id), in ascending order."""
     value: U128
     bound: U128 | None
     policy: str
@@ -275,25 +275,26 @@ class Allocation(_Wire, frozen=True):
 
 
 class ResultHash(_Wire, frozen=True):
-    """The executor adds the cipher digest and f+1 Held; an auditor adds neither.
+    """The payload of RESULT_HASH: the result that an executor or an auditor files.
 
-    From version 2 of the rules on, both add a part with their own server id, 0 and their signature of `Computed`.
+    The executor includes `cipher_digest` and f+1 `Held` signatures in `held`. An auditor includes neither. From version
+    2 of the rules on, both add one more part to `held`: their own server id, 0, and their signature over `Computed`.
     """
 
     offer_id: B32
     code: U8
     result_digest: B32
-    """An auditor's is that of `audit_digest`, from version 2 of the rules on."""
+    """From version 2 of the rules on, an auditor files `audit_digest(...)` here."""
     fuel_used: U48
     cipher_digest: B32 | None = None
     held: tuple["HeldPart", ...] = ()
 
 
 def audit_digest(result_digest: bytes, cipher_digest: bytes) -> Digest:
-    """Names a result together with its sealed form, so that auditors compare both.
+    """Return the digest that an auditor files. It covers the result and its sealed form, so auditors compare both.
 
-    A filing proves a result by its cipher digest. An auditor's filing has none, so nobody can show it to the UE as a
-    result.
+    A filing proves a result to the UE through its `cipher_digest` field. An auditor leaves that field empty, so its
+    filing cannot be passed off as the result.
     """
     return keccak(result_digest + cipher_digest)
 
@@ -305,14 +306,14 @@ class HeldPart(_Wire, frozen=True):
 
 
 class SettlementPayload(_Wire, frozen=True):
-    """Names the frozen batch."""
+    """The payload of SETTLEMENT, which identifies the frozen batch."""
 
     batch_id: U64
     batch_hash: B32
 
 
 class Draw(_Wire, frozen=True):
-    """A witness opens the next number of its audit chain, for results of blocks up to up_to."""
+    """A witness reveals the next preimage of its audit hash chain, for results filed in blocks up to height `up_to`."""
 
     preimage: B32
     up_to: U64
@@ -329,7 +330,7 @@ class Dispute(_Wire, frozen=True):
 
 
 class Absent(_Wire, frozen=True):
-    """A validator hears nothing of a server that has tasks."""
+    """A validator reports that it has lost contact with a server that has tasks assigned."""
 
     server: U16
 
@@ -338,7 +339,7 @@ class Absent(_Wire, frozen=True):
 
 
 class OpenTask(msgspec.Struct, frozen=True, array_like=True):
-    """A task as a round's instance holds it."""
+    """An open task in a round's instance."""
 
     offer_id: B32
     ue: B20
@@ -350,11 +351,11 @@ class OpenTask(msgspec.Struct, frozen=True, array_like=True):
     desired_ms: U32
     deadline_ms: U48
     excluded: tuple[U16, ...]
-    """Servers that may not get it."""
+    """The servers that must not get this task."""
 
 
 class LiveServer(msgspec.Struct, frozen=True, array_like=True):
-    """A server as a round's instance holds it."""
+    """A live server in a round's instance."""
 
     id: U16
     speed: U48
@@ -368,7 +369,7 @@ class LiveServer(msgspec.Struct, frozen=True, array_like=True):
 
 
 class RoundInstance(msgspec.Struct, frozen=True, array_like=True):
-    """What a round has to allocate."""
+    """The input of an allocation round: the open tasks and the live servers."""
 
     round: U64
     now_ms: U48
@@ -382,57 +383,57 @@ Instance = RoundInstance  # released name
 
 
 class MarketParams(_Wire, frozen=True):
-    """Parameters of the consortium (market.md 9). Instants and times are in ledger time."""
+    """The market parameters of the consortium (market.md 9). All times are measured in ledger time."""
 
     round_ms: int = 200
-    """Least time from the close of a round that took proposals to the opening of the next such round."""
+    """Minimum time from the close of a round that took proposals to the opening of the next round that takes them."""
     proposal_ms: int = 150
     """How long a round takes proposals."""
     solve_ms: int = 60
-    """What an allocator may compute of that."""
+    """How much of `proposal_ms` an allocator may spend on solving."""
     slack_ms: int = 500
-    """Added to every expected time before it is compared with a deadline."""
+    """Safety margin that is added to a task's expected duration before it is checked against the deadline."""
     file_ms: int = 20_000
-    """How long after its deadline a result may be filed."""
+    """How long after a task's deadline its result may still be filed."""
     batch_ms: int = 60_000
-    """Age at which ended tasks are paid together, at the latest."""
+    """Longest time that an ended task waits for a batch to be frozen."""
     floor_bps: int = 10_000
-    """Least worth of a proposal, in 1/10,000 of the built-in greedy's."""
+    """Minimum value of a proposal, in 1/10,000 of the value of the built-in greedy plan."""
     prefer: str = ""
-    """Policy whose valid proposals win, whatever they are worth."""
+    """Name of a policy whose valid proposals win even against plans of higher value."""
     credit0: int = 2_000_000_000
     """Fuel that a server without history may hold at once."""
     probe: int = 100_000_000
-    """Fuel that a server may always hold, however late it was."""
+    """Minimum credit: fuel that a server may hold at once, however often it was late."""
     audit_bps: int = 500
-    """Share of the tasks that are computed again, in 1/10,000."""
+    """Share of the tasks that are audited, in 1/10,000."""
     auditors: int = 2
-    """Servers that compute an audited task again."""
+    """Number of servers that compute an audited task again."""
     audit_max_ms: int = 60_000
-    """Longest time for that. Who could not audit a task at its advertised speed in this time does not count for it."""
+    """Longest time that an auditor gets. A server whose advertised speed is too low for this limit is not drawn."""
     draw_ms: int = 2_000
     """How long a witness may take to draw whether a task is audited."""
     audit_pay: int = 10**15
-    """Wei that a wrong filing costs at least; the auditors share so much of the fine."""
+    """Minimum fine for a wrong filing, in wei. The auditors share this amount, and the rest of the fine is burnt."""
     keep_ms: int = 3_600_000
-    """How long ended tasks, their inputs and results are kept."""
+    """How long ended tasks and their inputs and results are kept."""
     lambda_bps: int = 1_000
     """Share of a payment that the source gets, in 1/10,000."""
     margin_ms: int = 600_000
-    """Safety between ledger time and chain time."""
+    """Safety margin for the difference between ledger time and chain time."""
     exit_delay_s: int = 7_200
-    """From asking for a deposit back to getting it."""
+    """Delay between requesting a deposit back and being able to withdraw it."""
 
     @property
     def gas_price(self) -> int:
-        """Settling is free. Only `wire.gas.PricedParams` say otherwise."""
+        """Always 0, so settling is free. `wire.gas.PricedParams` overrides this."""
         return 0
 
 
 class Reason(msgspec.Struct, frozen=True, array_like=True):
-    """Why something was refused, waits or was chosen. `wire.reasons` has the sentence."""
+    """Why something was refused, is waiting or was chosen. `wire.reasons` turns a reason into a sentence."""
 
     code: str
     subject: str = ""
     numbers: tuple[int, ...] = ()
-    """Amounts are whole gwei."""
+    """The values for the sentence. Amounts of money are in whole gwei."""

@@ -1,7 +1,7 @@
-"""What happened on the market as a block was executed, in order (market.md 2 to 7).
+"""The events that the market emits, in order, while it executes a block (market.md 2 to 7).
 
-The class names are part of the encoding, as tags. Instants are header time. Integers wider than 64 bits are
-fixed-length binary.
+The class names are the tags of the encoding. Timestamps are in header time. Integers wider than 64 bits are
+fixed-length byte strings.
 """
 
 import msgspec
@@ -86,7 +86,7 @@ class ServerNotLive(_Event, frozen=True):
 
 
 class CreditChanged(_Event, frozen=True):
-    """How much a server may hold at once."""
+    """A server's credit changed. Credit is the fuel that the server may hold at once."""
 
     server: U16
     credit: U48
@@ -94,7 +94,7 @@ class CreditChanged(_Event, frozen=True):
 
 
 class AccountChanged(_Event, frozen=True):
-    """An account after a change. cap 0: there is no voucher. exit_at_s 0: there is no exit."""
+    """An account after a change. `cap` is 0 if there is no voucher, and `exit_at_s` is 0 if no exit is pending."""
 
     ue: B20
     balance: U96
@@ -106,7 +106,7 @@ class AccountChanged(_Event, frozen=True):
 
 
 class LockChanged(_Event, frozen=True):
-    """A lock after a change. wei 0: it is gone. deadline_s 0: its rest can be refunded at once."""
+    """A lock after a change. `wei` is 0 if the lock is gone. `deadline_s` is 0 if its remainder is refundable now."""
 
     offer: B32
     ue: B20
@@ -124,7 +124,7 @@ class FactApplied(_Event, frozen=True):
 
 
 class FactConflict(_Event, frozen=True):
-    """A validator attested two things for one place of the chain."""
+    """A validator attested two different facts for the same position on the chain."""
 
     server: U16
     block_hash: B32
@@ -162,7 +162,7 @@ class ProposalRefused(_Event, frozen=True):
 
 
 class ProposalPart(msgspec.Struct, frozen=True, array_like=True):
-    """An accepted proposal at the close. Pairs that no longer hold were dropped."""
+    """An accepted proposal at the close of its round. `dropped` counts its pairs that were no longer feasible."""
 
     server: U16
     policy: str
@@ -180,7 +180,7 @@ class RefusedPart(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Alternative(msgspec.Struct, frozen=True, array_like=True):
-    """A server to which a task did not go. The value is in wei, and 0 if it is negative."""
+    """A server that did not get the task. `value` is in wei, and a negative value is recorded as 0."""
 
     server: U16
     value: U128
@@ -188,7 +188,7 @@ class Alternative(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Choice(msgspec.Struct, frozen=True, array_like=True):
-    """Where a task went, or None, and its three best alternatives."""
+    """The server that got a task (None if no server did), and the three best alternatives."""
 
     offer_id: B32
     server: U16 | None
@@ -196,17 +196,20 @@ class Choice(msgspec.Struct, frozen=True, array_like=True):
 
 
 class RoundClosed(_Event, frozen=True):
-    """winner: the server whose proposal took effect; None: the built-in greedy plan did."""
+    """A round closed. `winner` is the server whose proposal took effect, or None if the built-in greedy plan did."""
 
     round: U64
     winner: U16 | None
     policy: str
     value: U128
     greedy: U128
-    """What greedy is worth at the close."""
+    """The value of the greedy plan at the close."""
     bound: U128 | None
-    """The least bound that was claimed, without those below the winner's value. Of a round that closed at once:
-    a thousandth above its value, because the ledger proved that no plan could be worth more."""
+    """The lowest claimed bound, ignoring bounds below the winner's value.
+
+    If the round closed in the block that opened it, the bound is 0.1% above the winner's value. The ledger has then
+    proved that no plan can be worth more.
+    """
     bounds_dropped: U16
     accepted: tuple[ProposalPart, ...]
     refused: tuple[RefusedPart, ...]
@@ -218,13 +221,13 @@ class TaskAssigned(_Event, frozen=True):
     executor: U16
     round: U64
     expected_ms: U64
-    """With the transfer of input and output."""
+    """The expected duration, including the transfer of input and output."""
     file_by_ms: U64
     weight: U48
 
 
 class TaskReopened(_Event, frozen=True):
-    """Back to OPEN, without that server."""
+    """The task went back to OPEN, and `server` may not get it again."""
 
     offer_id: B32
     server: U16
@@ -232,7 +235,7 @@ class TaskReopened(_Event, frozen=True):
 
 
 class ResultFiled(_Event, frozen=True):
-    """By the executor. witness: who decides whether it is audited; None if nobody does."""
+    """The executor filed a result. `witness` is the server that draws whether it is audited, or None if none does."""
 
     offer_id: B32
     executor: U16
@@ -252,12 +255,12 @@ class AuditorDrawn(msgspec.Struct, frozen=True, array_like=True):
 
 
 class AuditDrawn(_Event, frozen=True):
-    """The first or second draw for a result."""
+    """The first or second draw of auditors for a result took place."""
 
     offer_id: B32
     number: U8
     witness: U16 | None
-    """Who decided; None: the hash of a block did."""
+    """The server that made the draw, or None if a block hash decided it."""
     audited: bool
     auditors: tuple[AuditorDrawn, ...]
 
@@ -281,7 +284,7 @@ class AuditMissed(_Event, frozen=True):
 
 
 class PenaltyPart(msgspec.Struct, frozen=True, array_like=True):
-    """A fine; without a receiver it is burnt."""
+    """A part of a fine. It is paid to server `to`, or burnt if `to` is None."""
 
     server: U16
     to: U16 | None
@@ -289,7 +292,7 @@ class PenaltyPart(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Verdict(_Event, frozen=True):
-    """f+1 filings agree. upheld: with the executor's."""
+    """An audit reached a verdict, because f+1 filings agree. `upheld` is true if they agree with the executor."""
 
     offer_id: B32
     upheld: bool
@@ -313,7 +316,7 @@ class AuditorPay(msgspec.Struct, frozen=True, array_like=True):
 
 
 class AuditorsPaid(_Event, frozen=True):
-    """The UE disputed a right result, and pays those who computed it again."""
+    """The UE disputed a correct result, so it pays the auditors."""
 
     offer_id: B32
     auditors: tuple[AuditorPay, ...]
@@ -344,7 +347,7 @@ class TaskRefunded(_Event, frozen=True):
 
 
 class TaskSettled(_Event, frozen=True):
-    """The chain paid the task. `free` is what was held for it and not needed."""
+    """The chain paid the task. `free` is the part of the reserved money that was not needed."""
 
     offer_id: B32
     batch_id: U64
@@ -360,7 +363,7 @@ class TaskRequeued(_Event, frozen=True):
 
 
 class TaskForgotten(_Event, frozen=True):
-    """An ended task left the state."""
+    """An ended task was removed from the state."""
 
     offer_id: B32
 
@@ -380,7 +383,7 @@ class BatchCertified(_Event, frozen=True):
 
 
 class SettlerPaid(_Event, frozen=True):
-    """Users paid this server for settling the batch, where gas costs money."""
+    """Users paid this server for the gas of settling the batch. This happens only where gas costs money."""
 
     batch_id: U64
     server: U16
@@ -388,7 +391,7 @@ class SettlerPaid(_Event, frozen=True):
 
 
 class BatchClosed(_Event, frozen=True):
-    """The chain settled the batch. It paid so much and skipped so many tasks."""
+    """The chain settled the batch. `paid` is the total in wei, and `skipped` is the number of skipped tasks."""
 
     batch_id: U64
     paid: U96

@@ -1,7 +1,7 @@
-"""What a member of a consortium says of its node: public keys and addresses, signed by the node's own key.
+"""The member document: a node's public keys and addresses, signed with the node's own key.
 
-Each member draws its keys on its own machine and hands out this document. A genesis document is made from several of
-them, and its members sign that one too before they start.
+Each member generates its keys on its own machine and hands out this document. The genesis document is built from the
+documents of all members. Each member also signs the genesis document before the consortium starts.
 """
 
 from edgora.wire.codec import B20, B32
@@ -13,20 +13,20 @@ from edgora.wire.units import Digest
 __all__ = ["Agreement", "MemberDocument"]
 
 _DOMAIN = Domain("EdgoraMember", 0, bytes(32))
-"""That of no consortium: the document is older than the genesis document."""
+"""This domain belongs to no consortium, because member documents are signed before the genesis document exists."""
 
 
 class MemberDocument(Typed, frozen=True):
     TYPE = "Member(address signer,bytes linkKey,bytes sealingKey,string links,string networkUrl,string publicUrl)"
 
     signer: B20
-    """Signs votes, transactions and this document; also the node's account on the chain."""
+    """The address that signs votes, transactions and this document. It is also the node's account on the chain."""
     link_key: bytes
-    """SPKI DER of the TLS key of its links."""
+    """SPKI DER of the TLS key for the node's links."""
     sealing_key: bytes
     """SPKI DER of the RSA key that inputs are sealed to."""
     links: str
-    """host:port where the other nodes reach it."""
+    """The host:port at which the other nodes connect to this node."""
     network_url: str
     """REST address for the other nodes."""
     public_url: str
@@ -45,12 +45,12 @@ class MemberDocument(Typed, frozen=True):
         return GenesisValidator(self.signer, self.link_key)
 
     def server(self, index: int) -> GenesisServer:
-        """The member as the genesis document names it."""
+        """Return the member's server entry for the genesis document."""
         return GenesisServer(index, self.signer, self.metadata.hash)
 
 
 class Agreement(Typed, frozen=True):
-    """What a member signs to say that it takes part in a new consortium."""
+    """The statement that a member signs to take part in a new consortium."""
 
     TYPE = "Agreement(bytes32 genesis)"
 

@@ -1,7 +1,7 @@
 """The validators of an epoch, and how one set hands over to the next (ledger.md 13).
 
-The last header of an epoch names the next set. With that header and its certificate, whoever knows the validators of
-one epoch can be sure of those of the next.
+The last header of an epoch commits to the next set. Anyone who knows the validators of one epoch can verify the next
+set from that header and its certificate.
 """
 
 from collections.abc import Sequence
@@ -16,32 +16,33 @@ from edgora.wire.units import Digest
 
 __all__ = ["FEWEST", "Handover", "Member", "Members", "NextMembers", "Term", "epoch_hash", "members_hash"]
 
-FEWEST, _MOST = 4, 64
-"""Validators of a set. The contract takes no fewer."""
+FEWEST = 4
+"""The minimum size of a validator set. The contract refuses smaller sets."""
+_MAX_MEMBERS = 64
 
 
 class Member(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """A validator of a later epoch."""
+    """A validator of an epoch after the first."""
 
     address: B20
     server: U16
-    """The server id that the contract gave to this address. Founders have their index in the genesis document."""
+    """The server id that the contract assigned to this address. A founder's id is its index in the genesis document."""
     link_key: bytes
     """SPKI DER of its TLS key."""
     endpoint: Annotated[str, msgspec.Meta(max_length=255)] = ""
-    """host:port of its links, as the others reach it. Empty: as they were told before."""
+    """The host:port at which the other nodes connect to it. If empty, they keep using the address that they have."""
 
 
-Members = Annotated[tuple[Member, ...], msgspec.Meta(max_length=_MOST)]
+Members = Annotated[tuple[Member, ...], msgspec.Meta(max_length=_MAX_MEMBERS)]
 
 
 def members_hash(members: Sequence[Member]) -> Digest:
-    """What stands as an epoch's paramsHash. All parameters are those of the genesis document."""
+    """Return the paramsHash of a later epoch. It covers only the members, since genesis fixes the parameters."""
     return keccak(encode(members))
 
 
 def epoch_hash(number: int, first_height: int, members: Sequence[Member]) -> Digest:
-    """How the last header of the epoch before names this one."""
+    """Return the hash of an epoch, as it appears in `next_epoch` of the previous epoch's last header."""
     addresses = tuple(member.address for member in members)
     return Epoch(number, first_height, validators_hash(addresses), members_hash(members)).struct_hash()
 
@@ -50,7 +51,7 @@ class NextMembers(msgspec.Struct, frozen=True, array_like=True, tag=True, forbid
     """Payload of RECONFIG: a validator approves the whole set of the next epoch."""
 
     epoch: U64
-    """Its number, so that an approval never counts for a later change."""
+    """The number of the next epoch. It keeps an approval from counting towards a later change."""
     members: Members
 
 
@@ -61,7 +62,7 @@ class Term(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=T
     first_height: U64
     members: Members
     parent: B32 = bytes(32)
-    """Hash of the last block before it; zeros until that block is there."""
+    """The hash of the previous epoch's last block. All zeros until that block exists."""
 
     @property
     def hash(self) -> Digest:
@@ -73,22 +74,25 @@ class Term(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=T
 
 
 class Handover(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """Proves the validators of the next epoch to whoever knows those of this one."""
+    """A proof of the next epoch's validators, for anyone who knows the validators of the ending epoch."""
 
     header: Header
-    """The last one of its epoch."""
+    """The last header of the ending epoch."""
     certificate: Certificate
-    """Of exactly this header's block."""
+    """The commit certificate of this very block, not of a later one."""
     members: Members
-    """Of the next epoch."""
+    """The validators of the next epoch."""
 
     @property
     def addresses(self) -> tuple[bytes, ...]:
-        """Of the next validators, by index."""
+        """The addresses of the next epoch's validators, by index."""
         return tuple(member.address for member in self.members)
 
     def consistent(self) -> bool:
-        """Whether the header names these members, and the certificate this header. The signatures are not checked."""
+        """Return whether the header commits to `members`, and the certificate to the header.
+
+        The signatures are not checked.
+        """
         header = self.header
         named = epoch_hash(header.epoch + 1, header.height + 1, self.members)
         return (header.next_epoch, self.certificate.vote.block_hash) == (named, header.hash)

@@ -1,6 +1,7 @@
-"""Where a server is and which keys it has.
+"""A server's addresses and public keys.
 
-The server itself hands this out. Chain and genesis have its hash, and nobody believes a document with another one.
+Each server serves its own document. The chain and the genesis document store its hash, and a document with a different
+hash is rejected.
 """
 
 import msgspec

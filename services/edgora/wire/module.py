@@ -1,11 +1,11 @@
-"""Which modules may run, as far as the outline of the binary says. The engine checks the rest.
+"""Check whether a WASM module may run, based on its types, imports, exports and limits. The engine checks the rest.
 
-Two forms are taken:
-  bare   no imports but `env.abort`; exports memory, `alloc(len: i32) -> ptr: i32`, `run(ptr: i32, len: i32) -> i64`.
-         The host asks `alloc` for room, writes the input there and calls `run`, which answers
-         (pointer << 32 | length) of the output. `alloc` answers 0 if there is no room.
-  wasi   a WASI preview 1 command: exports memory and `_start() -> ()`, imports functions of wasi_snapshot_preview1
-         only: input on stdin, output on stdout, no files, no network.
+Two forms are accepted:
+  bare   May import only `env.abort`. Exports memory, `alloc(len: i32) -> i32` and `run(ptr: i32, len: i32) -> i64`.
+         The host gets a buffer from `alloc`, writes the input to it and calls `run`, which returns the output as
+         (pointer << 32 | length). `alloc` returns 0 if it is out of memory.
+  wasi   A WASI preview 1 command. Exports memory and `_start() -> ()`. May import only `env.abort` and functions of
+         wasi_snapshot_preview1. It reads stdin and writes stdout, and has no access to files or the network.
 
 The sections are those of the WebAssembly core specification 2.0, 5.5.
 """
@@ -34,12 +34,13 @@ __all__ = [
 ]
 
 ABORT: Final = ("env", "abort")
-"""What a module of AssemblyScript calls to give up."""
+"""The function that AssemblyScript modules import in order to abort."""
 MAX_TABLES: Final = 8
 MAX_TABLE_ELEMENTS: Final = 100_000
-"""In one table; 8 octets each."""
+"""The most elements in one table. Each element takes 8 bytes."""
 
 _MAGIC: Final = b"\x00asm\x01\x00\x00\x00"
+# Section ids.
 _CUSTOM, _TYPE, _IMPORT, _FUNCTION, _TABLE, _MEMORY, _GLOBAL, _EXPORT, _START = range(9)
 _ELEMENT, _CODE, _DATA, _DATA_COUNT = range(9, 13)
 _ORDER: Final = {
@@ -48,20 +49,20 @@ _ORDER: Final = {
         (_TYPE, _IMPORT, _FUNCTION, _TABLE, _MEMORY, _GLOBAL, _EXPORT, _START, _ELEMENT, _DATA_COUNT, _CODE, _DATA)
     )
 }
-"""Order of the known sections; the data count stands before the code."""
+"""The required position of each known section. The data count section comes before the code section."""
 
 _KINDS: Final = ("func", "table", "memory", "global", "tag")
 _VALUE_TYPES: Final = {0x7F: "i32", 0x7E: "i64", 0x7D: "f32", 0x7C: "f64", 0x7B: "v128", 0x70: "funcref"}
 
 _MAX_ENTRIES: Final = 200_000
-"""In the whole outline, so that it is quick to read."""
+"""The most entries in all parsed sections together. The limit keeps parsing fast."""
 
 _Signature = tuple[tuple[str, ...], tuple[str, ...]]
 _BARE: Final[dict[str, _Signature]] = {"alloc": (("i32",), ("i32",)), "run": (("i32", "i32"), ("i64",))}
 
 
 class BadModule(Refused):
-    """A module that no server may run; the sentence says why."""
+    """The module is not allowed on any server. The message says why."""
 
     code = "bad_module"
 
@@ -75,13 +76,13 @@ class Form(Enum):
 
 @dataclass(frozen=True, slots=True)
 class ModuleInfo:
-    """What a module says about itself."""
+    """The properties of a module, as read from its binary."""
 
     digest: ModuleDigest
     form: Form
     octets: int
     memory_pages: int
-    """Pages that it needs to start at all."""
+    """The initial size of the module's memory, in pages."""
     has_start: bool
     """Whether instantiation runs code of the module."""
     imports: tuple[str, ...]
@@ -89,12 +90,12 @@ class ModuleInfo:
 
 
 def module_digest(wasm: bytes) -> ModuleDigest:
-    """keccak-256 of the binary: the module's name everywhere."""
+    """Return the keccak-256 of the binary, which identifies the module everywhere."""
     return ModuleDigest(keccak(wasm))
 
 
 class _Reader:
-    """A place in the binary. Raises BadModule at its end."""
+    """A cursor over a range of the binary. Reading past the end raises BadModule."""
 
     __slots__ = ("at", "end", "octets")
 
@@ -110,7 +111,7 @@ class _Reader:
         return self.octets[self.at - 1]
 
     def u32(self) -> int:
-        """LEB128, at most 5 octets."""
+        """Read an unsigned LEB128 integer of at most 5 bytes."""
         value = 0
         for shift in range(0, 35, 7):
             octet = self.octet()
@@ -140,7 +141,7 @@ class _Reader:
         return _VALUE_TYPES[octet]
 
     def limits(self, thing: str) -> int:
-        """Minimum of a memory or table; shared and 64-bit ones are refused."""
+        """Read the limits of a memory or table and return its minimum size. Refuse shared and 64-bit ones."""
         flags = self.octet()
         if flags > 1:
             raise BadModule(f"a shared or 64-bit {thing} is not taken")
@@ -170,7 +171,7 @@ def _sections(wasm: bytes) -> Iterator[tuple[int, _Reader]]:
 
 
 class _Outline:
-    """The sections that say what a module needs and offers."""
+    """The parsed declarations of a module: types, imports, functions, tables, memories and exports."""
 
     def __init__(self, wasm: bytes) -> None:
         self.types: list[_Signature] = []
@@ -238,7 +239,7 @@ class _Outline:
 
 
 def stripped(wasm: bytes) -> bytes:
-    """The module without its custom sections: debug data that no run needs. Raises BadModule."""
+    """Return the module without its custom sections, which hold debug data that no run needs. Raises BadModule."""
     kept = bytearray(_MAGIC)
     reader = _Reader(wasm, len(_MAGIC), len(wasm))
     while reader.at < reader.end:
@@ -250,7 +251,7 @@ def stripped(wasm: bytes) -> bytes:
 
 
 def inspect(wasm: bytes) -> ModuleInfo:
-    """Read the outline. Raises BadModule."""
+    """Parse and check the module's declarations. Raises BadModule."""
     if len(wasm) > MAX_MODULE:
         raise BadModule(f"the module has {len(wasm)} octets; at most {MAX_MODULE} may be")
     outline = _Outline(wasm)

@@ -1,8 +1,9 @@
-"""What replicas say to agree, and what they write to their logs (ledger.md 4 and 12).
+"""PBFT messages between replicas, and the records of their write-ahead logs (ledger.md 4 and 12).
 
-A message is a MessagePack array: kind, epoch, fields. Each value has one encoding, and decoding refuses any other.
-A vote names no signer, because the link tells who sent it. What others must be able to check later (view changes,
-checkpoint certificates, evidence) names its signer. `wire.transfer` has the messages for catching up.
+A message is a MessagePack array of its kind, its epoch and its fields. Each value has one encoding, and decoding
+refuses any other. A vote does not name its signer, because the link identifies the sender. Items that third parties
+must verify later (view changes, checkpoint certificates, evidence) do name their signers. `wire.transfer` has the
+messages for catching up.
 """
 
 from enum import IntEnum
@@ -94,10 +95,10 @@ __all__ = [
 ]
 
 MAX_FRAME = 4 * 2**20
-"""Octets of an encoded message, without its frame header."""
+"""The largest encoded message in bytes, without its frame header."""
 MAX_BLOCK_TXS = 500
 _MAX_UNCOMMITTED = 64
-"""Headers between a commit and a tip: at most three windows of 16, and some room."""
+"""The most headers between a commit and a tip: three windows of 16 blocks, plus a margin."""
 
 Txs = Annotated[tuple[SignedTx, ...], msgspec.Meta(max_length=MAX_BLOCK_TXS)]
 
@@ -114,7 +115,10 @@ class TrafficClass(IntEnum):
 
 
 class ViewChangeBody(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """What a replica holds as it leaves for new_view: its highest commit, and its tip (zeros if none is above that)."""
+    """A replica's state when it leaves for `new_view`: its highest commit and its tip.
+
+    The tip is the replica's highest prepare certificate. The tip fields are zero if no tip is above the commit.
+    """
 
     TYPE = (
         "ViewChange(uint64 epoch,uint64 newView,uint64 commitView,uint64 commitHeight,bytes32 commitHash,"
@@ -141,7 +145,7 @@ class NewViewBody(Typed, frozen=True, array_like=True, forbid_unknown_fields=Tru
 
 
 class TxGossip(OfEpoch, frozen=True, tag=1):
-    """New transactions of clients."""
+    """New transactions from clients."""
 
     txs: Txs
 
@@ -153,11 +157,11 @@ class PrePrepare(OfEpoch, frozen=True, tag=2):
     header: Header
     txs: Txs
     hashes: Annotated[tuple[B32, ...], msgspec.Meta(max_length=0)]
-    """Always empty: the format keeps a place that no release has filled."""
+    """Always empty. The field is reserved in the format, and no release uses it."""
     signature: B65
-    """The primary's, under the same vote as a PREPARE of this block."""
+    """The primary's signature over the same vote that a PREPARE of this block signs."""
     executed: Certificate | None
-    """A commit certificate at or above header.exec_height; None if that is the genesis."""
+    """A commit certificate at or above `header.exec_height`. None if that height is the genesis."""
 
     def vote(self, block_hash: bytes) -> Vote:
         return Vote(Phase.PREPARE, self.epoch, self.view, self.header.height, block_hash)
@@ -187,7 +191,10 @@ class Commit(_VoteMessage, frozen=True, tag=4):
 
 
 class PrimaryVote(_VoteMessage, frozen=True, tag=19):
-    """The view's primary proposed this block to the sender, with this signature. The receiver votes for another one."""
+    """The primary's signed vote for the block that it proposed to the sender.
+
+    The sender forwards it to a peer that votes for a different block, so that the peer can detect equivocation.
+    """
 
     PHASE = Phase.PREPARE
 
@@ -200,16 +207,16 @@ class ViewChange(OfEpoch, frozen=True, tag=5):
     tip: Certificate | None
     """Prepare certificate of body.tip_hash; None if the body names no tip."""
     headers: Annotated[tuple[Header, ...], msgspec.Meta(max_length=_MAX_UNCOMMITTED)]
-    """From above the commit up to the tip."""
+    """The headers after the committed block, up to and including the tip."""
     signature: B65
 
 
 class NewView(OfEpoch, frozen=True, tag=6):
     view: U64
     view_changes: Annotated[tuple[ViewChange, ...], msgspec.Meta(max_length=MAX_VALIDATORS)]
-    """Exactly a quorum, by ascending signer."""
+    """The view changes of exactly a quorum, sorted by signer."""
     signature: B65
-    """Of the view's primary, under NewViewBody."""
+    """The new primary's signature over `NewViewBody`."""
 
 
 class CheckpointVote(OfEpoch, frozen=True, tag=7):
@@ -218,29 +225,30 @@ class CheckpointVote(OfEpoch, frozen=True, tag=7):
 
 
 class Status(OfEpoch, frozen=True, tag=8):
-    """Where the sender stands. From the primary of an active view it is also the heartbeat."""
+    """The sender's view and progress. The STATUS of an active view's primary is also its heartbeat."""
 
     view: U64
     active: bool
     accepted: U64
     """Height of the last block accepted in this view, or of the view's base."""
     height: U64
-    """Of the committed and executed head."""
+    """The height of the last block that is committed and executed."""
     block_hash: B32
     checkpoint: U64
     """Height of the last stable checkpoint."""
     pool: U32
     nonce: U64
-    """Drawn at each boot. Two nonces of one identity at a time mean that its key was copied."""
+    """A random number chosen at each boot. Two nonces from one identity at the same time mean that its key was copied.
+    """
     suspects: bool
-    """The sender waited too long for this view's primary. It has not left the view and still votes."""
+    """Whether the sender has timed out on this view's primary. The sender has not left the view and still votes."""
 
 
 # ---- evidence --------------------------------------------------------------------------------------------------------
 
 
 class Offence(IntEnum):
-    """What no correct replica does."""
+    """The kinds of misbehaviour that evidence can prove."""
 
     DOUBLE_VOTE = 1
     FORGOTTEN_TIP = 2
@@ -311,7 +319,7 @@ lane_of = traffic_class  # released name
 
 
 def view_changes_hash(view_changes: tuple[ViewChange, ...], domain: Domain) -> Digest:
-    """Digest over the signer (one octet) and the body of each view change, in the order given."""
+    """Hash the signer (one byte) and the body digest of each view change, in the given order."""
     return keccak(b"".join(bytes((vc.signer,)) + vc.body.digest(domain) for vc in view_changes))
 
 
@@ -319,7 +327,7 @@ def view_changes_hash(view_changes: tuple[ViewChange, ...], domain: Domain) -> D
 
 
 class WalBlock(OfEpoch, frozen=True, tag=1):
-    """A block that a later record names."""
+    """A block that a later record refers to by its hash."""
 
     block: Block
 
@@ -334,7 +342,7 @@ class WalAccepted(OfEpoch, frozen=True, tag=2):
 
 
 class WalTip(OfEpoch, frozen=True, tag=3):
-    """A prepare certificate that is our tip, with our COMMIT for it (None if its view is past)."""
+    """Our new tip, which is a prepare certificate. `signature` is our COMMIT for it, or None if its view is over."""
 
     certificate: Certificate
     signature: B65 | None
@@ -376,13 +384,13 @@ class WalEvidence(OfEpoch, frozen=True, tag=9):
 
 
 class WalLinks(OfEpoch, frozen=True, tag=10):
-    """Headers without bodies, from a block that we hold up to one that a WalCommit certifies."""
+    """Headers without bodies that link a block that we hold to a later block that a WalCommit certifies."""
 
     headers: Links
 
 
 class WalHandover(OfEpoch, frozen=True, tag=11):
-    """How an epoch ended; its number is in the header."""
+    """The handover that ended an epoch. The handover's header says which epoch that was."""
 
     handover: Handover
 
@@ -402,7 +410,7 @@ WalRecord = (
 )
 
 
-# ---- octets ----------------------------------------------------------------------------------------------------------
+# ---- encoding --------------------------------------------------------------------------------------------------------
 
 _messages: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
 _records: msgspec.msgpack.Decoder[WalRecord] = msgspec.msgpack.Decoder(WalRecord)
@@ -410,12 +418,12 @@ encode_message = encode_record = encode
 
 
 def decode_message(data: bytes) -> Message:
-    """The message in data. Raises WireError for anything but the one encoding of a known message within its limits."""
+    """Decode a message. Raises WireError unless `data` is the canonical encoding of a known message within limits."""
     if len(data) > MAX_FRAME:
         raise WireError(f"message of {len(data)} octets; at most {MAX_FRAME} are read")
     return decode_with(_messages, data, "message")
 
 
 def decode_record(data: bytes) -> WalRecord:
-    """The log record in data. Raises WireError if there is none."""
+    """Decode a log record. Raises WireError if `data` is not a valid record."""
     return decode_with(_records, data, "log record")

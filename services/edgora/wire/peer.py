@@ -1,7 +1,7 @@
-"""What servers ask each other: modules, inputs and results (ledger.md 17).
+"""Requests and answers between servers, for modules, inputs and results (ledger.md 17).
 
-Bulk travels in chunks: the caller asks for an offset until it has `total` octets. The server that answers decides by
-its own ledger state who may have what (`market.duties`).
+Bulk data travels in chunks: the caller requests one offset after another until it has `total` bytes. The answering
+server checks access against its own ledger state (`market.duties`).
 """
 
 import msgspec
@@ -27,7 +27,7 @@ __all__ = [
 ]
 
 CHUNK = 1024 * 1024
-"""Octets of bulk in one answer or request."""
+"""The most bytes of bulk data in one answer or request."""
 
 
 # ---- requests --------------------------------------------------------------------------------------------------------
@@ -50,7 +50,7 @@ class GetInput(msgspec.Struct, frozen=True, array_like=True, tag=2, forbid_unkno
 
 
 class HoldResult(msgspec.Struct, frozen=True, array_like=True, tag=3, forbid_unknown_fields=True):
-    """The executor gives a sealed result to keep, as JWE in JSON, chunk by chunk."""
+    """The executor asks a server to store a sealed result. Each request carries one chunk of the encoded envelope."""
 
     offer_id: B32
     code: U8
@@ -67,7 +67,7 @@ class GetResult(msgspec.Struct, frozen=True, array_like=True, tag=4, forbid_unkn
 
 
 class GetInputShared(msgspec.Struct, frozen=True, array_like=True, tag=5, forbid_unknown_fields=True):
-    """As GetInput, by a server that knows shared keys (`crypto.seal.SharedKey`). Older ones refuse it as unreadable."""
+    """Like GetInput, from a server that supports `crypto.seal.SharedKey`. Older servers refuse it as undecodable."""
 
     offer_id: B32
     offset: U32
@@ -80,9 +80,9 @@ Request = Describe | GetModule | GetInput | HoldResult | GetResult | GetInputSha
 
 class Description(msgspec.Struct, frozen=True, array_like=True, tag=0, forbid_unknown_fields=True):
     document: bytes
-    """ServerMetadata; its hash must be the certified one."""
+    """The encoded `ServerMetadata`. Its hash must match the certified one."""
     position_mm: tuple[int, int] | None
-    """Where the server stands, in millimetres."""
+    """The server's position, in millimetres."""
 
 
 class Chunk(msgspec.Struct, frozen=True, array_like=True, tag=1, forbid_unknown_fields=True):
@@ -91,18 +91,21 @@ class Chunk(msgspec.Struct, frozen=True, array_like=True, tag=1, forbid_unknown_
 
 
 class InputAnswer(msgspec.Struct, frozen=True, array_like=True, tag=2, forbid_unknown_fields=True):
-    """The sealed input for the caller. head is its JWE without the ciphertext, and empty but at offset 0."""
+    """One chunk of an input that is sealed for the caller.
+
+    At offset 0, `head` is the envelope without its ciphertext. At other offsets, `head` is empty.
+    """
 
     head: bytes
     total: U32
-    """Octets of ciphertext."""
+    """The length of the whole ciphertext, in bytes."""
     data: bytes
     result_key: bytes
-    """SPKI DER of the key for the result."""
+    """SPKI DER of the key that the result must be sealed to."""
 
 
 class Kept(msgspec.Struct, frozen=True, array_like=True, tag=3, forbid_unknown_fields=True):
-    """signature None: the next chunk is due."""
+    """The answer to HoldResult. `signature` signs `Held` once all chunks have arrived, and is None until then."""
 
     server: U16
     seen_ms: U48

@@ -1,4 +1,4 @@
-"""Errors as problem documents (RFC 9457), and back again."""
+"""Convert between errors and problem documents (RFC 9457)."""
 
 from http import HTTPStatus
 
@@ -25,7 +25,7 @@ __all__ = ["error_in", "error_of", "problem_of"]
 _KINDS: dict[str, type[EdgoraError]] = {
     kind.code: kind for kind in (WireError, BadSignature, Forbidden, TooLarge, NotFound, Conflict, Unknown)
 }
-"""Errors by their code. Others are told by their status."""
+"""Error classes by code. `error_of` handles the remaining codes itself."""
 
 
 def problem_of(error: EdgoraError) -> Problem:
@@ -43,7 +43,7 @@ def problem_of(error: EdgoraError) -> Problem:
 
 
 def error_of(problem: Problem) -> EdgoraError:
-    """The error that a server met. One with a code that we do not know is told by its status."""
+    """Rebuild the error that a server reported. For an unknown code, the HTTP status decides the error class."""
     detail, field, fix = problem.detail, problem.field, problem.fix
     if problem.rule is not None:
         return RuleRefused(detail, rule=problem.rule, field=field, fix=fix)
@@ -53,7 +53,10 @@ def error_of(problem: Problem) -> EdgoraError:
 
 
 def error_in(status: int, body: bytes, what: str) -> EdgoraError:
-    """The error in an HTTP answer. HEAD has no body and a proxy sends no problem document: then its status counts."""
+    """Return the error in an HTTP response.
+
+    If the body is not a problem document, as for HEAD requests and proxy errors, the status decides the error class.
+    """
     try:
         return error_of(msgspec.json.decode(body, type=Problem))
     except (msgspec.DecodeError, UnicodeDecodeError):

@@ -1,6 +1,6 @@
-"""Every reason why something waits, ended or was chosen, with its one sentence (market.md 7).
+"""The sentence for every reason why something is waiting, has ended or was chosen (market.md 7).
 
-A reason is a value: a code and numbers. This page alone puts it in words; refused operations have theirs in
+A reason is a code with numbers, and only this module turns it into words. The sentences for refused operations are in
 `wire.codes`.
 """
 
@@ -14,7 +14,7 @@ __all__ = ["CONSENSUS", "NODE_CODES", "SENTENCES", "SKIPPED", "STANDING", "Wait"
 
 
 class Wait(NamedTuple):
-    """Why consensus waits: the word for it in /v1/status, and the sentence with the names of its numbers."""
+    """A reason why consensus is waiting: its keyword in /v1/status, and a sentence template with named fields."""
 
     status: str
     sentence: str
@@ -94,7 +94,7 @@ SENTENCES = {
     "BAD_INPUT": "failed: server {0} could not open the input",
     "BAD_MODULE": "failed: server {0} could not load the module",
     "UNAVAILABLE": "failed: server {0} could not fetch input or module",
-    # why not that server
+    # why a server did not get the task
     "EXCLUDED": "server {0} failed this task before or cannot fetch from its source",
     "SOURCE_NOT_LIVE": "source {0} has no live advert, so nothing is known of its uplink",
     "ASK_ABOVE_PRICE": "its ask of {0:,} is above the price of {1:,} gwei/Mfuel",
@@ -134,7 +134,7 @@ STANDING = {
     "LOST_DISPUTE": "a verdict stands against what it filed",
     "CHAIN_NOT_SEEN_SINCE": "the validators have not seen the chain yet",
 }
-"""Reasons without numbers: why a server's credit or standing changed."""
+"""The sentences for changes of a server's credit or standing. These reasons have no numbers."""
 SKIPPED = {
     "SUPERSEDED": "round {1} was open already when it came to round {0}",
     "LATE_ARRIVAL": "it heard of the round {1:,} ms after it was sent, {2:,} ms were allowed for everything",
@@ -148,15 +148,18 @@ SKIPPED = {
     "ROUND_OVER": "its plan came when the round was over",
     "NOT_SENT": "its plan was not sent, since the ledger would refuse it",
 }
-"""Why an allocator proposes nothing; the first number is the round. The last three are the node's own."""
+"""The sentences for why an allocator made no proposal. The first number is the round.
+
+The last three reasons come from the node, the others from the allocator.
+"""
 
 
 NODE_CODES = ("NOT_ORDERED", "INPUT_NOT_FETCHED", "RESULT_HELD", "PACED", "PACED_FULL", "PACED_UP")
-"""Codes of SENTENCES that a node adds to those of the market: the state does not hold what only one server sees."""
+"""The codes in SENTENCES that come from a node, not from the market. They describe what only one server can see."""
 
 
 def sentence(reason: Reason) -> str:
-    """The reason in words."""
+    """Return the reason as a sentence."""
     code, numbers = reason.code, reason.numbers
     template = SENTENCES.get(code) if numbers else STANDING.get(code) or SENTENCES.get(code)
     if template is not None:
@@ -166,7 +169,7 @@ def sentence(reason: Reason) -> str:
 
 
 def skipped_sentence(reason: Reason) -> str:
-    """Why an allocator made no proposal for a round; the reason's subject names the policy, or what failed."""
+    """Return the sentence for why an allocator made no proposal. The subject names the policy or the failure."""
     template = SKIPPED.get(reason.code)
     if template is None:
         return sentence(reason)
@@ -175,7 +178,7 @@ def skipped_sentence(reason: Reason) -> str:
 
 
 class _Number(int):
-    """The formats `unix_ms` and `unix_s` show it as a date and time."""
+    """An integer with two extra format specs, `unix_ms` and `unix_s`, which show it as a UTC date and time."""
 
     def __format__(self, form: str) -> str:
         if form not in {"unix_ms", "unix_s"}:
@@ -195,5 +198,5 @@ def _filled(template: str, reason: Reason) -> str:
 
 
 def _unknown(reason: Reason) -> str:
-    """A reason of another release, as it is."""
+    """Return the raw code and numbers of a reason that this release cannot word, e.g. one from another release."""
     return f"{reason.code} {reason.numbers}"

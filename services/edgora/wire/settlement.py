@@ -1,10 +1,10 @@
-"""A batch of payments as ledger and contract see it: structures, the packed payload, its limits and its price in gas.
+"""Batches of payments: the signed structures, the packed payload, its limits and its gas cost.
 
-The market freezes batches with this module, and the contract reads the same octets (contracts.md 5 and 6).
+The market uses this module to freeze batches, and the contract reads the same bytes (contracts.md 5 and 6).
 `decode_payload` refuses exactly those payloads on which the contract reverts.
 
-The ledger certifies a batch by hashes: the payload's is in the Batch, the Batch's is the output of the SETTLEMENT
-receipt.
+The ledger certifies a batch through two hashes. The `Batch` contains the hash of the payload, and the output of the
+SETTLEMENT receipt contains the hash of the `Batch`.
 """
 
 from collections.abc import Iterator, Sequence
@@ -69,17 +69,17 @@ __all__ = [
 MIN_VALIDATORS = 4
 MAX_VALIDATORS = 64
 MAX_LINKS = 64
-"""Headers in one certificate."""
+"""The most headers in one certificate."""
 MAX_SERVERS = 255
 MAX_LINES = 255
-"""Lines of one section."""
+"""The most lines in one section."""
 MAX_PENALTIES = 255
 MAX_PAYLOAD = 120 * 1024
-"""Octets. Nodes of the chain refuse transactions above 128 KiB."""
+"""The largest payload, in bytes. Nodes of the chain refuse transactions above 128 KiB."""
 MAX_GAS = 14_000_000
-"""Below the limit for a transaction, 2^24 (EIP-7825)."""
+"""The most gas for one batch. It is below the limit of 2^24 for a transaction (EIP-7825)."""
 BURN = 255
-"""The place of nobody: a penalty with this beneficiary is burnt."""
+"""The beneficiary index that means nobody: such a penalty is burnt."""
 
 BASIS_POINTS = 10_000
 
@@ -87,26 +87,29 @@ BASIS_POINTS = 10_000
 
 
 class Voucher(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """A UE lets the contract pay for its tasks, until all that it ever paid is cap. `market.VoucherPart` carries it."""
+    """A UE's permission for the contract to pay its tasks, until the total that it has ever paid reaches `cap`.
+
+    `market.VoucherPart` carries a voucher on the ledger.
+    """
 
     TYPE = "Voucher(uint96 cap,uint40 validUntil)"
     cap: int
-    """wei"""
+    """In wei."""
     valid_until: U40
     """Unix seconds, in chain time."""
 
 
 class Exit(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """A UE wants its deposit back. Anybody may bring this to the contract."""
+    """A UE's order to return its deposit. Anyone may submit it to the contract."""
 
     TYPE = "Exit(uint24 nonce,uint40 validUntil)"
     nonce: int
-    """The account's exitNonce before this."""
+    """The account's exitNonce before the exit."""
     valid_until: U40
 
 
 class Batch(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """What a quorum certifies, by its struct hash."""
+    """A batch of payments. A quorum certifies its struct hash."""
 
     TYPE = "Batch(uint256 chainId,address market,uint64 batchId,bytes32 taskRoot,bytes32 payloadHash)"
     chain_id: U64
@@ -126,12 +129,12 @@ def lock_key(ue: bytes, offer: bytes) -> Digest:
 
 
 def market_address(deployer: bytes) -> Address:
-    """Where the deployer's first transaction creates the contract: CREATE with nonce 0."""
+    """Return the address of the contract that the deployer's first transaction creates (CREATE with nonce 0)."""
     return Address(keccak(b"\xd6\x94" + deployer + b"\x80")[12:])
 
 
 class TaskLeaf(NamedTuple):
-    """A task under a batch's task root, by which anybody can check it with `verifyTask`."""
+    """A task as a leaf under a batch's task root. Anyone can check it with the contract's `verifyTask`."""
 
     offer: bytes
     ue: bytes
@@ -151,7 +154,7 @@ class TaskLeaf(NamedTuple):
         return self.offer + bytes(12) + self.ue + words + self.result_digest
 
     def leaf(self) -> Digest:
-        """As `verifyTask` takes it."""
+        """Return the leaf hash that `verifyTask` takes."""
         return merkle_leaf(self.encoded())
 
 
@@ -163,7 +166,10 @@ def task_root(leaves: Sequence[TaskLeaf]) -> Digest:
 
 
 class ServerRow(NamedTuple):
-    """A server that the batch names, with what is added to its reputation. Lines name it by its place in this table."""
+    """A row of the batch's server table. Lines refer to a server by its index in this table.
+
+    `desired_ms` and `actual_ms` are added to the server's reputation totals.
+    """
 
     id: int
     desired_ms: int
@@ -174,14 +180,14 @@ class Line(NamedTuple):
     """One task to pay."""
 
     receiver: int
-    """Place in the server table."""
+    """An index into the server table, like `executor`."""
     executor: int
     fuel: int
     price: int
 
 
 class Section(NamedTuple):
-    """One UE's tasks under its voucher, of which all are paid or none. The signature says who the UE is."""
+    """One UE's tasks under its voucher. Either all of them are paid or none. The signature identifies the UE."""
 
     signature: bytes
     cap: int
@@ -195,12 +201,12 @@ class LockLine(NamedTuple):
 
 
 class Penalty(NamedTuple):
-    """A fine, from a server's stake."""
+    """A fine that is taken from a server's stake."""
 
     server: int
     """Server id."""
     beneficiary: int
-    """Place in the server table, or BURN."""
+    """An index into the server table, or BURN."""
     wei: int
 
 
@@ -214,18 +220,22 @@ class Payload(NamedTuple):
 
 
 class BadPayload(WireError):
-    """Octets on which the contract reverts with SettlementBadPayload(offset) or ConsortiumUnknownServer."""
+    """A payload on which the contract reverts with SettlementBadPayload(offset) or ConsortiumUnknownServer."""
 
     def __init__(self, offset: int, why: str) -> None:
         super().__init__(f"payload octet {offset}: {why}")
         self.offset = offset
 
 
-# Widths of the numbers in each record, in octets.
-_HEAD, _SERVER, _LINE, _PENALTY = (1, 2, 2, 1), (2, 4, 4), (1, 1, 6, 4), (2, 1, 12)
-_VOUCHER = (12, 5, 1)
-_SIGNATURE, _KEY = 65, 32
-_SECTION = _SIGNATURE + sum(_VOUCHER)
+# Field widths in bytes.
+_HEAD = (1, 2, 2, 1)  # counts of servers, sections, locks and penalties
+_SERVER = (2, 4, 4)  # id, desired_ms, actual_ms
+_LINE = (1, 1, 6, 4)  # receiver, executor, fuel, price
+_PENALTY = (2, 1, 12)  # server, beneficiary, wei
+_VOUCHER = (12, 5, 1)  # cap, valid_until, count of lines
+_SIGNATURE = 65
+_KEY = 32
+_SECTION = _SIGNATURE + sum(_VOUCHER)  # a section without its lines
 
 
 def _packed(numbers: Sequence[int], widths: Sequence[int]) -> bytes:
@@ -233,7 +243,7 @@ def _packed(numbers: Sequence[int], widths: Sequence[int]) -> bytes:
 
 
 def encode_payload(payload: Payload) -> bytes:
-    """The packed form. Raises ValueError or OverflowError for fields that do not fit."""
+    """Pack a payload for the contract. Raises ValueError or OverflowError if a field does not fit."""
     servers, sections, locks, penalties = payload
     named = [place for section in sections for line in section.lines for place in line[:2]]
     named += [place for lock in locks for place in lock.line[:2]]
@@ -255,14 +265,14 @@ def encode_payload(payload: Payload) -> bytes:
 
 
 class _Reader:
-    """Walks through the octets."""
+    """A cursor over a packed payload. `places` in its methods is the number of rows in the server table."""
 
     def __init__(self, data: bytes) -> None:
         self.data = data
         self.at = 0
 
     def due(self, octets: int) -> int:
-        """The present place, if so many octets follow."""
+        """Return the current offset. Raises BadPayload if fewer than `octets` bytes remain."""
         left = len(self.data) - self.at
         if octets > left:
             raise BadPayload(self.at, f"cut off: {octets} octets are due, {left} are there")
@@ -303,9 +313,10 @@ class _Reader:
 
 
 def decode_payload(data: bytes, server_count: int) -> Payload:
-    """The payload in these octets, if so many servers are registered. Raises BadPayload where the contract reverts.
+    """Unpack a payload, given the number of registered servers. Raises BadPayload where the contract reverts.
 
-    Errors come in the contract's order: records from front to back, octets behind the end, ids of the server table.
+    The checks run in the contract's order: first the records from front to back, then trailing bytes, then the ids in
+    the server table.
     """
     reader = _Reader(data)
     reader.due(sum(_HEAD))
@@ -334,7 +345,7 @@ def line_amount(line: Line) -> Wei:
 
 
 def split(wei: int, lambda_bps: int) -> tuple[Wei, Wei]:
-    """How the source and the executor share a payment."""
+    """Split a payment into the source's share and the executor's share."""
     fee = wei * lambda_bps // BASIS_POINTS
     return Wei(fee), Wei(wei - fee)
 
@@ -342,20 +353,20 @@ def split(wei: int, lambda_bps: int) -> tuple[Wei, Wei]:
 # ---- price in gas ----------------------------------------------------------------------------------------------------
 
 GAS_BASE = 64_000
-"""With 4 validators and one header."""
+"""The fixed cost of a settlement with 4 validators and one header."""
 GAS_SECTION = 10_600
 GAS_LINE = 456
 GAS_LOCK = 6_900
 GAS_SERVER = 5_500
 GAS_PENALTY = 9_000
 GAS_VALIDATOR = 3_100
-"""Each validator above 4."""
+"""The cost of each validator beyond the first 4."""
 GAS_LINK = 4_200
-"""Each header after the first one."""
+"""The cost of each header after the first."""
 
 
 def payload_gas(payload: Payload, validators: int = 4, links: int = 0) -> int:
-    """What it costs to settle this payload, within a few per cent."""
+    """Estimate the gas for settling `payload`, within a few per cent. `links` counts the headers after the first."""
     lines = sum(len(section.lines) for section in payload.sections)
     return (
         GAS_BASE
@@ -370,7 +381,7 @@ def payload_gas(payload: Payload, validators: int = 4, links: int = 0) -> int:
 
 
 def fits(payload: Payload, validators: int = 4, links: int = 0) -> bool:
-    """Whether nodes of the chain take a transaction with this payload."""
+    """Return whether a transaction with this payload stays within MAX_PAYLOAD and MAX_GAS."""
     lines = len(payload.locks) + sum(len(section.lines) for section in payload.sections)
     octets = sum(_HEAD) + sum(_SERVER) * len(payload.servers) + sum(_PENALTY) * len(payload.penalties)
     octets += _SECTION * len(payload.sections) + _KEY * len(payload.locks) + sum(_LINE) * lines

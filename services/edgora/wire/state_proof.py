@@ -1,7 +1,7 @@
-"""A value of the replicated state under a certified root: the answer to a `certified` read (ledger.md 3 and 8).
+"""Proofs of state values under a certified state root, as returned by `certified` reads (ledger.md 3 and 8).
 
-The state tree has 4096 buckets. The first 12 bits of a key's keccak name its bucket. A proof holds the whole bucket, so
-it can also prove that a key is absent.
+The state tree has 4096 buckets. The first 12 bits of a key's keccak hash select its bucket. A proof holds the whole
+bucket, so it can also prove that a key is absent.
 """
 
 from collections.abc import Iterable, Iterator
@@ -25,7 +25,7 @@ def bucket_of(key: bytes) -> int:
 
 
 def bucket_hash(pairs: Iterable[tuple[bytes, bytes]]) -> Digest:
-    """Hash of one bucket's (key, value) pairs, which come by ascending key."""
+    """Hash one bucket's (key, value) pairs, which must be sorted by key."""
     parts = [b"\x02"]
     for key, value in pairs:
         parts += (len(key).to_bytes(4, "big"), key, len(value).to_bytes(4, "big"), value)
@@ -35,22 +35,22 @@ def bucket_hash(pairs: Iterable[tuple[bytes, bytes]]) -> Digest:
 class StateProof(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     key: bytes
     height: U64
-    """The state is the one after this block."""
+    """The proof is for the state after this block."""
     pairs: tuple[tuple[bytes, bytes], ...]
-    """The key's bucket by ascending key."""
+    """All pairs in the key's bucket, sorted by key."""
     path: tuple[B32, ...]
     """Sibling hashes from the bucket up to the root."""
     headers: tuple[Header, ...]
-    """The first one names the root, the certificate signs the last one."""
+    """A chain of headers. The first holds the state root, and the certificate signs the last."""
     certificate: Certificate
 
     @property
     def value(self) -> bytes | None:
-        """What the bucket says of the key; None if it is absent."""
+        """The key's value, or None if the key is absent."""
         return dict(self.pairs).get(self.key)
 
     def root(self) -> bytes:
-        """The state root that bucket and path add up to."""
+        """Compute the state root from the bucket and the path."""
         node, index = bucket_hash(self.pairs), bucket_of(self.key)
         for sibling in self.path:
             node = keccak(b"\x01" + (sibling + node if index % 2 else node + sibling))
@@ -65,15 +65,15 @@ class StateProof(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fi
 
 
 class StateProofs(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """Several values of one state. They share headers and certificate."""
+    """Proofs of several values in the same state. They share the headers and the certificate."""
 
     height: U64
     values: tuple[tuple[bytes, tuple[tuple[bytes, bytes], ...], tuple[B32, ...]], ...]
-    """Of each value: its key, its bucket and the path, as in a `StateProof`."""
+    """The (key, pairs, path) of each value, as in a `StateProof`."""
     headers: tuple[Header, ...]
     certificate: Certificate
 
     def each(self) -> Iterator[StateProof]:
-        """Every value with a proof of its own."""
+        """Yield a separate `StateProof` for each value."""
         for key, pairs, path in self.values:
             yield StateProof(key, self.height, pairs, path, self.headers, self.certificate)

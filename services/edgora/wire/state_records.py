@@ -1,7 +1,7 @@
-"""What clients read of the ledger's state with a proof: under which keys it is, and the first fields of each record.
+"""State records that clients read with a proof: their keys and their leading fields.
 
-The market has the other fields (`market.records`). New ones are added at the end, so clients of any release can read
-them.
+`market.records` defines the remaining fields. New fields are added at the end of a record, so clients of any release
+can read it.
 """
 
 from typing import TypeVar
@@ -32,20 +32,20 @@ class ServerTerms(msgspec.Struct, frozen=True, array_like=True):
     signer: B20
     meta_hash: B32
     registered: bool = False
-    """On the chain. Before that the contract refuses batches that name it."""
+    """Whether the server is registered on the chain. Until then, the contract refuses batches that name the server."""
     leaving: bool = False
-    """Unbonding or slashed."""
+    """Whether the server's stake is unbonding or was slashed."""
     tip: B32 | None = None
-    """Of its audit chain (`draws`)."""
+    """The tip of the server's audit hash chain (`market.draws`)."""
     advert: Advert | None = None
-    """The newest one, even if it has expired."""
+    """The newest advert, even if it has expired."""
     advert_ms: U48 = 0
     fit: bool = False
-    """Whether it has failed at nothing since the newest advert."""
+    """Whether the server has had no failure since its newest advert."""
     credit: U48 = 0
 
     def is_live(self, now_ms: int) -> bool:
-        """Whether it may get new work."""
+        """Return whether the server may get new work."""
         sells = self.advert is not None and self.advert.capacity > 0 and self.advert.until_ms > now_ms
         return sells and self.fit and self.registered and not self.leaving
 
@@ -56,13 +56,13 @@ class AccountTotals(msgspec.Struct, frozen=True, array_like=True):
     ue: B20
     balance: U96
     spent: U96
-    """All that was ever paid from the deposit. A voucher is a limit on this sum."""
+    """The total ever paid from the deposit. A voucher caps this total."""
     reserved: U96
-    """What its unfinished tasks paid by voucher may cost."""
+    """The maximum cost of the UE's unfinished tasks that are paid by voucher."""
 
 
 def read_record(value: bytes, kind: type[R]) -> R:
-    """The first fields of a proven record. Raises WireError."""
+    """Decode the leading fields of a proven record. Raises WireError."""
     try:
         return msgspec.msgpack.decode(value, type=kind)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:

@@ -1,7 +1,7 @@
-"""Text files as people save them: the one place that finds out their encoding.
+"""Decode the text files that users supply. This is the only module that detects their encoding.
 
-Editors on Windows write UTF-8 with a mark, UTF-16 or a code page; macOS and Linux write plain UTF-8. The machine's own
-locale says nothing about a file that came from another one, so it is never asked.
+Editors on Windows write UTF-8 with a byte order mark (BOM), UTF-16 or a code page. macOS and Linux write plain UTF-8.
+The local locale is ignored, because the file may come from another machine.
 """
 
 import codecs
@@ -13,23 +13,23 @@ from edgora.wire.errors import Refused
 
 __all__ = ["line_of", "text_of", "toml_of"]
 
-_MARKS: Final = (
+_BOMS: Final = (
     (codecs.BOM_UTF8, "utf-8"),
-    (codecs.BOM_UTF32_LE, "utf-32-le"),  # before UTF-16, whose mark it begins with
+    (codecs.BOM_UTF32_LE, "utf-32-le"),  # must come before UTF-16 LE, whose BOM is a prefix of this one
     (codecs.BOM_UTF32_BE, "utf-32-be"),
     (codecs.BOM_UTF16_LE, "utf-16-le"),
     (codecs.BOM_UTF16_BE, "utf-16-be"),
 )
-_CURLY: Final = re.compile("[\u2018\u2019\u201c\u201d\u00ab\u00bb]")
+_CURLY_QUOTES: Final = re.compile("[\u2018\u2019\u201c\u201d\u00ab\u00bb]")
 
 
 def text_of(data: bytes, what: str, field: str = "$") -> str:
-    """The text in a file's bytes: UTF-8, UTF-16, UTF-32 or the western Windows code page. A line ends with a line feed.
+    """Decode UTF-8, UTF-16, UTF-32 or Windows-1252, and convert all line endings to line feeds.
 
-    `what` names the file in refusals, `field` the argument that named it. Raises Refused.
+    Raises Refused. In the error, `what` names the file and `field` names the argument that supplied it.
     """
-    mark, encoding = next((known for known in _MARKS if data.startswith(known[0])), (b"", "utf-8"))
-    if not mark and data[:1] == b"\0":  # in UTF-16, an ASCII letter has a zero beside it
+    mark, encoding = next((known for known in _BOMS if data.startswith(known[0])), (b"", "utf-8"))
+    if not mark and data[:1] == b"\0":  # in UTF-16, one of the two bytes of an ASCII character is zero
         encoding = "utf-16-be"
     elif not mark and data[1:2] == b"\0":
         encoding = "utf-16-le"
@@ -51,7 +51,7 @@ def text_of(data: bytes, what: str, field: str = "$") -> str:
 
 
 def toml_of(data: bytes, what: str, field: str = "$") -> dict[str, Any]:
-    """The tables in a TOML file. Raises Refused naming the line."""
+    """Parse a TOML file. Raises Refused, naming the line."""
     text = text_of(data, what, field)
     try:
         return tomllib.loads(text)
@@ -59,7 +59,7 @@ def toml_of(data: bytes, what: str, field: str = "$") -> dict[str, Any]:
         place = re.search(r"line (\d+)", str(error))
         line = text.split("\n")[int(place[1]) - 1] if place else ""
         fix = None
-        if _CURLY.search(line):
+        if _CURLY_QUOTES.search(line):
             fix = 'use straight quotes: "'
         elif re.search(r"=\s*-?\d+,\d+", line):
             fix = "write decimals with a point"
@@ -67,7 +67,7 @@ def toml_of(data: bytes, what: str, field: str = "$") -> dict[str, Any]:
 
 
 def line_of(text: str, error: str) -> str:
-    """A decoder's error. If it names a byte, the line is named instead."""
+    """Return a decoder's error message, with any byte offset replaced by the line number in `text`."""
     place = re.search(r"\s*\(byte (\d+)\)", error)
     if place is None:
         return error

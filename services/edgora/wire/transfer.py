@@ -1,6 +1,6 @@
-"""What replicas send each other to catch up: blocks, bodies, certificates, snapshots (ledger.md 11).
+"""The messages with which replicas catch up: blocks, bodies, certificates and snapshots (ledger.md 11).
 
-`wire.pbft` has the messages of agreement and the encoding of both.
+`wire.pbft` has the consensus messages, and encodes and decodes both groups.
 """
 
 from typing import Annotated
@@ -31,25 +31,25 @@ __all__ = [
 ]
 
 BUCKETS = 4096
-"""Buckets of the state tree."""
+"""The number of buckets in the state tree."""
 MAX_ANSWER = 256
-"""Blocks of one PutBlocks; also the headers between its last block and a certificate."""
+"""The most blocks in one PutBlocks. It also limits the headers that link the last block to a certificate."""
 MAX_HANDOVERS = 64
-"""Changes of the validators in one PutHandovers."""
+"""The most handovers in one PutHandovers."""
 MAX_VALIDATORS = 64
-"""A certificate's bitmap has 64 bits."""
+"""The most validators, because a certificate's bitmap has 64 bits."""
 
 Links = Annotated[tuple[Header, ...], msgspec.Meta(max_length=MAX_ANSWER)]
 
 
 class OfEpoch(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """A message or log record: on the wire an array of its tag, its epoch and its own fields."""
+    """The base of messages and log records. Each is encoded as an array of its tag, its epoch and its own fields."""
 
     epoch: U64
 
 
 class CheckpointCertificate(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """A quorum signed the same checkpoint, which makes it stable."""
+    """A quorum's signatures over one checkpoint. They make the checkpoint stable."""
 
     body: CheckpointBody
     bitmap: U64
@@ -66,12 +66,12 @@ class GetBlocks(OfEpoch, frozen=True, tag=10):
 
 
 class PutBlocks(OfEpoch, frozen=True, tag=11):
-    """Consecutive committed blocks, and the headers from the last of them up to the one that the certificate signs."""
+    """Consecutive committed blocks. `links` holds the headers from the last block up to the certified one."""
 
     blocks: Annotated[tuple[Block, ...], msgspec.Meta(max_length=MAX_ANSWER)]
     links: Links
     certificate: Certificate | None
-    """None in an empty answer: the sender has nothing from that height on."""
+    """None in an empty answer, which means that the sender has no blocks from the requested height on."""
 
 
 class GetBody(OfEpoch, frozen=True, tag=12):
@@ -85,7 +85,7 @@ class PutBody(OfEpoch, frozen=True, tag=13):
 
 
 class PutCertificate(OfEpoch, frozen=True, tag=14):
-    """The sender's highest commit certificate, for a peer whose STATUS is behind it."""
+    """The sender's highest commit certificate, sent to a peer whose STATUS shows that it is behind."""
 
     certificate: Certificate
 
@@ -95,15 +95,15 @@ class SnapshotOffer(OfEpoch, frozen=True, tag=15):
 
     checkpoint: CheckpointCertificate
     header: Header
-    """Of the checkpoint's block."""
+    """The header of the checkpoint's block."""
     links: Links
-    """Headers after it, up to the one that the commit certificate signs."""
+    """The headers after `header`, up to the one that the commit certificate signs."""
     certificate: Certificate
     bucket_hashes: Annotated[bytes, msgspec.Meta(min_length=32 * BUCKETS, max_length=32 * BUCKETS)]
 
 
 class GetChunk(OfEpoch, frozen=True, tag=16):
-    """Asks for buckets of the snapshot of a height, from bucket `first` on."""
+    """Asks for the buckets of the snapshot at `height`, starting with bucket `first`."""
 
     height: U64
     first: U16
@@ -117,6 +117,6 @@ class PutChunk(OfEpoch, frozen=True, tag=17):
 
 
 class PutHandovers(OfEpoch, frozen=True, tag=18):
-    """The ends of this epoch and of those after it, for a peer whose STATUS is of this epoch."""
+    """The handovers of `epoch` and of later epochs, sent to a peer whose STATUS shows that it is still in `epoch`."""
 
     handovers: Annotated[tuple[Handover, ...], msgspec.Meta(max_length=MAX_HANDOVERS)]

@@ -1,4 +1,4 @@
-"""Types that say what a number counts. Everything that is agreed on or paid for is an integer."""
+"""Types that give numbers and byte strings their unit or meaning. All agreed or paid quantities are integers."""
 
 from typing import NewType
 
@@ -9,36 +9,36 @@ Fuel = NewType("Fuel", int)
 """Work that the sandbox metered, at most 48 bits."""
 
 GweiPerMfuel = NewType("GweiPerMfuel", int)
-"""Price of work. 1 gwei/Mfuel is 1000 wei a fuel."""
+"""The price of work. 1 gwei/Mfuel is 1000 wei per unit of fuel."""
 
 Millis = NewType("Millis", int)
-"""Unix time or a duration."""
+"""Unix time or a duration, in milliseconds."""
 
 Seconds = NewType("Seconds", int)
-"""Unix time or a duration, as the chain counts it."""
+"""Unix time or a duration in seconds, the chain's unit of time."""
 
 Octets = NewType("Octets", int)
-"""A length in octets."""
+"""A length in bytes."""
 
 Height = NewType("Height", int)
 """Number of a ledger block. The genesis is 0."""
 
 Address = NewType("Address", bytes)
-"""20 octets: who signed."""
+"""The 20-byte address of a signer or a contract."""
 
 Digest = NewType("Digest", bytes)
-"""32 octets of keccak-256."""
+"""A 32-byte keccak-256 hash."""
 
 OfferId = NewType("OfferId", bytes)
-"""Digest of an Offer. It names the task."""
+"""The digest of an Offer. It identifies the task."""
 
 ModuleDigest = NewType("ModuleDigest", bytes)
 """keccak-256 of a WASM module."""
 
 NOBODY = Address(bytes(20))
-"""Who made a malformed signature."""
+"""The zero address. Recovering the signer of a malformed signature returns it."""
 
 
 def amount(fuel: int, price: int) -> Wei:
-    """What this much Fuel costs at this GweiPerMfuel."""
+    """Return the cost of `fuel` units at `price` gwei per Mfuel."""
     return Wei(1000 * fuel * price)

@@ -1,8 +1,8 @@
-"""Versions of the rules: what replicas compute from a block.
+"""Versions of the rules by which replicas execute a block.
 
-A consortium begins with the version in its genesis document, and switches to a newer one at a height that a quorum of
-its validators approved. Blocks below that height keep the results that they had. So a change of results is a new
-version here, and the code asks `BlockContext.version` which one holds.
+A consortium starts with the version in its genesis document. It switches to a newer version at a height that a quorum
+of its validators approved. Blocks below that height keep their results. So every change to execution results needs a
+new version here, and the code checks `BlockContext.version` to see which one applies.
 """
 
 from collections.abc import Mapping
@@ -32,7 +32,7 @@ NEWEST = max(VERSIONS)
 
 
 def check_version(version: int, height: int = 0) -> None:
-    """Raises Refused if this release does not know the version that holds from this height on."""
+    """Raise Refused if this release does not support `version`, which applies from `height` on."""
     if version not in VERSIONS:
         raise Refused(
             f"from block {height} on, this consortium follows version {version} of the rules; this release knows "

@@ -1,4 +1,4 @@
-"""The functions of WASI preview 1, as modules may import them. `compute.wasi` answers the calls."""
+"""The WASI preview 1 functions that modules may import. `compute.wasi` implements them."""
 
 from typing import Final
 
@@ -6,9 +6,15 @@ __all__ = ["CONSTANT", "FUNCTIONS", "NAMESPACE", "SERVED"]
 
 NAMESPACE: Final = "wasi_snapshot_preview1"
 
-_OK, _BADF, _NOTSUP, _SPIPE, _NOTCAPABLE = 0, 8, 58, 70, 76
+# WASI errno values.
+_OK = 0
+_BADF = 8
+_NOTSUP = 58
+_SPIPE = 70
+_NOTCAPABLE = 76
 
-# Parameters of each function, i = i32 and l = i64; all answer an errno but proc_exit, which does not come back.
+# Parameter types are written as letters: i is i32, l is i64. Every function returns an errno, except proc_exit, which
+# does not return.
 SERVED: Final = {
     "args_get": "ii",
     "args_sizes_get": "ii",
@@ -21,6 +27,7 @@ SERVED: Final = {
     "fd_write": "iiii",
     "random_get": "ii",
 }
+"""The functions that the host implements, with their parameter types."""
 CONSTANT: Final = {
     "fd_advise": ("illi", _NOTCAPABLE),
     "fd_allocate": ("ill", _NOTCAPABLE),
@@ -58,5 +65,6 @@ CONSTANT: Final = {
     "sock_send": ("iiiii", _NOTCAPABLE),
     "sock_shutdown": ("ii", _NOTCAPABLE),
 }
+"""The stubs that only return a fixed errno, as (parameter types, errno)."""
 FUNCTIONS: Final = frozenset((*SERVED, *CONSTANT, "proc_exit"))
-"""All of preview 1."""
+"""The names of all WASI preview 1 functions."""

@@ -1,8 +1,8 @@
-"""Work rounds on the wire (market.md 11): a race by proof of work for the first turn to publish a batch.
+"""Parameters, payloads and events of work rounds (market.md 11).
 
-The allocators grant each server the hash power that it has in the race.
-
-A consortium that has them names their parameters in its genesis document (`genesis.WorkGenesis`).
+A work round is a proof-of-work race for the first turn to publish a batch. The allocators grant each server its hash
+power in the race. A consortium enables work rounds by including their parameters in its genesis document
+(`genesis.WorkGenesis`).
 """
 
 import msgspec
@@ -46,19 +46,22 @@ class WorkParams(_Wire, frozen=True):
     """Parameters of work rounds."""
 
     pace_ms: int = 10_000
-    """How long a round takes on average; the base target follows each 64 rounds."""
+    """Intended average duration of a round. The base target is adjusted every 64 rounds to keep this pace."""
     tries_per_s: int = 1_000
-    """Hashes a second that count, of every server. What a grant changes is how likely each of them wins."""
+    """Hashes per second that count for each server. A grant changes only the chance that each hash wins."""
     least: int = 20
-    """Hash power that every server is granted."""
+    """Minimum hash power of a server."""
     greatest: int = 100
-    """Hash power that a server of the best reputation may be granted."""
+    """Maximum hash power, which only a server with the best reputation may be granted."""
     mean: int = 60
-    """The budget is so much for each server."""
+    """Hash power budget per server: all grants add up to at most this value times the number of servers."""
     best_ppm: int = 1_000_000
-    """Reputation that lifts every limit, in millionths. More cannot be had, because a server can be quick for itself."""
+    """Best reputation, in millionths. It allows the `greatest` hash power.
+
+    Reputation is capped at this value, because a server could inflate it by running its own tasks quickly.
+    """
     prefer: str = ""
-    """Policy whose valid grants win, whatever they score."""
+    """Name of a policy whose valid grants win even against a higher score."""
     fixed_gwei: int = 0
     """Reward for publishing a batch."""
     line_gwei: int = 0
@@ -69,13 +72,13 @@ class WorkParams(_Wire, frozen=True):
 
 
 class WorkPayload(_Wire, frozen=True):
-    """A server's proof. All of it is hashed, so it holds for one server, one round and what came before."""
+    """A server's proof of work. All fields are hashed, so it is valid only for this server, round and history."""
 
     round: U64
     previous: B32
-    """The proof that won the round before."""
+    """The winning proof of the previous round."""
     batch: B32
-    """Hash of the batch with which the round opened."""
+    """The hash of the batch that opened the round."""
     server: U16
     nonce: U64
 
@@ -85,12 +88,12 @@ class WorkPayload(_Wire, frozen=True):
 
 
 def work_stem(proof: WorkPayload) -> bytes:
-    """What all tries of a server in one round begin with."""
+    """Return the prefix that all hash inputs of one server in one round share."""
     return proof.round.to_bytes(8, "big") + proof.previous + proof.batch + proof.server.to_bytes(2, "big")
 
 
 def work_digest(stem: bytes, nonce: int) -> Digest:
-    """What must be below the server's target."""
+    """Return the hash for `nonce`. The proof is valid if this hash is below the server's target."""
     return keccak(stem + nonce.to_bytes(8, "big"))
 
 
@@ -98,14 +101,14 @@ class GrantsPayload(_Wire, frozen=True):
     """A validator's proposal: the hash power of every miner in the next work round."""
 
     round: U64
-    """The one that they are for."""
+    """The work round that the grants are for."""
     grants: tuple[Grant, ...]
-    """Ascending by server id."""
+    """Sorted by server id."""
     policy: str
 
 
 class GrantsInstance(_Wire, frozen=True):
-    """What there is to grant in the next work round. Allocators get it; the ledger has it in WorkRoundOpened."""
+    """The allocators' input for the grants of the next work round. On the ledger, WorkRoundOpened carries this data."""
 
     round: U64
     params: WorkParams
@@ -124,18 +127,18 @@ class WorkRoundOpened(_Event, frozen=True):
     previous: B32
     batch: B32
     base: B32
-    """Target of a hash power of 1."""
+    """The proof-of-work target for a hash power of 1."""
     grants: tuple[Grant, ...]
     proposer: U16 | None
-    """The server whose grants these are; None: they are the built-in ones."""
+    """The server that proposed the grants, or None if the built-in grants apply."""
     policy: str
     score: U128
     trusted: tuple[Trust, ...]
-    """By which grants for the next round are checked."""
+    """The reputations against which grants for the next round are checked."""
 
 
 class GrantsProposed(_Event, frozen=True):
-    """Valid grants for the next work round."""
+    """A validator proposed valid grants for the next work round."""
 
     round: U64
     server: U16
@@ -145,7 +148,7 @@ class GrantsProposed(_Event, frozen=True):
 
 
 class WorkWon(_Event, frozen=True):
-    """The server may publish the next batch that freezes."""
+    """A server won the round. It gets the first turn to publish the next batch that freezes."""
 
     round: U64
     server: U16
@@ -163,7 +166,7 @@ class WorkOrphaned(_Event, frozen=True):
 
 
 class BatchPublisher(_Event, frozen=True):
-    """A batch froze that the winner of a work round may publish first."""
+    """A batch was frozen, and the winner of a work round has the first turn to publish it."""
 
     batch_id: U64
     server: U16
@@ -187,5 +190,5 @@ class TrustChanged(_Event, frozen=True):
     desired_ms: U32
     actual_ms: U32
     paid: bool
-    """False: it was late, or what it filed was wrong."""
+    """False if the task was late or the filed result was wrong."""
     trust_ppm: U32

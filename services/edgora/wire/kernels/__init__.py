@@ -1,15 +1,16 @@
-"""The modules that ship with Edgora: binaries, and manifests that say how to call them and what a call costs.
+"""The bundled kernels: WASM binaries, and manifests that say how to call them and what a call costs.
 
-Data only, so that a device has them too: `NAME.wasm` beside `NAME.json`. Sources and the recipe are in
-compute/kernels/; CI rebuilds the binaries and compares bytes.
+This package holds only `NAME.wasm` and `NAME.json`, so that devices have the kernels too. The sources and the build
+recipe are in compute/kernels/. CI rebuilds the binaries and checks that they are byte-identical.
 
-All are bare modules (wire/module.py). Arguments have a fixed layout: the manifest's fields in order, little endian,
-without padding; `octets` below is the length of arguments and data together. Fuel, output and memory have bounds
+All kernels are bare modules (wire/module.py). Arguments have a fixed layout: the manifest's fields in order, little
+endian, without padding. Fuel, output size and memory each have an upper bound of the form
 
     base + per_octet * octets + sum of (factor * product of the named arguments)
 
-that hold for every input the kernel accepts: an offer made from them never runs out of fuel. They are fitted to
-wasmtime's fuel (one per instruction, roughly) and tested against it.
+where `octets` is the total length of arguments and data. The bounds hold for every input that the kernel accepts, so an
+offer based on them never runs out of fuel. They are fitted to wasmtime's fuel (roughly one unit per instruction) and
+tested against it.
 """
 
 import math
@@ -41,10 +42,10 @@ class Argument(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     least: int = 0
     most: int | None = None
     default: int | None = None
-    """What a client takes if the user says nothing; None: it must be given or follows from the data."""
+    """The value if the user gives none. None means that the argument is required or is derived from the data."""
 
     def check(self, value: Value) -> bytes:
-        """The field's octets. Raises Refused naming field and range."""
+        """Validate `value` and return its encoding. Raises Refused, naming the field and its range."""
         width = _WIDTHS[self.type]
         if self.type.startswith("bytes"):
             if not isinstance(value, bytes) or len(value) != width:
@@ -57,7 +58,7 @@ class Argument(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Term(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """factor * product of the named arguments."""
+    """One term of a `Bound`: `factor` times the product of the arguments named in `of`."""
 
     factor: int
     of: tuple[str, ...]
@@ -85,18 +86,18 @@ class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """keccak-256 of the binary, hex."""
     arguments: tuple[Argument, ...]
     data: str
-    """What follows the arguments in the buffer."""
+    """A description of the data that follows the arguments in the input buffer."""
     result: str
     fuel: Bound
     output: Bound
-    """Octets."""
+    """The bound on the output size, in bytes."""
     memory: Bound
-    """Octets; rounded up to pages."""
+    """The bound on memory, in bytes. `memory_pages` rounds it up to whole pages."""
     splittable: bool = False
-    """Whether a call can be computed in parts whose results make the whole (client.split)."""
+    """Whether a call can be split into parts whose results combine into the full result (`client.split`)."""
 
     def pack(self, values: Mapping[str, Value]) -> bytes:
-        """Arguments in the kernel's layout. Raises Refused naming a field that is missing, unknown or out of range."""
+        """Encode arguments in the kernel's layout. Raises Refused for a missing, unknown or out-of-range argument."""
         known = {argument.name for argument in self.arguments}
         for name in values:
             if name not in known:
@@ -110,7 +111,7 @@ class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return packed
 
     def unpack(self, args: bytes) -> dict[str, Value]:
-        """Inverse of `pack`. Raises Refused for another length."""
+        """Decode what `pack` encoded. Raises Refused if the length is wrong."""
         if len(args) != self.arguments_octets:
             raise Refused(f"{len(args)} octets of arguments; {self.name} has {self.arguments_octets}", field="args")
         values: dict[str, Value] = {}
@@ -127,15 +128,15 @@ class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return sum(_WIDTHS[argument.type] for argument in self.arguments)
 
     def fuel_limit(self, data_octets: int, values: Mapping[str, Value]) -> Fuel:
-        """Fuel that is enough for data of this length with these arguments."""
+        """Return an upper bound on the fuel for `data_octets` bytes of data and these arguments."""
         return Fuel(self.fuel.at(self.arguments_octets + data_octets, self._all(values)))
 
     def output_octets(self, data_octets: int, values: Mapping[str, Value]) -> Octets:
-        """Octets that the output has at most."""
+        """Return an upper bound on the output size, in bytes."""
         return Octets(self.output.at(self.arguments_octets + data_octets, self._all(values)))
 
     def memory_pages(self, data_octets: int, values: Mapping[str, Value]) -> int:
-        """Pages of 64 KiB that are enough."""
+        """Return an upper bound on the memory, in pages of 64 KiB."""
         return -(-self.memory.at(self.arguments_octets + data_octets, self._all(values)) // _PAGE)
 
     def _all(self, values: Mapping[str, Value]) -> dict[str, Value]:
@@ -153,13 +154,13 @@ class Kernel(NamedTuple):
 
 
 def names() -> tuple[str, ...]:
-    """All kernels, by name."""
+    """Return the names of all bundled kernels."""
     return _NAMES
 
 
 @cache
 def load(name: str) -> Kernel:
-    """A kernel by name. Raises NotFound with the names there are."""
+    """Load a bundled kernel. Raises NotFound, which lists the available names."""
     if name not in _NAMES:
         raise NotFound(f"no kernel {name!r}; there are {', '.join(_NAMES)}", field="kernel")
     here = files(__name__)

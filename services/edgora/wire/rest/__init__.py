@@ -1,15 +1,16 @@
-"""REST resources under /v1: what a node answers and accepts (ledger.md 18).
+"""The request and response bodies of a node's REST API under /v1 (ledger.md 18).
 
-Frozen, slotted, keyword-only standard dataclasses: FastAPI builds validation and OpenAPI from them, msgspec decodes
-them in the SDK, so one definition serves both ends. Conventions of the JSON:
+They are frozen, slotted, keyword-only standard dataclasses. FastAPI builds validation and OpenAPI from them, and the
+SDK decodes them with msgspec, so one definition serves both ends. The JSON follows these conventions:
 
-- octets are lower-case 0x-hex strings, money (wei) is a decimal string, instants and durations are integer
-  milliseconds unless the name ends in _s; a task is named by its offer id, a server by its number.
-- request bodies refuse unknown fields and wrong types (no coercion); responses may grow fields, readers ignore them.
-- lists are pages: `items` and `cursor`; give the cursor back as `?cursor=`, null means that was all.
-- every error is a `Problem` (RFC 9457, application/problem+json); `code` is stable, `rule` is a ledger rule's name.
+- Bytes are lower-case 0x-hex strings, and money (wei) is a decimal string. Timestamps and durations are integer
+  milliseconds unless the name ends in _s. A task is identified by its offer id, a server by its number.
+- Requests with unknown fields or wrong types are refused (no coercion). Responses may gain fields, so readers must
+  ignore unknown ones.
+- Lists are paginated, with `items` and `cursor`. Pass `?cursor=` to get the next page. The last page has a null cursor.
+- Every error is a `Problem` (RFC 9457, application/problem+json). Its `code` is stable; `rule` names a receipt code.
 
-platform.py: what is the platform, who is on it
+platform.py: parameters, servers and accounts
 
     GET    /v1/info                       Info
     GET    /v1/servers                    ServerList
@@ -17,12 +18,12 @@ platform.py: what is the platform, who is on it
     GET    /v1/accounts/{address}         Account
     GET    /v1/accounts/{address}/exit    Exit
     POST   /v1/accounts/{address}/exit    ExitOrder -> Exit; the node pays the gas
-    POST   /v1/accounts/{address}/move    MoveOrder -> Exit; the same, into another region
-    POST   /v1/accounts/{address}/withdraw    Exit; once its delay is over
+    POST   /v1/accounts/{address}/move    MoveOrder -> Exit; like exit, but into another region
+    POST   /v1/accounts/{address}/withdraw    Exit; allowed once the exit delay is over
 
 tasks.py: a task from its sealed input to its proofs
 
-    PUT    /v1/inputs/{digest}            InputUpload -> StoredInput (201; 200 if it was there)
+    PUT    /v1/inputs/{digest}            InputUpload -> StoredInput (201; 200 if already stored)
     POST   /v1/tasks                      TaskSubmission -> TaskAccepted (202); Idempotency-Key honoured
     GET    /v1/tasks                      TaskPage; ?cursor&limit&ue&state&server&kernel (kernel = module digest)
     GET    /v1/tasks/{id}                 Task
@@ -34,7 +35,7 @@ tasks.py: a task from its sealed input to its proofs
     GET    /v1/tasks/{id}/delivery        TaskDelivery; ?timeout_ms waits for the certified result
     POST   /v1/tasks/{id}/cancel          CancelOrder -> Task
     POST   /v1/tasks/{id}/dispute         CancelOrder -> Task
-    PUT    /v1/modules/{digest}           application/wasm -> Module (201; 200 if it was there)
+    PUT    /v1/modules/{digest}           application/wasm -> Module (201; 200 if already stored)
     GET    /v1/modules/{digest}           application/wasm; HEAD too
 
 ledger.py: transactions, blocks, proofs, state, status
@@ -53,7 +54,7 @@ ledger.py: transactions, blocks, proofs, state, status
     GET    /v1/views                      ViewHistory
     GET    /v1/checkpoints                CheckpointList
     GET    /v1/status                     Status
-    GET    /healthz /readyz               Health; /metrics is Prometheus text, /openapi.json this contract
+    GET    /healthz /readyz               Health; /metrics is Prometheus text, /openapi.json describes this API
 
 market.py: rounds, batches, events
 
@@ -67,13 +68,13 @@ work.py: the race for the right to publish a batch
 
     GET    /v1/work                       WorkPage; newest first
 
-development.py: what production chains do not have
+development.py: resources for development chains
 
-    GET    /v1/positions                  PositionList (of UEs, and what they follow; empty but on development chains)
+    GET    /v1/positions                  PositionList (UE positions and papers; empty on production chains)
     PUT    /v1/dev/positions              PositionReport -> PositionList (development chains only)
     POST   /v1/dev/faucet                 FaucetOrder -> FaucetReceipt (development chains only)
 
-shapes.py has what many of them share: hex, wei, envelopes, offers, problems, reasons.
+shapes.py has the shared types: hex, wei, envelopes, offers, problems, reasons.
 """
 
 from edgora.wire.rest.development import FaucetOrder, FaucetReceipt, PaperPart, Position, PositionList, PositionReport

@@ -1,8 +1,8 @@
-"""REST resources of development chains: where UEs stand, what they follow, and the faucet (wire.rest has the table).
+"""REST resources of development chains: UE positions, the papers in use, and the faucet. `wire.rest` lists the routes.
 
-A fleet of simulated UEs tells the nodes where its UEs stand and which papers they follow, so that a web page can show
-it. No ledger keeps that, and offers do not carry it: in production it is nobody's business. The faucet gives an address
-a deposit, so that a first task needs no wallet with funds.
+A fleet of simulated UEs reports its positions and the papers that it follows to the nodes, so that a web page can show
+them. Neither the ledger nor the offers carry this data, because in production it is private. The faucet gives an
+address a deposit, so that a first task needs no funded wallet.
 """
 
 from dataclasses import dataclass, field
@@ -14,12 +14,15 @@ from edgora.wire.rest.shapes import STRICT, Hex20, Hex32, Shape, Wei
 
 __all__ = ["FaucetOrder", "FaucetReceipt", "PaperPart", "Position", "PositionList", "PositionReport"]
 
-_METRES = 1e6
-_REPORT = 256
-"""Of about a hundred octets each: a report fits the default limit of a body."""
-_PARTS = 16
-_NAME, _SAYS = 40, 200
-Metres = Annotated[float, msgspec.Meta(ge=-_METRES, le=_METRES), Shape(ge=-_METRES, le=_METRES, allow_inf_nan=False)]
+_MAX_METRES = 1e6
+_MAX_POSITIONS = 256
+"""The most positions in one report. At about 100 bytes each, a report fits the default limit on request bodies."""
+_MAX_PARTS = 16
+_MAX_NAME = 40
+_MAX_SAYS = 200
+Metres = Annotated[
+    float, msgspec.Meta(ge=-_MAX_METRES, le=_MAX_METRES), Shape(ge=-_MAX_METRES, le=_MAX_METRES, allow_inf_nan=False)
+]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -32,33 +35,33 @@ class Position:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PaperPart:
-    """What a paper that UEs follow has done in a fleet."""
+    """A summary of what one paper's method has done in a fleet."""
 
     __pydantic_config__ = STRICT
-    paper: Annotated[str, msgspec.Meta(min_length=1, max_length=_NAME), Shape(min_length=1, max_length=_NAME)]
-    says: Annotated[str, msgspec.Meta(max_length=_SAYS), Shape(max_length=_SAYS)]
+    paper: Annotated[str, msgspec.Meta(min_length=1, max_length=_MAX_NAME), Shape(min_length=1, max_length=_MAX_NAME)]
+    says: Annotated[str, msgspec.Meta(max_length=_MAX_SAYS), Shape(max_length=_MAX_SAYS)]
     task: Hex32 | None = None
-    """The newest task in which it can be seen."""
+    """The newest task that shows the method's effect."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PositionReport:
-    """Body of PUT /v1/dev/positions: the newest word on each UE and paper in it; those not in it stay."""
+    """Body of PUT /v1/dev/positions. It updates the UEs and papers that it lists, and leaves the others unchanged."""
 
     __pydantic_config__ = STRICT
-    items: Annotated[list[Position], msgspec.Meta(max_length=_REPORT), Shape(max_length=_REPORT)]
-    parts: Annotated[list[PaperPart], msgspec.Meta(max_length=_PARTS), Shape(max_length=_PARTS)] = field(
+    items: Annotated[list[Position], msgspec.Meta(max_length=_MAX_POSITIONS), Shape(max_length=_MAX_POSITIONS)]
+    parts: Annotated[list[PaperPart], msgspec.Meta(max_length=_MAX_PARTS), Shape(max_length=_MAX_PARTS)] = field(
         default_factory=list
     )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PositionList:
-    """What this node was told since it started; it forgets the UEs told longest ago first."""
+    """The positions reported to this node since it started. The least recently reported UEs are dropped first."""
 
     items: list[Position]
     parts: list[PaperPart] = field(default_factory=list)
-    """By the order of their names."""
+    """Sorted by the paper's name."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,7 +73,7 @@ class FaucetOrder:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FaucetReceipt:
-    """The deposit was mined on the chain; the ledger knows it once q validators have attested it."""
+    """A deposit that was mined on the chain. The ledger counts it once a quorum of validators has attested it."""
 
     address: Hex20
     wei: Wei

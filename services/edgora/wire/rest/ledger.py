@@ -1,4 +1,4 @@
-"""REST resources of the ledger: transactions, blocks, receipts, proofs, state, status (wire.rest has the table)."""
+"""REST resources of the ledger: transactions, blocks, receipts, proofs, state, status. `wire.rest` lists the routes."""
 
 from dataclasses import dataclass
 from typing import Literal
@@ -41,7 +41,7 @@ class Receipt:
     index: int
     code: int
     rule: str
-    """The code's name, OK for 0."""
+    """The name of `code`; "OK" for 0."""
     sentence: str
     output: Hex
 
@@ -66,14 +66,14 @@ class TxOrders:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TxOutcome:
-    """How far a transaction came within the wait. receipt.code says whether its rule accepted it."""
+    """The level that a transaction reached before the wait ended. `receipt.code` says whether it succeeded."""
 
     tx_hash: Hex32
     level: LedgerLevel
     height: int | None
     receipt: Receipt | None
     problem: Problem | None = None
-    """In /v1/txs: why this item was not admitted, or that its wait ran out."""
+    """Set only by /v1/txs: why this transaction was not admitted, or that waiting for it timed out."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -132,10 +132,10 @@ class Block:
     txs: list[Tx]
     receipts: list[Receipt]
     state_root: Hex32
-    """After this block."""
+    """The state root after executing this block."""
     certified: bool
     signers: list[int]
-    """Validators whose votes make the certificate; empty where a later block's covers this one."""
+    """The validators that signed the certificate. Empty if a later block's certificate covers this block."""
     view: int | None
     certificate: Hex | None
     """Canonical MessagePack of wire.ledger.Certificate."""
@@ -147,16 +147,16 @@ class BlockSummary:
     hash: Hex32
     time_ms: int
     proposer: int
-    """Validator index, in the block's epoch."""
+    """The proposer's validator index in the block's epoch."""
     kinds: dict[str, int]
-    """How many transactions of each kind."""
+    """The number of transactions of each kind."""
     refused: int
-    """Receipts with a code other than 0."""
+    """The number of receipts with a code other than 0."""
     certified: bool
     signers: list[int]
-    """Validators whose votes make its certificate (the first q that came); empty where a later block's covers it."""
+    """The validators in the certificate: the first quorum to vote. Empty if a later certificate covers this block."""
     view: int | None
-    """View of that certificate."""
+    """The view of the certificate."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -167,9 +167,10 @@ class BlockPage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EpochInfo:
-    """handover: proves these validators to whoever knows those of the epoch before. Canonical msgpack of a `Handover`.
+    """An epoch and its validators.
 
-    It is null for the first epoch, whose validators the genesis document names.
+    `handover` is a `Handover` in canonical MessagePack. It proves these validators to anyone who knows the validators
+    of the previous epoch. It is null for the first epoch, whose validators are in the genesis document.
     """
 
     epoch: int
@@ -183,7 +184,10 @@ class EpochInfo:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StateValue:
-    """value null: the key is not in the state. proof (certified reads): bucket content and path under a QC'd root."""
+    """One entry of the ledger's state. `value` is null if the key is absent.
+
+    For certified reads, `proof` holds the key's bucket and the Merkle path to a state root that a quorum certified.
+    """
 
     key: Hex
     value: Hex | None
@@ -196,19 +200,23 @@ class StateValue:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EvidenceItem:
-    """LEDGER: an EVIDENCE transaction. CHAIN_FACT: a validator attested two things for one place of the chain."""
+    """Evidence of misbehaviour that is recorded on the ledger.
+
+    Kind LEDGER is an EVIDENCE transaction. Kind CHAIN_FACT means that a validator attested two different facts for the
+    same position on the chain.
+    """
 
     kind: Literal["LEDGER", "CHAIN_FACT"]
     height: int
     accused: int | None
-    """Validator index, where the event names it."""
+    """The accused validator's index, if the event names one."""
     tx_hash: Hex32 | None
     payload: Hex
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HeldEvidence:
-    """Two items signed by one validator that no correct one signs both, held by the answering node (ledger.md 14)."""
+    """Evidence that the answering node holds: two contradictory items signed by one validator (ledger.md 14)."""
 
     offence: Literal["DOUBLE_VOTE", "FORGOTTEN_TIP", "DOUBLE_CHECKPOINT"]
     accused: int
@@ -221,32 +229,32 @@ class HeldEvidence:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EvidenceList:
     items: list[EvidenceItem]
-    """What the ledger has ordered."""
+    """The evidence that is on the ledger."""
     held: list[HeldEvidence]
-    """What the answering node's replica holds; empty while its consensus half is away."""
+    """The evidence that the answering node's replica holds. Empty while the node's consensus half is unreachable."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ViewStep:
-    """The answering validator left a view, or entered one, as it saw it."""
+    """One step of a view change: the answering validator left a view or entered one."""
 
     at_ms: int
     step: Literal["LEFT", "ENTERED"]
     view: int
-    """Asked for, or entered."""
+    """The view that the validator asked for (LEFT) or entered (ENTERED)."""
     primary: int
-    """Of that view."""
+    """The primary of `view`."""
     left: int | None
     reason: str
-    """Why it left; empty for an entry."""
+    """Why the validator left its view. Empty for ENTERED."""
     asked: list[int]
-    """Of an entry: validators whose VIEW_CHANGEs founded the view."""
+    """For ENTERED, the validators whose VIEW_CHANGE messages started the view."""
     sentence: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ViewHistory:
-    """The last steps between views of the answering validator since its consensus half started, newest first."""
+    """The answering validator's latest view change steps since its consensus half started, newest first."""
 
     server: int
     view: int
@@ -258,25 +266,25 @@ class ViewHistory:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Checkpoint:
-    """A state that q validators signed: what a replica that was away too long starts from (ledger.md 9)."""
+    """A state that a quorum of validators signed. A replica that is too far behind catches up from it (ledger.md 9)."""
 
     height: int
     block_hash: Hex32
     state_root: Hex32
     signers: list[int]
     stable_ms: int
-    """When it became stable at the answering node."""
+    """When the checkpoint became stable at the answering node."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CheckpointList:
-    """The last ones since the answering node's consensus half started, newest first."""
+    """The latest stable checkpoints since the answering node's consensus half started, newest first."""
 
     server: int
     every: int
-    """Blocks between two of them."""
+    """The number of blocks between two checkpoints."""
     stable: int
-    """Height of the stable one; 0 before the first."""
+    """The height of the latest stable checkpoint; 0 if there is none yet."""
     next: int
     items: list[Checkpoint]
 
@@ -291,12 +299,12 @@ class Voter:
     view: int
     voted: bool
     problem: str = ""
-    """Why the node has no link to it, if it knows."""
+    """Why the answering node has no link to this validator, if the reason is known."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Status:
-    """Why consensus waits, in words and numbers."""
+    """The status of a node: what consensus is waiting for, and the state of the ledger, the chain and the duties."""
 
     sentence: str
     waiting: str
@@ -311,7 +319,7 @@ class Status:
     committed_hash: Hex32
     executed_height: int
     follower_height: int
-    """How far this API half has followed; reads speak of this height."""
+    """The height that this node's API half has reached. Reads return the state at this height."""
     header_time_ms: int
     stable_checkpoint: int
     pool_txs: int
@@ -323,12 +331,12 @@ class Status:
     chain_seen: bool
     chain_sentence: str
     chain_trouble: str = ""
-    """Why this node believes its chain no more, and what to do; empty: it does."""
+    """Why this node no longer trusts its chain, and what to do. Empty if the node trusts the chain."""
     chain_missing: str = ""
-    """Deposits that a rollback of the chain has lost, and whose; empty: none."""
+    """The deposits that were lost in a rollback of the chain, and their owners. Empty if there are none."""
     open_tasks: int
     running: int
-    """Tasks that this node's runner holds now."""
+    """The number of tasks that this node's runner holds now."""
     round: int | None
     duties: dict[str, str]
     """Each duty of this node and what it last did or waits for."""
@@ -343,7 +351,10 @@ class Health:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Proof:
-    """proof is canonical MessagePack of wire.ledger.ReceiptProof or TxProof: check it offline with crypto.proof."""
+    """An inclusion proof for a transaction or a receipt.
+
+    `proof` is a `wire.ledger.ReceiptProof` or `TxProof` in canonical MessagePack. Check it offline with `crypto.proof`.
+    """
 
     name: Literal["TASK", "RESULT_HASH", "SETTLEMENT", "TX", "RECEIPT"]
     tx_hash: Hex32

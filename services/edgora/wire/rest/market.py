@@ -1,7 +1,7 @@
-"""REST resources of the market: /v1/allocations, /v1/batches and the events (wire.rest has the table).
+"""REST resources of the market: /v1/allocations, /v1/batches and the events. `wire.rest` lists the routes.
 
-A round: what was proposed, what won and why each task got its server. A batch: which receipts are paid together, what
-that costs and what came of it. An event: one fact of the ledger, as the event streams of a node and of a task tell it.
+An allocation shows one round: the proposals, the winner, and why each task got its server. A batch shows which tasks
+are paid together, the gas cost and the outcome. An event is one item in the event stream of a node or of a task.
 """
 
 from dataclasses import dataclass
@@ -25,7 +25,7 @@ __all__ = [
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Alternative:
-    """A pair of one task and one server in a round, and what made it worse than the chosen one."""
+    """A server that did not get the task in a round, and why it was the worse choice."""
 
     server: int
     value: Wei
@@ -34,7 +34,7 @@ class Alternative:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Choice:
-    """Why this server: from the close of the round that assigned the task."""
+    """The server that a round chose for a task, and the best alternatives, as recorded when the round closed."""
 
     task: Hex32
     server: int | None
@@ -56,12 +56,12 @@ class Proposal:
     bound: Wei | None
     solver_ms: int
     reason: ReasonBody | None
-    """Why it was refused."""
+    """Why the proposal was refused."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SkippedRound:
-    """An allocator of the answering node that made no proposal."""
+    """A round in which an allocator of the answering node made no proposal."""
 
     policy: str
     reason: ReasonBody
@@ -69,7 +69,7 @@ class SkippedRound:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Allocation:
-    """One round: what it was about, who proposed, what won and why."""
+    """One allocation round: its input, the proposals, and which plan won and why."""
 
     round: int
     opened_height: int
@@ -80,11 +80,11 @@ class Allocation:
     tasks: int
     servers: int
     instance: dict[str, Any] | None
-    """wire.market.RoundInstance as JSON; in /v1/allocations/{round} only."""
+    """The `wire.market.RoundInstance` as JSON. Only /v1/allocations/{round} includes it."""
     winner: str | None
-    """Policy name; "greedy" is the built-in."""
+    """The name of the winning policy. "greedy" is the built-in one."""
     winner_validator: int | None
-    """Null when the built-in won."""
+    """Null if the built-in policy won."""
     value: Wei | None
     greedy_value: Wei | None
     bound: Wei | None
@@ -92,9 +92,9 @@ class Allocation:
     """Why this plan won; null while the round is open."""
     pairs: list[Pair]
     proposals: list[Proposal]
-    """All that were ordered, those that came too late last."""
+    """All proposals that the ledger ordered. Those that arrived after the close come last."""
     skipped: list[SkippedRound]
-    """Allocators of the answering node that made no proposal, and why; those of others are shown by their nodes."""
+    """The answering node's allocators that made no proposal, and why. Each node reports only its own allocators."""
     choices: list[Choice]
 
 
@@ -116,15 +116,15 @@ class Batch:
     payload_octets: int
     lines: int
     gas: int
-    """What settling it costs by the model of contracts.md 10."""
+    """The gas for settling the batch, as estimated by the model of contracts.md 10."""
     gas_used: int | None
-    """What settling it did cost, by the chain's receipt; known to the node that settled it since its start."""
+    """The gas used according to the chain's receipt. Only the node that settled the batch knows it, until a restart."""
     reason: ReasonBody
-    """What triggered the freezing."""
+    """Why the batch was frozen."""
     tasks: list[Hex32]
-    """Tasks of its lines; of a batch that this node did not see frozen those that were paid."""
+    """The tasks in the batch. If this node did not see the batch freeze, only the paid tasks are listed."""
     paid: Wei | None
-    """By the contract's event; null before."""
+    """The amount paid according to the contract's event. Null until the batch is settled."""
     skipped_ues: list[Hex20]
     skipped_locks: list[Hex32]
     settlement_tx: Hex32 | None
@@ -140,7 +140,10 @@ class BatchPage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Event:
-    """One event of the ledger; `id` is the SSE id. data holds the event's own fields (bytes as hex, wei as decimal)."""
+    """One event of the ledger.
+
+    `id` is the SSE id. `data` holds the event's own fields, with bytes as hex and wei as decimal strings.
+    """
 
     id: int
     height: int

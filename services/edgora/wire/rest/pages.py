@@ -1,7 +1,7 @@
-"""What a page in a browser may ask of a node, whoever sends it there: it reads everything, and writes what a UE writes.
+"""The requests that a web page may send to a node: every read, and the writes that a UE needs.
 
-A UE writes inputs, modules and tasks, takes its deposit out or into another region, and orders play money on a
-development chain. Ledger and contract ask for the UE's signature.
+A UE uploads inputs and modules, submits, cancels and disputes tasks, withdraws or moves its deposit, and uses the
+faucet of a development chain. The ledger and the contract require the UE's signature.
 """
 
 import re
@@ -15,10 +15,10 @@ _WRITTEN = re.compile(
 
 
 def written_by_ues(path: str) -> bool:
-    """path: below /v1."""
+    """Return whether UEs write to `path`, which is relative to /v1."""
     return _WRITTEN.fullmatch(path) is not None
 
 
 def open_to_pages(method: str, path: str) -> bool:
-    """path: below /v1."""
+    """Return whether a web page may send this request. `path` is relative to /v1."""
     return _READ.fullmatch(path) is not None and (method in {"GET", "HEAD"} or written_by_ues(path))

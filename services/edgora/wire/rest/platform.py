@@ -1,8 +1,8 @@
-"""REST resources of the platform and its parties: GET /v1/info, /v1/servers and /v1/accounts (wire.rest has the table).
+"""REST resources of the platform: /v1/info, /v1/servers and /v1/accounts. `wire.rest` lists the routes.
 
-What a client reads before its first offer: by which constants the platform works, who runs its servers, what they ask
-and how they kept their word, and what the ledger knows of an address. Constants and limits are those of genesis and of
-market.md 8; everything else is what the answering node's ledger said at `height`.
+A client reads these before its first offer: the platform's parameters, the servers with their asks and reputations, and
+the state of an account. Parameters and limits come from the genesis document and market.md 8. The other values come
+from the answering node's ledger at `height`.
 """
 
 from dataclasses import dataclass
@@ -35,7 +35,7 @@ __all__ = [
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MarketParams:
-    """wire.market.MarketParams; audit_pay in wei."""
+    """`wire.market.MarketParams` in JSON. `audit_pay` is in wei."""
 
     round_ms: int
     proposal_ms: int
@@ -61,7 +61,7 @@ class MarketParams:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConsensusParams:
-    """wire.genesis.ConsensusParams."""
+    """`wire.genesis.ConsensusParams` in JSON."""
 
     window: int
     block_txs: int
@@ -78,7 +78,7 @@ class ConsensusParams:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Limits:
-    """market.md 8 and ledger.md 16, so that a client need not guess."""
+    """The limits on tasks, transactions and requests (market.md 8 and ledger.md 16)."""
 
     fuel: int
     desired_ms: int
@@ -99,30 +99,33 @@ class Upgrade:
     version: int
     height: int
     server: int | None = None
-    """Whose validator approves it, from this height on. Null: a quorum has, and it holds from this height on."""
+    """The server whose validator approves the version from `height` on.
+
+    Null if a quorum has approved the version. It then takes effect at `height`.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rules:
-    """What this node knows of the versions of the rules (ledger.md 13)."""
+    """The current, upcoming and proposed versions of the rules (ledger.md 13)."""
 
     version: int
-    """That holds for the next block."""
+    """The version that applies to the next block."""
     newest: int
-    """That this node's release knows."""
+    """The newest version that this node's release supports."""
     upcoming: Upgrade | None
     approvals: list[Upgrade]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Validator:
-    """wire.members.Member."""
+    """`wire.members.Member` in JSON."""
 
     server: int
     address: Hex20
     link_key: Hex
     endpoint: str
-    """host:port of its links. Empty: as its peers were told when they started."""
+    """The host:port of the validator's links. If empty, its peers use the address that they were started with."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -132,17 +135,17 @@ class NextValidators:
     epoch: int
     validators: list[Validator]
     first_height: int | None
-    """The epoch's first block. Null: no quorum has approved this set."""
+    """The height of the epoch's first block. Null until a quorum has approved this set."""
     approved_by: list[int]
-    """Servers whose validators have approved this set. Once it is decided, they are not kept."""
+    """The servers whose validators have approved this set. Approvals are discarded once the set is decided."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Membership:
-    """The present validators, and what they decide on the next ones (ledger.md 13)."""
+    """The current validators, and the decided or proposed sets for the next epoch (ledger.md 13)."""
 
     can_change: bool
-    """Whether the rules of this consortium let them change."""
+    """Whether the rules of this consortium allow the validator set to change."""
     validators: list[Validator]
     upcoming: NextValidators | None
     proposed: list[NextValidators]
@@ -150,68 +153,68 @@ class Membership:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Info:
-    """What a client needs before its first offer. Compute deadlines from time_ms, not from your own clock."""
+    """What a client needs before its first offer. Compute deadlines from `time_ms`, not from your own clock."""
 
     version: str
     time_ms: int
-    """This node's clock now."""
+    """The current time by this node's clock."""
     height: int
     header_time_ms: int
-    """Ledger time: header time of `height`."""
+    """Ledger time, which is the header time of block `height`."""
     epoch: int
     server: int
-    """Which server answers."""
+    """The number of the answering server."""
     consortium_id: int
     genesis_id: Hex32
     genesis: Hex
-    """The genesis document, canonical MessagePack; keccak of it is genesis_id."""
+    """The genesis document in canonical MessagePack. Its keccak hash is `genesis_id`."""
     chain_id: int
     market_address: Hex20
     validators: list[Hex20]
     quorum: int
     chain_seen: bool
-    """Whether voucher tasks are admitted now (contracts.md 9)."""
+    """Whether the validators saw the chain recently enough to admit tasks paid by voucher (contracts.md 9)."""
     development: bool
-    """Whether POST /v1/dev/faucet is there."""
+    """Whether POST /v1/dev/faucet is available."""
     params: MarketParams
     consensus: ConsensusParams
     limits: Limits
     rules: Rules | None = None
-    """Null: a release that knows version 1 alone."""
+    """Null if the node's release supports only version 1 of the rules."""
     membership: Membership | None = None
-    """Null: a release whose validators never change."""
+    """Null if the node's release does not support changes of the validator set."""
     chain_lag_s: int = 0
-    """How long a deposit or a lock is on the chain before it counts: until its block is deep enough."""
+    """How long a deposit or a lock must be on the chain until it has enough confirmations to count."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeyDocument:
-    """A server's metadata document. document is its canonical form: keccak of it is the certified meta_hash."""
+    """A server's metadata. `document` is its canonical encoding, whose keccak hash is the certified `meta_hash`."""
 
     document: Hex
     meta_hash: Hex32
     signer: Hex20
     rsa_spki: Hex
-    """RSA public key, SubjectPublicKeyInfo DER: seal inputs to it."""
+    """The RSA public key that inputs are sealed to, as SubjectPublicKeyInfo DER."""
     link_key: Hex
     public_url: str
-    """Where clients reach the server's REST."""
+    """The server's REST address for clients."""
     network_url: str
-    """Where it is reached inside the deployment's own network."""
+    """The server's REST address inside the deployment's own network."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Advert:
     speed: int
-    """fuel per second and slot"""
+    """Fuel per second for each slot."""
     capacity: int
     slots: int
     ask: int
-    """gwei per Mfuel"""
+    """Gwei per Mfuel."""
     uplink: int
-    """octets per second"""
+    """Bytes per second."""
     forward: Wei
-    """wei per KiB forwarded"""
+    """Wei per KiB forwarded."""
     until_ms: int
 
 
@@ -224,7 +227,7 @@ class Reputation:
     failed: int
     disputed: int
     score: float | None
-    """desired_ms / actual_ms; 1 is exactly as desired; null before the first task."""
+    """`desired_ms / actual_ms`, so 1 means exactly as fast as desired. Null before the first task."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -239,14 +242,14 @@ class Server:
     credit: int
     used: int
     tasks: int
-    """Assigned to it now."""
+    """The number of tasks that are assigned to the server now."""
     earned: Wei
-    """Over the settled tasks that this node has seen."""
+    """The server's earnings from the settled tasks that this node has seen."""
     reputation: Reputation
     keys: KeyDocument | None
-    """Null while this node has not obtained a document that fits meta_hash."""
+    """Null until this node has obtained a document that matches `meta_hash`."""
     position_m: list[float] | None
-    """Where it stands, x and y, as it says itself."""
+    """The server's self-reported position: x and y in metres."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -255,7 +258,7 @@ class ServerList:
     height: int
     time_ms: int
     proof: Hex | None = None
-    """Of certified reads: what the certified state says of each server, as wire.state_proof.StateProofs."""
+    """For certified reads, the proofs of all server records, as `wire.state_proof.StateProofs`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -272,7 +275,10 @@ class Voucher:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Account:
-    """What the ledger knows of an address. known false: no deposit, lock or server, a stranger (UNKNOWN_SENDER)."""
+    """The ledger's record of an address.
+
+    `known` is false if the address has no deposit, lock or server. Its transactions then fail with UNKNOWN_SENDER.
+    """
 
     address: Hex20
     known: bool
@@ -280,10 +286,10 @@ class Account:
     spent: Wei
     reserved: Wei
     free: Wei
-    """balance - reserved: the largest maximum price that a next voucher task may have."""
+    """`balance - reserved`. The maximum cost of the next task paid by voucher must not exceed this amount."""
     voucher: Voucher | None
     exit_at_ms: int | None
-    """Null: no exit pending."""
+    """Null if no exit is pending."""
     unfinished: int
     lanes: list[Lane]
     height: int
@@ -292,34 +298,34 @@ class Account:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExitOrder:
-    """A user takes the whole deposit out, and a node sends the transaction (wire.settlement.Exit)."""
+    """A user's order to withdraw the whole deposit (`wire.settlement.Exit`). The node sends the chain transaction."""
 
     __pydantic_config__ = STRICT
     valid_until_s: U40
     signature: Hex65
-    """Of Exit(nonce, valid_until_s) in the market's domain."""
+    """The user's signature over Exit(nonce, valid_until_s) in the market domain."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MoveOrder:
-    """A user takes the whole deposit into another region of the same contract (wire.region.Move)."""
+    """A user's order to move the whole deposit to another region of the same contract (`wire.region.Move`)."""
 
     __pydantic_config__ = STRICT
     region: Hex20
     """Address of the other consortium's contract."""
     valid_until_s: U40
     signature: Hex65
-    """Of Move(nonce, valid_until_s, region) in the market's domain."""
+    """The user's signature over Move(nonce, valid_until_s, region) in the market domain."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Exit:
-    """How an address stands on the chain, by this node's word."""
+    """The deposit and exit status of an address on the chain, as this node reports them."""
 
     address: Hex20
     deposit: Wei
     nonce: int
-    """To be signed in the next exit."""
+    """The nonce to sign in the next exit order."""
     exit_at_s: int | None
-    """From when on the deposit is free, in the chain's time. Null: no exit is under way."""
+    """The chain time from which the deposit can be withdrawn. Null if no exit is pending."""
     chain_time_s: int

@@ -1,4 +1,4 @@
-"""Shapes and values that many REST resources share (wire.rest): hex, wei, envelopes, offers, problems, reasons."""
+"""Types that many REST resources share: hex strings, wei, envelopes, offers, problems and reasons."""
 
 from dataclasses import dataclass
 from typing import Annotated, Any, Literal
@@ -35,13 +35,13 @@ __all__ = [
 
 
 class Shape:
-    """A constraint that pydantic puts into its schema: same words as msgspec.Meta, without importing pydantic here."""
+    """A pydantic constraint that takes the same keywords as `msgspec.Meta`. It avoids importing pydantic here."""
 
     def __init__(self, **limits: object) -> None:
         self.limits = limits
 
     def __get_pydantic_core_schema__(self, source: object, handler: Any) -> dict[str, object]:
-        """Pydantic's hook: the plain type's schema, strict and with these limits."""
+        """Return the schema of the annotated type, in strict mode and with these limits. Pydantic calls this hook."""
         schema: dict[str, object] = dict(handler(source))
         schema.update(self.limits, strict=True)
         return schema
@@ -65,7 +65,7 @@ U32 = Annotated[int, msgspec.Meta(ge=0, le=2**32 - 1), Shape(ge=0, le=2**32 - 1)
 U40 = Annotated[int, msgspec.Meta(ge=0, le=2**40 - 1), Shape(ge=0, le=2**40 - 1)]
 U48 = Annotated[int, msgspec.Meta(ge=0, le=2**48 - 1), Shape(ge=0, le=2**48 - 1)]
 U64 = Annotated[int, msgspec.Meta(ge=0), Shape(ge=0, le=2**63 - 1)]
-"""Counters: 64 bits on the ledger, 63 in JSON, where more would not survive every reader."""
+"""A counter. It has 64 bits on the ledger but only 63 in JSON, because some readers cannot parse larger integers."""
 B64 = Annotated[str, msgspec.Meta(pattern="^[A-Za-z0-9_-]*$"), Shape(pattern="^[A-Za-z0-9_-]*$")]
 """base64url without padding, as JWE demands."""
 
@@ -88,34 +88,37 @@ LedgerLevel = Literal["UNKNOWN", "ADMITTED", "COMMITTED", "CERTIFIED"]
 WaitLevel = Literal["admitted", "committed", "certified"]
 
 STRICT = {"extra": "forbid"}
-"""Requests refuse fields they do not know."""
+"""The pydantic configuration of request bodies: unknown fields are refused."""
 
-# ---- errors and values that many share -------------------------------------------------------------------------------
+# ---- errors and shared values ----------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Problem:
-    """RFC 9457. detail says what was wrong, with which value; fix says what to do."""
+    """An error response (RFC 9457). `detail` says what was wrong, and with which value. `fix` says what to do."""
 
     type: str
     """urn:edgora:problem:<code>"""
     title: str
     status: int
     code: str
-    """One of wire.errors: bad_request, bad_encoding, bad_signature, too_large, not_found, conflict, too_many,
-    rule_refused, unavailable, unknown."""
+    """The `code` of a class in `wire.errors`.
+
+    The codes are bad_request, bad_encoding, bad_signature, forbidden, too_large, not_found, conflict, too_many,
+    rule_refused, unavailable, unknown, broken and internal.
+    """
     detail: str
     field: str | None = None
     """Path of the input at fault, e.g. offer.fuel_limit or query.limit."""
     fix: str | None = None
     rule: str | None = None
-    """Name of the ledger's or the market's code when a receipt refused it."""
+    """The name of the receipt's code, if the ledger or the market refused the transaction."""
     retry_after_s: int | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReasonBody:
-    """A reason as a value and as the sentence that every surface shows."""
+    """A reason: its code, subject and numbers, and the sentence that is shown to users."""
 
     code: str
     subject: str
@@ -152,7 +155,7 @@ class JweEnvelope:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OfferBody:
-    """wire.market.Offer in JSON; same names, same order."""
+    """`wire.market.Offer` in JSON, with the same fields in the same order."""
 
     __pydantic_config__ = STRICT
     ue: Hex20

@@ -1,9 +1,9 @@
-"""REST resources of a task's life: /v1/inputs, /v1/tasks and /v1/modules (wire.rest has the table).
+"""REST resources of a task's life cycle: /v1/inputs, /v1/tasks and /v1/modules. `wire.rest` lists the routes.
 
-In the order of that life: the sealed input goes to its source (InputUpload -> StoredInput), the signed offer onto the
-ledger (TaskSubmission -> TaskAccepted), then whoever asks sees the task, why it is where it is, its sealed result and
-what is provable about it. Bodies of requests are strict; what is signed in them is never the JSON but the canonical
-bytes that their fields make up.
+The UE uploads the sealed input to the source (InputUpload -> StoredInput), then submits the signed offer to the ledger
+(TaskSubmission -> TaskAccepted). After that, anyone can read the task, the reasons for its state, its sealed result and
+its proofs. Request bodies are validated strictly. Signatures cover the canonical encoding of the fields, never the
+JSON.
 """
 
 from dataclasses import dataclass
@@ -47,7 +47,7 @@ __all__ = [
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InputUpload:
-    """Body of PUT /v1/inputs/{digest}; the source checks everything before it signs Stored."""
+    """Body of PUT /v1/inputs/{digest}. The source checks the whole upload before it signs `Stored`."""
 
     __pydantic_config__ = STRICT
     offer: OfferBody
@@ -58,19 +58,25 @@ class InputUpload:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoredInput:
-    """The source's signature over Stored(offerId), ledger domain, given after the ciphertext is on disk."""
+    """The source's acknowledgement that the ciphertext is on its disk.
+
+    `stored` is the source's signature over Stored(offerId) in the ledger domain.
+    """
 
     task: Hex32
     server: int
     stored: Hex65
     keep_until_ms: int
     account: Account | None = None
-    """The UE's, as the server has it now: what the next voucher and transaction build on. Null from release 398c6e2."""
+    """The server's current view of the UE's account, for building the next voucher and transaction.
+
+    Null if the node runs release 398c6e2.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskSubmission:
-    """A signed ledger Tx of kind TASK, taken apart: payload = canonical TaskPayload(offer, stored, voucher)."""
+    """The fields of a signed TASK transaction. Its payload is the canonical TaskPayload(offer, stored, voucher)."""
 
     __pydantic_config__ = STRICT
     offer: OfferBody
@@ -80,13 +86,16 @@ class TaskSubmission:
     seq: U64
     valid_until_height: U64
     signature: Hex65
-    """Of Tx(2, ue, lane, seq, validUntil, payload), ledger domain."""
+    """The UE's signature over Tx(2, ue, lane, seq, validUntil, payload) in the ledger domain."""
     result_key: Hex
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CancelOrder:
-    """A signed ledger Tx of kind CANCEL or DISPUTE, taken apart: payload = canonical Cancel or Dispute(offer id)."""
+    """The fields of a signed CANCEL or DISPUTE transaction.
+
+    Its payload is the canonical Cancel(offer id) or Dispute(offer id).
+    """
 
     __pydantic_config__ = STRICT
     lane: U32
@@ -97,7 +106,7 @@ class CancelOrder:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Result:
-    """What the executor filed. cipher_digest null: a code that has no result to fetch."""
+    """The result that the executor filed. `cipher_digest` is null if the result code leaves nothing to fetch."""
 
     code: str
     result_digest: Hex32
@@ -118,27 +127,30 @@ class Task:
     done_ms: int | None
     reopened: int
     maximum: Wei
-    """fuel limit x price, and the most for being settled where gas costs money: what was reserved."""
+    """The amount reserved for the task: fuel limit x price, plus the largest settlement fee if users pay for gas."""
     amount: Wei
-    """fuel used x price: what it costs, 0 until FINAL and for tasks that end without pay."""
+    """The cost of the task: fuel used x price, plus the auditors' pay if the UE disputed a correct result.
+
+    It is 0 until the task is FINAL, and for tasks that end without pay.
+    """
     settling: Wei = "0"
-    """What it paid for gas, beside the amount. 0 until SETTLED, and where gas is free."""
+    """The task's share of the settlement gas, on top of `amount`. It is 0 until SETTLED, and if gas is free."""
     result: Result | None
     batch: int | None
     reason: ReasonBody | None
-    """Why it ended as it did."""
+    """Why the task ended in this state."""
     why: str
-    """What it waits for now, or how it ended, in one sentence."""
+    """One sentence that says what the task is waiting for, or how it ended."""
     tx_hash: Hex32 | None
     trace_id: str
-    """W3C trace id: the first 16 octets of the task's id."""
+    """The W3C trace id, which is the first 16 bytes of the task's id."""
     height: int
-    """Ledger height that this answer speaks of."""
+    """The ledger height that this response reflects."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskAccepted:
-    """The TASK receipt has code 0. The same bytes again get the same answer."""
+    """The ledger accepted the task with receipt code 0. Sending the same request again gives the same response."""
 
     task: Task
     tx_hash: Hex32
@@ -156,11 +168,11 @@ class TaskPage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Why:
-    """Why the task waits, or ended so. sentence combines reasons, the most telling first."""
+    """Why the task is waiting, or why it ended. `sentence` combines `reasons`, the most informative first."""
 
     task: Hex32
     state: TaskStateName | Literal["UNORDERED"]
-    """UNORDERED: this node has it in hand, the ledger has not ordered it yet."""
+    """UNORDERED means that this node has received the task, but the ledger has not ordered it yet."""
     sentence: str
     reasons: list[ReasonBody]
     choice: Choice | None
@@ -179,31 +191,32 @@ class SealedResult:
     envelope: JweEnvelope
     holders: list[int]
     server: int
-    """From whose store it came."""
+    """The server that supplied this copy of the result."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskProofs:
-    """What is provable now, in the order of the task's life; missing ones are not certified yet.
+    """The proofs that are available for a task, in the order of its life cycle.
 
-    Of TASK, RESULT_HASH and SETTLEMENT each a proof of kind receipt (its rule accepted it) and one of kind tx (what it
-    said), so that nothing a node says beside them need be believed.
+    Each TASK, RESULT_HASH and SETTLEMENT transaction has two proofs: kind "receipt" shows that it was accepted, and
+    kind "tx" shows its content. So a client need not trust the node. Proofs are missing if the transaction is not
+    certified yet, or if this node no longer stores its block.
     """
 
     task: Hex32
     validators: list[Hex20]
-    """Of the last item's epoch, by index."""
+    """The validators of the last proof's epoch, by index."""
     items: list[Proof]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskDelivery:
-    """All that a UE needs of a finished task, in one answer."""
+    """Everything that a UE needs from a finished task, in one response."""
 
     task: Task
     proofs: TaskProofs
     result: SealedResult | None
-    """Only if `proofs` prove that it was filed."""
+    """Null unless `proofs` show that the result was filed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

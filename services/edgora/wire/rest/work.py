@@ -1,4 +1,4 @@
-"""REST resources of work rounds: /v1/work (wire.rest has the table)."""
+"""REST resources of work rounds: /v1/work. `wire.rest` lists the routes."""
 
 from dataclasses import dataclass
 
@@ -9,23 +9,23 @@ __all__ = ["Grant", "GrantsProposal", "Miner", "WorkPage", "WorkRound"]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Miner:
-    """A server in work rounds."""
+    """A server's record in the work rounds."""
 
     server: int
     reputation: float
-    """From 0 to the best one, 1 unless the consortium has chosen another."""
+    """From 0 up to the best reputation, which is 1 unless the consortium has set another `best_ppm`."""
     power: int
-    """Hash power that it has in the newest round."""
+    """The server's hash power in the newest round."""
     limit: int
-    """The most that its reputation allows now."""
+    """The most hash power that the server's current reputation allows."""
     wins: int
     orphans: int
-    """Valid proofs that came after the winner's."""
+    """The number of valid proofs that arrived after the winner's."""
     published: int
-    """Batches that it was the first to be allowed to publish."""
+    """The number of batches for which the server had the first turn to publish."""
     reward: Wei
     reasons: list[ReasonBody]
-    """Its last tasks, which made its reputation; the newest last."""
+    """How the server's latest tasks affected its reputation, newest last."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,7 +36,7 @@ class Grant:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GrantsProposal:
-    """Valid grants for the round. The best score wins."""
+    """A valid proposal of grants for the round. The best score wins."""
 
     validator: int
     policy: str
@@ -52,31 +52,31 @@ class WorkRound:
     opened_height: int
     opened_ms: int
     batch_hash: Hex32
-    """Of the batch with which it opened."""
+    """The hash of the batch that opened the round."""
     previous: Hex32
-    """The proof that won the round before."""
+    """The winning proof of the previous round."""
     target: Hex32
-    """Of a hash power of 1."""
+    """The proof-of-work target for a hash power of 1."""
     grants: list[Grant]
     policy: str
-    """Whose grants these are; "proportional" is the built-in."""
+    """The policy that chose the grants. "proportional" is the built-in one."""
     proposer: int | None
-    """Null where the built-in ones hold."""
+    """The validator that proposed the grants. Null if the built-in grants apply."""
     proposals: list[GrantsProposal]
     winner: int | None
-    """Null while it is open."""
+    """Null while the round is open."""
     nonce: int | None
     proof: Hex32 | None
     took_ms: int | None
     orphans: list[int]
     published: int | None
-    """The batch that the winner published first; null before."""
+    """The batch for which the winner had the first turn to publish. Null until that batch is frozen."""
     reward: Wei | None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WorkPage:
-    """Work rounds, newest first, and all miners. Both are empty in a consortium without such rounds."""
+    """Work rounds, newest first, and all miners. Both lists are empty in a consortium without work rounds."""
 
     miners: list[Miner]
     items: list[WorkRound]
