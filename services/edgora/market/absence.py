@@ -1,8 +1,8 @@
-"""Servers that went away with tasks (market.md 3).
+"""Reassigns the tasks of a server that has become unreachable (market.md 2).
 
-A server has as much time for a task as its slowest module would take, which may be minutes. If f+1 validators hear
-nothing of it, one of them is honest, and its tasks go to others at once. That costs it no credit: it may have lost its
-network alone.
+A server's time for a task is based on its speed with the slowest modules, so the normal timeout may take minutes. If
+f+1 validators report the server as unreachable, at least one of them is honest, and the server's tasks are reopened at
+once. The server loses no credit, because it may only have lost its network connection.
 """
 
 from edgora.market import lifecycle
@@ -14,7 +14,7 @@ from edgora.wire.market import Code
 __all__ = ["REMEMBERED_MS", "movable", "report"]
 
 REMEMBERED_MS = 30_000
-"""How long a report counts."""
+"""A report expires after this time."""
 
 
 def movable(core: Execution, server: int) -> list[Task]:
@@ -25,7 +25,10 @@ def movable(core: Execution, server: int) -> list[Task]:
 
 
 def report(core: Execution, reporter: Server, absent: int, *, dry: bool) -> None:
-    """A validator hears nothing of a server. Raises Refusal."""
+    """Execute ABSENT: record the report, and reopen the tasks of `absent` once f+1 validators have reported it.
+
+    Raises Refusal if no task can be moved or the report is a repeat. With `dry`, only check the report.
+    """
     require(absent != reporter.id and bool(movable(core, absent)), Code.NOTHING_TO_MOVE, absent)
     before = core.state.absences.get(absent) or Absence()
     reports = tuple(

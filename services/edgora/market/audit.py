@@ -1,28 +1,32 @@
-"""Results, and how servers check each other's (market.md 5).
+"""Handles filed results, and the audits in which servers check each other's results (market.md 5).
 
-Nobody can choose who audits whom. The offer's id names a witness, who has committed to a secret number before; that
-number, the offer's id and the hash of the result's block decide. A verdict needs f+1 equal filings, so that one of them
-is by an honest server. From version 2 of the rules on, filings are equal only if the sealed results are, and if both
-servers proved that they ran the task. A result that was filed under version 1 is audited by that.
+No single party can choose the auditors. The offer id selects a witness, which has earlier committed to a secret number.
+That number, the offer id and the hash of the result's block decide whether the task is audited, and by whom. A verdict
+needs f+1 equal filings, so that at least one comes from an honest server.
+
+The cases, where k is the parameter `auditors`:
 
     filed OK, TRAP, ...  in time    -> DONE, waits for the witness's DRAW (not auditable: FINAL at once)
     filed, but done too late        -> LATE
-    filed WALL, BAD_*, UNAVAILABLE  -> OPEN once, without that server, if another pair is ok; else FAILED
-    DRAW, or draw_ms passed         -> FINAL, or k auditors with a time each
+    filed WALL, BAD_*, UNAVAILABLE  -> OPEN once, without that server, if another server can take it; else FAILED
+    DRAW, or draw_ms passed         -> FINAL, or k auditors, each with a deadline
     DISPUTE by the task's UE        -> k auditors, whatever the draw said
-    f+1 agree with the executor     -> FINAL; who filed otherwise is fined
+    f+1 agree with the executor     -> FINAL; auditors that disagree are fined
     f+1 agree against the executor  -> DISPUTED; the executor is fined
     f+1 auditors got no key         -> DISPUTED; the executor loses credit, and is fined since version 2
     all auditors done, no verdict   -> a second draw, then DISPUTED without a fine
-    an auditor left it to others    -> since version 2 it pays what its run would have cost
+    an auditor skipped its run      -> since version 2 it pays what its run would have cost
 
-Since version 2 a missing key counts only after the second draw, because the executor may have been away. A task that
-has no verdict in time is DISPUTED without a fine. `auditors` draws them, `verdicts` counts their filings, and
-`stakes` says what a fine is and who gets it.
+A task that has no verdict in time becomes DISPUTED without a fine. The module `auditors` draws the auditors, `verdicts`
+counts their filings, and `stakes` computes and splits the fines.
 
-From version 2 of the rules on, a result that is not drawn becomes FINAL only when its UE has had the time to open it. A
-UE that disputes a right result pays the auditors, from what is left of the task's reserve. UNAVAILABLE also excludes
-the source, which forwarded no input, and gives its fee to the new executor.
+Version 2 of the rules adds the following. A result that was filed under version 1 is compared as in version 1.
+
+- Two filings are equal only if their sealed results are equal and both servers proved that they ran the task.
+- A missing key counts only after the second draw, because the executor may have been offline.
+- A result that the draw spares becomes FINAL only after its UE has had time to decrypt and dispute it.
+- A UE that disputes a correct result pays the auditors from the rest of the task's reservation.
+- UNAVAILABLE also excludes the source, which did not forward the input. The new executor gets the source's fee.
 """
 
 from msgspec.structs import replace
@@ -41,8 +45,8 @@ from edgora.wire.market import PAID_CODES, Draw, Reason, ResultCode, TaskState
 __all__ = ["dispute", "draw", "file_audit", "file_result", "give_up", "pass_time", "witness_of"]
 
 _BAD = frozenset((ResultCode.BAD_INPUT, ResultCode.BAD_MODULE))
-_OPENING_MS = 2_000
-"""How long a UE has to hear of a result, open it and dispute it, beside a millisecond for each KiB."""
+_DISPUTE_WINDOW_MS = 2_000
+"""The time a UE has to learn of a result, decrypt it and dispute it. Each KiB of the output limit adds 1 ms."""
 
 
 # ---- the executor ----------------------------------------------------------------------------------------------------
@@ -95,7 +99,7 @@ def _paid(core: Execution, task: Task, executor: int) -> None:
     if in_time and auditable(task.offer):
         audit = Audit(witness_of(core, task), core.now_ms + core.params.draw_ms)
     _emit_filed(core, task, executor, audit)
-    if task.accused is not None:  # the first executor called the task bad, the second one could run it
+    if task.accused is not None:  # the first executor blamed the task, but the second one could run it
         lifecycle.count_late(core, task, task.accused, "LATE")
         task = replace(task, accused=None)
     if not in_time:
@@ -109,7 +113,7 @@ def _paid(core: Execution, task: Task, executor: int) -> None:
 
 
 def _unpaid(core: Execution, task: Task, executor: int, code: ResultCode) -> None:
-    """The executor ran out of time, called the task bad, or could not fetch it. Another server may try once."""
+    """Handle an unpaid result code: a timeout, a bad input or module, or a failed fetch. One retry is possible."""
     if code == ResultCode.WALL:
         lifecycle.count_late(core, task, executor, "WALL")
     elif code == ResultCode.UNAVAILABLE:
@@ -120,7 +124,7 @@ def _unpaid(core: Execution, task: Task, executor: int, code: ResultCode) -> Non
         give_up(core, task, Reason("DONE_LATE", task.offer_id.hex(), (executor, late_by)))
         return
     if code == ResultCode.UNAVAILABLE and core.version >= 2 and executor != task.offer.source and not task.reopened:
-        task = replace(task, excluded=(task.offer.source,))  # so it gains nothing by not forwarding an input
+        task = replace(task, excluded=(task.offer.source,))  # a source must gain nothing by withholding an input
     if not task.reopened and lifecycle.another_pair_ok(core, task, executor):
         lifecycle.reopen(core, replace(task, result=None), code.name, accused=code in _BAD)
         return
@@ -144,7 +148,7 @@ def give_up(core: Execution, task: Task, reason: Reason) -> None:
 
 
 def draw(core: Execution, witness: Server, payload: Draw) -> None:
-    """A witness opened its next number: it decides about all results that wait for that."""
+    """Execute DRAW: the witness's revealed number decides which of the results that wait for it are audited."""
     core.state.put_server(replace(witness, tip=payload.preimage))
     waiting = checks.waiting_for(core, witness.id)
     rates = stakes.audit_rates(core, waiting)
@@ -163,11 +167,11 @@ def draw(core: Execution, witness: Server, payload: Draw) -> None:
 
 
 def _spare(core: Execution, task: Task, seed: bytes) -> None:
-    """The draw asks for no audit. Since version 2 the UE can still ask for one, for a while."""
+    """Handle a result that the draw spares. Since rules version 2 it stays DONE until its dispute window ends."""
     result, audit, offer = task.result, task.audit, task.offer
     assert result is not None
     assert audit is not None
-    until_ms = result.filed_ms + min(core.params.batch_ms, _OPENING_MS + offer.output_octets // 1024)
+    until_ms = result.filed_ms + min(core.params.batch_ms, _DISPUTE_WINDOW_MS + offer.output_octets // 1024)
     if core.version < 2 or core.now_ms >= until_ms:
         lifecycle.finalise(core, task)
     else:
@@ -175,7 +179,7 @@ def _spare(core: Execution, task: Task, seed: bytes) -> None:
 
 
 def dispute(core: Execution, task: Task) -> None:
-    """Audit a task because its UE asks for it. If it is audited already, that is enough."""
+    """Execute DISPUTE: start an audit at the UE's request. Does nothing if the task is already under audit."""
     assert task.audit is not None
     if task.audit.number == 0:
         core.state.disputes.put(task.offer_id, DisputeRecord())
@@ -187,7 +191,7 @@ def dispute(core: Execution, task: Task) -> None:
 
 
 def pass_time(core: Execution, task: Task) -> None:
-    """A DONE task is due: somebody missed a draw or an audit, or it is too late for a verdict."""
+    """Handle the timeout of a DONE task: the deadline for a dispute, the verdict, the DRAW or an auditor has passed."""
     audit = task.audit
     assert audit is not None
     if audit.spared:  # nobody disputed it

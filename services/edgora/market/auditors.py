@@ -1,4 +1,4 @@
-"""Who audits a task: the witness that decides whether, and the servers that are drawn (market.md 5)."""
+"""Selects a task's witness, whose DRAW decides whether there is an audit, and its auditors (market.md 5)."""
 
 from msgspec.structs import replace
 
@@ -12,8 +12,8 @@ from edgora.wire.market import ResultCode
 
 __all__ = ["draw_auditors", "number_of", "witness_of"]
 
-_BACK_MS = 60_000
-"""How long a second draw waits for servers that are away, unless `audit_max_ms` is shorter."""
+_COMEBACK_MS = 60_000
+"""The minimum duration of a second draw, and the duration of a draw without auditors. `audit_max_ms` caps it."""
 
 
 def number_of(digest: bytes) -> int:
@@ -21,7 +21,7 @@ def number_of(digest: bytes) -> int:
 
 
 def witness_of(core: Execution, task: Task) -> int | None:
-    """The live server that the offer's id names, neither executor nor source; None if there is none."""
+    """Pick the witness by the hash of the offer id: a live server other than executor and source, or else None."""
     live = core.live()
     if not live:
         return None
@@ -34,8 +34,9 @@ def witness_of(core: Execution, task: Task) -> int | None:
 
 
 def _able(core: Execution, task: Task, audit: Audit, seed: bytes) -> list[Server]:
-    """Who can audit the task, beginning with the server that the seed names. The source comes last."""
-    # Since version 2 only live servers count. Otherwise a server whose predecessors have left is drawn most often.
+    """The servers that can audit the task, starting at the one that `seed` selects. The source comes last."""
+    # Since version 2 the seed selects among live servers only. Among all servers, it would favour a server whose
+    # predecessors in the list have left.
     servers = core.live() if core.version >= 2 else list(core.state.servers.values())
     first = number_of(seed) % max(1, len(servers))
     # Since version 2 auditors without a key may be drawn again.
@@ -54,7 +55,7 @@ def _able(core: Execution, task: Task, audit: Audit, seed: bytes) -> list[Server
 
 
 def draw_auditors(core: Execution, task: Task, number: int, seed: bytes, witness: int | None) -> None:
-    """Have the first servers that can audit the task do it. number: of the draw, 1 or 2."""
+    """Assign the audit to the first eligible servers and reserve their room. `number` is the draw's number, 1 or 2."""
     audit = task.audit
     assert audit is not None
     drawn = []
@@ -63,11 +64,11 @@ def draw_auditors(core: Execution, task: Task, number: int, seed: bytes, witness
         weight = pair_weight(core.as_open(task), seller)
         lasts_ms = audit_time_ms(core, task.offer.fuel_limit, seller.speed)
         if number == 2 and core.version >= 2:
-            lasts_ms = max(lasts_ms, _back_ms(core))
+            lasts_ms = max(lasts_ms, _comeback_ms(core))
         by_ms = core.now_ms + lasts_ms
         drawn.append(Auditor(server.id, number, by_ms, weight))
         core.state.put_server(replace(server, used=server.used + weight))
-    ends = max((a.by_ms for a in drawn), default=core.now_ms + _back_ms(core))
+    ends = max((a.by_ms for a in drawn), default=core.now_ms + _comeback_ms(core))
     core.state.put_task(
         replace(task, audit=replace(audit, number=number, seed=seed, ends_ms=ends, auditors=(*audit.auditors, *drawn)))
     )
@@ -75,6 +76,6 @@ def draw_auditors(core: Execution, task: Task, number: int, seed: bytes, witness
     core.emit(events.AuditDrawn(task.offer_id, number, witness, audited=True, auditors=parts))
 
 
-def _back_ms(core: Execution) -> int:
-    """How long to wait for the executor, which has the input's key, or for servers that could audit."""
-    return core.params.audit_max_ms if core.version < 2 else min(core.params.audit_max_ms, _BACK_MS)
+def _comeback_ms(core: Execution) -> int:
+    """The time to wait for offline servers to come back: the executor, which has the input's key, or auditors."""
+    return core.params.audit_max_ms if core.version < 2 else min(core.params.audit_max_ms, _COMEBACK_MS)

@@ -1,7 +1,7 @@
-"""What each operation must satisfy (market.md 3 and 8, contracts.md 9).
+"""The preconditions of each operation (market.md 3 and 8, contracts.md 9).
 
-A check changes nothing. It raises Refusal for the first rule that is broken; signatures come last, because they cost
-most. A TASK has the most rules: `offer_checks`.
+A check never changes the state. It raises Refusal for the first broken rule. Signatures are verified last, because that
+is the most expensive step. The checks of a TASK are in `offer_checks`.
 """
 
 from typing import NamedTuple
@@ -60,7 +60,7 @@ class ExecutorFiling(NamedTuple):
     done_ms: int
     holders: tuple[int, ...]
     run_key: bytes | None = None
-    """Address of the key that proves its run. Version 1 of the rules asks for none."""
+    """The address of the key that proves the executor's run; None under rules version 1 or for an unpaid code."""
 
 
 class AuditFiling(NamedTuple):
@@ -123,7 +123,7 @@ def advert(core: Execution, sender: bytes, advert: Advert) -> Server:
 
 
 def _find_place(core: Execution, server: Server) -> None:
-    """The validators have a place each among the live servers. Others take the rest as they come."""
+    """Refuse a non-validator that would exceed MAX_SERVERS live servers. Each validator has a reserved place."""
     if core.place_of(server.id) is None and not core.is_live(server):
         others = sum(core.place_of(other.id) is None for other in core.live())
         require(others + core.validators < MAX_SERVERS, Code.SERVERS_FULL, others)
@@ -139,7 +139,7 @@ def waiting_for(core: Execution, server_id: int) -> list[Task]:
 
 
 def result(core: Execution, sender: bytes, filing: ResultHash) -> ExecutorFiling | AuditFiling:
-    """The executor files while the task is ASSIGNED, an auditor while its time runs."""
+    """Check a RESULT_HASH. The executor may file while the task is ASSIGNED, an auditor until its own deadline."""
     server = sender_server(core, sender)
     task = core.state.tasks.get(filing.offer_id)
     if task is None:
@@ -168,14 +168,17 @@ def _executor_filing(core: Execution, server: Server, task: Task, filing: Result
 
 
 def _run_key(core: Execution, server: Server, filing: ResultHash) -> bytes | None:
-    """With which key this server proves that it ran the task; None if it does not."""
+    """Recover the address of the key with which the server proves its run; None unless there is exactly one proof."""
     signed = Computed(filing.offer_id, server.id).digest(core.ledger_domain)
     proofs = [recover(signed, part.signature) for part in filing.held if part.server == server.id]
     return proofs[0] if len(proofs) == 1 and proofs[0] != NOBODY else None
 
 
 def _held(core: Execution, executor: Server, filing: ResultHash, cipher_digest: bytes) -> dict[int, int]:
-    """When each other server had the result, by those whose Held is valid. Only the first Held of a server counts."""
+    """Map each other server with a valid Held signature to the time at which it received the result.
+
+    Only the first Held of each server counts.
+    """
     seen: dict[int, int] = {}
     tried = {executor.id}
     for part in filing.held:
@@ -205,7 +208,7 @@ def _audit_filing(core: Execution, server: Server, task: Task, filing: ResultHas
 
 
 def audit_time_ms(core: Execution, fuel: int, speed: int) -> int:
-    """How long an auditor of this speed has."""
+    """The time that an auditor of this speed gets for a task of `fuel`."""
     return min(4 * run_ms(fuel, speed) + 5_000, core.params.audit_max_ms)
 
 
@@ -213,7 +216,10 @@ def audit_time_ms(core: Execution, fuel: int, speed: int) -> int:
 
 
 def draw(core: Execution, sender: bytes, payload: Draw, height: int) -> Server:
-    """The preimage must open the sender's tip. It counts even if no result waits, because everybody knows it now."""
+    """Check a DRAW: the preimage must hash to the sender's tip.
+
+    A DRAW is accepted even if no result waits for it, because its number is now public and must not be used later.
+    """
     server = sender_server(core, sender)
     if server.tip is None or keccak(payload.preimage) != server.tip:
         raise Refusal(Code.BAD_PREIMAGE)
@@ -236,7 +242,7 @@ def dispute(core: Execution, sender: bytes, payload: Dispute) -> Task:
 
 
 def _unpaid(core: Execution, task: Task) -> bool:
-    """Whether auditors found a disputed result right, and got less than the price of their runs."""
+    """Whether auditors upheld a disputed result and got less than the price of their runs."""
     if task.state not in {TaskState.FINAL, TaskState.CERTIFIED, TaskState.SETTLED} or task.result is None:
         return False
     pays = core.state.disputes[task.offer_id].pays
@@ -252,7 +258,7 @@ def _own_task(core: Execution, sender: bytes, offer_id: bytes) -> Task:
 
 
 def settlement(core: Execution, sender: bytes, payload: SettlementPayload) -> None:
-    """Names the frozen batch. It is certified once in each epoch of the contract."""
+    """Check a SETTLEMENT: it must name the frozen batch, which is certified at most once per epoch of the contract."""
     sender_validator(core, sender)
     batch = core.state.batch
     if batch is None:

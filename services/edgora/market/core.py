@@ -1,7 +1,7 @@
-"""The state of the market, the block that is being executed, and what happened in it so far.
+"""The execution context of the market: its state, the current block, and the events of that block so far.
 
-Time is the header time of the block, `now_ms`, and nothing else. The modules beside this one are functions that take an
-`Execution`, which they call `core`; `machine` calls them in their order.
+The only clock is `now_ms`, the time in the block's header. The other modules of this package consist of functions that
+take an `Execution`, which they call `core`. `machine` calls these functions in the right order.
 """
 
 import msgspec
@@ -20,9 +20,9 @@ from edgora.wire.work import WorkParams
 __all__ = ["BAN_MS", "FORGIVE_MS", "U48_MAX", "Core", "Execution", "ServerKey", "check_params", "check_work"]
 
 FORGIVE_MS = 600_000
-"""A server's credit is back at credit0 this long after its last fault."""
+"""A reduced credit is restored to `credit0` this long after it was last halved."""
 BAN_MS = 600_000
-"""How long a server gets no task from a source that it could not fetch from."""
+"""For this long, a server gets no tasks from a source from which it failed to fetch an input."""
 U48_MAX = 2**48 - 1
 ServerKey = GenesisServer  # released name
 
@@ -51,7 +51,7 @@ def check_params(params: MarketParams, validators: int) -> None:
 
 
 def check_work(params: WorkParams) -> None:
-    """Raises ValueError for parameters with which no work round could end."""
+    """Raises ValueError for work round parameters that are out of range."""
     rules = (
         (1 <= params.least <= params.mean <= params.greatest, "1 <= least <= mean <= greatest does not hold"),
         (100 <= params.pace_ms <= 86_400_000, f"pace_ms {params.pace_ms} is not within 100..86,400,000"),
@@ -65,13 +65,13 @@ def check_work(params: WorkParams) -> None:
 
 
 class Execution:
-    """What every operation of the market works on."""
+    """The state, parameters and current block that every market operation works on."""
 
     def __init__(self, genesis: Genesis, ledger_domain: Domain | None = None) -> None:
-        """The market of this genesis; ledger_domain is for simulations that sign in another one."""
+        """Create the genesis state. Simulations that sign in another EIP-712 domain pass it as `ledger_domain`."""
         self.params = genesis.market
         self.founders = len(genesis.validators)
-        """How many validators the genesis document names."""
+        """The number of validators in the genesis document."""
         check_params(self.params, self.founders)
         self.ledger_domain = ledger_domain or genesis.ledger_domain()
         self.market_domain = genesis.market_domain()
@@ -83,18 +83,18 @@ class Execution:
         self.genesis_id = genesis.id
         self.deployer = bytes(genesis.deployer)
         self.min_stake = genesis.min_stake_gwei * 10**9
-        """Wei that every server has placed at least."""
+        """The minimum stake of a server, in wei."""
         self.state = State(self.due_ms)
         self.count_validators()
         self.now_ms = 0
         self.height = 0
         self.block_hash = bytes(32)
         self.version = genesis.version
-        """Of the rules that hold for this block (`wire.versions`)."""
+        """The version of the rules that apply to the current block (`wire.versions`)."""
         self.events: list[msgspec.Struct] = []
         for server in genesis.servers:
             self.state.put_server(Server(server.id, server.signer, server.meta_hash, credit=self.params.credit0))
-        self.state.drain()  # the first block's writes come on top of this
+        self.state.drain()  # the genesis state is not part of the first block's writes
 
     @property
     def works(self) -> bool:
@@ -111,38 +111,38 @@ class Execution:
         return None if number is None else self.state.servers[number]
 
     def validator_of(self, address: bytes) -> Server | None:
-        """The server of this address if it is a validator."""
+        """The server that signs with this address; None unless that server is a validator."""
         server = self.server_of(address)
         return server if server is not None and self.place_of(server.id) is not None else None
 
     def place_of(self, server: int) -> int | None:
-        """A server's index among the validators; None if it is none. Founders have the index that is their number."""
+        """A server's validator index; None if it is not a validator. In the genesis set, the index is the server id."""
         chosen, known = self.state.electorate, self.state.servers.get(server)
         if chosen is None:
             return server if server < self.founders else None
         return chosen.addresses.index(known.signer) if known and known.signer in chosen.addresses else None
 
     def elect(self, addresses: tuple[bytes, ...]) -> None:
-        """From this block on these are the validators."""
+        """Make `addresses` the validator set, starting with the current block."""
         if self.state.electorate is None or self.state.electorate.addresses != addresses:
             self.state.electorate = Electorate(addresses)
             self.count_validators()
 
     def count_validators(self) -> None:
-        """Find out how many there are, and so how many make a quorum."""
+        """Recompute the number of validators, the tolerated number of faulty ones `f`, and the quorum size `q`."""
         chosen = self.state.electorate
         self.validators = self.founders if chosen is None else len(chosen.addresses)
         self.f, self.q = faulty(self.validators), quorum(self.validators)
 
     def is_live(self, server: Server) -> bool:
-        """Whether it may get new work."""
+        """Whether the server may get new work."""
         return server.is_live(self.now_ms)
 
     def live(self) -> list[Server]:
-        """By id."""
+        """The live servers, sorted by id."""
         return [server for server in self.state.servers.values() if self.is_live(server)]
 
-    # ---- as a round sees them
+    # ---- servers and tasks as the input of a round
 
     def as_seller(self, server: Server) -> LiveServer:
         advert = server.advert
@@ -181,7 +181,7 @@ class Execution:
     # ---- time
 
     def least_ms(self, fuel: int, input_octets: int, output_octets: int, source: int) -> int:
-        """How fast the fastest known server could finish such a task; 0 if none is known."""
+        """The shortest time in which any server with an advert could finish such a task; 0 if there is no advert."""
         origin = self.state.servers.get(source)
         forward = transfer_ms(input_octets, origin.advert.uplink) if origin is not None and origin.advert else 0
         return min(
@@ -194,16 +194,16 @@ class Execution:
         )
 
     def end_ms(self, deadline_ms: int) -> int:
-        """The latest moment at which a task of this deadline can become payable."""
+        """The latest time at which a task with this deadline can become payable."""
         return self.resolved_ms(deadline_ms) + self.params.batch_ms
 
     def resolved_ms(self, deadline_ms: int) -> int:
-        """By then every task of this deadline is FINAL or has ended without pay."""
+        """The time by which every task with this deadline is FINAL or has ended without pay."""
         p = self.params
         return deadline_ms + p.file_ms + 2 * (p.draw_ms + p.audit_max_ms)
 
     def due_ms(self, task: Task) -> int | None:
-        """When time alone moves this task on; None if it does not."""
+        """The time of the task's next timeout; None if its state has no timeout."""
         offer = task.offer
         if task.state == TaskState.OPEN:
             least = self.least_ms(offer.fuel_limit, offer.input_octets, offer.output_octets, offer.source)
@@ -221,13 +221,13 @@ class Execution:
         return None
 
     def chain_seen_ms(self) -> int:
-        """When a quorum had last looked at the chain; 0 if it never did."""
+        """The latest time since which a quorum of validators has reported a chain head; 0 if no quorum ever has."""
         heads = self.state.heads
         filed = sorted((heads[i].filed_ms for i in heads.ordered() if self.place_of(i) is not None), reverse=True)
         return filed[self.q - 1] if len(filed) >= self.q else 0
 
     def chain_seen(self) -> bool:
-        """Whether a quorum has looked at the chain lately. Without that no payment by voucher is taken."""
+        """Whether a quorum has reported a chain head recently. If not, offers paid by voucher are refused."""
         seen = self.chain_seen_ms()
         return seen > 0 and self.now_ms - seen <= self.params.margin_ms // 2
 

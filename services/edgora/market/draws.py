@@ -1,8 +1,7 @@
-"""The secret numbers with which a server decides about audits (market.md 5).
+"""The hash chain of secret numbers with which a witness decides on audits (market.md 5).
 
-They form a chain, in which each number is the hash of the next. An ADVERT commits to the first one, the tip. Each DRAW
-opens the number whose hash is the tip, and that becomes the new tip. Only who knows the seed, the last number, can do
-that.
+Each number is the hash of the next. An ADVERT commits to the first number, the tip. Each DRAW reveals the preimage of
+the tip, which becomes the new tip. Only the server that knows the seed, the last number, can compute these preimages.
 """
 
 from edgora.wire.hashing import keccak
@@ -11,7 +10,7 @@ from edgora.wire.units import Digest
 __all__ = ["LENGTH", "AuditChain"]
 
 LENGTH = 2**16
-"""N: draws until the chain must be renewed."""
+"""The number of draws after which a server needs a new hash chain."""
 
 
 class AuditChain:
@@ -26,14 +25,14 @@ class AuditChain:
 
     @property
     def first_tip(self) -> Digest:
-        """What the ADVERT commits."""
+        """The tip that the server's ADVERT commits to."""
         return self._links[-1]
 
     def preimage(self, tip: bytes) -> Digest | None:
-        """The number whose hash is the tip; None if there is none left, or the tip is of another chain."""
+        """The number whose hash is `tip`; None if the hash chain is used up or does not contain `tip`."""
         left = self.left(tip)
         return self._links[left - 1] if left else None
 
     def left(self, tip: bytes) -> int:
-        """How many draws are left from this tip on; 0 if it is of another chain."""
+        """The number of draws left after `tip`; 0 if the hash chain does not contain `tip`."""
         return self._left.get(tip, 0)

@@ -1,6 +1,6 @@
-"""What a server has to do now, and what others may ask of it, read off the state (market.md 5 and 6).
+"""Derives from the state what a server has to do now, and what other servers may ask of it (market.md 5 and 6).
 
-Nothing is remembered, so a node that restarts has the same duties as before.
+These functions keep no state of their own, so a node has the same duties after a restart as before.
 """
 
 from bisect import bisect_left
@@ -30,20 +30,20 @@ __all__ = [
 ]
 
 IDLE_MS = 600_000
-"""How long after the last task validators go on telling that they see the chain."""
+"""Validators keep reporting chain heads for this long after the last new task."""
 
 
 class RunDuty(NamedTuple):
-    """A task assigned to this server, nothing filed yet."""
+    """A task that is assigned to this server and has no result yet."""
 
     offer_id: bytes
     offer: Offer
     assigned_ms: int
     expected_ms: int
     file_by_ms: int
-    """Afterwards the server counts as late."""
+    """The filing deadline. After it the server counts as late."""
     withheld: bool = False
-    """The source did not forward the input to the first executor, so the UE may bring it."""
+    """Whether the source failed to forward the input to the first executor. If so, the UE may upload it directly."""
 
 
 class AuditDuty(NamedTuple):
@@ -54,16 +54,16 @@ class AuditDuty(NamedTuple):
     executor: int
     by_ms: int
     proven: bool
-    """Whether the executor proved its run. Then auditors have to, too."""
+    """Whether the executor proved its run. If so, the auditors must prove theirs."""
 
 
 class SettlementDuty(NamedTuple):
     batch: BatchView
     payload: SettlementPayload
     certify: bool
-    """True: file a SETTLEMENT. False: it is certified, so settle it on the chain."""
+    """True if the batch needs a SETTLEMENT on the ledger. False if it is certified and must be sent to the chain."""
     first: int
-    """The validator that should do it. If it does not, the next one follows."""
+    """The index of the validator that has the first turn. If that one does not act, the next one takes over."""
 
 
 # ---- executors, sources, auditors ------------------------------------------------------------------------------------
@@ -88,7 +88,7 @@ def runs_owed(market: Market, server: int) -> list[RunDuty]:
 
 
 def forwards_owed(market: Market, server: int) -> list[tuple[bytes, int]]:
-    """(offer id, executor) of tasks whose input this server has and another one runs."""
+    """Return (offer id, executor) for each task of which this server is the source and another one is the executor."""
     return [
         (task.offer_id, task.executor)
         for task in market.tasks(TaskState.ASSIGNED)
@@ -109,7 +109,7 @@ def audits_owed(market: Market, server: int) -> list[AuditDuty]:
 
 
 def reseals_owed(market: Market, server: int) -> list[tuple[bytes, int]]:
-    """(offer id, auditor) to whom this executor must give the input's key."""
+    """Return (offer id, auditor) for each open audit for which this server, the executor, must seal the input's key."""
     return [
         (task.offer_id, auditor.server)
         for task in market.tasks(TaskState.DONE)
@@ -128,7 +128,7 @@ def draw_due(market: Market, server: int) -> list[Task]:
     ]
 
 
-# ---- who may have what -----------------------------------------------------------------------------------------------
+# ---- access rules ----------------------------------------------------------------------------------------------------
 
 
 def may_fetch_input(market: Market, offer_id: bytes, server: int) -> bool:
@@ -143,13 +143,13 @@ def may_fetch_input(market: Market, offer_id: bytes, server: int) -> bool:
 
 
 def may_hold_result(market: Market, offer_id: bytes, executor: int) -> bool:
-    """Whether this server may ask others to keep a result of the task."""
+    """Whether `executor` may ask other servers to keep a result of the task."""
     task = market.task(offer_id)
     return task is not None and task.state == TaskState.ASSIGNED and task.executor == executor
 
 
 def may_serve_result(market: Market, offer_id: bytes) -> bool:
-    """Whether a stored result may be handed out. A result that is not paid for may not."""
+    """Whether a stored result may be served: its code must be a paid one, and the task neither LATE nor DISPUTED."""
     task = market.task(offer_id)
     if task is None or task.result is None or task.code not in PAID_CODES:
         return False
@@ -168,10 +168,10 @@ def advert_due(market: Market, server: int, now_ms: int, lead_ms: int) -> bool:
 
 
 def head_due(market: Market, server: int, now_ms: int, *, posted_ms: int = 0) -> bool:
-    """Whether this validator should tell now that it sees the chain. posted_ms: when its node last got a new task.
+    """Whether this validator should report a chain head now. `posted_ms` is when its node last received a new task.
 
-    It does so regularly while something is under way, and also if another validator did lately. So one new task after
-    an idle time makes all of them look.
+    A validator reports regularly while the market is busy. It also reports if another validator's report is much newer
+    than its own. One new task after an idle period therefore makes all validators report.
     """
     heads = market.heads()
     own = heads[server].filed_ms if server in heads else 0
@@ -200,9 +200,9 @@ def settlement_duty(market: Market) -> SettlementDuty | None:
 
 
 def _first(market: Market, batch_id: int) -> int:
-    """Index of the validator that should publish a batch first.
+    """The index of the validator that has the first turn to publish a batch.
 
-    That is who won a work round for it, or who is paid for settling it, or else the one that its number names.
+    This is the winner of the work round, or else the server that is paid for settling, or else `batch_id` mod n.
     """
     state, place_of = market.core.state, market.core.place_of
     if state.publisher is not None and state.publisher.batch == batch_id:

@@ -1,10 +1,11 @@
-"""How facts of the chain enter the state: once a quorum of validators has attested them (contracts.md 9).
+"""Applies facts from the chain to the state, once a quorum of validators has attested them (contracts.md 9).
 
-A fact has a place on the chain: block hash, transaction index, log index. It takes effect there at most once. A
-validator that attests two things for one place is refused, and an event tells of it.
+A fact is identified by its place on the chain: block hash, transaction index and log index. At most one fact takes
+effect per place. If a validator attests two different facts for one place, the second is refused and a `FactConflict`
+event is emitted.
 
-Liars may change the order in which facts take effect. So a payment may come before its deposit; the account then has a
-shortfall. `Head` is no fact to agree on: each validator's newest one is kept.
+Byzantine validators can change the order in which facts take effect. A payment may thus come before its deposit, which
+leaves the account with a shortfall. A `Head` needs no quorum: the state keeps each validator's newest one.
 """
 
 from msgspec.structs import replace
@@ -42,7 +43,7 @@ from edgora.wire.units import Digest
 __all__ = ["MAX_PENDING", "attest", "check_attestation", "place_of"]
 
 MAX_PENDING = 256
-"""Of one validator, that wait for a quorum. Then its oldest goes."""
+"""The most attestations of one validator that may wait for a quorum. Beyond that, its oldest one is dropped."""
 
 
 def place_of(fact: ChainFact) -> Digest:
@@ -54,7 +55,7 @@ def _content(fact: ChainFact) -> Digest:
 
 
 def check_attestation(core: Execution, server: Server, fact: ChainFact) -> None:
-    """Raises Refusal if this validator has said the same before, or something else."""
+    """Raises Refusal if the attestation repeats or contradicts the validator's own, or contradicts the applied fact."""
     if isinstance(fact.fact, Head):
         return
     record = core.state.facts.get(place_of(fact)) or FactRecord()
@@ -161,7 +162,7 @@ def _refund(core: Execution, fact: OfferRefunded) -> None:
 
 
 def _register(core: Execution, fact: ServerRegistered) -> None:
-    """A server of the genesis must register with the signer that it has there."""
+    """Add or update a server that registered on the chain. A known server must register with its known signer."""
     server = core.state.servers.get(fact.id)
     if server is None:
         if (core.version < 2 and fact.id >= MAX_SERVERS) or fact.signer in core.state.signers:

@@ -1,7 +1,8 @@
-"""Who pays for settling, and who gets it, where gas costs money (market.md 6).
+"""Charges UEs for the gas of settlement, in a consortium that has a gas price (market.md 6).
 
-The tasks of a batch share its gas equally. It goes to the validator whose turn it is to settle: as a line of the batch,
-like what auditors get, so the contract knows nothing of it. Where gas is free, nothing here does anything.
+The tasks of a batch share its gas equally. The money goes to the winner of the work round, or else to the validator
+whose turn it is to settle. It is paid through ordinary lines of the batch, like auditors' pay, so the contract needs no
+rule for it. Where gas is free, nothing is charged.
 """
 
 from collections.abc import Sequence
@@ -18,9 +19,9 @@ from edgora.wire.units import Wei, amount
 __all__ = ["charge", "check_offer", "payee", "priced", "reserve", "share", "worthwhile"]
 
 _LINKS = 1
-"""Headers that a certificate usually needs beside the first one."""
-_SMALL = 10
-"""Settling is worthwhile once it costs at most a tenth of what the tasks pay."""
+"""The number of extra block headers that a certificate usually needs."""
+_MIN_PAY_PER_GAS_COST = 10
+"""Settling is worthwhile once the tasks pay at least this many times the cost of the gas."""
 
 
 def priced(core: Execution) -> bool:
@@ -28,12 +29,12 @@ def priced(core: Execution) -> bool:
 
 
 def reserve(core: Execution, offer: Offer) -> Wei:
-    """The most that a task can take from its UE: all of its fuel, and being settled alone."""
+    """The most that a task can cost its UE: its whole fuel limit, plus the gas of a batch that holds only this task."""
     return Wei(maximum(offer) + most_share(core.params, core.founders))
 
 
 def check_offer(core: Execution, offer: Offer) -> None:
-    """Raises Refusal for a task that is not worth its settling."""
+    """Where gas has a price, raise Refusal for an offer that is paid by lock or is not worth its gas."""
     if not priced(core):
         return
     require(not by_lock(offer), Code.LOCK_UNPRICED)
@@ -44,7 +45,10 @@ def check_offer(core: Execution, offer: Offer) -> None:
 
 
 def payee(core: Execution, batch_id: int) -> int:
-    """The server that settles this batch and is paid for it: the next validator in turn that is live."""
+    """The server that is paid for settling this batch: the first live validator, counting from `batch_id` mod n.
+
+    If no validator is live, the first one in that order is paid.
+    """
     by_place = {core.place_of(server.id): server for server in core.state.servers.values()}
     turns = [(batch_id + step) % core.validators for step in range(core.validators)]
     known = [by_place[place] for place in turns if place in by_place]
@@ -52,9 +56,9 @@ def payee(core: Execution, batch_id: int) -> int:
 
 
 def charge(core: Execution, payload: Payload, tasks: Sequence[int], server: int) -> tuple[Payload, Settling]:
-    """Add to each UE's section what it pays this server for settling.
+    """Append a line to each UE's section that pays `server` the UE's share of the gas.
 
-    tasks: how many each section pays for. server: must be in the payload's table.
+    `tasks` gives the number of tasks in each section. `server` must be in the payload's server table.
     """
     count = sum(tasks)
     whole = payload_gas(payload, core.validators, links=_LINKS) + GAS_LINE * len(tasks)
@@ -68,11 +72,11 @@ def charge(core: Execution, payload: Payload, tasks: Sequence[int], server: int)
 
 
 def share(core: Execution) -> Wei:
-    """What each task of the frozen batch pays for being settled."""
+    """The wei that each task of the frozen batch pays for gas."""
     settling = core.state.settling
     return Wei(0) if settling is None else amount(settling.gas, core.params.gas_price)
 
 
 def worthwhile(core: Execution, settling: Settling, pay: Sequence[int]) -> bool:
-    """Whether settling costs little, beside what these tasks pay for computing."""
-    return _SMALL * len(pay) * amount(settling.gas, core.params.gas_price) <= sum(pay)
+    """Whether the gas of a batch costs at most a tenth of what its tasks pay. `pay` has the wei of each task."""
+    return _MIN_PAY_PER_GAS_COST * len(pay) * amount(settling.gas, core.params.gas_price) <= sum(pay)

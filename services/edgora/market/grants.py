@@ -1,11 +1,11 @@
-"""Who gets how much hash power in the next work round (market.md 11).
+"""Divides hash power among the miners of the next work round (market.md 11).
 
     cap_m = least + (greatest - least) min(Y_m / Y*, 1)          least <= p_m <= cap_m,  sum p_m <= mean x servers
     score = sum p_m Y_m
 
-All servers would publish the same batch, but not all are equally trusted with it. So the score is the expected
-reputation of the winner. Any validator may propose grants, and those of the highest score count. The built-in ones, in
-proportion to reputation, count as the first proposal.
+All servers would publish the same batch, but they are not equally trusted with it. The score therefore measures the
+expected reputation of the winner. Any validator may propose grants, and the proposal with the highest score wins. The
+built-in grants, which are proportional to reputation, count as the first proposal.
 """
 
 from collections.abc import Sequence
@@ -25,7 +25,7 @@ BUILT_IN = "proportional"
 
 
 class ChosenGrants(NamedTuple):
-    """The grants of a round, and whose they are. The built-in ones have no proposer."""
+    """The grants of a round and their origin. For the built-in grants, `proposer` is None."""
 
     proposer: int | None
     policy: str
@@ -34,7 +34,7 @@ class ChosenGrants(NamedTuple):
 
 
 def trusted(core: Execution) -> tuple[Trust, ...]:
-    """The servers that may mine, with their reputation: validators that stay."""
+    """The servers that may mine, each with its reputation. These are the validators that are not leaving."""
     servers = (server for server in core.state.servers.values() if not server.leaving)
     return tuple((s.id, trust_ppm(miner_of(core, s.id))) for s in servers if core.place_of(s.id) is not None)
 
@@ -53,14 +53,14 @@ def score(grants: Sequence[Grant], miners: Sequence[Trust]) -> int:
 
 
 def built_in(params: WorkParams, miners: Sequence[Trust]) -> tuple[Grant, ...]:
-    """The least for everybody, and the rest in proportion to reputation, up to the limits."""
+    """Give each miner `params.least`, and share the rest of the budget by reputation, up to each miner's limit."""
     spare = budget(params, len(miners)) - params.least * len(miners)
     total = sum(trust for _, trust in miners) or 1
     return tuple((server, min(params.least + spare * trust // total, limit(params, trust))) for server, trust in miners)
 
 
 def check(params: WorkParams, miners: Sequence[Trust], proposal: GrantsPayload) -> int:
-    """The score of grants. Raises Refusal for the first rule that they break."""
+    """Return the score of the proposed grants. Raises Refusal for the first rule that they break."""
     octets = len(proposal.policy.encode())
     require(1 <= octets <= MAX_POLICY_OCTETS, Code.POLICY_NAME, octets)
     named = [server for server, _ in proposal.grants]
@@ -74,7 +74,7 @@ def check(params: WorkParams, miners: Sequence[Trust], proposal: GrantsPayload) 
 
 
 def propose(core: Execution, server: int, proposal: GrantsPayload, *, dry: bool) -> None:
-    """Take a validator's grants for the round after the newest one."""
+    """Execute GRANTS: store a validator's proposal for the next work round. With `dry`, only check it."""
     params, round_ = core.work, core.state.work_round
     if params is None or round_ is None:
         raise Refusal(Code.NO_WORK_ROUND)
@@ -88,7 +88,7 @@ def propose(core: Execution, server: int, proposal: GrantsPayload, *, dry: bool)
 
 
 def choose(core: Execution, params: WorkParams, miners: Sequence[Trust]) -> ChosenGrants:
-    """The grants of the round that opens, for those who may mine in it. All proposals are used up."""
+    """Pick the best grants for the round that opens now, restricted to `miners`. Deletes all stored proposals."""
     last = core.state.work_round
     known = miners if last is None else last.trusted
     own = built_in(params, known)
@@ -104,7 +104,7 @@ def choose(core: Execution, params: WorkParams, miners: Sequence[Trust]) -> Chos
     grants = tuple(grant for grant in best.grants if grant[0] in present)
     if grants:
         return best._replace(grants=grants)
-    own = built_in(params, miners)  # all whom the last round trusted have left, and without a grant no round would end
+    own = built_in(params, miners)  # all earlier miners have left, and a round without grants would never end
     return ChosenGrants(None, BUILT_IN, own, score(own, miners))
 
 

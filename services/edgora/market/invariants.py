@@ -1,8 +1,8 @@
-"""What must hold after every block: J1 to J8 of market.md 10.
+"""Checks the invariants J1 to J8 of market.md 10, which must hold after every block.
 
-`check` looks at the state alone. `Watch` also knows the blocks before: how tasks moved, who changed an account, what
-rounds were worth, where money went. Both return sentences about what is wrong. They use no formula of the market
-itself.
+`check` looks at one state. `Watch` also compares with earlier blocks: task transitions, account changes, the values of
+rounds, and payments. Both return one sentence per violation. They use none of the market's own formulas (see
+`restated`).
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -44,7 +44,7 @@ _PAID_PATH = frozenset((S.FINAL, S.CERTIFIED, S.SETTLED))
 
 
 def _reachable(start: TaskState) -> frozenset[TaskState]:
-    """All states in which a task may be after one block."""
+    """All states that a task can reach from `start`. One block may make any number of transitions."""
     seen, todo = {start}, [start]
     while todo:
         for state in _NEXT[todo.pop()] - seen:
@@ -68,7 +68,7 @@ def _name(task: Task) -> str:
 
 
 def check(market: Market) -> list[str]:
-    """What is wrong with this state."""
+    """Return the violations in the current state."""
     tasks = list(market.tasks())
     servers = {server.id: server for server in market.servers()}
     found = [*_rooms(tasks, servers), *_reserved(market, tasks), *_queue(market, tasks)]
@@ -78,7 +78,7 @@ def check(market: Market) -> list[str]:
 
 
 def _rooms(tasks: Sequence[Task], servers: Mapping[int, Server]) -> Iterator[str]:
-    """J2: a server's used room is what its tasks and audits weigh."""
+    """J2: a server's used room equals the total weight of its tasks and audits."""
     used = dict.fromkeys(servers, 0)
     for task in tasks:
         if task.state == S.ASSIGNED and task.executor is not None:
@@ -92,7 +92,7 @@ def _rooms(tasks: Sequence[Task], servers: Mapping[int, Server]) -> Iterator[str
 
 
 def _reserved(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
-    """J3: an account reserves what its unfinished tasks may cost."""
+    """J3: an account reserves exactly the maximum cost of its unfinished tasks."""
     reserved: dict[bytes, int] = {}
     count: dict[bytes, int] = {}
     for task in tasks:
@@ -108,7 +108,7 @@ def _reserved(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
 
 
 def _task(market: Market, task: Task) -> Iterator[str]:
-    """J1, J6: a state fits its fields and its time."""
+    """J1, J6: a task's state is consistent with its fields and with the current time."""
     p, f, now = market.params, faulty(market.core.validators), market.now_ms
     deadline = task.offer.deadline_ms
     if task.state in {S.OPEN, S.ASSIGNED} and task.result is not None:
@@ -175,7 +175,7 @@ def _queue(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
 
 
 def _settler(market: Market, data: bytes, tasks: int) -> Iterator[str]:
-    """J4: users pay whoever settles a batch for its gas, unless each pays the most already."""
+    """J4: users pay the settling server for the batch's gas, up to the cap per task."""
     payload = decode_payload(data, 2**16)
     paid = sum(section.lines[-1].fuel * section.lines[-1].price * 1000 for section in payload.sections)
     due = payload_gas(payload, market.core.validators) * market.params.gas_price * 1000
@@ -187,7 +187,7 @@ def _settler(market: Market, data: bytes, tasks: int) -> Iterator[str]:
 
 
 class Watch:
-    """Follows one market from block to block."""
+    """Checks one market block by block, including the invariants that span several blocks."""
 
     def __init__(self, market: Market) -> None:
         self._market = market
@@ -196,7 +196,7 @@ class Watch:
         self._paid: dict[bytes, int] = {
             t.offer_id: maximum(t) + most_gas(market) for t in market.tasks() if t.state in _ENDS
         }
-        """What was paid and freed for each task at its end. It must add up to what was held for it."""
+        """For each finished task, the wei paid plus the wei released. The sum must equal the task's reservation."""
         view = market.round_state()
         self._instance: RoundInstance | None = view.instance if view is not None else None
         self._accepted: dict[int, int] = {}
@@ -207,14 +207,14 @@ class Watch:
         self._maxima: dict[bytes, int] = {task.offer_id: maximum(task) for task in market.tasks()}
 
     def observe(self, txs: Sequence[OrderedTx], applied: Applied) -> list[str]:
-        """What is wrong after this block."""
+        """Return the violations after a block with these transactions and results."""
         found = check(self._market)
         found += self._proposals(txs, applied)
         self._choices = set()
         for event in applied.events:
             found += self._event(event)
         found += self._transitions(applied.events)
-        found += self._strangers(txs, applied)
+        found += self._account_changes(txs, applied)
         found += self._batch()
         return found
 
@@ -287,7 +287,7 @@ class Watch:
         if len(set(event.agreeing)) < f + 1:
             yield f"J4: a verdict of {len(event.agreeing)} filings, {f + 1} are needed"
         p, due = self._market.params, self._market.params.audit_pay
-        if self._market.core.version >= 2:  # twice what a lie could gain, over the share that is audited
+        if self._market.core.version >= 2:  # twice the possible gain of a lie, divided by the audit rate
             due = max(due, 20_000 * self._maxima[event.offer_id] // (p.audit_bps or 1))
         for server in event.against:
             fines = [from_u96(part.wei) for part in event.penalties if part.server == server]
@@ -308,10 +308,10 @@ class Watch:
             if part.server not in event.against and (part.to, from_u96(part.wei)) != (None, left):
                 yield f"J4: server {part.server} pays another sum than the price of the run that it left to others"
 
-    # ---- J5 and J2's second half
+    # ---- J5, and J2 for plans: no server gets more than its room
 
     def _proposals(self, txs: Sequence[OrderedTx], applied: Applied) -> Iterator[str]:
-        """An accepted proposal must be worth what it claims, reach the floor, and fit."""
+        """An accepted proposal must have its claimed value, reach `floor_bps` of greedy's value, and obey the rules."""
         for tx, outcome in zip(txs, applied.outcomes, strict=True):
             if tx.tx.kind != Kind.ALLOCATION or outcome.code or self._instance is None:
                 continue
@@ -353,8 +353,8 @@ class Watch:
 
     # ---- J8
 
-    def _strangers(self, txs: Sequence[OrderedTx], applied: Applied) -> Iterator[str]:
-        """Only its own offers change what an account reserves, and only the chain moves its money."""
+    def _account_changes(self, txs: Sequence[OrderedTx], applied: Applied) -> Iterator[str]:
+        """Only an account's owner can raise its reservation or change its voucher. Only chain facts move its money."""
         own = set()
         for tx, outcome in zip(txs, applied.outcomes, strict=True):
             if tx.tx.kind in {Kind.TASK, Kind.POOL} and not outcome.code:
@@ -380,7 +380,7 @@ class Watch:
     # ---- batches
 
     def _batch(self) -> Iterator[str]:
-        """A frozen batch stays as it is until the chain settled it."""
+        """A frozen batch does not change until the chain has settled it, and batch ids are consecutive."""
         view = self._market.batch()
         now = (view.record.id, view.record.payload) if view is not None else None
         before, self._frozen = self._frozen, now

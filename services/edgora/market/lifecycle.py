@@ -1,7 +1,7 @@
-"""How a task moves from state to state, and what that does to money, servers and reputation (market.md 2 and 5).
+"""The state transitions of a task, and their effects on money, servers and reputation (market.md 2 and 5).
 
-A task holds money from OPEN until one of its two ends. It holds room of its server while ASSIGNED, and of its auditors
-while DONE.
+A task reserves money from OPEN until it is SETTLED or REFUNDED. It occupies room on its executor while ASSIGNED, and on
+its auditors while DONE.
 
     OPEN -> ASSIGNED -> DONE -> FINAL -> CERTIFIED -> SETTLED
     OPEN -> EXPIRED | CANCELLED           ASSIGNED -> OPEN | LATE | FAILED        DONE -> DISPUTED
@@ -50,8 +50,10 @@ __all__ = [
 ]
 
 KEPT_MS = 60_000
-"""How long after their deadline finished tasks stay in the state, so that slow nodes still learn how they ended. It is
-short because every block hashes parts of the state."""
+"""Finished tasks stay in the state this long after their deadline, so that slow nodes learn how they ended.
+
+The time is short because every block hashes parts of the state.
+"""
 _U56_MAX = 2**56 - 1
 _U32_MAX = 2**32 - 1
 
@@ -77,7 +79,7 @@ def _halved(core: Execution, server: Server) -> Server:
 
 
 def recover_credits(core: Execution) -> None:
-    """Give servers their credit back that had no fault for ten minutes."""
+    """Restore a reduced credit to `credit0` for each server whose credit has not been halved for `FORGIVE_MS`."""
     for server in core.state.servers.values():
         if server.fault_ms and server.fault_ms + FORGIVE_MS <= core.now_ms:
             forgiven = replace(server, fault_ms=0)
@@ -96,9 +98,9 @@ def reputation(
     line: bool = False,
     penalties: tuple[events.PenaltyPart, ...] = (),
 ) -> None:
-    """Add an ended task to a server's sums: here at once, and on the chain with the next batch.
+    """Add an ended task to a server's reputation sums, and queue the same update for the contract.
 
-    line: that batch also pays the task.
+    If `line` is true, the batch that carries the update also pays the task.
     """
     server, desired = core.state.servers[server_id], task.offer.desired_ms
     core.state.put_server(
@@ -112,21 +114,21 @@ def reputation(
     count_task(core, server_id, Mark(task.offer_id, desired, taken, line))
     entry = Entry(task.offer_id, server_id, desired, taken, line, core.now_ms, penalties[:MAX_PENALTIES])
     core.state.put_entry(core.state.next_order(), entry)
-    for first in range(MAX_PENALTIES, len(penalties), MAX_PENALTIES):  # a batch holds no more, so each takes a part
+    for first in range(MAX_PENALTIES, len(penalties), MAX_PENALTIES):  # split off what one batch cannot hold
         part = penalties[first : first + MAX_PENALTIES]
         entry = Entry(task.offer_id, server_id, 0, 0, line=False, queued_ms=core.now_ms, penalties=part)
         core.state.put_entry(core.state.next_order(), entry)
 
 
 def count_late(core: Execution, task: Task, server_id: int, reason: str) -> None:
-    """A late server loses half its credit, and its reputation counts four times the desired time."""
+    """Penalise a late server: halve its credit, and count the task as having taken four times the desired time."""
     server = core.state.servers[server_id]
     _set_credit(core, _halved(core, replace(server, late=server.late + 1)), reason)
     reputation(core, task, server_id, 4 * task.offer.desired_ms)
 
 
 def lose_dispute(core: Execution, server_id: int) -> None:
-    """A verdict contradicts what this server filed: it loses half its credit."""
+    """Halve the credit of a server whose filing lost an audit, and count the lost dispute."""
     server = core.state.servers[server_id]
     _set_credit(core, _halved(core, replace(server, disputed=server.disputed + 1)), "LOST_DISPUTE")
 
@@ -149,7 +151,7 @@ def _reserve(core: Execution, offer: Offer, voucher: VoucherPart) -> None:
 
 
 def _release(core: Execution, offer: Offer, paid: int = 0) -> None:
-    """A task paid by voucher is over: `paid` left the deposit, and nothing is reserved any more."""
+    """Release the reservation of a finished voucher task, and deduct `paid` wei from the deposit."""
     account = core.state.accounts[offer.ue]
     balance = account.balance - paid
     core.put_account(
@@ -164,7 +166,7 @@ def _release(core: Execution, offer: Offer, paid: int = 0) -> None:
 
 
 def _pay_from_lock(core: Execution, task: Task, paid: int) -> None:
-    """The chain paid a task from its lock. The rest can be refunded at once."""
+    """Deduct the chain's payment from the task's lock. The remainder becomes refundable at once."""
     key = lock_key(task.offer.ue, task.offer_id)
     lock = core.state.locks.get(key)
     if lock is None:
@@ -181,7 +183,7 @@ def _pay_from_lock(core: Execution, task: Task, paid: int) -> None:
 
 
 def open_task(core: Execution, offer_id: bytes, offer: Offer, voucher: VoucherPart | None) -> None:
-    """An admitted offer becomes a task. Paid by voucher, it reserves its maximum."""
+    """Create an OPEN task from an admitted offer. If a voucher pays it, reserve its maximum cost."""
     if voucher is not None:
         _reserve(core, offer, voucher)
     core.state.put_task(Task(offer_id, offer, core.state.next_order(), core.now_ms))
@@ -212,7 +214,7 @@ def assign(core: Execution, task: Task, executor: int, round_: int, weight: int,
 
 
 def another_pair_ok(core: Execution, task: Task, without: int) -> bool:
-    """Whether another live server could take the task in the next round."""
+    """Whether a live server other than `without` could take the task in the next round."""
     view = core.as_open(replace(task, excluded=(*task.excluded, without)))
     sellers = {seller.id: seller for seller in core.sellers()}
     now = core.now_ms + core.params.proposal_ms
@@ -223,7 +225,10 @@ def another_pair_ok(core: Execution, task: Task, without: int) -> bool:
 
 
 def reopen(core: Execution, task: Task, reason: str, *, accused: bool = False) -> None:
-    """ASSIGNED -> OPEN, once, without the server that had it."""
+    """ASSIGNED -> OPEN, at most once per task. The executor is excluded from the task and stops being live.
+
+    `accused` means that the executor blamed the task's input or module.
+    """
     executor = task.executor
     assert executor is not None
     free_room(core, executor, task.weight)
@@ -249,7 +254,7 @@ def reopen(core: Execution, task: Task, reason: str, *, accused: bool = False) -
 
 
 def end_unpaid(core: Execution, task: Task, state: TaskState, reason: Reason) -> None:
-    """The task ends without pay. Paid by lock, it waits for the chain's refund before it is REFUNDED."""
+    """End the task without pay. It becomes REFUNDED at once, or stays in `state` until the chain refunds its lock."""
     offer = task.offer
     core.emit(events.TaskEnded(task.offer_id, state, reason))
     refunded = not by_lock(offer) or lock_key(offer.ue, task.offer_id) not in core.state.locks
@@ -282,9 +287,10 @@ def finalise(core: Execution, task: Task, penalties: tuple[events.PenaltyPart, .
 
 
 def pay_auditors(core: Execution, task: Task, auditors: Sequence[int]) -> None:
-    """The UE disputed a right result: each auditor gets the price of its run, as far as the task's reserve goes.
+    """Charge the UE for disputing a correct result: each auditor gets the price of its run.
 
-    The contract pays one line from a lock, so a lock pays no auditors.
+    The total is capped at the unused part of the task's fuel limit. A task paid by lock pays no auditors, because the
+    contract pays only one line from a lock.
     """
     assert task.result is not None
     used = task.result.filing.fuel_used
@@ -297,7 +303,7 @@ def pay_auditors(core: Execution, task: Task, auditors: Sequence[int]) -> None:
 
 
 def cost(core: Execution, task: Task) -> Wei:
-    """What a task with a result costs its UE."""
+    """The amount that the UE pays for a task with a result, including auditors' pay and excluding gas."""
     assert task.result is not None
     dispute = core.state.disputes.get(task.offer_id)
     audited = sum(fuel for _, fuel in dispute.pays) if dispute else 0
@@ -305,14 +311,14 @@ def cost(core: Execution, task: Task) -> Wei:
 
 
 def shares(core: Execution, task: Task) -> tuple[Wei, Wei]:
-    """What source and executor get of a task's price."""
+    """Return the source's and the executor's share of the task's payment."""
     assert task.result is not None
     source, rest = split(price_of(task.offer, task.result.filing.fuel_used), core.params.lambda_bps)
     return (Wei(0), Wei(source + rest)) if task.withheld else (source, rest)
 
 
 def measured_ms(task: Task) -> int:
-    """How long the executor took, at least 1."""
+    """The milliseconds from the assignment until the result was done, at least 1."""
     assert task.result is not None
     return max(1, task.result.done_ms - task.assigned_ms)
 
@@ -343,13 +349,13 @@ def requeue(core: Execution, task: Task, batch_id: int) -> None:
 
 
 def lock_refunded(core: Execution, task: Task) -> None:
-    """The chain gave a lock back: its unpaid task has reached its end."""
+    """Mark an unpaid task as REFUNDED, after the chain has refunded its lock."""
     core.state.put_task(replace(task, state=TaskState.REFUNDED))
     core.emit(events.TaskRefunded(task.offer_id, to_u96(gas.reserve(core, task.offer))))
 
 
 def forget(core: Execution) -> None:
-    """Drop finished tasks some time after their deadline, which also keeps the offer from being used again."""
+    """Delete finished tasks some time after their deadline. By then the deadline prevents a replay of the offer."""
     kept_ms = core.params.keep_ms if core.version < 2 else min(core.params.keep_ms, KEPT_MS)
     while (offer_id := core.state.ends.pop_due(core.now_ms - kept_ms - 1)) is not None:
         core.state.delete_task(offer_id)

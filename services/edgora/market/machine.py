@@ -1,10 +1,13 @@
-"""The market as the application of the ledger: one block in; receipts, writes and events out (market.md).
+"""The market as the ledger's application: it executes a block and returns receipts, writes and events (market.md).
 
-Equal states and blocks give equal results, to the octet. A refused operation changes nothing. What time brings about
-happens in the first block whose header time has reached it. The order in a block is: credits and bans that end, the
-transactions, tasks that are due, the close of a round, the opening of the next, a new batch, old tasks that go.
+The same state and block give byte-identical results. A refused operation has no effect, except that some refusals are
+recorded, such as those of proposals and orphaned proofs. A timeout fires in the first block whose header time has
+reached it.
 
-What can be asked between blocks is in `views`.
+A block is executed in this order: restore credits and lift expired bans, execute the transactions, handle task
+timeouts, close the open round, open the next round, freeze a batch, delete old tasks.
+
+The read-only queries are in `views`.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -48,17 +51,17 @@ __all__ = ["BatchView", "Market", "RoundView"]
 
 P = TypeVar("P")
 _FROM_VERSION_2 = frozenset((Kind.DISPUTE, Kind.EVIDENCE, Kind.WORK, Kind.GRANTS, Kind.POOL, Kind.ABSENT))
-"""Kinds that version 1 of the rules does not have."""
+"""The transaction kinds that version 1 of the rules does not have."""
 
 
 class Market(MarketView):
     def __init__(self, genesis: Genesis, ledger_domain: Domain | None = None) -> None:
-        """Raises ValueError for parameters that cannot work; ledger_domain is for simulations."""
+        """Raises ValueError for invalid market parameters. Only simulations pass `ledger_domain`."""
         self.core = Execution(genesis, ledger_domain)
         self._book: rounds.Book | None = None
         self._outlook = rounds.Outlook()
         self._speeds_changed = False
-        """Whether an advert of this block changes when OPEN tasks expire."""
+        """Whether an advert in this block changed a speed or an uplink, and with it the expiry of OPEN tasks."""
         self._kinds: dict[int, Callable[[OrderedTx, bool], bytes]] = {
             Kind.ADVERT: self._decoded(Advert, self._advert),
             Kind.TASK: self._decoded(TaskPayload, self._task),
@@ -103,7 +106,7 @@ class Market(MarketView):
         return Applied(outcomes, self._writes(freeze_ms), core.events)
 
     def follow(self, block: BlockContext, writes: Writes) -> None:
-        """Take over what another market has written for this block, instead of applying it."""
+        """Apply the writes that another `Market` produced for this block, instead of executing the block."""
         core = self.core
         self._begin(block)
         before = core.state.round
@@ -118,12 +121,16 @@ class Market(MarketView):
         core.version = block.version
 
     def knows(self, sender: bytes) -> bool:
-        """Whether this is a server's signer, a depositor, or somebody with a lock."""
+        """Whether `sender` is a server's signer, has an account, or owns a lock."""
         state = self.core.state
         return sender in state.signers or sender in state.accounts or sender in state.lock_ues
 
     def may_validate(self, address: bytes, server: int) -> bool:
-        """Whether it is registered and has half of its stake at least, so that it has something to lose."""
+        """Whether the server may be a validator with this signer address.
+
+        It must be registered, not leaving, and have at least half of the minimum stake left, so that it has something
+        to lose.
+        """
         found = self.core.state.servers.get(server)
         if found is None or found.signer != address or found.leaving or not found.registered:
             return False
@@ -137,7 +144,7 @@ class Market(MarketView):
         return self.core.state.snapshot()
 
     def restore(self, state: Mapping[bytes, bytes]) -> None:
-        """Take over this state. Time and height are those of its last change until a block comes."""
+        """Load a snapshot. Until the next block, time and height are those of the snapshot's last change."""
         core = self.core
         core.state.restore(state)
         core.count_validators()
@@ -151,7 +158,7 @@ class Market(MarketView):
     def precheck(self, tx: OrderedTx) -> Outcome:
         return self._answer(tx, dry=True)
 
-    # ---- one transaction; dry: only check it
+    # ---- one transaction; with `dry` it is only checked, not executed
 
     def _answer(self, tx: OrderedTx, *, dry: bool) -> Outcome:
         kind = tx.tx.kind
@@ -277,7 +284,7 @@ class Market(MarketView):
                 state.delete_ban(pair)
 
     def _pass_time(self, task: Task) -> None:
-        """A task is due."""
+        """Handle the timeout of a task."""
         core, offer, subject = self.core, task.offer, task.offer_id.hex()
         if task.state == TaskState.OPEN:
             reason = Reason("EXPIRED", subject, (offer.deadline_ms, core.now_ms))
@@ -295,7 +302,10 @@ class Market(MarketView):
                 core.state.put_task(replace(task, file_by_ms=0))
 
     def _next_wake(self, freeze_ms: int | None) -> int:
-        """When time alone next changes something; 0 if it does not. freeze_ms: when it freezes a batch."""
+        """The next time at which the state changes without a transaction; 0 if there is none.
+
+        `freeze_ms` is the time when a timeout freezes the next batch.
+        """
         core = self.core
         state = core.state
         instants = [state.timers.next_ms(), freeze_ms]

@@ -1,6 +1,6 @@
-"""What an offer must satisfy to become a task: limits, a server that takes it, and money (market.md 3 and 8).
+"""The checks that an offer must pass to become a task: limits, a possible executor, and money (market.md 3 and 8).
 
-As in `checks`, nothing changes here, and signatures come last.
+As in `checks`, no check changes the state, and signatures are verified last.
 """
 
 from typing import NamedTuple
@@ -98,7 +98,10 @@ def _settlement_in_time(core: Execution) -> None:
 
 
 def _placeable(core: Execution, offer: Offer) -> None:
-    """Some live server must take the price and the fuel. If no server is live, the task may wait for one."""
+    """Require that some live server accepts the price and that some can hold the fuel limit.
+
+    If no server is live, the offer passes and the task waits for one.
+    """
     sellers = core.sellers()
     if not sellers:
         return
@@ -109,7 +112,7 @@ def _placeable(core: Execution, offer: Offer) -> None:
 
 
 def _least_price(offer: Offer, sellers: list[LiveServer]) -> int:
-    """The least price at which a server takes the task: its ask, and what the source wants for forwarding the input."""
+    """The lowest price at which a server would take the task: its ask, plus the source's forwarding fee per Mfuel."""
     source = next((seller for seller in sellers if seller.id == offer.source), None)
     if source is None:
         return min(seller.ask for seller in sellers)
@@ -134,7 +137,10 @@ def _lock(core: Execution, offer: Offer, offer_id: bytes, voucher: VoucherPart |
 
 
 def _voucher(core: Execution, offer: Offer, voucher: VoucherPart | None) -> None:
-    """Deposit and voucher must cover this task beside all unfinished ones, until it could be paid at the latest."""
+    """Require that deposit and voucher cover this task in addition to the UE's unfinished ones.
+
+    The voucher must stay valid beyond the latest time at which the task can become payable.
+    """
     if voucher is None:
         raise Refusal(Code.VOUCHER_MISSING)
     require(core.chain_seen(), Code.CHAIN_NOT_SEEN, core.now_ms - core.chain_seen_ms())

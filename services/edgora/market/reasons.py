@@ -1,6 +1,6 @@
-"""What the market's state says about why a task waits, how a round ended, and why a server gets no work.
+"""Explains from the market's state why a task waits, why a plan won its round, and why a server gets no work.
 
-Reasons are values (market.md 7); `wire.reasons` puts them in words.
+Reasons are values (market.md 7). `wire.reasons` turns them into sentences.
 """
 
 from collections.abc import Iterator
@@ -20,7 +20,10 @@ __all__ = ["NODE_CODES", "sentence", "server_reason", "skipped_sentence", "verdi
 
 
 def verdict(closed: events.RoundClosed, late: int, prefer: str) -> Reason:
-    """Why this plan won its round. late: proposals that came after the close; prefer: the consortium's policy."""
+    """Explain why the winning plan won its round.
+
+    `late` counts the proposals that arrived after the close. `prefer` names the consortium's preferred policy, if any.
+    """
     value, greedy = from_u128(closed.value) // GWEI, from_u128(closed.greedy) // GWEI
     if closed.winner is not None:
         if prefer and closed.policy == prefer:
@@ -28,7 +31,7 @@ def verdict(closed: events.RoundClosed, late: int, prefer: str) -> Reason:
         if from_u128(closed.value) > from_u128(closed.greedy):
             return Reason("WORTH_MORE", closed.policy, (value, greedy))
         return Reason("AS_GOOD", closed.policy, (greedy,))
-    if closed.bound is not None and not closed.accepted:  # the ledger proved it by itself
+    if closed.bound is not None and not closed.accepted:  # the market itself proved the bound
         return Reason("UNBEATABLE", closed.policy, (greedy,))
     if closed.accepted:
         return Reason("EQUAL_TO_GREEDY", closed.policy, (len(closed.accepted), greedy))
@@ -41,7 +44,7 @@ def verdict(closed: events.RoundClosed, late: int, prefer: str) -> Reason:
 
 
 def why(market: Market, offer_id: bytes, now_ms: int) -> list[Reason]:
-    """What a task waits for, or how it ended, the most telling reason first. Empty if there is no such task."""
+    """Explain what a task waits for, or how it ended, with the main reason first. Empty for an unknown task."""
     task = market.task(offer_id)
     return [] if task is None else list(_why(market, task, offer_id.hex(), now_ms))
 
@@ -122,7 +125,7 @@ def _open(market: Market, task: Task, subject: str, now_ms: int) -> Iterator[Rea
 
 
 def _first_room_ms(market: Market) -> int | None:
-    """When the first running task should be done and free its room; None if nothing runs."""
+    """The earliest time at which a running task is expected to finish and free its room; None if no task runs."""
     running = (task.assigned_ms + task.expected_ms for task in market.tasks(TaskState.ASSIGNED))
     return min(running, default=None)
 
@@ -157,7 +160,7 @@ def _final(market: Market, task: Task, subject: str) -> Iterator[Reason]:
 
 
 def server_reason(market: Market, server: Server) -> str:
-    """Why a server gets no new work, in words; empty if it does."""
+    """Explain in words why a server gets no new work. Return "" if the server is live."""
     if market.is_live(server):
         return ""
     if not server.registered:

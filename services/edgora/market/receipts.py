@@ -1,4 +1,4 @@
-"""What one task may cost, what it does cost, and who gets how much (market.md 6, contracts.md 2)."""
+"""The maximum and the actual cost of a task, and how payments are split (market.md 6, contracts.md 2)."""
 
 from edgora.wire.market import Offer, OfferFlag
 from edgora.wire.settlement import split
@@ -22,7 +22,7 @@ GWEI = 10**9
 
 
 def maximum(offer: Offer) -> Wei:
-    """What the offer may cost: its whole fuel limit at its price."""
+    """The maximum cost of the offer: its whole fuel limit at its price."""
     return amount(Fuel(offer.fuel_limit), GweiPerMfuel(offer.price))
 
 
@@ -31,7 +31,7 @@ def price_of(offer: Offer, fuel_used: int) -> Wei:
 
 
 def penalty_shares(pay: int, agreeing: int) -> tuple[int, int]:
-    """How a fine is divided: an equal share for each agreeing auditor, and the rest, which is burnt."""
+    """Split `pay` equally among `agreeing` auditors. Return one auditor's share and the remainder, which is burnt."""
     share = pay // agreeing if agreeing else 0
     return share, pay - share * agreeing
 
@@ -41,7 +41,7 @@ def auditable(offer: Offer) -> bool:
 
 
 def by_lock(offer: Offer) -> bool:
-    """Whether money locked for this task pays it; otherwise a voucher on the UE's deposit does."""
+    """Whether the task is paid from its own lock. Otherwise a voucher on the UE's deposit pays it."""
     return bool(offer.flags & OfferFlag.BY_LOCK)
 
 
@@ -49,10 +49,10 @@ lock_lane = by_lock  # released name
 
 
 def gwei_down(wei: int) -> int:
-    """For amounts that are there."""
+    """Convert wei to gwei, rounding down. Use this for available amounts."""
     return wei // GWEI
 
 
 def gwei_up(wei: int) -> int:
-    """For amounts that are needed."""
+    """Convert wei to gwei, rounding up. Use this for required amounts."""
     return -(-wei // GWEI)

@@ -1,7 +1,7 @@
-"""The records that the market's state is made of, each under its own key of the ledger's state (market.md 2).
+"""The records of the market's state. Each is stored under its own key in the ledger's state (market.md 2).
 
-Instants are header time in Unix ms unless their name ends in _s. All `order` numbers come from one counter, so they
-show what came first on the ledger.
+Timestamps are block header times in Unix ms, or Unix seconds if the name ends in _s. All `order` numbers come from one
+counter, so they show which of two things happened first on the ledger.
 """
 
 from typing import NamedTuple
@@ -42,12 +42,12 @@ __all__ = [
 ]
 
 FINISHED = frozenset((TaskState.SETTLED, TaskState.REFUNDED))
-"""The two ends of every task."""
+"""The two terminal states of a task."""
 UNFINISHED = frozenset(TaskState) - FINISHED
 ENDED_UNPAID = frozenset(
     (TaskState.EXPIRED, TaskState.CANCELLED, TaskState.LATE, TaskState.FAILED, TaskState.DISPUTED, TaskState.UNPAYABLE)
 )
-"""On the way to REFUNDED. Only a task paid by lock stays here, until the chain refunds it."""
+"""The states that lead to REFUNDED. Only a task paid by lock rests in one, until the chain refunds the lock."""
 
 
 class _Record(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -59,9 +59,9 @@ class _Record(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
 
 class Server(ServerTerms, frozen=True, forbid_unknown_fields=True):
     fault_ms: U48 = 0
-    """When its credit was last halved; 0 if never, or if that is forgiven."""
+    """The time when the server's credit was last halved; 0 if it never was, or if `FORGIVE_MS` has passed since."""
     used: U64 = 0
-    """Room that its tasks and audits take."""
+    """The room, in fuel, that the server's tasks and audits occupy."""
     desired_ms: U56 = 0
     actual_ms: U56 = 0
     done: U32 = 0
@@ -71,23 +71,23 @@ class Server(ServerTerms, frozen=True, forbid_unknown_fields=True):
 
 
 class Guilt(_Record, frozen=True):
-    """A validator that signed what contradicts itself."""
+    """The conviction of a validator that signed two conflicting messages."""
 
     offence: U8
     """One of `pbft.Offence`."""
     height: U64
-    """Of the block with the evidence."""
+    """The height of the block that holds the evidence."""
 
 
 class Absence(_Record, frozen=True):
-    """Who reported lately that a server went away."""
+    """The recent reports that one server is unreachable."""
 
     reports: tuple[tuple[U16, U48], ...] = ()
-    """(validator, when in ms)"""
+    """Pairs of (server id of the reporter, time of the report in ms)."""
 
 
 class Ban(_Record, frozen=True):
-    """The executor could not fetch from the source, so it gets no tasks from there for a while."""
+    """A temporary ban: an executor could not fetch an input from a source, so it gets no tasks from that source."""
 
     until_ms: U48
 
@@ -96,18 +96,18 @@ class Ban(_Record, frozen=True):
 
 
 class Account(NamedTuple):
-    """A UE's deposit as the validators have seen it, and what its tasks hold of it, in wei."""
+    """A UE's deposit as the validators attested it, and the part that its tasks reserve. Amounts are in wei."""
 
     ue: bytes
     balance: int = 0
     spent: int = 0
-    """All that was ever paid from the deposit. A voucher is a limit on this sum."""
+    """The total ever paid from the deposit. A voucher caps this total."""
     reserved: int = 0
-    """What its unfinished tasks paid by voucher may cost."""
+    """The maximum cost of the UE's unfinished tasks that are paid by voucher."""
     unfinished: int = 0
-    """How many these are."""
+    """The number of the UE's unfinished tasks that are paid by voucher."""
     shortfall: int = 0
-    """Payments that were attested before the deposit from which they came. The next deposit fills this first."""
+    """Payments that were attested before the deposit that funded them. The next deposit covers this amount first."""
     voucher: VoucherPart | None = None
     exit_at_s: int = 0
 
@@ -148,7 +148,7 @@ class AccountWire(AccountTotals, frozen=True, forbid_unknown_fields=True):
 
 
 class Lock(NamedTuple):
-    """Money locked for one task. deadline_s 0: the rest after payment, which can be refunded at once."""
+    """Money locked for one task. A `deadline_s` of 0 marks the remainder after payment, which is refundable at once."""
 
     ue: bytes
     offer: bytes
@@ -173,7 +173,7 @@ class LockWire(_Record, frozen=True):
 
 
 class Filing(_Record, frozen=True):
-    """What a server says a task came to."""
+    """The outcome that a server reports for its run of a task."""
 
     code: U8
     result_digest: B32
@@ -184,7 +184,7 @@ class Result(_Record, frozen=True):
     filing: Filing
     cipher_digest: B32 | None
     done_ms: U48
-    """When other servers had it, but not after it was filed."""
+    """The time when the last holder received the result, capped at the time of filing."""
     holders: tuple[U16, ...]
     filed_ms: U48
     height: U64
@@ -193,7 +193,7 @@ class Result(_Record, frozen=True):
 
 
 class RunProof(_Record, frozen=True):
-    """The key with which the executor proved its run, from version 2 of the rules on. Auditors must have the same."""
+    """The key with which the executor proved its run (since rules version 2). Auditors must use the same key."""
 
     address: B20
 
@@ -201,29 +201,30 @@ class RunProof(_Record, frozen=True):
 class Auditor(_Record, frozen=True):
     server: U16
     number: U8
-    """Which draw named it, 1 or 2."""
+    """The draw that selected this auditor: 1 or 2."""
     by_ms: U48
     weight: U48
     filing: Filing | None = None
     closed: bool = False
-    """Whether it filed, missed its time, or is no longer needed."""
+    """Whether the auditor has filed, has missed its deadline, or is no longer needed."""
 
 
 class Audit(_Record, frozen=True):
-    """Whether and by whom a DONE task is run again."""
+    """The audit state of a DONE task: whether it is run again, and by which servers."""
 
     witness: U16 | None
-    """Whose DRAW decides. None: nobody was there, and a block's hash decides."""
+    """The server whose DRAW decides on the audit. If no server was eligible it is None, and a block hash decides."""
     draw_by_ms: U48
+    """The deadline for the DRAW. Once the result is `spared`, the deadline for a dispute."""
     number: U8 = 0
-    """How many draws there were: 0, 1 or 2."""
+    """The number of times that auditors were drawn: 0, 1 or 2."""
     seed: B32 = bytes(32)
     ends_ms: U48 = 0
     auditors: tuple[Auditor, ...] = ()
 
     @property
     def spared(self) -> bool:
-        """The draw asks for no audit. Only the UE still can."""
+        """Whether the draw decided against an audit. The UE can still force one with a dispute."""
         return not self.number and self.seed != bytes(32)
 
 
@@ -231,37 +232,37 @@ class Task(_Record, frozen=True):
     offer_id: B32
     offer: Offer
     order: U64
-    """Its place in the order of arrival, which it keeps."""
+    """The task's position in the order of arrival. It never changes."""
     opened_ms: U48
     state: U8 = TaskState.OPEN
     executor: U16 | None = None
     round: U64 = 0
     assigned_ms: U48 = 0
     file_by_ms: U64 = 0
-    """When another server gets the task; 0: none will."""
+    """The time after which the task goes to another server if nothing is filed; 0 if it will not be reassigned."""
     expected_ms: U64 = 0
     weight: U48 = 0
     reopened: bool = False
     excluded: tuple[U16, ...] = ()
     accused: U16 | None = None
-    """The first executor, if it called the task bad. If the second one can run it, the first one counts as late."""
+    """The first executor, if it filed BAD_INPUT or BAD_MODULE. It counts as late if the second one can run the task."""
     result: Result | None = None
     audit: Audit | None = None
     ended_ms: U48 = 0
-    """When it became FINAL or ended without pay."""
+    """The time when the task became FINAL or ended without pay."""
     cause: U8 = 0
-    """The state in which it ended without pay; 0 for others."""
+    """The state in which the task ended without pay; 0 if it has not ended that way."""
     reason: Reason | None = None
     batch: U64 = 0
 
     @property
     def withheld(self) -> bool:
-        """Whether the first executor did not get the input from its source. Only then are two servers excluded."""
+        """Whether the source failed to give the first executor the input. Only then are two servers excluded."""
         return len(self.excluded) > 1
 
     @property
     def receiver(self) -> int:
-        """Who gets the source's share: the executor if the source kept the input for itself."""
+        """The server that gets the source's share: the source, or the executor if the source withheld the input."""
         assert self.executor is not None
         return self.executor if self.withheld else self.offer.source
 
@@ -271,17 +272,17 @@ class Task(_Record, frozen=True):
 
 
 class DisputeRecord(_Record, frozen=True):
-    """The UE of a task disputes its result."""
+    """The record that a UE disputed the result of its task."""
 
     pays: tuple[tuple[U16, U48], ...] = ()
-    """(auditor, fuel) that it pays for because the result was right."""
+    """Pairs of (auditor, fuel) that the UE pays for because the result was correct."""
 
 
 # ---- the queue to the chain ------------------------------------------------------------------------------------------
 
 
 class Entry(_Record, frozen=True):
-    """Something for the next batch: a task to pay, a server's reputation, penalties."""
+    """An entry in the settlement queue: a server's reputation update, and possibly a task to pay and penalties."""
 
     offer_id: B32
     server: U16
@@ -304,15 +305,15 @@ class BatchRecord(_Record, frozen=True):
     """Offer ids, in the order of the leaves under task_root."""
     frozen_ms: U48
     certified_epoch: U64 | None = None
-    """The contract's epoch as it was last certified; None: not yet."""
+    """The contract's epoch when the batch was last certified; None if the batch is not certified yet."""
 
 
 class Settling(_Record, frozen=True):
-    """Who is paid for settling the frozen batch. Where gas is free there is no such record."""
+    """The server that is paid for settling the frozen batch. This record does not exist where gas is free."""
 
     server: U16
     gas: U32
-    """That each task of the batch pays for."""
+    """The gas that each task of the batch pays for."""
 
 
 # ---- rounds ----------------------------------------------------------------------------------------------------------
@@ -327,12 +328,12 @@ class RoundRecord(_Record, frozen=True):
 
 
 class Voter(_Record, frozen=True):
-    """What a validator proposed in the open round."""
+    """A validator's proposals in the open round: the accepted one, if any, and the refused ones."""
 
     server: U16
     tries: U8 = 0
     order: U64 = 0
-    """Of its accepted proposal."""
+    """The ledger order of the accepted proposal."""
     pairs: tuple[tuple[U16, U16], ...] | None = None
     value: U128 = bytes(16)
     bound: U128 | None = None
@@ -351,14 +352,14 @@ class Attestation(_Record, frozen=True):
 
 
 class FactRecord(_Record, frozen=True):
-    """What took effect at a place of the chain, or who says what about it."""
+    """The state of one chain log position: the digest of the fact that took effect, or the pending attestations."""
 
     applied: B32 | None = None
     attestations: tuple[Attestation, ...] = ()
 
 
 class HeadSeen(_Record, frozen=True):
-    """A validator's newest Head."""
+    """The newest chain head that a validator reported."""
 
     number: U64
     time_s: U40
@@ -366,22 +367,22 @@ class HeadSeen(_Record, frozen=True):
 
 
 class Electorate(_Record, frozen=True):
-    """The validators, once they are not those of the genesis document any more."""
+    """The current validator set. Without this record the validators are those of the genesis document."""
 
     addresses: tuple[B20, ...]
-    """By index."""
+    """The validators' addresses, ordered by validator index."""
 
 
 class Meta(_Record, frozen=True):
     order: U64 = 0
     round: U64 = 0
     last_close_ms: U48 = 0
-    """Of the last round that took proposals."""
+    """The closing time of the last round that took proposals."""
     last_task_ms: U48 = 0
     last_batch: U64 = 0
     chain_epoch: U64 = 0
     height: U64 = 0
-    """Of the last block that changed anything."""
+    """The height of the last block that changed the state."""
     time_ms: U48 = 0
     wake_ms: U48 = 0
-    """When time alone next changes something; 0 if it does not."""
+    """The next time at which the state changes without a transaction; 0 if there is none."""

@@ -1,6 +1,6 @@
-"""The formulas of market.md 2 and 4, written a second time for `invariants`.
+"""An independent second implementation of the formulas in market.md 2 and 4, for `invariants`.
 
-Nothing here is shared with `rules` and `receipts`, so that a mistake there shows.
+It shares no code with `rules` and `receipts`, so a mistake in those modules shows up as a mismatch.
 """
 
 from collections.abc import Iterable
@@ -17,12 +17,12 @@ def maximum(task: Task) -> int:
 
 
 def most_gas(market: Market) -> int:
-    """Wei that a task pays for being settled alone."""
+    """The wei that a task pays for gas if it is alone in its batch."""
     return (102_100 + 4 * 456 + 3_100 * max(market.core.founders - 4, 0)) * market.params.gas_price * 1000
 
 
 def least_ms(market: Market, task: Task) -> int:
-    """How fast the fastest known server could finish this task; 0 if none is known."""
+    """The shortest time in which any server with an advert could finish this task; 0 if there is no advert."""
     offer = task.offer
     source = market.server(offer.source)
     times = []
@@ -37,15 +37,15 @@ def least_ms(market: Market, task: Task) -> int:
     return min(times, default=0)
 
 
-def _up(a: int, b: int) -> int:
+def _ceil_div(a: int, b: int) -> int:
     return (a + b - 1) // b
 
 
 def _numbers(instance: RoundInstance, task: OpenTask, server: LiveServer) -> tuple[int, int, bool]:
-    """(weight, worth, whether it is allowed) of a pair."""
+    """Return a pair's weight, its value, and whether the rules allow it."""
     holds = min(server.capacity, server.credit)
-    weight = max(task.fuel_limit, _up(holds, server.slots))
-    time = _up(1000 * task.fuel_limit, server.speed) + _up(1000 * task.output_octets, server.uplink)
+    weight = max(task.fuel_limit, _ceil_div(holds, server.slots))
+    time = _ceil_div(1000 * task.fuel_limit, server.speed) + _ceil_div(1000 * task.output_octets, server.uplink)
     worth = 1000 * task.fuel_limit * task.price - 1000 * task.fuel_limit * server.ask
     source = next((s for s in instance.servers if s.id == task.source), None)
     ok = server.id not in task.excluded
@@ -53,14 +53,14 @@ def _numbers(instance: RoundInstance, task: OpenTask, server: LiveServer) -> tup
         if source is None:
             ok = False
         else:
-            time += _up(1000 * task.input_octets, source.uplink)
-            worth -= source.forward * _up(task.input_octets, 1024)
+            time += _ceil_div(1000 * task.input_octets, source.uplink)
+            worth -= source.forward * _ceil_div(task.input_octets, 1024)
     ok = ok and task.price >= server.ask and weight <= holds - server.used
     return weight, worth, ok and instance.now_ms + time + instance.slack_ms <= task.deadline_ms
 
 
 def plan_worth(instance: RoundInstance, pairs: Iterable[tuple[int, int]]) -> tuple[list[str], int]:
-    """(what is wrong with a plan, what it is worth)."""
+    """Return a plan's rule violations and its value."""
     by_id = {server.id: server for server in instance.servers}
     load = dict.fromkeys(by_id, 0)
     seen: set[int] = set()
@@ -83,7 +83,7 @@ def plan_worth(instance: RoundInstance, pairs: Iterable[tuple[int, int]]) -> tup
 
 
 def greedy_value(instance: RoundInstance) -> int:
-    """What the built-in greedy plan is worth: again and again the best pair that still fits."""
+    """The value of the built-in greedy plan, which repeatedly takes the best pair that still fits."""
     pairs = []
     for j, task in enumerate(instance.tasks):
         for server in instance.servers:

@@ -1,8 +1,8 @@
-"""What publishing a batch earns where there are work rounds (market.md 11).
+"""The reward for publishing a batch, in a consortium with work rounds (market.md 11).
 
-A reward has a fixed part and a part for each task that the batch pays. The consortium funds it from a pool: the deposit
-of whoever deployed the contract, with a voucher on it. So a reward is a section of the batch, like those of UEs, and
-the contract needs no rule for it. If the pool is short, the batch goes without.
+A reward has a fixed part and a part for each task that the batch pays. It comes from the pool, which is the deposit of
+the contract's deployer, with a voucher on it. A reward is thus an ordinary section of the batch, like a UE's, and the
+contract needs no rule for it. If the pool cannot cover the reward, the batch pays none.
 """
 
 from typing import NamedTuple
@@ -21,8 +21,8 @@ from edgora.wire.work import RewardPaid
 
 __all__ = ["Reward", "due", "fund", "pay", "section"]
 
-_PRICE = 10**6
-"""With this price a line's fuel counts gwei."""
+_GWEI_PER_FUEL_PRICE = 10**6
+"""The price, in gwei per Mfuel, at which one unit of fuel costs one gwei. A line's fuel field then holds gwei."""
 
 
 class Reward(NamedTuple):
@@ -39,9 +39,9 @@ def _pool(core: Execution) -> Account:
 
 
 def fund(core: Execution, sender: bytes, voucher: VoucherPart, *, dry: bool) -> None:
-    """The pool's owner says how much of its deposit rewards may take, in all.
+    """Execute POOL: store the voucher that caps the total paid from the deployer's deposit. With `dry`, only check.
 
-    The voucher replaces the one that the account has, so it must also cover the owner's unfinished tasks.
+    The voucher replaces the account's current one, so it must also cover the deployer's own unfinished tasks.
     """
     require(core.works, Code.NO_WORK_ROUND)
     require(sender == core.deployer, Code.NOT_THE_POOL)
@@ -57,7 +57,7 @@ def fund(core: Execution, sender: bytes, voucher: VoucherPart, *, dry: bool) -> 
 
 
 def due(core: Execution, tasks: int) -> Reward | None:
-    """The reward for publishing a batch that freezes now; None without winner or money. tasks: how many it pays."""
+    """The reward for a batch that freezes now and pays `tasks` tasks; None if there is no winner or no money."""
     params, winner, pool = core.work, work.publisher(core), _pool(core)
     if params is None or winner is None or pool.voucher is None or pool.exit_at_s:
         return None
@@ -69,16 +69,16 @@ def due(core: Execution, tasks: int) -> Reward | None:
 
 
 def section(core: Execution, reward: Reward, place: int) -> Section:
-    """The pool's part of the batch. place: the server's in its table."""
+    """The batch section that pays the reward. `place` is the winner's index in the payload's server table."""
     voucher = _pool(core).voucher
     if voucher is None:
         raise Refusal(Code.VOUCHER_MISSING)
-    line = Line(place, place, reward.gwei, _PRICE)
+    line = Line(place, place, reward.gwei, _GWEI_PER_FUEL_PRICE)
     return Section(voucher.signature, from_u96(voucher.cap), voucher.valid_until_s, (line,))
 
 
 def pay(core: Execution, batch_id: int, skipped_ues: frozenset[bytes]) -> None:
-    """The chain settled a batch: count its reward, unless the chain skipped it."""
+    """Book the reward of a batch that the chain has settled, unless the chain skipped the pool's section."""
     chosen = core.state.publisher
     if chosen is None or chosen.batch != batch_id or not from_u96(chosen.reward):
         return

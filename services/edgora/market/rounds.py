@@ -1,9 +1,9 @@
 """Rounds of allocation: a round opens, validators propose plans, the best one takes effect (market.md 4).
 
-A round opens if some task can be placed. The built-in greedy plan takes part, so a round needs no proposal, and it
-closes at once if no proposal could win. Otherwise it closes after proposal_ms, or once each validator has an accepted
-proposal, and the next one that takes proposals opens round_ms later. Proposals are checked against the round's
-instance, which stays as it was at the opening.
+A round opens if some task can be placed. The built-in greedy plan always competes, so a round needs no proposal, and it
+closes at once if no proposal could beat greedy by more than 0.1%. Otherwise it closes after `proposal_ms`, or once each
+validator has an accepted proposal. The next round that takes proposals then opens `round_ms` later at the earliest.
+Proposals are checked against the round's instance, which is fixed when the round opens.
 """
 
 from collections.abc import Sequence
@@ -35,14 +35,14 @@ __all__ = [
 ]
 
 MAX_TRIES = 4
-"""Of one validator in one round, whether accepted or not."""
+"""The number of proposals that one validator may make in one round, accepted or not."""
 GREEDY = "greedy"
 _NO_TRY = frozenset((Code.NO_ROUND, Code.WRONG_ROUND, Code.ALREADY_ACCEPTED, Code.TOO_MANY_TRIES))
-"""Refusals that are no try, because they say nothing about the plan."""
+"""Refusals that do not count as a try, because they say nothing about the plan."""
 
 
 class Book(NamedTuple):
-    """What follows from the open round's instance. It is not stored."""
+    """Data derived from the open round's instance. It is cached in memory and is not part of the state."""
 
     table: rules.Table
     digest: Digest
@@ -58,23 +58,23 @@ def open_book(instance: RoundInstance) -> Book:
 
 
 class Outlook:
-    """Which live servers each OPEN task could go to if room and time allowed it.
+    """A cache of the live servers that could take each OPEN task, ignoring room and deadline.
 
-    This is a cache, so that thousands of open tasks that nobody takes cost little in each block.
+    It keeps blocks cheap when thousands of open tasks find no server.
     """
 
     def __init__(self) -> None:
-        self._of: tuple[object, ...] = ()
+        self._valid_for: tuple[object, ...] = ()
         self._chances: dict[bytes, tuple[Task, tuple[tuple[int, int], ...]]] = {}
 
     def renew(self, core: Execution, sellers: Sequence[LiveServer]) -> None:
-        """Forget everything if the adverts or the bans have changed."""
+        """Clear the cache if the adverts or the bans have changed, or if most of its entries are stale."""
         now = (*((s.id, s.speed, s.ask, s.uplink, s.forward) for s in sellers), None, *core.state.bans.ordered())
-        if now != self._of or len(self._chances) > 2 * len(core.state.open) + 64:
-            self._of, self._chances = now, {}
+        if now != self._valid_for or len(self._chances) > 2 * len(core.state.open) + 64:
+            self._valid_for, self._chances = now, {}
 
     def chances(self, core: Execution, task: Task, sellers: Sequence[LiveServer]) -> tuple[tuple[int, int], ...]:
-        """(place among the sellers, time needed) of each server that could take the task."""
+        """Return (index in `sellers`, milliseconds needed) for each server that could take the task."""
         known = self._chances.get(task.offer_id)
         if known is not None and known[0] is task:
             return known[1]
@@ -95,7 +95,7 @@ class Outlook:
 def placeable(
     core: Execution, outlook: Outlook, opening_ms: int, most: int = rules.MAX_ROUND_TASKS
 ) -> tuple[list[OpenTask], list[LiveServer]]:
-    """The tasks that a round which opens then could place, in order of arrival, and the live servers."""
+    """Return the tasks that a round opening at `opening_ms` could place, in arrival order, and the live servers."""
     sellers = core.sellers()
     rooms = [(rules.slot_weight(seller), rules.room_of(seller)) for seller in sellers]
     if all(room < max(1, weight) for weight, room in rooms):
@@ -124,9 +124,10 @@ def placeable(
 
 
 def open_round(core: Execution, outlook: Outlook) -> Book | None:
-    """Open a round if it is time for one. Returns it if it takes proposals.
+    """Open a round if one is due. Return its `Book` if the round stays open for proposals.
 
-    Since version 2 a round closes at once if no proposal could win it, and such rounds need not wait for round_ms.
+    Since rules version 2 a round closes at once if greedy's plan is `rules.unbeatable` and no policy is preferred. Such
+    rounds do not wait for `round_ms`.
     """
     p = core.params
     due = core.now_ms >= core.state.meta.last_close_ms + p.round_ms
@@ -146,7 +147,7 @@ def open_round(core: Execution, outlook: Outlook) -> Book | None:
 
 
 def _next_instance(core: Execution, outlook: Outlook) -> RoundInstance | None:
-    """What a round that opens now would be about; None if one is open, or if it could place no task."""
+    """The instance of a round that opens now; None if a round is already open or no task can be placed."""
     state, p = core.state, core.params
     if state.round is not None or not state.open or not state.placement_dirty:
         return None
@@ -158,9 +159,10 @@ def _next_instance(core: Execution, outlook: Outlook) -> RoundInstance | None:
 
 
 def next_opening_ms(core: Execution, outlook: Outlook) -> int | None:
-    """When the next round opens if nothing else happens; None if no task can be placed.
+    """The time when the next round opens if no transaction arrives; None if a round is open or no task can be placed.
 
-    Time alone cannot change that None, because deadlines only come closer.
+    Waiting does not make a task placeable, because deadlines only come closer. The caller accounts for bans that expire
+    and credits that recover.
     """
     if core.state.round is not None or not core.state.open or not core.state.placement_dirty:
         return None
@@ -178,7 +180,7 @@ def _accepted(core: Execution) -> list[Voter]:
 
 
 def try_proposal(core: Execution, book: Book | None, server: int, allocation: Allocation) -> int:
-    """The value of a proposal that the open round would accept. Raises Refusal for another."""
+    """Check a proposal without recording it, and return its value. Raises Refusal if the round would not accept it."""
     if book is None:
         raise rules.Refusal(Code.NO_ROUND)
     voter = core.state.voters.get(server) or Voter(server)
@@ -196,7 +198,7 @@ def try_proposal(core: Execution, book: Book | None, server: int, allocation: Al
 
 
 def propose(core: Execution, book: Book | None, server: int, allocation: Allocation) -> None:
-    """Accept or refuse a proposal. Both are tries of the validator."""
+    """Accept a proposal or raise Refusal. Either uses up one of the validator's tries, except for `_NO_TRY` codes."""
     try:
         value = try_proposal(core, book, server, allocation)
     except rules.Refusal as refusal:
@@ -238,7 +240,7 @@ def propose(core: Execution, book: Book | None, server: int, allocation: Allocat
 
 
 class _Candidate(NamedTuple):
-    """A plan at the close. Greedy has neither server nor voter."""
+    """A plan that competes at the close. For greedy's plan, `server` and `voter` are None."""
 
     server: int | None
     policy: str
@@ -253,7 +255,7 @@ def close_due(core: Execution) -> bool:
 
 
 def _still_good(core: Execution, table: rules.Table, pairs: rules.Pairs) -> rules.Plan:
-    """The plan without tasks that are not OPEN any more, or that could not be done in time now."""
+    """Return the plan without the tasks that are no longer OPEN or can no longer meet their deadline."""
     kept = []
     for j, server in pairs:
         view = table.instance.tasks[j]
@@ -276,7 +278,7 @@ def _candidates(core: Execution, book: Book) -> list[_Candidate]:
 
 
 def _winner(core: Execution, candidates: Sequence[_Candidate]) -> _Candidate:
-    """That of the preferred policy; else the most valuable one; else that with more pairs; else the first."""
+    """Pick the winning plan. The criteria, in order: preferred policy, higher value, more pairs, earlier candidate."""
 
     def rank(item: tuple[int, _Candidate]) -> tuple[bool, int, int, int]:
         place, c = item
@@ -287,7 +289,7 @@ def _winner(core: Execution, candidates: Sequence[_Candidate]) -> _Candidate:
 
 
 def close_round(core: Execution, book: Book) -> None:
-    """Let the best plan take effect."""
+    """Close the open round and assign tasks according to the winning plan."""
     round_, table = core.state.round, book.table
     assert round_ is not None
     candidates = _candidates(core, book)
@@ -309,7 +311,7 @@ def close_round(core: Execution, book: Book) -> None:
 def _closed(
     core: Execution, table: rules.Table, candidates: Sequence[_Candidate], winner: _Candidate, *, at_once: bool
 ) -> events.RoundClosed:
-    """What the round came to, and how the other plans compare."""
+    """Build the event that reports the round's winner and how the other plans compare."""
     bounds = [int.from_bytes(c.voter.bound, "big") for c in candidates if c.voter and c.voter.bound is not None]
     if at_once:
         bounds = [winner.plan.value * 1_001 // 1_000]  # `rules.unbeatable` proved it
@@ -336,12 +338,12 @@ def _closed(
 
 
 def _wei(value: int) -> bytes:
-    """A value in an event, which has no sign."""
+    """Encode a value for an event. The field is unsigned, so a negative value becomes 0."""
     return to_u128(max(0, value))
 
 
 def _choices(table: rules.Table, pairs: rules.Pairs) -> tuple[events.Choice, ...]:
-    """Where each task of the round went, and why not to its three best alternatives."""
+    """For each task of the round, report the chosen server and why the three best alternatives lost."""
     chosen = dict(pairs)
     left = list(table.room)
     for j, server in pairs:
@@ -365,7 +367,10 @@ def _choices(table: rules.Table, pairs: rules.Pairs) -> tuple[events.Choice, ...
 def _worse(
     table: rules.Table, j: int, server: int, by_id: dict[int, LiveServer], value: int | None, left: list[int]
 ) -> Reason:
-    """Why the task did not go to this server."""
+    """Explain why task `j` did not go to `server`.
+
+    `value` is the value of the task's chosen pair, if any. `left` is each server's room after the winning plan.
+    """
     i, task, instance = table.place[server], table.instance.tasks[j], table.instance
     source = by_id.get(task.source)
     excluded = rules.exclusion(

@@ -1,6 +1,7 @@
-"""The formulas of a round, in integers, so that every replica and allocator gets the same (market.md 4).
+"""The formulas of a round, in integers, so that all replicas and allocators get identical results (market.md 4).
 
-A round asks which server i runs which task j, o its source, now = the round's closing time:
+A round decides which server i runs which task j. Below, o is the task's source and now is the round's scheduled closing
+time:
 
     weight_ij = max(fuelLimit_j, ceil(min(capacity_i, credit_i) / slots_i))
     room_i    = min(capacity_i, credit_i) - used_i
@@ -10,7 +11,7 @@ A round asks which server i runs which task j, o its source, now = the round's c
     W_ij      = 1000 fuelLimit_j (price_j - ask_i) - (i != o) forward_o ceil(inputOctets_j / 1024)        wei
     maximise sum W_ij x_ij,   sum_j weight_ij x_ij <= room_i,   sum_i x_ij <= 1
 
-A task may exclude servers. If its source is not in the instance, only the source itself can run it.
+A task may exclude servers. If a task's source is not in the instance, no other server can run the task.
 """
 
 from collections import Counter
@@ -57,11 +58,11 @@ MAX_ROUND_PER_UE = 32
 MAX_POLICY_OCTETS = 64
 
 Pairs = tuple[tuple[int, int], ...]
-"""(task index in the instance, server id), ascending by task index."""
+"""Pairs of (task index in the instance, server id), sorted by task index."""
 
 
 class Refusal(Exception):
-    """A rule said no: the receipt's code, and the numbers in its sentence."""
+    """An operation broke a rule. Carries the code for the receipt, and the numbers for that code's message."""
 
     def __init__(self, code: Code, *numbers: int) -> None:
         super().__init__(code.name)
@@ -87,32 +88,32 @@ def ceil_div(a: int, b: int) -> int:
 
 
 def run_ms(fuel: int, speed: int) -> int:
-    """How long a server runs this much fuel at a speed in fuel/s."""
+    """The milliseconds needed to run `fuel` at `speed`, which is in fuel/s."""
     return ceil_div(1000 * fuel, speed)
 
 
 def transfer_ms(octets: int, uplink: int) -> int:
-    """How long an uplink takes that has a speed in octets/s."""
+    """The milliseconds needed to send `octets` bytes over `uplink`, which is in bytes/s."""
     return ceil_div(1000 * octets, uplink)
 
 
 def slot_weight(server: LiveServer) -> int:
-    """One slot's share of what the server may hold. No task weighs less there."""
+    """One slot's share of the fuel that the server may hold. This is the minimum weight of a task on the server."""
     return ceil_div(min(server.capacity, server.credit), max(1, server.slots))
 
 
 def pair_weight(task: OpenTask, server: LiveServer) -> int:
-    """How much of the server's room the task takes."""
+    """The room that the task would occupy on the server."""
     return max(task.fuel_limit, slot_weight(server))
 
 
 def room_of(server: LiveServer) -> int:
-    """How much the server may still take on. Negative if its credit fell below what it holds."""
+    """The fuel that the server can still take on. Negative if its credit fell below the room in use."""
     return min(server.capacity, server.credit) - server.used
 
 
 def pair_ms(task: OpenTask, server: LiveServer, source: LiveServer | None) -> int:
-    """From the assignment until the result is out. Without a source the input counts as being there."""
+    """The milliseconds from assignment until the result is sent. If `source` is None, the input takes no time."""
     total = run_ms(task.fuel_limit, server.speed) + transfer_ms(task.output_octets, server.uplink)
     if source is not None and server.id != task.source:
         total += transfer_ms(task.input_octets, source.uplink)
@@ -120,7 +121,7 @@ def pair_ms(task: OpenTask, server: LiveServer, source: LiveServer | None) -> in
 
 
 def pair_value(task: OpenTask, server: LiveServer, source: LiveServer | None) -> int:
-    """In wei: what the UE bids above the server's ask, less the source's fee for forwarding. May be negative."""
+    """The pair's value in wei: the bid above the server's ask, less the source's forwarding fee. May be negative."""
     value = 1000 * task.fuel_limit * (task.price - server.ask)
     if source is not None and server.id != task.source:
         value -= source.forward * ceil_div(task.input_octets, 1024)
@@ -130,7 +131,7 @@ def pair_value(task: OpenTask, server: LiveServer, source: LiveServer | None) ->
 def exclusion(
     task: OpenTask, server: LiveServer, source: LiveServer | None, *, now_ms: int, slack_ms: int, room: int
 ) -> Reason | None:
-    """Why the server may not run the task; None if it may. The most lasting reason comes first."""
+    """Return why the server may not run the task, or None if it may. The most permanent obstacle is reported."""
     if server.id in task.excluded:
         return Reason("EXCLUDED", "", (server.id,))
     if source is None and server.id != task.source:
@@ -149,7 +150,7 @@ def exclusion(
 def pair_ok(
     task: OpenTask, server: LiveServer, source: LiveServer | None, *, now_ms: int, slack_ms: int, room: int
 ) -> bool:
-    """Whether `exclusion` has no reason. This asks the same in another order, which is faster."""
+    """Whether the server may run the task. This is a faster equivalent of `exclusion(...) is None`."""
     return (
         task.price >= server.ask
         and (source is not None or server.id == task.source)
@@ -163,11 +164,11 @@ def pair_ok(
 
 
 class Table(NamedTuple):
-    """The numbers of all pairs, as [task index][place of the server in ids]."""
+    """The precomputed terms of a round's formulas. Matrices are indexed [task index][server's position in `ids`]."""
 
     instance: RoundInstance
     ids: tuple[int, ...]
-    """Server ids by place, ascending."""
+    """The server ids in ascending order. `place` maps an id back to its position."""
     place: Mapping[int, int]
     room: list[int]
     weight: list[list[int]]
@@ -177,14 +178,14 @@ class Table(NamedTuple):
 
 
 class Plan(NamedTuple):
-    """Pairs and what they are worth."""
+    """An assignment of tasks to servers, and its value in wei."""
 
     pairs: Pairs
     value: int
 
 
 def instance_digest(instance: RoundInstance) -> Digest:
-    """By which proposals name the instance."""
+    """The digest by which proposals refer to the instance."""
     return keccak(encode(instance))
 
 
@@ -214,7 +215,7 @@ def plan_value(table: Table, pairs: Iterable[tuple[int, int]]) -> int:
 
 
 def greedy(table: Table) -> Plan:
-    """The built-in plan: the most valuable pairs first, as long as they fit and are worth something."""
+    """The built-in plan: take pairs by falling value, skipping those that do not fit or have a negative value."""
     candidates = sorted(
         (-value, j, i) for j, row in enumerate(table.W) for i, value in enumerate(row) if value >= 0 and table.ok[j][i]
     )
@@ -230,12 +231,15 @@ def greedy(table: Table) -> Plan:
 
 
 def unbeatable(table: Table, plan: Plan) -> bool:
-    """Whether it is certain that no other plan is worth a thousandth more.
+    """Try to prove that no plan is worth over 0.1% more than `plan`. False means only that the proof failed.
 
-    The proof replaces weights by places. A server has as many places as tasks of the lightest weight would fit there,
-    and each task takes one. That allows more plans than the real weights do, so a plan that is best among those is
-    best. A better plan would be a circle of moves with a gain: a task takes the place of another one, which takes the
-    place of a third, and so on. Tasks without a server are at `outside`.
+    The proof relaxes the problem by replacing weights with seats. A server has as many seats as its lightest allowed
+    task would fit into its room, and each task takes one seat. The relaxation allows every real plan, so a plan that is
+    optimal in the relaxation is optimal.
+
+    A better plan would imply a cycle of moves with a positive total gain: one task takes the seat of a second, which
+    takes the seat of a third, and so on. Bellman-Ford looks for such a cycle in a graph whose nodes are the servers.
+    The extra node `outside` holds the unassigned tasks.
     """
     tasks, outside = len(table.W), len(table.ids)
     worth = [
@@ -245,7 +249,7 @@ def unbeatable(table: Table, plan: Plan) -> bool:
     if 1_001 * plan.value >= 1_000 * sum(max(each.values(), default=0) for each in worth):
         return True  # the usual case: each task has the server where it is worth most
     gains: dict[tuple[int, int], int] = {}
-    """(from, to) -> the most that a task gains by this move."""
+    """Maps (from node, to node) to the largest gain of any task that makes this move."""
 
     def move(origin: int, target: int, gain: int) -> None:
         gains[origin, target] = max(gain, gains.get((origin, target), gain))
@@ -254,10 +258,10 @@ def unbeatable(table: Table, plan: Plan) -> bool:
     taken = Counter(chosen.values())
     for i, room in enumerate(table.room):
         lightest = min((weights[i] for weights, ok in zip(table.weight, table.ok, strict=True) if ok[i]), default=1)
-        move(outside, i, 0)  # nobody takes the place that becomes free
+        move(outside, i, 0)  # a vacated seat may stay empty
         if room // max(1, lightest) > taken[i]:
-            move(i, outside, 0)  # a place is free, so nobody has to leave
-    least = plan.value // (1_000 * tasks)  # a smaller gain of one task does not count
+            move(i, outside, 0)  # a seat is free, so no task has to leave
+    least = plan.value // (1_000 * tasks)  # each task's share of the 0.1% tolerance
     for j, values in enumerate(worth):
         origin = chosen.get(j, outside)
         now = values.get(origin, 0)
@@ -266,14 +270,14 @@ def unbeatable(table: Table, plan: Plan) -> bool:
         for i, value in values.items():
             if i != origin:
                 move(origin, i, value - now - least)
-    most = [0] * (outside + 1)  # of all chains of moves that end here
+    most = [0] * (outside + 1)  # the largest gain of a path of moves that ends at each node
     for _ in range(len(most)):
         known = list(most)
         for (origin, target), gain in gains.items():
             most[target] = max(most[target], most[origin] + gain)
         if most == known:
             return True
-    return False  # chains grow without end, so there is a circle
+    return False  # the gains did not converge, so there is a positive cycle
 
 
 def check_plan(table: Table, pairs: Sequence[tuple[int, int]]) -> int:
@@ -307,9 +311,9 @@ def check_proposal(
     floor_bps: int,
     accepted: Mapping[int, Pairs],
 ) -> int:
-    """The value of a proposal. Raises Refusal if the round must not accept it.
+    """Return the value of a proposal. Raises Refusal if the round must not accept it.
 
-    accepted: the round's accepted plans so far, by server id.
+    `accepted` holds the plans that the round has accepted so far, by the proposer's server id.
     """
     require(allocation.round == table.instance.round, Code.WRONG_ROUND, allocation.round, table.instance.round)
     require(allocation.digest == digest, Code.WRONG_DIGEST)

@@ -1,14 +1,15 @@
-"""How finished tasks are paid: they queue, a batch is frozen and certified, the chain settles it (market.md 6).
+"""Pays finished tasks: they queue, a batch is frozen and certified, and the chain settles it (market.md 6).
 
-Nobody proposes a batch: it follows from the state. A SETTLEMENT names its hash, so all validators check the same thing.
-One batch is under way at a time. It takes as much of the queue as the limits of the contract allow.
+No validator proposes a batch: it is derived from the state. A SETTLEMENT names the batch's hash, so all validators
+certify the same batch. Only one batch is unsettled at a time. It takes as much of the queue as the contract's limits
+allow.
 
-A batch is frozen when 100 tasks wait (FULL), when the oldest has waited for batch_ms (AGE), when the money behind a
-task is about to expire (EXPIRY), or when nothing else is under way (IDLE). Where users pay for gas (`market.gas`), the
-last is replaced: a batch is frozen once settling costs little beside what its tasks pay (WORTH), and never without a
-task that pays.
+A batch is frozen when 100 entries wait (FULL), when the oldest has waited for `batch_ms` (AGE), when a task's voucher
+or lock is about to expire (EXPIRY), or when no task is OPEN, ASSIGNED or DONE (IDLE). Where users pay for gas
+(`market.gas`), WORTH replaces IDLE: a batch is frozen once its gas costs little compared with what its tasks pay. In
+that case every batch needs at least one paying task.
 
-A task that the chain skipped queues again while its UE's money can still pay it.
+A task that the chain skipped is queued again, as long as its UE's money can still pay it.
 """
 
 from collections.abc import Iterator, Sequence
@@ -51,7 +52,7 @@ __all__ = ["FULL_QUEUE", "batch_leaves", "certify_batch", "close_batch", "freeze
 FULL_QUEUE = FULL_BATCH  # released name
 _LATENCY_LIMIT = 2**31
 _MOST_ENTRIES = 10_240
-"""Lines of 12 octets that the 120 KiB of a payload hold."""
+"""The most queue entries in one batch: a payload of 120 KiB holds this many lines of 12 bytes."""
 
 
 # ---- what a batch holds ----------------------------------------------------------------------------------------------
@@ -60,14 +61,14 @@ _MOST_ENTRIES = 10_240
 class Draft(NamedTuple):
     payload: Payload
     lines: tuple[Task, ...]
-    """In the order of the leaves."""
+    """The tasks to pay, in the order of their Merkle leaves."""
     settling: Settling | None
     reward: int
-    """Wei for its publisher."""
+    """The publisher's reward in wei."""
 
 
 def task_leaf(task: Task) -> TaskLeaf:
-    """A finished task as it stands under taskRoot."""
+    """The task's leaf in the Merkle tree whose root is the batch's `taskRoot`."""
     assert task.result is not None
     assert task.executor is not None
     offer, filing = task.offer, task.result.filing
@@ -85,7 +86,7 @@ def task_leaf(task: Task) -> TaskLeaf:
 
 
 def batch_leaves(core: Execution, batch: BatchRecord) -> list[TaskLeaf]:
-    """The leaves of the unsettled batch; its tasks are all in the state."""
+    """The Merkle leaves of the unsettled batch. All of its tasks are still in the state."""
     return [task_leaf(core.state.tasks[offer_id]) for offer_id in batch.lines]
 
 
@@ -94,7 +95,7 @@ def _entries(core: Execution, count: int) -> list[Entry]:
 
 
 def _draft(core: Execution, count: int) -> Draft | None:
-    """A payload with this many of the queue's first entries; None if they do not fit."""
+    """Draft a batch from the first `count` entries of the queue; None if they exceed the contract's limits."""
     entries = _entries(core, count)
     lines = [core.state.tasks[entry.offer_id] for entry in entries if entry.line]
     of_locks = [task for task in lines if by_lock(task.offer)]
@@ -132,7 +133,7 @@ def _draft(core: Execution, count: int) -> Draft | None:
 
 
 def _sums(entries: Sequence[Entry], paid: Sequence[int | None]) -> dict[int, list[int]]:
-    """Desired and actual ms of each server that the payload names. A server that is only paid has zeros."""
+    """Sum the desired and the actual ms for each server in the payload. A server that is only in `paid` gets zeros."""
     sums = {server: [0, 0] for server in paid if server is not None}
     for entry in entries:
         row = sums.setdefault(entry.server, [0, 0])
@@ -142,7 +143,7 @@ def _sums(entries: Sequence[Entry], paid: Sequence[int | None]) -> dict[int, lis
 
 
 def _settler(core: Execution) -> int:
-    """Whom users pay for settling the next batch: who won a work round for it, else whose turn it is."""
+    """The server that UEs pay for settling the next batch: the work round's winner, or else the validator in turn."""
     winner = work.publisher(core)
     return gas.payee(core, core.state.meta.last_batch + 1) if winner is None else winner
 
@@ -154,7 +155,7 @@ def _line(task: Task, place: dict[int, int]) -> Line:
 
 
 def _pays(core: Execution, task: Task) -> tuple[tuple[int, int], ...]:
-    """(auditor, fuel) that a UE pays for because it disputed a right result."""
+    """The pairs of (auditor, fuel) that a UE pays for because it disputed a correct result."""
     dispute = core.state.disputes.get(task.offer_id)
     return dispute.pays if dispute else ()
 
@@ -167,7 +168,7 @@ def _lines(core: Execution, task: Task, place: dict[int, int]) -> Iterator[Line]
 
 def _section(core: Execution, ue: bytes, tasks: list[Task], place: dict[int, int]) -> Section:
     voucher = core.state.accounts[ue].voucher
-    assert voucher is not None  # a voucher task is only admitted with one, and it is kept
+    assert voucher is not None  # the task was admitted with a voucher, and the account keeps the newest
     lines = tuple(line for task in tasks for line in _lines(core, task, place))
     return Section(voucher.signature, from_u96(voucher.cap), voucher.valid_until_s, lines)
 
@@ -176,7 +177,7 @@ def _section(core: Execution, ue: bytes, tasks: list[Task], place: dict[int, int
 
 
 def _expiry_ms(core: Execution, task: Task) -> int:
-    """When the money behind a task is out of reach."""
+    """The time when the voucher or lock that pays the task expires; 0 if there is none."""
     if by_lock(task.offer):
         lock = core.state.locks.get(lock_key(task.offer.ue, task.offer_id))
         return lock.deadline_s * 1000 if lock is not None else 0
@@ -185,7 +186,7 @@ def _expiry_ms(core: Execution, task: Task) -> int:
 
 
 def _triggers(core: Execution) -> list[tuple[int, str]]:
-    """When time alone freezes a batch, and why. Empty if nothing waits or a batch is under way."""
+    """Return (time, reason code) for each timeout that freezes a batch. Empty if nothing waits or one is unsettled."""
     if not core.state.queue or core.state.batch is not None:
         return []
     waiting = map(core.state.entries.__getitem__, core.state.queue)
@@ -200,7 +201,7 @@ def _triggers(core: Execution) -> list[tuple[int, str]]:
 
 
 def freeze_at_ms(core: Execution) -> int | None:
-    """When the next batch freezes by time alone."""
+    """The time when a timeout freezes the next batch; None if no timeout is pending."""
     return min((instant for instant, _ in _triggers(core)), default=None)
 
 
@@ -222,7 +223,7 @@ def _reason(core: Execution, triggers: Sequence[tuple[int, str]]) -> Reason | No
 
 
 def freeze(core: Execution) -> int | None:
-    """Freeze a batch if it is time for one. Returns when time alone freezes the next one."""
+    """Freeze a batch if one is due. Otherwise return the time when a timeout will freeze one, if any."""
     triggers = _triggers(core)
     reason = _reason(core, triggers)
     if reason is None:
@@ -246,7 +247,7 @@ def freeze(core: Execution) -> int | None:
 
 
 def _longest(core: Execution) -> tuple[int, Draft]:
-    """The most entries that fit, by bisection."""
+    """Find the longest prefix of the queue that fits into a batch, by bisection. Return its length and its draft."""
     most = min(len(core.state.queue), _MOST_ENTRIES)
     draft = _draft(core, most)
     if draft is not None:
@@ -267,7 +268,7 @@ def _longest(core: Execution) -> tuple[int, Draft]:
 
 
 def certify_batch(core: Execution) -> bytes:
-    """A SETTLEMENT named the frozen batch: its hash becomes the receipt's output, which a quorum certifies."""
+    """Execute SETTLEMENT. Return the frozen batch's hash: it becomes the receipt's output, which a quorum certifies."""
     batch = core.state.batch
     assert batch is not None
     if batch.certified_epoch is None:
@@ -279,7 +280,7 @@ def certify_batch(core: Execution) -> bytes:
 
 
 def close_batch(core: Execution, fact: BatchSettled) -> None:
-    """The chain settled a batch. Raises Refusal if it is not the one that is certified here."""
+    """Apply the fact that the chain settled a batch. Raises Refusal unless that is the currently certified batch."""
     batch = core.state.batch
     if batch is None or batch.id != fact.batch_id or batch.certified_epoch is None or fact.task_root != batch.task_root:
         raise Refusal(Code.FACT_UNFIT)

@@ -1,7 +1,8 @@
-"""What a wrong filing costs (market.md 5).
+"""Fines for wrong filings, and the stake that backs them (market.md 5).
 
-Only a share of the results is computed again: `audit_bps`. So a fine is what the lie could gain, divided by that share,
-twice. With one batch the contract takes at most a tenth of a server's stake. Where that is too little, more is audited.
+Only a fraction of the results, `audit_bps`, is audited. A fine is therefore twice the possible gain of the lie, divided
+by that fraction. In one batch the contract takes at most a tenth of a server's stake. If that does not cover the fine,
+more of the server's results are audited.
 """
 
 from collections.abc import Sequence
@@ -17,11 +18,11 @@ from edgora.wire.units import Fuel, GweiPerMfuel, amount
 __all__ = ["MARGIN", "audit_rates", "fine", "least_left", "least_stake", "penalties", "price_of_idleness"]
 
 MARGIN = 2
-"""How many times the expected gain a fine is."""
+"""The ratio of a liar's expected fine to the gain from the lie."""
 
 
 def fine(core: Execution, task: Task) -> int:
-    """Wei that a wrong filing about this task costs."""
+    """The fine in wei for a wrong filing about this task."""
     pay = core.params.audit_pay
     if core.version < 2:
         return pay
@@ -29,9 +30,9 @@ def fine(core: Execution, task: Task) -> int:
 
 
 def penalties(core: Execution, task: Task, server: int, auditors: Sequence[int]) -> tuple[events.PenaltyPart, ...]:
-    """The fine of a server: `audit_pay` for the auditors that found it, and the rest is burnt.
+    """Split a server's fine: the agreeing auditors share `audit_pay`, and the rest is burnt.
 
-    If auditors got more, a liar would get much of its fine back through an auditor that is its friend.
+    If auditors got more, a liar could recover much of its fine through a colluding auditor.
     """
     share, _ = penalty_shares(core.params.audit_pay, len(auditors))
     burnt = fine(core, task) - share * len(auditors)
@@ -40,16 +41,19 @@ def penalties(core: Execution, task: Task, server: int, auditors: Sequence[int])
 
 
 def price_of_idleness(task: Task, fuel: int, idle: Sequence[int]) -> list[events.PenaltyPart]:
-    """An auditor that left the run to others pays what the run would have cost.
+    """Charge each idle auditor the price of the run that it skipped. The money is burnt.
 
-    So idleness gains nothing, and a server that was only away loses little.
+    Skipping an audit thus gains nothing, and a server that was merely offline loses little.
     """
     wei = to_u96(price_of(task.offer, fuel))
     return [events.PenaltyPart(server, None, wei) for server in idle if fuel]
 
 
 def least_left(core: Execution, server: Server) -> int:
-    """The least that is left of a server's stake: each lost dispute costs at most a tenth, and leaving may cost all."""
+    """A lower bound on a server's remaining stake, in wei.
+
+    Each lost dispute costs at most a tenth of the stake. A leaving server may have no stake left.
+    """
     if server.leaving:
         return 0
     stake = core.min_stake
@@ -59,10 +63,10 @@ def least_left(core: Execution, server: Server) -> int:
 
 
 def audit_rates(core: Execution, drawn: Sequence[Task]) -> dict[int, int]:
-    """How many of 10,000 of these results are audited, by executor: `audit_bps`, or more if its stake is small.
+    """The audit rate in basis points for each executor in `drawn`: `audit_bps`, or more if its stake is small.
 
-    What the next batch can take from it, times the rate, must be twice what it could gain by all results that are not
-    final.
+    The rate times the largest fine that the next batch can collect must be twice the executor's possible gain. That
+    gain is the maximum cost of its tasks that are in `drawn` or under audit.
     """
     usual = core.params.audit_bps
     rates = {task.executor: usual for task in drawn if task.executor is not None}
@@ -84,6 +88,6 @@ def audit_rates(core: Execution, drawn: Sequence[Task]) -> dict[int, int]:
 
 
 def least_stake(params: MarketParams, price: int) -> int:
-    """Wei that a server must place, so that one batch can fine it for all that it may hold at first, at this price."""
+    """The stake in wei with which one batch can collect the fines for `credit0` fuel of tasks at this price."""
     held = amount(Fuel(params.credit0), GweiPerMfuel(price))
     return 10 * MARGIN * held * 10_000 // max(params.audit_bps, 1)

@@ -1,11 +1,13 @@
-"""The market's state: tables of records, with indexes that follow from them.
+"""The market's state: tables of records, and indexes derived from them.
 
-`drain` returns what changed since it was last called, so the writes of all blocks add up to `snapshot`. No result may
-depend on the order of a dict or set, which is another one after `restore`.
+`drain` returns the changes since its last call, so the writes of all blocks add up to `snapshot`. No result may depend
+on the iteration order of a dict or set, because `restore` changes that order.
 
     key = "m/" + table's letter + "/" + record's key;    value = canonical MessagePack of the record
 
-    s server id      a account (ue)     k lock (lock key)    t task (offer id)    q entry (order)    b batch
+The tables by letter, with the record's key in parentheses:
+
+    s server (id)    a account (ue)     k lock (lock key)    t task (offer id)    q entry (order)    b batch
     r round          v voter (id)       f fact (place)       h head (id)          x ban (source, executor)    m meta
     d dispute (offer id)    e electorate      g guilt (signer)    p proof of a run (offer id)    c settling
     i absence (server id)
@@ -39,14 +41,14 @@ def task_key(offer_id: bytes) -> bytes:
 
 
 def _witness(task: records.Task | None) -> int | None:
-    """Whose DRAW the task's result waits for."""
+    """The witness whose DRAW the task waits for; None if the task waits for no DRAW."""
     if task is None or task.state != TaskState.DONE or task.audit is None or task.audit.number:
         return None
     return task.audit.witness
 
 
 class State:
-    """All tables and indexes. `due` says when time alone moves a task on."""
+    """All tables and indexes. The callback `due` returns the time of a task's next timeout."""
 
     def __init__(self, due: Callable[[records.Task], int | None]) -> None:
         self._due = due
@@ -94,30 +96,30 @@ class State:
 
     def _forget_indexes(self) -> None:
         self.open: list[tuple[int, bytes]] = []
-        """OPEN tasks in arrival order."""
+        """The (order, offer id) of each OPEN task, in arrival order."""
         self.open_of: dict[bytes, int] = {}
-        """How many of them each UE has."""
+        """The number of OPEN tasks of each UE."""
         self.of_state: dict[int, set[bytes]] = {state: set() for state in TaskState}
         self.assigned, self.done = self.of_state[TaskState.ASSIGNED], self.of_state[TaskState.DONE]
         self.in_audit: set[bytes] = set()
-        """The DONE tasks that others compute again."""
+        """The DONE tasks that are being audited."""
         self.undrawn: dict[int, set[bytes]] = {}
-        """By witness: the DONE tasks that wait for its DRAW."""
+        """For each witness, the DONE tasks that wait for its DRAW."""
         self.queue: list[int] = []
         """Keys of `entries`, ascending."""
         self.timers = Timers()
         self.ends = Timers()
-        """When finished tasks leave the state."""
+        """The deadlines of finished tasks. `lifecycle.forget` deletes a task some time after its deadline."""
         self.finals = Timers()
-        """Since when FINAL tasks wait."""
+        """The time at which each FINAL task became FINAL."""
         self.signers: dict[bytes, int] = {}
         self.lock_ues: dict[bytes, int] = {}
         self.lock_ends: list[tuple[int, bytes]] = []
         """(deadline_s, key) of every lock, ascending."""
         self.pending: dict[int, dict[int, bytes]] = {}
-        """Attestations that wait for a quorum: server id -> order -> place."""
+        """Attestations that wait for a quorum, as server id -> order -> the fact's key in `facts`."""
         self.placement_dirty = True
-        """Whether an OPEN task that could not be placed may have a chance now."""
+        """False while it is known that no OPEN task can be placed. Any change that could allow a placement sets it."""
 
     # ---- single records
 
@@ -139,7 +141,7 @@ class State:
 
     @property
     def settling(self) -> records.Settling | None:
-        """Who is paid for settling that batch, if anybody is."""
+        """The server that is paid for settling the frozen batch; None if no server is paid."""
         return self._settling.get(b"")
 
     @settling.setter
@@ -247,7 +249,7 @@ class State:
         return order
 
     def refresh_open(self) -> None:
-        """After adverts changed: OPEN tasks expire at other times."""
+        """Recompute when the OPEN tasks expire. Call this after adverts have changed."""
         for order, offer_id in self.open:
             self.timers.set(offer_id, order, self._due(self.tasks[offer_id]))
 
@@ -283,10 +285,10 @@ class State:
         self.ends.set(offer_id, task.order, task.offer.deadline_ms if now in records.FINISHED else None)
         self.finals.set(offer_id, task.order, task.ended_ms if now == TaskState.FINAL else None)
 
-    # ---- the whole
+    # ---- the whole state
 
     def drain(self) -> dict[bytes, bytes | None]:
-        """What changed since the last drain, by ascending key."""
+        """Return the changes since the last drain, sorted by key. A deleted record appears as None."""
         writes: dict[bytes, bytes | None] = {}
         for table in self._tables:
             table.drain(writes)
@@ -299,7 +301,7 @@ class State:
         return dict(sorted(state.items()))
 
     def take(self, writes: Writes) -> None:
-        """Take over what another replica has drained after the next block."""
+        """Apply the writes that another replica drained after executing the next block."""
         adverts = [server.advert for server in self.servers.values()]
         for key, value in writes.items():
             table = self._table_of(key)
@@ -311,7 +313,7 @@ class State:
         self.placement_dirty = True
 
     def _take(self, table: Table[Any, Any], key: Any, row: Any) -> None:
-        """Set or delete one record, and what follows from it."""
+        """Set or delete one record, and update the indexes."""
         if table is self.facts:
             self.put_fact(key, row or records.FactRecord())
         elif row is None and table is self.tasks:
@@ -334,14 +336,14 @@ class State:
             table.put(key, row)
 
     def _table_of(self, key: bytes) -> Table[Any, Any]:
-        """Raises Broken for a key that no table has."""
+        """The table that a state key belongs to. Raises Broken if there is none."""
         found = self._by_prefix.get(key[:4])
         if found is None:
             raise Broken(f"the state has a key of no table: {key[:8].hex()}")
         return found
 
     def restore(self, state: Mapping[bytes, bytes]) -> None:
-        """Take over a snapshot. Raises Broken for a key that no table has."""
+        """Replace the state with a snapshot. Raises Broken for a key that belongs to no table."""
         for table in self._tables:
             table.clear()
         for key in sorted(state):

@@ -1,4 +1,4 @@
-"""What the state of the market is made of: tables of records that note what changed."""
+"""In-memory tables of records that track their changes. The market's state consists of these tables."""
 
 from collections.abc import Callable, Iterator, Sequence
 from typing import Generic, TypeVar
@@ -28,7 +28,7 @@ class Table(Generic[K, R]):
         self._rows: dict[K, R] = {}
         self._before: dict[K, R | None] = {}
         self._order: list[K] | None = None
-        """The keys in order; None after one came or went."""
+        """The cached sorted keys; None after a key was added or removed."""
 
     def get(self, key: K) -> R | None:
         return self._rows.get(key)
@@ -43,13 +43,13 @@ class Table(Generic[K, R]):
         return len(self._rows)
 
     def ordered(self) -> Sequence[K]:
-        """In ascending order of the stored key."""
+        """The keys, sorted by their encoded form."""
         if self._order is None:
             self._order = sorted(self._rows, key=self._key)
         return self._order
 
     def values(self) -> Iterator[R]:
-        """In ascending order of the stored key."""
+        """The records, sorted by encoded key."""
         return (self._rows[key] for key in self.ordered())
 
     def put(self, key: K, row: R | None) -> None:
@@ -66,7 +66,7 @@ class Table(Generic[K, R]):
         self.put(key, None)
 
     def drain(self, into: dict[bytes, bytes | None]) -> None:
-        """Add what changed since the last drain."""
+        """Add the changes since the last drain to `into`. A deleted record appears as None."""
         for key, before in self._before.items():
             now = self._rows.get(key)
             if now != before:
@@ -74,7 +74,7 @@ class Table(Generic[K, R]):
         self._before = {}
 
     def forget_changes(self) -> None:
-        """The next drain tells nothing of what changed so far."""
+        """Discard the tracked changes, so that the next drain does not report them."""
         self._before = {}
 
     def dump(self, into: dict[bytes, bytes]) -> None:
@@ -82,7 +82,7 @@ class Table(Generic[K, R]):
             into[self.prefix + self._key(key)] = self._to_bytes(row)
 
     def read(self, key: bytes, value: bytes | None) -> tuple[K, R | None]:
-        """A record as `drain` wrote it."""
+        """Decode a key and a value that `drain` wrote."""
         return self._unkey(key[len(self.prefix) :]), None if value is None else self._from_bytes(value)
 
     def load(self, key: bytes, value: bytes) -> None:

@@ -1,4 +1,4 @@
-"""When time alone moves a task on."""
+"""A priority queue of per-task timers."""
 
 from heapq import heappop, heappush
 
@@ -6,9 +6,9 @@ __all__ = ["Timers"]
 
 
 class Timers:
-    """One instant for each task, and the earliest of all.
+    """At most one timer per task, with fast access to the earliest.
 
-    The heap also holds instants that were replaced. They are skipped, and removed when they are the greater part.
+    Replaced and cancelled timers stay in the heap. They are skipped, and purged once they outnumber the valid ones.
     """
 
     def __init__(self) -> None:
@@ -35,7 +35,7 @@ class Timers:
         return None
 
     def pop_due(self, now: int) -> bytes | None:
-        """The task that is due first. Its timer is gone then."""
+        """Remove the earliest timer and return its offer id; None if no timer is due at `now`."""
         due = self.next_ms()
         if due is None or due > now:
             return None

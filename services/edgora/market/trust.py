@@ -1,11 +1,12 @@
-"""Reputation as the paper has it, from latencies that the ledger has certified (market.md 11).
+"""Reputation as in the BaaS paper, computed from latencies that the ledger has certified (market.md 11).
 
     Y = (A + c) / (B + c)
     A <- 0.9 A + min(desired, Y* taken),  B <- 0.9 B + taken       after each ended task, in ms
 
-Who was late or wrong took four times the desired time. A server can order tasks from itself, with much time for little
-work. So no task counts for more than the best reputation Y*, nor for more than ten seconds: such tasks bring it no
-further than good work, and take as long. Plain sums, which never forget, are on the chain.
+A late or wrong result counts as having taken four times the desired time. A server could inflate its reputation by
+ordering tasks from itself, with a long desired time for little work. Therefore a task's ratio is capped at the best
+reputation Y*, and its weight at ten seconds. Such tasks then raise the reputation no higher and no faster than good
+work does. The contract keeps separate, plain sums that never decay.
 """
 
 from edgora.market.core import Execution
@@ -15,10 +16,11 @@ from edgora.wire.work import PPM, TrustChanged, WorkParams
 __all__ = ["HEAVIEST_MS", "MARKS", "PRIOR_MS", "after", "count_task", "miner_of", "trust_ppm"]
 
 PRIOR_MS = 1_000
-"""c: what a server without history is taken to have."""
+"""The prior c in the formula. It gives a server without history a reputation of 1."""
 HEAVIEST_MS = 10_000
+"""The most that one task adds to either sum."""
 MARKS = 8
-"""How many of the last tasks are kept, to explain the reputation."""
+"""The number of recent tasks that are kept to explain a reputation."""
 
 
 def trust_ppm(miner: Miner) -> int:
@@ -27,7 +29,7 @@ def trust_ppm(miner: Miner) -> int:
 
 
 def after(params: WorkParams, miner: Miner, desired_ms: int, actual_ms: int) -> Miner:
-    """The sums after another ended task. A longer one counts with the same ratio for ten seconds."""
+    """Return `miner` with one more ended task in its sums. Times above HEAVIEST_MS are scaled down in proportion."""
     desired_ms = min(desired_ms, actual_ms * params.best_ppm // PPM)
     longest = max(desired_ms, actual_ms)
     if longest > HEAVIEST_MS:
@@ -42,7 +44,7 @@ def miner_of(core: Execution, server: int) -> Miner:
 
 
 def count_task(core: Execution, server: int, mark: Mark) -> None:
-    """Add an ended task, in a consortium with work rounds."""
+    """Add an ended task to a server's reputation. Does nothing in a consortium without work rounds."""
     if core.work is None or not core.works:
         return
     miner = after(core.work, miner_of(core, server), mark.desired_ms, mark.actual_ms)

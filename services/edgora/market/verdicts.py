@@ -1,4 +1,7 @@
-"""What the filings of auditors come to: a verdict, a second draw, or none (market.md 5). `audit` has the whole course."""
+"""Evaluates auditors' filings, which lead to a verdict, a second draw, or no verdict (market.md 5).
+
+The `audit` module describes the whole procedure.
+"""
 
 from msgspec.structs import replace
 
@@ -19,7 +22,7 @@ def file_audit(core: Execution, given: AuditFiling) -> None:
     assert result is not None
     digest = filed.result_digest
     if given.run_key is not None:
-        # An auditor agrees with the executor only if digest and key are equal, and so do auditors with each other.
+        # Two filings agree only if both their digests and their run keys are equal.
         same = audit_digest(result.filing.result_digest, result.cipher_digest or b"")
         agrees = (digest, given.run_key) == (same, core.state.proofs[task.offer_id].address)
         digest = result.filing.result_digest if agrees else keccak(digest + given.run_key)
@@ -30,7 +33,7 @@ def file_audit(core: Execution, given: AuditFiling) -> None:
 
 
 def close_auditors(core: Execution, task: Task, servers: set[int], filing: Filing | None = None) -> Task:
-    """These auditors are done: free their room and keep the filing, if there is one."""
+    """Close the audits of `servers`: free their room and store `filing`, if there is one. Return the updated task."""
     audit = task.audit
     assert audit is not None
     auditors = []
@@ -46,7 +49,7 @@ def close_auditors(core: Execution, task: Task, servers: set[int], filing: Filin
 
 
 def conclude(core: Execution, task: Task) -> None:
-    """Reach a verdict if enough filings agree. If they no longer can, draw once more, or end the task."""
+    """Reach a verdict if f+1 filings agree. If the draw is over without one, draw a second time or end the task."""
     audit, result, executor = task.audit, task.result, task.executor
     assert audit is not None
     assert result is not None
@@ -77,7 +80,7 @@ def conclude(core: Execution, task: Task) -> None:
 
 
 def _without_key(core: Execution, audit: Audit) -> int:
-    """How many auditors got no key from the executor. Since version 2 only the second draw counts, once it is over."""
+    """Count the auditors that filed NO_KEY. Since rules version 2 only the second draw counts, once it is over."""
     if core.version >= 2 and not (audit.number == 2 and _draw_is_over(core, audit)):
         return 0
     return sum(
@@ -88,7 +91,7 @@ def _without_key(core: Execution, audit: Audit) -> int:
 
 
 def _draw_is_over(core: Execution, audit: Audit) -> bool:
-    """Whether no filing can come any more. A draw that found nobody lasts as long as an audit may."""
+    """Whether the current draw can get no more filings. A draw that found no auditor lasts until `audit.ends_ms`."""
     drawn = [a for a in audit.auditors if a.number == audit.number]
     return all(a.closed for a in drawn) and (bool(drawn) or core.now_ms > audit.ends_ms)
 

@@ -1,4 +1,4 @@
-"""What can be asked of a market between blocks. Nothing here changes its state."""
+"""Read-only queries on a market, for use between blocks."""
 
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
@@ -25,18 +25,18 @@ class RoundView(NamedTuple):
 
 
 class BatchView(NamedTuple):
-    """The batch that is frozen and not settled, with its tasks as the contract's `verifyTask` takes them."""
+    """The batch that is frozen and not settled, with the Merkle leaves that the contract's `verifyTask` takes."""
 
     record: BatchRecord
     leaves: tuple[TaskLeaf, ...]
 
 
 class MarketView:
-    """The questions of `machine.Market`."""
+    """The read-only methods of `machine.Market`."""
 
     core: Execution
     _book: rounds.Book | None
-    """The open round's, which follows from the state."""
+    """Data derived from the open round's instance; None if no round is open."""
 
     @property
     def params(self) -> MarketParams:
@@ -44,7 +44,7 @@ class MarketView:
 
     @property
     def version(self) -> int:
-        """Of the rules that held for the last block."""
+        """The version of the rules that applied to the last block."""
         return self.core.version
 
     @property
@@ -64,26 +64,26 @@ class MarketView:
         return self.core.state.tasks.get(offer_id)
 
     def tasks(self, *states: TaskState) -> Iterator[Task]:
-        """Tasks in these states (all without any given), by arrival."""
+        """The tasks in the given states, in arrival order. Without arguments, all tasks."""
         state = self.core.state
         found = (state.tasks[offer_id] for wanted in states or TaskState for offer_id in state.of_state[wanted])
         return iter(sorted(found, key=lambda task: task.order))
 
     def auditors_paid(self, task: Task) -> dict[int, int]:
-        """What the task's UE pays auditors, because it disputed a right result: wei by server id."""
+        """The wei, by server id, that the task's UE pays auditors because it disputed a correct result."""
         dispute = self.core.state.disputes.get(task.offer_id)
         return {server: price_of(task.offer, fuel) for server, fuel in (dispute.pays if dispute else ())}
 
     def reserve(self, offer: Offer) -> int:
-        """The most that a task of this offer takes from its UE."""
+        """The most that a task with this offer can cost its UE, including gas."""
         return gas.reserve(self.core, offer)
 
     def shares(self, task: Task) -> tuple[int, int]:
-        """What source and executor get for a task with a result."""
+        """The source's and the executor's share of the payment for a task with a result."""
         return lifecycle.shares(self.core, task)
 
     def guilt(self, signer: bytes) -> Guilt | None:
-        """What a validator stands convicted of; None if of nothing."""
+        """The conviction of the validator with this signer address; None if it has none."""
         return self.core.state.guilt.get(signer)
 
     def account(self, ue: bytes) -> Account | None:
@@ -102,7 +102,7 @@ class MarketView:
         return self.core.state.servers.get(server_id)
 
     def servers(self) -> Iterator[Server]:
-        """By id."""
+        """All servers, sorted by id."""
         return self.core.state.servers.values()
 
     def server_of(self, signer: bytes) -> Server | None:
@@ -122,14 +122,14 @@ class MarketView:
         return self._book
 
     def batch(self, batch_id: int | None = None) -> BatchView | None:
-        """The unsettled batch, if there is one, and it is the one that is asked for."""
+        """The unsettled batch; None if there is none, or if `batch_id` is given and names another batch."""
         record = self.core.state.batch
         if record is None or batch_id not in {None, record.id}:
             return None
         return BatchView(record, tuple(settlement.batch_leaves(self.core, record)))
 
     def queue(self) -> Iterator[Entry]:
-        """What waits for a batch, in order."""
+        """The entries that wait for a batch, in queue order."""
         return (self.core.state.entries[order] for order in self.core.state.queue)
 
     def heads(self) -> Mapping[int, HeadSeen]:
@@ -143,7 +143,7 @@ class MarketView:
         return self.core.chain_seen()
 
     def has_fact(self, fact: ChainFact, server_id: int) -> bool:
-        """Whether this validator need not attest the fact any more."""
+        """Whether the fact has taken effect or this validator has attested it, so that it need not attest again."""
         record = self.core.state.facts.get(facts.place_of(fact))
         if record is None:
             return False

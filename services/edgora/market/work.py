@@ -1,12 +1,13 @@
-"""Work rounds: who may publish the next batch first is found by proof of work (market.md 11).
+"""Work rounds: a proof-of-work race for the first turn to publish the next batch (market.md 11).
 
-A round opens when a batch freezes, unless one is open. It ends with the first valid proof in ledger order; the winner
-may publish the next batch that freezes. Nothing waits for a winner: without one, validators take turns as ever.
+A round opens when a batch freezes, unless a round is already open. It ends with the first valid proof in ledger order,
+and the winner may publish the next batch that freezes. No batch waits for a winner: without one, the validators take
+turns as usual. A proof is valid if both of these hold:
 
     digest(round, previous winner's proof, batch, server, nonce) < base x grant
     nonce <= tries_per_s x seconds since the round opened
 
-The second rule makes tries equally fast for everybody. With the first alone, more hardware would win more.
+The second rule gives all miners the same hash rate. Without it, faster hardware would win more often.
 """
 
 from msgspec.structs import replace
@@ -23,10 +24,10 @@ from edgora.wire.work import BatchPublisher, WorkOrphaned, WorkParams, WorkPaylo
 __all__ = ["RETARGET", "batch_frozen", "due_ms", "first_base", "prove", "publisher", "retargeted", "target"]
 
 RETARGET = 64
-"""Rounds after which the base target is set anew."""
-_LARGEST = 2**256 - 1
-_MOST_CHANGE = 4
-"""The base target changes at most by this factor."""
+"""The number of rounds between two adjustments of the base target."""
+_MAX_TARGET = 2**256 - 1
+_MAX_RETARGET_FACTOR = 4
+"""One adjustment changes the base target by at most this factor."""
 
 
 # ---- targets ---------------------------------------------------------------------------------------------------------
@@ -35,23 +36,23 @@ _MOST_CHANGE = 4
 def first_base(params: WorkParams, miners: int) -> int:
     """The base target with which a round takes `pace_ms` on average if the whole budget is granted and used."""
     tries = grants.budget(params, miners) * params.tries_per_s * params.pace_ms // 1_000
-    return _LARGEST // max(tries, params.greatest)
+    return _MAX_TARGET // max(tries, params.greatest)
 
 
 def retargeted(params: WorkParams, base: int, spent_ms: int) -> int:
-    """The next base target, after RETARGET rounds that took spent_ms together."""
+    """The next base target, given that the last RETARGET rounds took `spent_ms` in total."""
     stated = RETARGET * params.pace_ms
-    spent = min(max(spent_ms, stated // _MOST_CHANGE), stated * _MOST_CHANGE)
-    return min(base * spent // stated, _LARGEST // params.greatest)
+    spent = min(max(spent_ms, stated // _MAX_RETARGET_FACTOR), stated * _MAX_RETARGET_FACTOR)
+    return min(base * spent // stated, _MAX_TARGET // params.greatest)
 
 
 def target(round_: WorkRound, server: int) -> int:
-    """What the server's proof must be below; 0 if it was granted nothing."""
+    """The number that the server's proof must be below; 0 if the server has no grant."""
     return int.from_bytes(round_.base, "big") * dict(round_.grants).get(server, 0)
 
 
 def due_ms(params: WorkParams, round_: WorkRound, nonce: int) -> int:
-    """From when on this try counts."""
+    """The earliest ledger time at which a proof with this nonce is valid."""
     return round_.opened_ms + ceil_div(1_000 * nonce, params.tries_per_s)
 
 
@@ -59,7 +60,10 @@ def due_ms(params: WorkParams, round_: WorkRound, nonce: int) -> int:
 
 
 def prove(core: Execution, server: int, proof: WorkPayload, *, dry: bool) -> None:
-    """The first valid proof wins the round. Raises Refusal for all others; a valid one that is late is counted."""
+    """Execute WORK: the first valid proof wins the round. With `dry`, only check the proof.
+
+    Raises Refusal for every other proof. A valid proof that comes after the winner's is also counted as an orphan.
+    """
     params, round_ = core.work, core.state.work_round
     if params is None or round_ is None:
         raise Refusal(Code.NO_WORK_ROUND)
@@ -91,14 +95,14 @@ def prove(core: Execution, server: int, proof: WorkPayload, *, dry: bool) -> Non
 
 
 def publisher(core: Execution) -> int | None:
-    """Who may publish the next batch first: the winner of the last round, if it still validates."""
+    """The server with the first turn to publish the next batch: the newest round's winner, if still a validator."""
     round_ = core.state.work_round
     winner = None if round_ is None or not core.works else round_.winner
     return winner if winner is not None and core.place_of(winner) is not None else None
 
 
 def batch_frozen(core: Execution, batch_id: int, batch_hash: bytes, reward: int) -> None:
-    """The last winner's right is used for this batch, and the next round opens."""
+    """Make the last winner the publisher of the batch that just froze. Open the next round, unless one is open."""
     params, last = core.work, core.state.work_round
     if params is None or not core.works:
         return

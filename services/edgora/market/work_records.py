@@ -22,15 +22,15 @@ class WorkRound(_Record, frozen=True):
     previous: B32
     """The proof that won the round before; the genesis id in the first one."""
     batch: B32
-    """Hash of the batch with which it opened."""
+    """The hash of the batch whose freezing opened the round."""
     base: B32
-    """Target of a hash power of 1."""
+    """The proof-of-work target for a hash power of 1."""
     grants: tuple[Grant, ...]
-    """By server id."""
+    """The hash power of each miner, sorted by server id."""
     trusted: tuple[Trust, ...]
-    """Who may mine in the next round, and by which reputation its grants are checked."""
+    """The miners of the next round, each with the reputation against which proposed grants are checked."""
     spent_ms: U64 = 0
-    """How long the rounds took that were won since the base target was set."""
+    """The total duration of the rounds that were won since the base target was last set."""
     winner: U16 | None = None
     proof: B32 = bytes(32)
     orphans: tuple[U16, ...] = ()
@@ -38,7 +38,7 @@ class WorkRound(_Record, frozen=True):
 
 
 class ProposedGrants(_Record, frozen=True):
-    """What a validator proposed for the next work round."""
+    """The grants that a validator proposed for the next work round."""
 
     order: U64
     grants: tuple[Grant, ...]
@@ -47,17 +47,17 @@ class ProposedGrants(_Record, frozen=True):
 
 
 class Publisher(_Record, frozen=True):
-    """Who may publish the newest batch first."""
+    """The server that has the first turn to publish the newest batch."""
 
     batch: U64
     server: U16
     round: U64
     reward: U96
-    """Wei that the batch pays it for that."""
+    """The reward in wei that the batch pays the publisher."""
 
 
 class Mark(_Record, frozen=True):
-    """What an ended task did to a server's reputation."""
+    """The contribution of one ended task to a server's reputation."""
 
     offer_id: B32
     desired_ms: U32
@@ -66,18 +66,18 @@ class Mark(_Record, frozen=True):
 
 
 class Miner(NamedTuple):
-    """A server in work rounds: its remembered latencies, and what it won."""
+    """A server's record in work rounds: the decaying latency sums behind its reputation, and its winnings."""
 
     desired_ms: int = 0
     actual_ms: int = 0
     marks: tuple[Mark, ...] = ()
-    """The last ones, the newest last."""
+    """The marks of the most recent tasks, oldest first."""
     wins: int = 0
     orphans: int = 0
     published: int = 0
-    """Batches that it was the first to be allowed to publish."""
+    """The number of batches for which the server had the first turn to publish."""
     reward: int = 0
-    """Wei that settled batches paid it for that."""
+    """The total reward in wei that settled batches paid the server."""
 
     def to_wire(self) -> "MinerWire":
         return MinerWire(*self[:-1], to_u96(self.reward))

@@ -1,1 +1,1 @@
-"""What a node needs of the world, as Protocols: consensus, store, chain, bus, runner, clock, transport."""
+"""The Protocols through which a node does I/O: consensus, store, chain, bus, runner, clock, transport and more."""

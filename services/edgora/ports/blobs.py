@@ -1,4 +1,4 @@
-"""Where a node keeps bulk: modules, sealed inputs, results and logs. Never anything that is not ciphertext or code."""
+"""A node's storage for large data: modules, sealed inputs, results and logs. It holds only ciphertext and code."""
 
 from collections.abc import Iterable
 from enum import StrEnum
@@ -8,25 +8,27 @@ __all__ = ["Blobs", "Room", "Stored"]
 
 
 class Room(StrEnum):
+    """A kind of blob. Each kind has its own key space."""
+
     MODULES = "modules"
     INPUTS = "inputs"
     RESULTS = "results"
     LOGS = "logs"
-    """What runs on this server said to their owners beside the result."""
+    """The sealed logs of runs on this server. Each is meant for the UE that owns the task."""
 
 
 class Stored(NamedTuple):
     key: bytes
     octets: int
     stored_ms: int
-    """When it was put, by the disk's clock."""
+    """The Unix time in ms when the blob was stored, by the machine's clock."""
 
 
 class Blobs(Protocol):
     def put(self, room: Room, key: bytes, data: bytes, *, durable: bool = True) -> None:
-        """Store under a 32-octet key; durable (fsync of file and folder) when it returns. An equal key is replaced.
+        """Store `data` under a 32-byte key, replacing any old value. The blob is durable when the call returns.
 
-        durable: False for a copy of what others have, too. A loss of power may lose or damage it.
+        Pass `durable=False` for a copy of data that other nodes have too. A power failure may lose or damage that copy.
         """
         ...
 
@@ -35,11 +37,11 @@ class Blobs(Protocol):
     def has(self, room: Room, key: bytes) -> bool: ...
 
     def octets(self, room: Room, key: bytes) -> int | None:
-        """How large it is; None if it is not there."""
+        """The blob's size in bytes; None if it does not exist."""
         ...
 
     def delete(self, room: Room, key: bytes) -> None:
-        """Idempotent."""
+        """Delete the blob if it exists."""
         ...
 
     def all(self, room: Room) -> Iterable[Stored]: ...

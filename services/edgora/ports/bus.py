@@ -1,14 +1,15 @@
-"""The bus between a node and its allocators: instances out, proposals in (market.md 4).
+"""The message bus on which a node sends instances to its allocators and gets proposals back (market.md 4).
 
-A bus has named topics. What is published to a topic is kept, oldest first, for a minute and up to a bounded number of
-entries: a round is over long before. Each group of a topic sees every kept entry, and within a group each entry goes to
-one consumer.
+A bus has named topics. A topic keeps a bounded number of entries, in order, for one minute, which is much longer than a
+round. Each consumer group of a topic sees every kept entry. Within a group, each entry goes to one consumer.
 
-Delivery is at least once: an entry that was taken but not acknowledged is given out again after a while, to whoever
-asks next. So consumers must expect repetitions. Beyond the bound the oldest entries are dropped, acknowledged or not.
-The ledger checks every proposal, so a lost, late, repeated or forged message does no more harm than a missing proposal.
+Delivery is at least once: an entry that was taken but not acknowledged is redelivered after a while, to the next
+consumer that asks. Consumers must therefore expect duplicates. A full topic drops its oldest entries, acknowledged or
+not. The ledger checks every proposal, so a lost, late, repeated or forged message does no more harm than a missing
+proposal.
 
-The messages of the allocation service are below: canonical MessagePack (`wire.codec`), one topic a node each way.
+This module also defines the messages of the allocation service, which are canonical MessagePack (`wire.codec`), and the
+names of each node's topics.
 """
 
 from collections.abc import Sequence
@@ -39,28 +40,29 @@ __all__ = [
 
 
 class Delivery(NamedTuple):
-    """An entry as a consumer gets it. id is the bus's own; acknowledge by it."""
+    """An entry as a consumer receives it. The bus assigns `id`; pass it to `Bus.ack`."""
 
     id: str
     data: bytes
 
 
 class Bus(Protocol):
-    """Raises wire.errors.Unavailable from every method while the bus cannot be reached, or after close."""
+    """A message bus. Every method raises `wire.errors.Unavailable` while the bus is unreachable, or after `close`."""
 
     async def publish(self, topic: str, data: bytes) -> None:
         """Append one entry; drops the oldest ones beyond the topic's bound. Never waits for consumers."""
         ...
 
     async def take(self, topic: str, group: str, consumer: str, *, limit: int, wait_ms: int) -> Sequence[Delivery]:
-        """Up to limit entries for this consumer: stale ones of the group first, then new ones.
+        """Return up to `limit` entries: first the group's overdue unacknowledged ones, then new ones.
 
-        Waits up to wait_ms for a first entry; empty if none came. A new group starts with the oldest kept entry.
+        Waits up to `wait_ms` for the first entry, and returns none on timeout. A new group starts at the oldest kept
+        entry.
         """
         ...
 
     async def ack(self, topic: str, group: str, ids: Sequence[str]) -> None:
-        """The group is done with these entries; unknown and repeated ids do nothing."""
+        """Acknowledge entries for the group. Unknown and repeated ids are ignored."""
         ...
 
     async def close(self) -> None: ...
@@ -71,9 +73,9 @@ class RoundRequest(msgspec.Struct, frozen=True, array_like=True, tag=0, forbid_u
 
     instance: RoundInstance
     sent_ms: U48
-    """The node's clock when it was published: an answer counts from here."""
+    """The time of publication, by the node's clock. `budget_ms` counts from this time."""
     budget_ms: U32
-    """solve_ms: how long until an answer comes too late."""
+    """The time that an allocator has to answer (the setting `solve_ms`)."""
 
 
 class Proposed(msgspec.Struct, frozen=True, array_like=True, tag=1, forbid_unknown_fields=True):
@@ -84,7 +86,7 @@ class Proposed(msgspec.Struct, frozen=True, array_like=True, tag=1, forbid_unkno
 
 
 class Skipped(msgspec.Struct, frozen=True, array_like=True, tag=2, forbid_unknown_fields=True):
-    """Why a policy makes no proposal for a round."""
+    """A policy's notice that it makes no proposal for a round, with the reason."""
 
     node: U16
     policy: str
@@ -94,11 +96,11 @@ class Skipped(msgspec.Struct, frozen=True, array_like=True, tag=2, forbid_unknow
 
 
 Answer = Proposed | Skipped
-"""What stands on a node's answers topic."""
+"""A message on a node's answers topic."""
 
 
 class GrantsRequest(msgspec.Struct, frozen=True, array_like=True, tag=4, forbid_unknown_fields=True):
-    """A node asks its allocators for hash power in the next work round (market.md 11)."""
+    """A node asks its allocators to propose grants of hash power for the next work round (market.md 11)."""
 
     instance: GrantsInstance
     budget_ms: U32
@@ -111,15 +113,18 @@ class GrantsAnswer(msgspec.Struct, frozen=True, array_like=True, tag=5, forbid_u
 
 
 class Share(NamedTuple):
-    """What one UE may use of a server."""
+    """One UE's share of a server's computing speed."""
 
     ue: B20
     speed: U48
-    """fuel/s that its tasks are paced to; 0 is no share."""
+    """The speed in fuel/s to which the UE's tasks are throttled; 0 means that the UE has no share."""
 
 
 class Shares(msgspec.Struct, frozen=True, array_like=True, tag=3, forbid_unknown_fields=True):
-    """A plan's computing shares of one server (market.md 4): the newest one holds until `until_ms`, then none does."""
+    """The computing shares that a plan sets on one server (market.md 4).
+
+    The newest message applies until its `until_ms`. After that no shares apply.
+    """
 
     node: U16
     issued_ms: U48
@@ -128,20 +133,20 @@ class Shares(msgspec.Struct, frozen=True, array_like=True, tag=3, forbid_unknown
 
 
 def rounds_topic(node: int) -> str:
-    """Where a node publishes its rounds; each policy is a group."""
+    """The topic on which a node publishes its rounds. Each policy is a consumer group."""
     return f"node.{node}.rounds"
 
 
 def answers_topic(node: int) -> str:
-    """Where the policies of a node answer."""
+    """The topic on which a node's policies answer."""
     return f"node.{node}.answers"
 
 
 def grants_topic(node: int) -> str:
-    """Where the policies of a node propose hash power."""
+    """The topic on which a node's policies propose grants of hash power."""
     return f"node.{node}.grants"
 
 
 def shares_topic(node: int) -> str:
-    """Where whoever plans for the UEs tells a node their computing shares."""
+    """The topic on which a planner sends a node the computing shares of UEs."""
     return f"node.{node}.shares"

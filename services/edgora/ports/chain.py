@@ -1,11 +1,11 @@
-"""The EVM chain as Edgora sees it: one contract, its calls, its facts (contracts.md 7, ledger.md 22).
+"""The port to the EVM chain: one contract, with its calls and its events (contracts.md 7, ledger.md 22).
 
-An implementation is bound to one contract address, which is known before it exists (`wire.settlement.market_address`).
-Plain types only: addresses and hashes are bytes, money is wei as int, chain time is whole seconds.
+An implementation is bound to one contract address, which is known before deployment (`wire.settlement.market_address`).
+The types are plain: addresses and hashes are bytes, money is wei as int, and chain time is whole seconds.
 
-Sends are signed with the given key, wait until the transaction is in a block, and return it. They raise
-`wire.errors.RuleRefused` if the contract reverts (its `rule` is the Solidity error's name, e.g. SettlementOutOfOrder),
-`wire.errors.Unavailable` if the chain cannot be reached, `wire.errors.Unknown` if the wait for the block ran out.
+A method that sends a transaction signs it with `key`, waits until it is mined, and returns `Mined`. It raises
+`wire.errors.RuleRefused` if the contract reverts (`rule` is the Solidity error's name, e.g. SettlementOutOfOrder),
+`wire.errors.Unavailable` if the chain is unreachable, and `wire.errors.Unknown` if the wait for the block times out.
 """
 
 from collections.abc import Sequence
@@ -36,7 +36,7 @@ class ChainBlock(NamedTuple):
     hash: bytes
     time_s: int
     parent: bytes = b""
-    """Hash of the block before; empty if the adapter does not tell."""
+    """The hash of the parent block; empty if the adapter does not provide it."""
 
 
 class Mined(NamedTuple):
@@ -48,11 +48,11 @@ class Mined(NamedTuple):
     tx_index: int
     gas_used: int
     contract: bytes | None
-    """The contract that it created, if it is a deployment."""
+    """The address of the new contract, if the transaction is a deployment."""
 
 
 class AccountView(NamedTuple):
-    """A UE's deposit. balance and spent in wei; exit_at_s is 0 while no exit is pending."""
+    """A UE's deposit. `balance` and `spent` are in wei. `exit_at_s` is 0 while no exit is pending."""
 
     balance: int
     spent: int
@@ -61,14 +61,18 @@ class AccountView(NamedTuple):
 
 
 class LockView(NamedTuple):
-    """A lock. amount 0: there is none. deadline_s 0: a remainder, refundable at once."""
+    """Money locked for one task.
+
+    An `amount` of 0 means that there is no lock. A `deadline_s` of 0 marks the remainder after payment, which is
+    refundable at once.
+    """
 
     amount: int
     deadline_s: int
 
 
 class EarnedView(NamedTuple):
-    """What a server can withdraw, in wei, and its reputation sums."""
+    """A server's withdrawable balance in wei, and its reputation sums."""
 
     balance: int
     desired_ms: int
@@ -77,10 +81,10 @@ class EarnedView(NamedTuple):
 
 
 class HeadView(NamedTuple):
-    """Where the contract stands: the last settled batch and the validator set that it believes."""
+    """The contract's progress: the last settled batch and the current validator set."""
 
     page: bytes
-    """Address of the code that holds the validators' addresses."""
+    """The address of the data contract whose code holds the validators' addresses."""
     epoch: int
     batch_id: int
 
@@ -96,7 +100,7 @@ class ServerView(NamedTuple):
 
 
 class FoundFact(NamedTuple):
-    """A fact with the number of the block that it stands in; the attestation itself names the block by hash."""
+    """A fact and the number of its block. The `ChainFact` itself identifies the block only by hash."""
 
     block_number: int
     fact: ChainFact
@@ -108,7 +112,7 @@ class Chain(Protocol):
 
     @property
     def block_ms(self) -> int:
-        """How far apart blocks are; 0 until `latest` has seen some."""
+        """The estimated interval between blocks; 0 until `latest` has seen a few blocks."""
         ...
 
     # ---- the chain itself
@@ -122,80 +126,83 @@ class Chain(Protocol):
         ...
 
     async def final(self) -> int | None:
-        """Number of the newest block that the chain never takes back; None if it does not say."""
+        """The number of the newest finalised block; None if the chain does not report finality."""
         ...
 
     async def has_transient_storage(self) -> bool:
-        """Whether it follows the rules of Cancun or later, which the contract needs."""
+        """Whether the chain follows the rules of the Cancun fork or later, which the contract needs."""
         ...
 
     async def balance(self, address: bytes) -> int:
-        """Wei of an address."""
+        """The balance of an address in wei."""
         ...
 
     async def gas_price(self) -> int:
-        """Wei that a unit of gas costs now; 0 on a chain in this process."""
+        """The current price of one unit of gas in wei; 0 on an in-process chain."""
         ...
 
     async def code_hash(self, address: bytes) -> bytes | None:
-        """Keccak of the runtime code there, and of the shared code behind a region's; None where no contract is."""
+        """The keccak hash of the runtime code at `address`; None if there is no contract.
+
+        For a region, the hash covers the region's own code followed by the code of the shared contract.
+        """
         ...
 
     async def events(self, from_block: int, to_block: int) -> Sequence[FoundFact]:
-        """Facts of the contract in these blocks (both ends included), in chain order. Head facts are not among them."""
+        """The contract's facts in this inclusive range of blocks, in chain order. `Head` facts are not included."""
         ...
 
-    # ---- sends
+    # ---- transactions
 
     async def deploy(self, key: SigningKey, initcode: bytes) -> Mined: ...
 
     async def begin(self, key: SigningKey, shared: bytes, parameters: Parameters) -> Mined:
-        """Begin a region of the shared contract at this address."""
+        """Create a region in the shared contract at the address `shared`."""
         ...
 
     async def quiet(self, sender: bytes) -> None:
-        """Wait until none of the sender's transactions waits for a block. Raises Unknown if that takes long."""
+        """Wait until the sender has no pending transaction. Raises Unknown on timeout."""
         ...
 
     async def deposit_for(self, key: SigningKey, ue: bytes, wei: int) -> Mined: ...
 
     async def open(self, key: SigningKey, offer: bytes, deadline_s: int, wei: int) -> Mined:
-        """Lock money for one task, as a client's `open_lock` has to."""
+        """Lock money for one task. A client's `open_lock` callback must make this call."""
         ...
 
     async def refund(self, key: SigningKey, ue: bytes, offer: bytes) -> Mined: ...
 
     async def request_exit_for(self, key: SigningKey, ue: bytes, valid_until_s: int, signature: bytes) -> Mined:
-        """Bring an exit that the UE has signed."""
+        """Submit an exit request that the UE has signed."""
         ...
 
     async def request_move_for(
         self, key: SigningKey, ue: bytes, region: bytes, valid_until_s: int, signature: bytes
     ) -> Mined:
-        """Bring an exit into another region of the same contract, which the UE has signed."""
+        """Submit a UE's signed request to move its deposit to another region of the same contract."""
         ...
 
     async def finish_exit(self, key: SigningKey, ue: bytes) -> Mined:
-        """Pay a UE its deposit, once its exit is over; after a move, into the other region."""
+        """Pay out a UE's deposit once the exit delay has passed. After a move request, pay it into the other region."""
         ...
 
     async def register(self, key: SigningKey, owner: bytes, meta_hash: bytes, stake: int) -> Mined: ...
 
     async def set_meta(self, key: SigningKey, server: int, meta_hash: bytes) -> Mined:
-        """Name the hash of a server's new key document. key: the server's owner."""
+        """Set the hash of a server's new key document. `key` must belong to the server's owner."""
         ...
 
     async def settle(
         self, key: SigningKey, batch_id: int, task_root: bytes, payload: bytes, proof: ReceiptProof
     ) -> Mined:
-        """Pay a certified batch. Votes beyond a quorum are left out, as the contract wants exactly q."""
+        """Pay a certified batch. Votes beyond a quorum are left out, because the contract requires exactly a quorum."""
         ...
 
     async def slash(self, key: SigningKey, first: SignedVote, second: SignedVote) -> Mined:
-        """Have the stake burnt of a validator that voted for two blocks in one place. The sender earns a tenth."""
+        """Slash a validator for two conflicting votes. The sender earns a tenth of the stake; the rest is burnt."""
 
     async def advance_epoch(self, key: SigningKey, handover: Handover) -> Mined:
-        """Make the next validators those of the contract. Certificates of the old ones count no longer there."""
+        """Install the next validator set in the contract, which then rejects certificates of the old set."""
         ...
 
     # ---- views
@@ -209,7 +216,7 @@ class Chain(Protocol):
     async def head(self) -> HeadView: ...
 
     async def validators(self) -> tuple[bytes, ...]:
-        """The set whose certificates the contract takes now, in index order."""
+        """The addresses of the validators whose certificates the contract accepts now, in index order."""
         ...
 
     async def server(self, server: int) -> ServerView | None: ...
@@ -223,7 +230,7 @@ class Chain(Protocol):
         ...
 
     async def burnt(self) -> int:
-        """Wei of fines that nobody gets; they stay in the contract."""
+        """The total of burnt fines in wei. This money stays in the contract."""
         ...
 
     async def close(self) -> None: ...

@@ -1,7 +1,7 @@
 """Time as a port: the only clock that a node's driver and services may read (ledger.md 1).
 
-Instants are Unix time in integer milliseconds. They never go backward. They may jump forward, as after a suspended
-machine wakes, and may run slower than real time for a while.
+Timestamps are Unix time in integer milliseconds. The clock never goes backward. It may jump forward, for example when a
+suspended machine wakes, and it may run slower than real time for a while.
 """
 
 from collections.abc import Callable
@@ -13,7 +13,7 @@ __all__ = ["Alarm", "Clock"]
 
 
 class Alarm(Protocol):
-    """A pending call; asyncio's TimerHandle is one."""
+    """A handle that cancels a scheduled call, such as `asyncio.TimerHandle`."""
 
     def cancel(self) -> None: ...
 
@@ -22,5 +22,5 @@ class Clock(Protocol):
     def now_ms(self) -> Millis: ...
 
     def call_at(self, deadline_ms: int, call: Callable[[], None]) -> Alarm:
-        """Run call in the event loop at or after deadline_ms, never before this method returned."""
+        """Schedule `call` on the event loop for `deadline_ms` or later. It never runs before this method returns."""
         ...

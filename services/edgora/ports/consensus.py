@@ -1,7 +1,8 @@
 """The consensus half of a node as its API half sees it (ledger.md 1).
 
-The two halves are two processes with a local Unix socket between them, or two objects in one embedded process. The
-consensus half orders, executes and stores; the API half reads what was stored (ports.store) and follows.
+The two halves are either two processes that talk over a Unix socket, or two objects in one embedded process. The
+consensus half orders, executes and stores blocks. The API half reads the stored blocks (`ports.store`) and keeps its
+own copy of the state up to date.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -24,12 +25,15 @@ __all__ = [
 
 
 class Admission(msgspec.Struct, frozen=True):
-    """ADMITTED: in this node's pool, no promise (ledger.md 8); or not, and why."""
+    """Whether this node took a transaction into its pool. Admission does not promise execution (ledger.md 8)."""
 
     admitted: bool
     reason: str = ""
-    """Code: "", DUPLICATE, CONFLICT, POOL_FULL, SENDER_FULL, LANE_GAP, EXPIRED, TOO_FAR, TOO_LARGE, BAD_KIND,
-    UNKNOWN_SENDER, TOO_MANY_LANES, ALARM."""
+    """The reason for a refusal; empty if the transaction was admitted.
+
+    One of DUPLICATE, CONFLICT, POOL_FULL, SENDER_FULL, LANE_GAP, EXPIRED, TOO_FAR, TOO_LARGE, BAD_KIND, UNKNOWN_SENDER,
+    TOO_MANY_LANES, ALARM.
+    """
 
 
 class VoterView(msgspec.Struct, frozen=True):
@@ -39,34 +43,34 @@ class VoterView(msgspec.Struct, frozen=True):
     address: bytes
     connected: bool
     last_heard_ms: int | None
-    """Milliseconds ago; null if never."""
+    """Milliseconds since the last message from this validator; null if there was none."""
     committed_height: int
     view: int
     voted: bool
-    """Whether we hold its vote for the next height, in the phase that is missing."""
+    """Whether this replica has the validator's vote for the next height, in the phase that still lacks a quorum."""
     problem: str = ""
-    """Why there is no link to it, as far as we know. The one with the higher number dials."""
+    """The reason why the link to this validator is down, if known. Of two nodes, the one with the higher id dials."""
 
 
 class ViewStep(msgspec.Struct, frozen=True):
-    """This replica left a view, or entered one."""
+    """One step of a view change: this replica left a view or entered one."""
 
     at_ms: int
     entered: bool
     view: int
-    """Entered, or asked for."""
+    """The view that the replica entered, or the one that it asked for when it left."""
     primary: int
-    """Of that view."""
+    """The primary of `view`."""
     left: int | None
-    """The view that it left; None for an entry."""
+    """The view that the replica left; None if `entered` is true."""
     why: str
-    """Why it left; empty for an entry."""
+    """The reason for leaving; empty if `entered` is true."""
     asked: tuple[int, ...]
-    """Of an entry: whose VIEW_CHANGEs founded the view."""
+    """The validators whose VIEW_CHANGE messages established the view; empty unless `entered` is true."""
 
 
 class CheckpointView(msgspec.Struct, frozen=True):
-    """A checkpoint that q validators signed and that became this replica's stable one."""
+    """A checkpoint that a quorum signed and that became this replica's stable checkpoint."""
 
     at_ms: int
     height: int
@@ -79,14 +83,14 @@ class EvidenceView(msgspec.Struct, frozen=True):
     """Evidence that this replica holds (ledger.md 14)."""
 
     offence: int
-    """wire.pbft.Offence"""
+    """A value of `wire.pbft.Offence`."""
     accused: int
     proof: bytes
-    """Canonical wire.pbft.Evidence: two signed items, checkable with the epoch's keys."""
+    """A canonically encoded `wire.pbft.Evidence`: two signed messages that the epoch's keys can verify."""
 
 
 class ConsensusStatus(msgspec.Struct, frozen=True):
-    """Why consensus waits, as values: REST and CLI put it in words."""
+    """The state of this replica, including what it waits for. The REST API and the CLI turn it into sentences."""
 
     epoch: int
     view: int
@@ -104,46 +108,53 @@ class ConsensusStatus(msgspec.Struct, frozen=True):
     waiting: str
     """The `status` of one of `wire.reasons.CONSENSUS`, such as IDLE or ORDERING."""
     waiting_since_ms: int
-    """How long, in milliseconds."""
+    """The duration of the wait so far, in milliseconds."""
     next_height: int
     votes: int
-    """Votes held for next_height in the phase that is missing; in a view change, validators who have asked for it."""
+    """The number of votes for `next_height` in the phase that still lacks a quorum.
+
+    During a view change, the number of validators that have asked for the new view.
+    """
     timeout_ms: int
-    """The progress timer now, after back-off."""
+    """The current progress timeout, including backoff."""
     view_changes: int
     alarm: str | None
     voters: tuple[VoterView, ...]
     steps: tuple[ViewStep, ...] = ()
-    """The last ones since this process started, oldest first."""
+    """The most recent view changes since this process started, oldest first."""
     checkpoints: tuple[CheckpointView, ...] = ()
-    """The last ones since this process started, oldest first."""
+    """The most recent stable checkpoints since this process started, oldest first."""
     evidence: tuple[EvidenceView, ...] = ()
 
 
 PeerHandler = Callable[[int, bytes], Awaitable[bytes]]
-"""(server id of the caller, request) -> answer; runs in the API half."""
+"""A callback in the API half. It takes the calling server's id and the request, and returns the answer."""
 
 
 class Consensus(Protocol):
     async def submit(self, tx: SignedTx, tx_hash: bytes) -> Admission:
-        """Hand over a transaction whose signature the caller has checked."""
+        """Submit a transaction to the pool. The caller must have verified its signature."""
         ...
 
     async def status(self) -> ConsensusStatus: ...
 
     def heights(self) -> AsyncIterator[int]:
-        """The current height, then each one that is executed and stored. A slow reader gets the newest one only."""
+        """Yield the current height, then each height once it is executed and stored.
+
+        A slow reader skips heights and gets only the newest.
+        """
         ...
 
     async def call(self, server: int, request: bytes, timeout_ms: int) -> bytes:
-        """Ask another node's API half over the authenticated sync-class link; answers up to 4 MiB.
+        """Send a request to another node's API half and return its answer, which is at most 4 MiB.
 
-        Raises wire.errors.Unavailable if it is unreachable, slow or refuses.
+        The request uses the authenticated link of the sync traffic class. Raises `wire.errors.Unavailable` if the node
+        is unreachable, times out or refuses.
         """
         ...
 
     def serve(self, handler: PeerHandler) -> None:
-        """Who answers calls from other nodes."""
+        """Set the handler for requests from other nodes."""
         ...
 
     async def close(self) -> None: ...

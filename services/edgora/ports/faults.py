@@ -1,16 +1,16 @@
-"""Faults on purpose: what the board's panel asks for, and the command line.
+"""Fault injection, as requested from the board's panel or the command line.
 
-Rule 1: only a scenario with `[faults] allowed = true` has one; composition roots make none otherwise.
-Rule 2: it acts on the nodes of its own deployment, by their server ids, and on nothing else.
-Rule 3: an act is done when the call returns. What follows from it shows in the status and the events of the nodes.
+Rule 1: a `Faults` object is created only for a scenario with `[faults] allowed = true`.
+Rule 2: that object acts only on the nodes of its own deployment, which are named by server id.
+Rule 3: an act is complete when the call returns. Its consequences show in the nodes' status and events.
 
     up --kill--> killed     the processes end as in a crash; the disk stays
-    up --pause-> paused     the processes stand still; what is sent to them waits
-    up --cut---> cut        no way to the other nodes; the node itself runs on
-    up --lie---> up, lying  the node says what the rules forbid, under its own key (`Lie`)
-    any --heal-> up         back to a correct node, over the folder that it has
+    up --pause-> paused     the processes are suspended; messages to them queue up
+    up --cut---> cut        the node keeps running but cannot reach the other nodes
+    up --lie---> up, lying  the node signs messages that break the rules, with its own key (`Lie`)
+    any --heal-> up         the node runs correctly again, with its existing data folder
 
-A node that is paused or cut off may be killed; for the rest a node must be up. The same act twice does no harm.
+Kill and heal are allowed in any state. The other acts need a node that is up. Repeating an act does no harm.
 """
 
 from collections.abc import Sequence
@@ -40,20 +40,20 @@ class Act(StrEnum):
 
 
 class Lie(StrEnum):
-    """Known ways to cheat. Each stays in force until the node is healed."""
+    """The ways in which a node can be told to cheat. A lie stays in force until the node is healed."""
 
     EQUIVOCATE = "equivocate"
-    """As primary: another block to each backup for one height (ledger.md 19, equivocating primary)."""
+    """As primary, send each backup a different block for the same height (ledger.md 19, equivocating primary)."""
     FALSE_ALLOCATION = "false_allocation"
-    """A plan that claims more than it is worth, and one of pairs that the rules forbid (market.md 4)."""
+    """Propose a plan that overstates its value, and a plan with pairs that the rules forbid (market.md 4)."""
     FALSE_RESULT = "false_result"
-    """As executor or auditor: an output that the module did not compute (market.md 5)."""
+    """As executor or auditor, report an output that the module did not compute (market.md 5)."""
     FALSE_SEAL = "false_seal"
-    """As executor or auditor: the right digest, and other octets sealed to the user (market.md 5)."""
+    """As executor or auditor, report the correct digest but seal different bytes for the user (market.md 5)."""
 
 
 class NodeFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What was done to one node."""
+    """The current fault state of one node."""
 
     index: int
     """Server id."""
@@ -65,7 +65,7 @@ class NodeFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
 
 class FaultList(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     nodes: Sequence[NodeFault]
-    """By server id."""
+    """All nodes, sorted by server id."""
 
 
 class FaultOrder(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -74,35 +74,35 @@ class FaultOrder(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     node: int
     act: Act
     lie: Lie | None = None
-    """With act "lie" only."""
+    """The lie to tell. Required if `act` is "lie", and forbidden otherwise."""
 
 
-_FROM = {
+_ALLOWED_STATES = {
     Act.KILL: tuple(State),
     Act.PAUSE: (State.UP, State.PAUSED),
     Act.CUT: (State.UP, State.CUT),
     Act.LIE: (State.UP,),
     Act.HEAL: tuple(State),
 }
-"""States in which an act may be asked for; its own result is among them."""
+"""The node states in which each act is allowed. They include the act's resulting state, so an act can be repeated."""
 
 
 class Faults(Protocol):
     async def nodes(self) -> Sequence[NodeFault]:
-        """Every node, by server id. Raises Unavailable if whoever carries the acts out does not answer."""
+        """Return the fault state of every node, by server id. Raises Unavailable if the fault injector is down."""
         ...
 
     async def act(self, order: FaultOrder) -> NodeFault:
-        """Do it; the node as it is then.
+        """Carry out the order and return the node's new fault state.
 
-        Raises NotFound for an unknown node, Refused for a lie that is not named or not asked for, Conflict if the
-        node's state does not allow the act, Unavailable if it could not be carried out.
+        Raises NotFound for an unknown node. Raises Refused if the act "lie" names no lie, or another act names one.
+        Raises Conflict if the node's state does not allow the act, and Unavailable if the act could not be carried out.
         """
         ...
 
 
 def allowed_order(order: FaultOrder, nodes: Sequence[NodeFault]) -> NodeFault:
-    """The node that an order is about, if its state allows the act (the table above). Raises as `Faults.act`."""
+    """Validate an order and return its node. Raises NotFound, Refused or Conflict as `Faults.act` does."""
     found = next((node for node in nodes if node.index == order.node), None)
     if found is None:
         known = ", ".join(str(node.index) for node in nodes)
@@ -113,7 +113,7 @@ def allowed_order(order: FaultOrder, nodes: Sequence[NodeFault]) -> NodeFault:
         raise Refused(
             f"a lie is named, but the act is {order.act}", field="lie", fix='leave it out, or set act to "lie"'
         )
-    allowed = _FROM[order.act]
+    allowed = _ALLOWED_STATES[order.act]
     if found.state not in allowed:
         raise Conflict(
             f"node {order.node} is {found.state}: {order.act} is for one that is {' or '.join(allowed)}",

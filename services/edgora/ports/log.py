@@ -1,4 +1,4 @@
-"""The replica's log as a port: what must be durable before a vote leaves (ledger.md 12)."""
+"""The replica's write-ahead log, which holds the records that must be durable before a vote is sent (ledger.md 12)."""
 
 from collections.abc import Sequence
 from typing import Protocol
@@ -9,28 +9,31 @@ __all__ = ["Log"]
 
 
 class Log(Protocol):
-    """Appending is cheap; flushing waits for the disk."""
+    """A write-ahead log. `append` is cheap; `flush` waits for the disk."""
 
     @property
     def end(self) -> int:
-        """The index after the last record: all that was there when the log was opened is durable."""
+        """The index after the last record. Records that existed when the log was opened are durable."""
         ...
 
     def append(self, records: Sequence[WalRecord], *, compacted: bool = False) -> int:
-        """Take records; the index after the last one. compacted: they open a new segment, which later replaces all."""
+        """Buffer records and return the index after the last one.
+
+        With `compacted`, the records start a new segment, which later replaces all older segments.
+        """
         ...
 
     def write(self) -> None:
-        """Hand everything to the system that was appended: it outlasts this process, but not a loss of power.
+        """Pass all appended records to the OS without fsync. They survive a process crash, but not a power failure.
 
         Raises Broken as `flush` does.
         """
         ...
 
     def flush(self) -> int:
-        """Make everything durable that was appended before the call; the index up to which all is durable.
+        """Make all records durable that were appended before the call. Return the index up to which the log is durable.
 
-        Raises Broken after a failed or short write or sync: then nothing may be tried again, the process must end.
+        Raises Broken after a short write or a failed write or sync. The caller must not retry: the process must exit.
         """
         ...
 

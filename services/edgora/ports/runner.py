@@ -1,7 +1,7 @@
-"""Where tasks are computed: a number of slots, each as fast as the machine is.
+"""The port that runs tasks, in a fixed number of slots that each run at the machine's full speed.
 
-A job may have a speed, because its UE has only a share of the server. Then it keeps its slot until fuel / speed seconds
-are over. Cancelling the awaiting task stops the job.
+A job may be throttled to a speed, because its UE has only a share of the server. Such a job keeps its slot until fuel /
+speed seconds have passed. Cancelling the asyncio task that awaits a job stops the job.
 """
 
 from dataclasses import dataclass, field
@@ -17,43 +17,47 @@ __all__ = ["Job", "Runner"]
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """One run of a module on an opened input."""
+    """One run of a module on a decrypted input."""
 
     digest: ModuleDigest
     wasm: bytes | None = field(repr=False)
     """None if the runner knows the module already."""
     plaintext: bytes = field(repr=False)
-    """Canonical [args, data], as it came out of the envelope (wire.inputs)."""
+    """The decrypted input: canonically encoded [args, data] (`wire.inputs`)."""
     limits: Limits
     speed: SlotSpeed | None
-    """fuel/s that this run is paced to; None: it ends when it ends."""
+    """The speed in fuel/s to which the run is throttled; None runs it at full speed."""
 
 
 class Runner(Protocol):
     @property
     def slots(self) -> int:
-        """Jobs that run side by side; others wait in order of arrival."""
+        """The number of jobs that can run concurrently. Further jobs wait in arrival order."""
         ...
 
     async def run(self, job: Job) -> RunResult:
-        """Run a job and give its outcome out, at the pace of its speed if it has one.
+        """Run a job and return its result. The result of a throttled job is delayed to match the job's speed.
 
-        Every end of a run is a RunResult. Raises wire.errors.Unavailable only if the runner is closed before the end.
+        A failed run also returns a RunResult. Raises `wire.errors.Unavailable` only if the runner is closed before the
+        run ends.
         """
         ...
 
     async def check(self, wasm: bytes) -> ModuleInfo:
-        """Whether a module may be offered. Raises wire.module.BadModule."""
+        """Validate a module and return its description. Raises `wire.module.BadModule` if it may not be offered."""
         ...
 
     async def prepare(self, wasm: bytes) -> ModuleInfo:
-        """Check and compile a module, beside the slots. Raises wire.module.BadModule or wire.errors.Unavailable."""
+        """Validate and compile a module without occupying a slot.
+
+        Raises `wire.module.BadModule` or `wire.errors.Unavailable`.
+        """
         ...
 
     def knows(self, digest: ModuleDigest) -> bool:
-        """Whether a job may leave wasm out."""
+        """Whether the runner already has this module, so that `Job.wasm` may be None."""
         ...
 
     async def close(self) -> None:
-        """Stop what runs and take nothing more; returns when no thread of the runner is left."""
+        """Stop all running jobs and refuse new ones. Returns once all threads of the runner have ended."""
         ...

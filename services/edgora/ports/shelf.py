@@ -1,4 +1,4 @@
-"""Where a node's API half keeps what it tells of old tasks, rounds and batches."""
+"""The storage behind a node's archive: the records of past tasks, rounds and batches that the API half serves."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
@@ -8,6 +8,8 @@ __all__ = ["Kept", "Room", "Shelf"]
 
 
 class Room(StrEnum):
+    """A kind of record. Each kind has its own key space."""
+
     TASKS = "tasks"
     ROUNDS = "rounds"
     BATCHES = "batches"
@@ -15,13 +17,13 @@ class Room(StrEnum):
 
 
 class Kept(NamedTuple):
-    """A record. Its key finds it, and lists are in the order of its number."""
+    """A stored record. Lookups use `key`, and listings are sorted by `number`."""
 
     key: bytes
     number: int
     data: bytes
     labels: Mapping[str, int | bytes | None] = {}
-    """Of a task: ue, kernel, source, executor, state. Lists can be asked for by them."""
+    """The fields by which listings can be filtered. A task has ue, kernel, source, executor and state."""
 
 
 class Shelf(Protocol):
@@ -30,19 +32,22 @@ class Shelf(Protocol):
     def newest(
         self, room: Room, below: int | None, limit: int, labels: Mapping[str, int | bytes] = {}
     ) -> Sequence[tuple[int, bytes]]:
-        """(number, data) of records with a lower number, the highest first; `server` is a task's source or executor."""
+        """Return (number, data) of up to `limit` records with a number less than `below`, highest number first.
+
+        Only records that match all `labels` are returned. The extra label `server` matches a task's source or executor.
+        """
         ...
 
     def save(self, records: Iterable[tuple[Room, Kept]], summary: bytes) -> None:
-        """Store records, or replace them, together with a summary of all that is saved: all of it or nothing."""
+        """Insert or replace records and store `summary`, in one atomic write. The summary describes all saved data."""
         ...
 
     def forget(self, room: Room, below: int) -> None:
-        """Delete the records with lower numbers."""
+        """Delete the records with a number less than `below`."""
         ...
 
     def summary(self) -> bytes | None:
-        """What the last `save` was told."""
+        """The summary that the last `save` stored; None before the first one."""
         ...
 
     def close(self) -> None: ...

@@ -1,6 +1,7 @@
-"""What the consensus half stores and the API half reads: blocks, receipts, certificates, events, snapshots.
+"""The block store, which the consensus half writes and the API half reads.
 
-One writer (the driver, one database transaction a block), any number of readers, also from another process.
+It holds blocks, receipts, certificates, events and snapshots. The driver is the only writer and uses one database
+transaction per block. There may be any number of readers, including some in other processes.
 """
 
 from collections.abc import Sequence
@@ -24,7 +25,10 @@ class StoredBlock(NamedTuple):
 
 class StoredEvent(NamedTuple):
     id: int
-    """height * EVENTS_A_BLOCK + place in the block. It rises, and is the same on every node: SSE readers resume by it."""
+    """The event's id: height * EVENTS_A_BLOCK + its index in the block.
+
+    Ids increase and are the same on every node, so SSE clients use them to resume a stream.
+    """
     height: int
     time_ms: int
     data: bytes
@@ -32,18 +36,18 @@ class StoredEvent(NamedTuple):
 
 
 class Changes(NamedTuple):
-    """What executing a block gave, beside its receipts."""
+    """The events and state writes that executing a block produced."""
 
     events: Sequence[bytes]
-    """As `StoredEvent.data`, in order."""
+    """The block's events in order, each encoded like `StoredEvent.data`."""
     writes: Writes
 
 
 class BlockReader(Protocol):
-    """After a state transfer some blocks are missing: then a reader goes on from `newest_snapshot`."""
+    """Read access to the store. A state transfer leaves a gap in the blocks; readers resume from `newest_snapshot`."""
 
     def height(self) -> int:
-        """Height of the last block, or of a snapshot beyond it; 0 before both."""
+        """The height of the last block, or of the newest snapshot if that is higher; 0 if the store is empty."""
         ...
 
     def block(self, height: int) -> StoredBlock | None: ...
@@ -51,35 +55,35 @@ class BlockReader(Protocol):
     def headers(self, first: int, last: int) -> Sequence[Header]: ...
 
     def certificate_from(self, height: int) -> tuple[int, Certificate] | None:
-        """The lowest height >= this one that has a commit certificate."""
+        """Return the first commit certificate at or above `height`, with its height; None if there is none."""
         ...
 
     def place_of(self, tx_hash: bytes) -> tuple[int, int] | None:
-        """(height, index) of a transaction that was executed."""
+        """Return the block height and the index in that block of an executed transaction; None if it is unknown."""
         ...
 
     def events(self, after: int, limit: int) -> Sequence[StoredEvent]: ...
 
     def changes(self, height: int) -> Changes | None:
-        """What a block did, if that is still kept: a reader that comes later executes the block."""
+        """The block's events and writes; None if they are not kept. The reader must then execute the block itself."""
         ...
 
     def newest_snapshot(self) -> SnapshotImage | None:
-        """What a replica boots from. A follower starts from it, too, and applies the blocks after it."""
+        """The snapshot from which a replica boots. A follower also starts from it, and applies the later blocks."""
         ...
 
 
 class BlockStore(BlockReader, Protocol):
     def append(self, stored: StoredBlock, events: Sequence[bytes], writes: Writes | None = None) -> None:
-        """Store the next height; one that is there already is left alone. Without writes, readers execute the block."""
+        """Store the next block, unless its height is already stored. Without `writes`, readers must execute it."""
         ...
 
     def write_out(self) -> None:
-        """Sync the blocks that were stored, so that `save_snapshot` has less to wait for. Any thread may call it."""
+        """Sync the stored blocks to disk, so that `save_snapshot` has less to wait for. Any thread may call this."""
         ...
 
     def save_snapshot(self, image: SnapshotImage) -> None:
-        """Durable when it returns, with all blocks before it; only the newest two are kept."""
+        """Store a snapshot and keep only the newest two. On return, it and all earlier blocks are durable."""
         ...
 
     def close(self) -> None: ...

@@ -1,17 +1,18 @@
-"""Spans of a task's trace: what happened to it and when, for whoever collects traces (off by default).
+"""Distributed tracing of tasks: spans record what happened to a task and when. Tracing is off by default.
 
-Rule 1: processes tell each other nothing for this. The trace id is the first 16 octets of the task's id. A span's id is
-        a hash of the task, the stage and a few numbers. So client, nodes, allocators and runner find the same ids.
-Rule 2: reporting a span is cheap, never waits and never raises.
+Rule 1: processes exchange no trace context. The trace id is the first 16 bytes of the task's id, and a span id is a
+        hash of the task, the stage and a few numbers. Client, nodes, allocators and runner thus derive the same ids.
+Rule 2: reporting a span is cheap, never blocks and never raises.
 Rule 3: a span carries no payload, key or signature; its attributes are names and integers.
 
-The tree of a task; numbers in brackets tell spans of one stage apart:
+The span tree of a task follows. Each line gives the stage, the process that reports it, and what it covers (start ..
+end). The numbers in brackets distinguish spans of the same stage.
 
-    task                            source node       first word of it .. settled or refunded
+    task                            source node       first seen .. settled or refunded
     |-- client.submit               client            quote, seal, upload, sign .. TASK has code 0
     |-- source.store                source node       sealed input checked and kept, Stored signed
     |-- ledger.order [node]         the node asked    POST .. receipt
-    |-- market.round [round]        source node       opened .. closed; what won
+    |-- market.round [round]        source node       opened .. closed; names the winner
     |   `-- allocator.solve [round, node]   allocator  instance taken .. answer
     |-- execute [server]            executor          assigned .. RESULT_HASH has a receipt
     |   |-- execute.fetch [server]                    module and sealed input
@@ -23,7 +24,7 @@ The tree of a task; numbers in brackets tell spans of one stage apart:
     `-- settle                      source node       final .. settled
         `-- chain.settle [batch, node]   a node       `settle` sent to the contract .. mined
 
-Whoever starts a client reports its stages; the client itself does not know this port.
+The code that creates a client reports the client's stages. The client itself does not depend on this port.
 """
 
 from collections.abc import Mapping
@@ -66,12 +67,12 @@ PARENT: Final[Mapping[Stage, tuple[Stage, int] | None]] = {
     **dict.fromkeys((Stage.FETCH, Stage.RUN, Stage.HOLD, Stage.FILE), (Stage.EXECUTE, 1)),
     Stage.CHAIN: (Stage.SETTLE, 0),
 }
-"""The stage above, and how many of a span's first numbers are also those of the parent."""
+"""For each stage, its parent stage and how many leading numbers of `Span.which` identify the parent span."""
 
 
 @dataclass(frozen=True, slots=True)
 class Span:
-    """One stage of one task that is over. Instants are Unix ms, by the reporter's clock or in ledger time."""
+    """A completed stage of one task. Times are Unix ms, by the reporter's clock or in ledger time."""
 
     task: bytes
     """Offer id."""
@@ -79,19 +80,20 @@ class Span:
     begin_ms: int
     end_ms: int
     which: tuple[int, ...] = ()
+    """The numbers that distinguish spans of the same stage, such as a round or a server id."""
     attributes: Mapping[str, Attribute] = field(default_factory=dict)
     error: str | None = None
-    """Why it failed, in a sentence; None: it did not."""
+    """A sentence that says why the stage failed; None if it succeeded."""
 
 
 class Tracing(Protocol):
     @property
     def on(self) -> bool:
-        """Whether anybody listens. If not, there is no need to collect attributes."""
+        """Whether spans are collected. If not, callers can skip building attributes."""
         ...
 
     def span(self, span: Span) -> None:
-        """Take note of a span that is over."""
+        """Record a completed span."""
         ...
 
 
@@ -99,27 +101,27 @@ class _NoTracing:
     on = False
 
     def span(self, span: Span) -> None:
-        """Nobody listens."""
+        """Discard the span."""
 
     def close(self) -> None:
-        """Nothing is open."""
+        """Do nothing: there are no resources to release."""
 
 
 NO_TRACING: Final = _NoTracing()
 
 
 def trace_id(task: bytes) -> int:
-    """W3C trace id: the task's own id, cut (wire.rest.Task.trace_id is its hexadecimal form)."""
+    """The W3C trace id: the first 16 bytes of the task's id. `wire.rest.Task.trace_id` is its hexadecimal form."""
     return int.from_bytes(task[:16], "big")
 
 
 def span_id(task: bytes, stage: Stage, which: tuple[int, ...]) -> int:
-    """Eight octets, never zero."""
+    """Derive a span's id, a non-zero 64-bit integer."""
     name = f"{stage}/{','.join(map(str, which))}"
     return int.from_bytes(keccak(task + name.encode())[:8], "big") or 1
 
 
 def parent_id(span: Span) -> int | None:
-    """Id of the span above; None for the root."""
+    """The id of the parent span; None for the root."""
     above = PARENT[span.stage]
     return None if above is None else span_id(span.task, above[0], span.which[: above[1]])

@@ -1,9 +1,8 @@
 """Links between validators as a port (ledger.md 16, 17).
 
-A transport carries frames between validators and has checked who they are. Each `wire.pbft.TrafficClass` has a
-connection of its own, so that bulk never delays votes. Frames may be lost at any time, and the replica sends again what
-matters. A frame that arrives is whole, in order, from the peer that is named, and has at most `wire.pbft.MAX_FRAME`
-octets.
+A transport carries frames between authenticated validators. Each `wire.pbft.TrafficClass` has its own connection, so
+that bulk data never delays votes. Frames may be lost at any time; the replica retransmits the messages that matter. A
+frame that does arrive is complete, in order, from the named peer, and at most `wire.pbft.MAX_FRAME` bytes long.
 """
 
 from collections.abc import Sequence
@@ -15,63 +14,72 @@ from edgora.wire.pbft import MAX_FRAME, TrafficClass
 __all__ = ["MAX_ANSWER", "LinkView", "Receiver", "Transport"]
 
 MAX_ANSWER = MAX_FRAME - 16
-"""Octets of a request or an answer: a frame less its own heading."""
+"""The maximum size of a request or an answer in bytes: the frame limit minus space for a header."""
 
 
 class LinkView(NamedTuple):
-    """One peer's links as status shows them."""
+    """The status of the links to one peer."""
 
     peer: int
     connected: bool
     """Whether the links of all traffic classes are up."""
     heard_ms_ago: int | None
-    """Since the last frame from it; None if there never was one."""
+    """Milliseconds since the last frame from the peer; None if there never was one."""
     refused: str
-    """Why the latest attempt was refused by either side; empty if it was not."""
+    """The reason why either side refused the latest connection attempt; empty if it was not refused."""
     dropped_frames: int
-    """Frames to this peer that the egress queue dropped, over the transport's life."""
+    """The number of frames to this peer that the egress queue has dropped since the transport started."""
 
 
 class Receiver(Protocol):
-    """Who hears from the links."""
+    """The callbacks to which a transport delivers incoming frames and requests."""
 
     async def received(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
-        """A frame. While this waits, no more is read from that connection: back-pressure reaches the sender."""
+        """Handle a frame. The connection is not read until this returns, so back-pressure reaches the sender."""
         ...
 
     async def asked(self, peer: int, request: bytes) -> bytes:
-        """Answer another node's request, at most MAX_ANSWER octets; an EdgoraError is told to the caller."""
+        """Answer another node's request in at most MAX_ANSWER bytes. A raised EdgoraError is sent to the caller."""
         ...
 
 
 class Transport(Protocol):
     @property
     def peers(self) -> Sequence[int]:
-        """Server ids of every other validator, be it of this epoch or another one."""
+        """The server ids of all other validators, of the current epoch or any other."""
         ...
 
     def admit(self, member: Member) -> None:
-        """Link with a validator of a later epoch as well, from now on. Twice does no harm."""
+        """Add a validator of a later epoch to the peers. Idempotent."""
         ...
 
     async def start(self, receiver: Receiver, boot_nonce: int) -> None:
-        """Listen and dial. boot_nonce names this instance: peers refuse a second one of the same identity."""
+        """Start listening and dialling.
+
+        `boot_nonce` identifies this running instance. Peers refuse a second instance with the same identity.
+        """
         ...
 
     def send(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
-        """Queue a frame; never blocks. Over 16 MiB queued, gossip is dropped first, then sync, votes last of all."""
+        """Queue a frame without blocking.
+
+        If more than 16 MiB are queued, frames are dropped: gossip first, then sync, and votes last.
+        """
         ...
 
     async def call(self, peer: int, request: bytes, timeout_ms: int) -> bytes:
-        """Request and answer in the sync class. Raises Unavailable: not connected, too slow, or refused."""
+        """Send a request in the sync traffic class and return the answer.
+
+        Raises Unavailable if the peer is not connected, times out or refuses.
+        """
         ...
 
     def cut(self, peer: int, reason: str) -> None:
-        """Close the links to a peer that broke the protocol; they come back after a back-off."""
+        """Close the links to a peer that violated the protocol. They reconnect after a backoff."""
         ...
 
     def links(self) -> Sequence[LinkView]:
-        """Every other validator, by index."""
+        """The link status of every other validator, sorted by index."""
         ...
 
     async def stop(self) -> None: ...

@@ -1,4 +1,4 @@
-"""Where independent pieces of work are computed: in this process, in others beside it, or on a cluster."""
+"""The port that computes independent pieces of work: in this process, in local subprocesses, or on a cluster."""
 
 from collections.abc import Callable, Iterator, Sequence
 from typing import Protocol, TypeVar
@@ -12,22 +12,23 @@ Result = TypeVar("Result")
 
 
 TRIES = 3
-"""How many processes may be lost with one piece until it is given up."""
+"""The maximum number of attempts at a piece whose worker process keeps dying."""
 
 
 class Lost(Unavailable):
-    """Each process that was given a piece ended before it had answered."""
+    """Every worker process that was given this piece died before it returned a result."""
 
 
 class Workers(Protocol):
     count: int
-    """Pieces that they compute at a time."""
+    """The number of pieces that are computed concurrently."""
 
     def run(self, task: Callable[[Item], Result], items: Sequence[Item]) -> Iterator[tuple[Item, Result | Lost]]:
-        """Each item with what the task returns for it, as soon as it does.
+        """Call `task` on each item, and yield (item, result) in order of completion.
 
-        A piece whose process is lost is run again (`TRIES`). What a task raises ends the run. Whoever stops
-        listening ends what is under way. Other processes get task, items and results as pickles.
+        If a worker process dies, its piece is retried; after `TRIES` attempts the result is a `Lost`. An exception from
+        `task` ends the run. Closing the iterator cancels the running pieces. The task, the items and the results are
+        pickled to cross process boundaries.
         """
         ...
 
@@ -41,4 +42,4 @@ class _Here:
 
 
 HERE: Workers = _Here()
-"""This process: one piece after the other, in order."""
+"""Workers that compute the pieces in this process, one after the other, in order."""
