@@ -1,1 +1,1 @@
-"""Keys and what they do: signatures, certificates, sealed envelopes. No IO."""
+"""Keys, signatures, certificates and sealed envelopes. This package does no I/O."""

@@ -1,7 +1,7 @@
 """RSA keys to which inputs and results are sealed.
 
-We make keys of 3072 bits and take keys of up to 4096. A key is named by the keccak-256 of its SubjectPublicKeyInfo in
-DER.
+Generated keys have 3072 bits, and keys of up to 4096 bits are accepted. A key is identified by the keccak-256 of its
+DER-encoded SubjectPublicKeyInfo.
 """
 
 from functools import lru_cache
@@ -40,7 +40,7 @@ def key_id(digest: bytes) -> str:
 
 
 class SealingPublicKey:
-    """A public key. Raises BadKey for another kind of key."""
+    """An RSA public key. The constructor raises BadKey for an unsupported or malformed key."""
 
     __slots__ = ("_key", "digest", "spki")
 
@@ -56,7 +56,7 @@ class SealingPublicKey:
         if not KEY_BITS <= key.key_size <= _MAX_BITS or key.public_numbers().e != _EXPONENT:
             raise BadKey(f"RSA-{key.key_size}; {KEY_BITS} to {_MAX_BITS} bits with exponent {_EXPONENT} are needed")
         self._key = key
-        # The same key in other octets would have another name, so only the canonical octets are accepted.
+        # Another encoding of the same key would have another digest, so only the canonical encoding is accepted.
         self.spki = _spki(key)
         self.digest = key_digest(self.spki)
         if self.spki != spki:
@@ -67,7 +67,7 @@ class SealingPublicKey:
         return key_id(self.digest)
 
     def wrap(self, secret: bytes) -> bytes:
-        """RSA-OAEP with SHA-256."""
+        """Encrypt `secret` with RSA-OAEP and SHA-256."""
         return self._key.encrypt(secret, _OAEP)
 
     def __repr__(self) -> str:
@@ -76,12 +76,12 @@ class SealingPublicKey:
 
 @lru_cache(4_096)
 def public_key(spki: bytes) -> SealingPublicKey:
-    """The key in these octets, from a cache, because the constructor is slow. Raises BadKey."""
+    """Parse a public key. Results are cached, because parsing is slow. Raises BadKey."""
     return SealingPublicKey(spki)
 
 
 class SealingKey:
-    """An RSA key pair. Only `to_pem` shows its private half."""
+    """An RSA key pair. Only `to_pem` exposes the private key."""
 
     __slots__ = ("_key", "public")
 
@@ -91,7 +91,7 @@ class SealingKey:
 
     @classmethod
     def generate(cls) -> Self:
-        """A fresh key; takes up to a second."""
+        """Generate a key pair. This takes up to a second."""
         return cls(rsa.generate_private_key(_EXPONENT, KEY_BITS))
 
     @classmethod
@@ -107,12 +107,12 @@ class SealingKey:
         return cls(key)
 
     def to_pem(self, passphrase: bytes | None = None) -> bytes:
-        """PKCS #8 PEM. Without a passphrase keep it in a file of mode 0600."""
+        """Return the private key as PKCS #8 PEM. Without a passphrase, store it in a file of mode 0600."""
         how = serialization.NoEncryption() if passphrase is None else serialization.BestAvailableEncryption(passphrase)
         return self._key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, how)
 
     def unwrap(self, wrapped: bytes) -> bytes | None:
-        """What was wrapped for us, or None. All failures look alike."""
+        """Decrypt a wrapped key. Return None on any failure, so that failures cannot be told apart."""
         try:
             return self._key.decrypt(wrapped, _OAEP)
         except ValueError:

@@ -1,11 +1,12 @@
-"""How a validator knows who is at the other end of a link (ledger.md 17).
+"""Authentication of the links between validators (ledger.md 17).
 
-Each node has a link key (Ed25519) for TLS 1.3, in which both sides show a certificate. The genesis document names the
-link key of each validator, so strangers fail in the handshake. In the first frame the peer also shows a statement that
-the validator's own key signed: that this link key is its own, until when. So a stolen link key is of no use for long.
+Each node has an Ed25519 link key for mutual TLS 1.3. The genesis document lists each validator's link key, so any other
+key fails the handshake. In its first frame the peer also sends a statement, signed with its validator key, that names
+its link key and an expiry time. A stolen link key is therefore useful only until the statement expires.
 
-A certificate holds nothing but the key; its names and dates are constants. A trust anchor is made locally from a link
-key of the genesis and is shown to nobody. OpenSSL does not check its signature, which is by a key that is thrown away.
+A certificate only carries the key; its subject and dates are constants. Each trust anchor is built locally from a link
+key in the genesis document, and is never sent. OpenSSL does not check an anchor's signature, so a throwaway key signs
+it.
 """
 
 import datetime as dt
@@ -36,12 +37,12 @@ _TO = dt.datetime(9999, 12, 31, tzinfo=dt.UTC)
 
 
 class LinkStatement(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """A validator says: this link key is mine, in this epoch, until then."""
+    """A validator's statement that it owns a link key, valid for one epoch and until `expires_ms`."""
 
     TYPE = "LinkStatement(address validator,bytes linkKey,uint64 epoch,uint64 expiresMs)"
     validator: B20
     link_key: bytes
-    """SPKI DER."""
+    """The public link key, as SPKI DER."""
     epoch: U64
     expires_ms: U64
     """Unix time in milliseconds."""
@@ -62,7 +63,7 @@ class SignedStatement(msgspec.Struct, frozen=True, array_like=True, forbid_unkno
 def check_statement(
     signed: SignedStatement, *, validator: bytes, link_key: bytes, epoch: int, now_ms: int, domain: Domain
 ) -> str | None:
-    """None if the validator says that this link key is its own now; else one sentence why not."""
+    """Return None if the statement binds this link key to the validator now, or else a sentence that says why not."""
     said = signed.statement
     if said.validator != validator or recover(said.digest(domain), signed.signature) != validator:
         return f"the link statement is not signed by validator 0x{validator.hex()}"
@@ -81,7 +82,7 @@ class LinkKey:
     def __init__(self, key: Ed25519PrivateKey) -> None:
         self._key = key
         self.spki = key.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
-        """The public key, as the genesis document has it."""
+        """The public key as SPKI DER, the form that the genesis document uses."""
 
     @classmethod
     def generate(cls) -> "LinkKey":
@@ -93,7 +94,7 @@ class LinkKey:
 
     @classmethod
     def derived(cls, label: str) -> "LinkKey":
-        """A key that follows from a label, for tests and simulations only."""
+        """Derive a key from a label. For tests and simulations only."""
         return cls.from_secret(keccak(b"edgora test link key" + label.encode()))
 
     @property
@@ -104,19 +105,19 @@ class LinkKey:
         return self._key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
 
     def certificate_pem(self) -> bytes:
-        """What this node shows: its link key, signed by the anchor of that key."""
+        """Return this node's TLS certificate. The link key signs it, with the key's trust anchor as the issuer."""
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "edgora link")])
         return _certificate(subject, _anchor_name(self.spki), self._key.public_key(), self._key, authority=False)
 
 
 def anchor_pem(link_key: bytes) -> bytes:
-    """A trust anchor for certificates that this link key signed. Raises WireError if it is no Ed25519 key."""
+    """Return a trust anchor for certificates signed by this link key. Raises WireError if the key is not Ed25519."""
     name = _anchor_name(link_key)
     return _certificate(name, name, _ed25519(link_key), Ed25519PrivateKey.generate(), authority=True)
 
 
 def certified_key(certificate_der: bytes) -> bytes:
-    """The public key in a certificate that TLS has verified."""
+    """Return the public key, as SPKI DER, of a certificate that TLS has verified."""
     public = x509.load_der_x509_certificate(certificate_der).public_key()
     return public.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
 
@@ -132,7 +133,7 @@ def _ed25519(link_key: bytes) -> Ed25519PublicKey:
 
 
 def _anchor_name(link_key: bytes) -> x509.Name:
-    # 64 characters is X.520's limit for a common name: 31 octets of the digest in hexadecimal fit.
+    # 64 characters is X.520's limit for a common name: 31 bytes of the digest in hexadecimal fit.
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, keccak(link_key)[:31].hex())])
 
 

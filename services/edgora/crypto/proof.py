@@ -1,7 +1,7 @@
-"""Offline checks of certificates and proofs (ledger.md 8 and 15). They trust a validator list and nothing else.
+"""Offline checks of certificates and proofs (ledger.md 8 and 15). They trust only a list of validators.
 
-Each check answers None if all is well, else one sentence that says what is wrong. `recover` tells who signed a digest;
-simulations pass their own.
+Each check returns None on success, or else one sentence that says what is wrong. The `recover` parameter returns the
+signer of a digest; simulations pass their own function.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -35,7 +35,7 @@ def check_signatures(
     need: int,
     recover: Recover = recover,
 ) -> str | None:
-    """Whether at least `need` validators signed this digest, each of them where the bitmap says so."""
+    """Check that at least `need` validators signed the digest, and that the signatures match the signer bitmap."""
     signers, signatures = certificate.signers(), certificate.signatures
     if certificate.bitmap.bit_length() > len(validators):
         return f"the certificate names signer {signers[-1]}, the epoch has {len(validators)} validators"
@@ -53,7 +53,7 @@ def check_signatures(
 def check_certificate(
     certificate: Certificate, validators: Sequence[bytes], domain: Domain, recover: Recover = recover
 ) -> str | None:
-    """Whether a quorum of validators signed this very vote."""
+    """Check that a quorum of the validators signed the certificate's vote."""
     digest = certificate.vote.digest(domain)
     return check_signatures(certificate, digest, validators, quorum(len(validators)), recover)
 
@@ -82,7 +82,7 @@ def _check_chain(
 def check_handover(
     handover: Handover, validators: Sequence[bytes], domain: Domain, epoch: int = 0, recover: Recover = recover
 ) -> str | None:
-    """Whether a quorum of that epoch certified its last header, and that header names the next validators."""
+    """Check that a quorum of `epoch` certified its last header, and that this header names the next validators."""
     wrong = _check_chain((handover.header,), handover.certificate, validators, domain, epoch, recover)
     return wrong or (None if handover.consistent() else "the header names other validators for the next epoch")
 
@@ -90,7 +90,7 @@ def check_handover(
 def check_receipt_proof(
     proof: ReceiptProof, validators: Sequence[bytes], domain: Domain, epoch: int = 0, recover: Recover = recover
 ) -> str | None:
-    """Whether a quorum of that epoch certified the receipt."""
+    """Check that a quorum of `epoch` certified the receipt."""
     wrong = _check_chain(proof.headers, proof.certificate, validators, domain, epoch, recover)
     return wrong or (None if proof.included() else "the receipt is not under the first header's receipt root")
 
@@ -98,7 +98,7 @@ def check_receipt_proof(
 def check_tx_proof(
     proof: TxProof, validators: Sequence[bytes], domain: Domain, epoch: int = 0, recover: Recover = recover
 ) -> str | None:
-    """Whether the transaction, with that very signature, is in a certified block."""
+    """Check that the transaction, with exactly this signature, is in a certified block."""
     wrong = _check_chain(proof.headers, proof.certificate, validators, domain, epoch, recover)
     if wrong:
         return wrong
@@ -111,14 +111,14 @@ def check_tx_proof(
 def check_state_proof(
     proof: StateProof, validators: Sequence[bytes], domain: Domain, epoch: int = 0, recover: Recover = recover
 ) -> str | None:
-    """Whether `proof.value` is what the certified state after `proof.height` says of the key."""
+    """Check that the key has the value `proof.value` in the certified state after `proof.height`."""
     return _check_state(proof, (proof,), validators, domain, epoch, recover)
 
 
 def check_state_proofs(
     proofs: StateProofs, validators: Sequence[bytes], domain: Domain, epoch: int = 0, recover: Recover = recover
 ) -> str | None:
-    """As `check_state_proof`, for all of them."""
+    """Like `check_state_proof`, for every key in `proofs`."""
     return _check_state(proofs, proofs.each(), validators, domain, epoch, recover)
 
 

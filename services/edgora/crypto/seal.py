@@ -2,7 +2,7 @@
 
 Content is encrypted once, with a fresh AES-256-GCM key: the content key. That key is wrapped with RSA-OAEP-256 for each
 recipient. So a recipient can be added without touching the ciphertext: the source adds the executor, which adds
-auditors. The additional data say what the envelope is for, so that it cannot be used for another task:
+auditors. The additional authenticated data (aad) binds the envelope to one task:
 
     aad          = abi.encode(uint256 chainId, bytes32 genesisId, address ue, uint64 nonce, bytes32 moduleDigest)
     GCM's aad    = base64url(protected) || "." || base64url(aad)                              RFC 7516 5.1, step 14
@@ -11,9 +11,9 @@ auditors. The additional data say what the envelope is for, so that it cannot be
     salt         = HMAC-SHA256(content key of the input, "edgora result")
     resultDigest = H(salt || uint16 code, big endian || output)
 
-One ciphertext of AES-GCM can be made to open under two keys to two texts. Therefore everybody compares a key with
-keyCommit before using it. A result is sealed like an input, with a key of its own; the UE compares its digest with the
-certified one.
+AES-GCM is not key-committing: a crafted ciphertext can decrypt to two plaintexts under two keys. So every recipient
+checks the content key against keyCommit before using it. A result is sealed like an input, with its own key. The UE
+compares the result's digest with the certified digest.
 
 No error and no repr shows a plaintext or a content key.
 """
@@ -65,30 +65,32 @@ __all__ = [
 ]
 
 MAX_SEALED_OCTETS: Final = 16 * 1024 * 1024
-"""Of an input or a result."""
+"""The maximum size of an input or a result, in bytes."""
 
 MAX_RECIPIENTS: Final = 64
 
 Entropy = Callable[[int], bytes]
-"""Gives this many random octets, like `secrets.token_bytes`."""
+"""A function that returns the given number of random bytes, like `secrets.token_bytes`."""
 
 _PROTECTED: Final = base64.urlsafe_b64encode(b'{"enc":"A256GCM"}').rstrip(b"=")
 _ALG: Final = "RSA-OAEP-256"
-_KEY_OCTETS, _IV_OCTETS, _TAG_OCTETS = 32, 12, 16
+_KEY_OCTETS = 32
+_IV_OCTETS = 12
+_TAG_OCTETS = 16
 _SHARED_OCTETS: Final = _IV_OCTETS + _KEY_OCTETS + _TAG_OCTETS
-"""Length of a content key under a shared key."""
+"""The length of a content key that is encrypted with a `SharedKey`, including iv and tag."""
 _WRAPPED_OCTETS: Final = 384
-"""Length of a key under RSA-3072, and so the least that a recipient has."""
+"""The length of a key that is wrapped with RSA-3072, and thus the minimum length of `Recipient.wrapped`."""
 
 
 class SealError(Refused):
-    """An envelope that cannot be opened, or not for this purpose."""
+    """The envelope cannot be opened, or was sealed for another purpose."""
 
     code = "bad_seal"
 
 
 class NotRecipient(SealError):
-    """Nobody wrapped the content key for this RSA key."""
+    """The envelope has no recipient entry for this RSA key."""
 
 
 class KeyMismatch(SealError):
@@ -105,7 +107,7 @@ class Tampered(SealError):
 
 @dataclass(frozen=True, slots=True)
 class Context:
-    """What an envelope is for."""
+    """The task that an envelope is bound to."""
 
     chain_id: int
     genesis_id: bytes
@@ -114,7 +116,7 @@ class Context:
     module_digest: bytes
 
     def aad(self) -> bytes:
-        """abi.encode of the fields. Raises OverflowError or ValueError if one does not fit."""
+        """Return abi.encode of the fields. Raises OverflowError or ValueError if a field does not fit its width."""
         if len(self.genesis_id) != 32 or len(self.ue) != 20 or len(self.module_digest) != 32 or self.nonce >= 2**64:
             raise ValueError("a field of the sealing context is out of its width")
         return b"".join(
@@ -144,12 +146,12 @@ class ContentKey:
 
     @property
     def commit(self) -> Digest:
-        """What an Offer carries as keyCommit."""
+        """The commitment to this key, which an Offer carries as keyCommit."""
         return Digest(hmac.digest(self._octets, b"edgora key", "sha256"))
 
     @property
     def result_salt(self) -> bytes:
-        """With it equal results have equal digests, and nobody else can guess a small result."""
+        """The salt of the result digest. Without the key, nobody can guess a small result from its digest."""
         return hmac.digest(self._octets, b"edgora result", "sha256")
 
     def __repr__(self) -> str:
@@ -160,7 +162,7 @@ class Recipient(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fie
     """The content key, wrapped for one RSA key."""
 
     key: B32
-    """Digest of the RSA key; its hex is the kid."""
+    """The digest of the RSA key. In hex it is the JWE `kid`."""
     wrapped: Annotated[bytes, msgspec.Meta(min_length=_WRAPPED_OCTETS, max_length=512)]
 
 
@@ -175,7 +177,7 @@ class Envelope(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fiel
 
     @property
     def cipher_digest(self) -> Digest:
-        """Of what is sealed, whoever the recipients are."""
+        """The digest of iv, ciphertext and tag. It does not depend on the recipients."""
         return keccak(self.iv + self.ciphertext + self.tag)
 
     def to_jwe(self) -> JweEnvelope:
@@ -193,7 +195,7 @@ class Envelope(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fiel
 
     @classmethod
     def from_jwe(cls, jwe: JweEnvelope) -> "Envelope":
-        """Raises TooLarge, or WireError for a JWE that is not as `to_jwe` makes it."""
+        """Parse a JWE. Raises TooLarge, or WireError if the JWE is not in the form that `to_jwe` produces."""
         if len(jwe.ciphertext) > -(-MAX_SEALED_OCTETS * 4 // 3):
             raise TooLarge(f"sealed content is over {MAX_SEALED_OCTETS} octets", field="ciphertext")
         if jwe.protected != _PROTECTED.decode():
@@ -243,7 +245,7 @@ class Opened:
 def seal(
     plaintext: bytes, recipients: Sequence[SealingPublicKey], context: Context, entropy: Entropy
 ) -> tuple[Envelope, ContentKey]:
-    """Encrypt for these recipients. Returns the content key, too, from which keyCommit and the result's salt follow."""
+    """Encrypt for these recipients. Return the envelope and its content key."""
     if len(plaintext) > MAX_SEALED_OCTETS:
         raise TooLarge(f"{len(plaintext)} octets to seal; at most {MAX_SEALED_OCTETS} are allowed")
     if not 1 <= len(recipients) <= MAX_RECIPIENTS:
@@ -257,12 +259,12 @@ def seal(
 
 
 def unwrap(envelope: Envelope, own: SealingKey, commit: bytes | None) -> ContentKey:
-    """The content key that was wrapped for us. Raises NotRecipient or KeyMismatch."""
+    """Unwrap the content key with our RSA key, and check it against `commit`. Raises NotRecipient or KeyMismatch."""
     return content_key(envelope, own.unwrap(wrapped_for(envelope, own.public)), commit)
 
 
 def wrapped_for(envelope: Envelope, recipient: SealingPublicKey) -> bytes:
-    """The wrapped key that only this recipient's RSA key opens. Raises NotRecipient."""
+    """Return the key that was wrapped for this recipient. Raises NotRecipient."""
     for found in envelope.recipients:
         if found.key == recipient.digest:
             return found.wrapped
@@ -270,9 +272,10 @@ def wrapped_for(envelope: Envelope, recipient: SealingPublicKey) -> bytes:
 
 
 def content_key(envelope: Envelope, opened: bytes | None, commit: bytes | None) -> ContentKey:
-    """The content key of an envelope. Raises KeyMismatch.
+    """Return an envelope's content key, checked against `commit` if that is given. Raises KeyMismatch.
 
-    opened: what our RSA key unwrapped. It is the content key itself, or a shared key that opens a second recipient's.
+    `opened` is what our RSA key unwrapped, or None if unwrapping failed. It is either the content key itself, or a
+    `SharedKey` that decrypts the content key in a second recipient entry.
     """
     if opened is None or len(opened) != _KEY_OCTETS:
         raise KeyMismatch("the content key for us does not unwrap")
@@ -292,9 +295,9 @@ def content_key(envelope: Envelope, opened: bytes | None, commit: bytes | None) 
 
 
 def open_sealed(envelope: Envelope, own: SealingKey, context: Context, commit: bytes | None) -> Opened:
-    """Open an envelope. Raises TooLarge or a SealError that says what is wrong with it.
+    """Decrypt an envelope. Raises TooLarge, or a SealError that says what is wrong.
 
-    commit: the Offer's keyCommit; None for a result, whose digest is certified instead.
+    `commit` is the Offer's keyCommit. Pass None for a result, whose digest is certified instead.
     """
     if len(envelope.ciphertext) > MAX_SEALED_OCTETS:
         raise TooLarge(f"{len(envelope.ciphertext)} sealed octets; at most {MAX_SEALED_OCTETS} are allowed")
@@ -315,7 +318,7 @@ def open_with(envelope: Envelope, key: ContentKey, context: Context) -> Opened:
 
 
 def reseal(envelope: Envelope, own: SealingKey, recipient: SealingPublicKey, commit: bytes | None) -> Envelope:
-    """The same ciphertext for another recipient alone."""
+    """Return an envelope with the same ciphertext and `recipient` as its only recipient."""
     return reseal_with(envelope, unwrap(envelope, own, commit), recipient)
 
 
@@ -325,7 +328,7 @@ def reseal_with(envelope: Envelope, key: ContentKey, recipient: SealingPublicKey
 
 
 def add_recipient(envelope: Envelope, own: SealingKey, recipient: SealingPublicKey, commit: bytes | None) -> Envelope:
-    """The same ciphertext with one recipient more."""
+    """Return an envelope with the same ciphertext and `recipient` added to its recipients."""
     others = tuple(r for r in envelope.recipients if r.key != recipient.digest)
     if len(others) >= MAX_RECIPIENTS:
         raise TooLarge(f"the envelope has {MAX_RECIPIENTS} recipients already")
@@ -333,10 +336,10 @@ def add_recipient(envelope: Envelope, own: SealingKey, recipient: SealingPublicK
 
 
 class SharedKey:
-    """A key that two servers share. With it they hand on content keys by AES, in microseconds; RSA takes milliseconds.
+    """An AES key that two servers share to pass on content keys, in microseconds instead of RSA's milliseconds.
 
-    Such an envelope has two recipients: the other server's RSA key, under which is the shared key, and the shared key,
-    under which is the content key.
+    An envelope from `reseal` has two recipient entries. The first is the shared key, wrapped with the other server's
+    RSA key. The second is the content key, encrypted with the shared key.
     """
 
     __slots__ = ("_octets", "_recipient")
@@ -346,7 +349,7 @@ class SharedKey:
         self._recipient = Recipient(other.digest, other.wrap(self._octets))
 
     def reseal(self, envelope: Envelope, key: ContentKey, entropy: Entropy) -> Envelope:
-        """The same ciphertext for the other server alone."""
+        """Return an envelope with the same ciphertext that only the other server can open."""
         iv = entropy(_IV_OCTETS)
         wrapped = (iv + AESGCM(self._octets).encrypt(iv, key.octets, None)).ljust(_WRAPPED_OCTETS, b"\0")
         return replace(envelope, recipients=(self._recipient, Recipient(_shared_name(self._octets), wrapped)))
@@ -356,12 +359,12 @@ class SharedKey:
 
 
 def _shared_name(octets: bytes) -> Digest:
-    """How an envelope names a shared key as a recipient. The name tells nothing about the key."""
+    """Return the identifier of a shared key in a recipient entry. It reveals nothing about the key."""
     return keccak(b"edgora shared key" + octets)
 
 
 def result_digest(input_key: ContentKey, code: int, output: bytes) -> Digest:
-    """What executor and auditors file of a result."""
+    """Return the salted digest of a result, which the executor and the auditors file on the ledger."""
     return keccak(input_key.result_salt + code.to_bytes(2, "big") + output)
 
 

@@ -1,6 +1,7 @@
 """secp256k1 signatures over EIP-712 digests (ledger.md 2).
 
-A signature is r || s || v, in 65 octets: v is 27 or 28, s is in the lower half. It tells who signed.
+A signature is the 65 bytes r || s || v, where v is 27 or 28 and s is in the lower half of the curve order. The signer's
+address can be recovered from it.
 """
 
 from functools import lru_cache
@@ -16,7 +17,7 @@ HALF_ORDER = 0x7FFFFFFFFFFFFFFFFFFFFFFFFFFFFFFF5D576E7357A4501DDFE92F46681B20A0
 
 
 def address_of(public_key: bytes) -> Address:
-    """Address of an uncompressed public key (65 octets, 0x04 first)."""
+    """Return the address of an uncompressed public key (65 bytes, starting with 0x04)."""
     return Address(keccak(public_key[1:])[12:])
 
 
@@ -29,7 +30,7 @@ class SigningKey:
 
     @classmethod
     def derived(cls, label: str) -> "SigningKey":
-        """A key that follows from a label, for tests and simulations only."""
+        """Derive a key from a label. For tests and simulations only."""
         return cls(keccak(b"edgora test key" + label.encode()))
 
     @property
@@ -41,9 +42,9 @@ class SigningKey:
         return signature[:64] + bytes((27 + signature[64],))
 
 
-@lru_cache(8_192)  # a node checks a task's signatures when it takes them, and again when it executes their block
+@lru_cache(8_192)  # a node checks a task's signatures on admission, and again when it executes their block
 def recover(digest: bytes, signature: bytes) -> Address:
-    """Who signed the digest; NOBODY if the signature is malformed. The last answers are remembered."""
+    """Return the address that signed the digest, or NOBODY if the signature is malformed. Results are cached."""
     if len(signature) != 65 or signature[64] not in (27, 28) or int.from_bytes(signature[32:64], "big") > HALF_ORDER:
         return NOBODY
     compact = signature[:64] + bytes((signature[64] - 27,))

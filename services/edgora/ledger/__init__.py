@@ -1,1 +1,1 @@
-"""The ledger: PBFT as a state machine without input or output of its own (ledger.md)."""
+"""The ledger: PBFT as a sans-IO state machine (ledger.md)."""

@@ -1,4 +1,4 @@
-"""The blocks that a replica holds, and the certificates that it knows of them."""
+"""The blocks that a replica holds, and their certificates."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -10,16 +10,16 @@ __all__ = ["ChainState", "Known"]
 
 @dataclass(slots=True, eq=False)
 class Known:
-    """A block whose transactions are here."""
+    """A block that we hold in full, with its transactions."""
 
     block: Block
     hash: bytes
     hashes: tuple[bytes, ...]
-    """Of its transactions, in order."""
+    """The hashes of the block's transactions, in order."""
     octets: int
     logged: bool = False
     accepted_view: int = -1
-    """Latest view in which we accepted it. We keep such a block until its height is committed."""
+    """The latest view in which we accepted the block; -1 if none. Blocks with the lowest value are evicted first."""
 
     @property
     def header(self) -> Header:
@@ -36,30 +36,30 @@ class ChainState:
     at_height: dict[int, list[bytes]] = field(default_factory=dict)
     """Hashes of the known blocks above the head, by height."""
     headers: dict[bytes, Header] = field(default_factory=dict)
-    """Headers of blocks above the head whose transactions are not here."""
+    """The headers of blocks above the head whose transactions we lack, by block hash."""
     committed: dict[int, bytes] = field(default_factory=dict)
-    """Height to hash of the committed blocks that are still in memory."""
+    """The hashes of the committed blocks that are still in memory, by height."""
     certificates: dict[int, Certificate] = field(default_factory=dict)
-    """Commit certificates of exactly those blocks, as far as we hold them."""
+    """The commit certificates that we hold for blocks in `committed`, by height."""
     heard: dict[bytes, Certificate] = field(default_factory=dict)
     """Commit certificates of blocks above the head, by block hash."""
     best: Certificate | None = None
-    """The highest commit certificate. Its block may not be here yet."""
+    """The highest commit certificate. We may not have its block yet."""
     proof: Certificate | None = None
     """The certificate that committed the head: its own, or that of a block above it."""
     tip: Certificate | None = None
-    """The certificate of highest (view, height), of either phase."""
+    """The prepare or commit certificate with the highest (view, height)."""
     results_height: int = 0
-    """The highest executed block with results, which a header must certify."""
+    """The height of the last executed block that produced results for a header to certify."""
     results_since: int = 0
     wake_at: int | None = None
-    """When the application next changes by time alone, in header time."""
+    """The ledger time at which the application next changes without any transaction."""
     committed_ms: int = 0
     """When the head was committed here."""
     room_ms: int = -1
-    """When the last committed block was accepted here that had room for more transactions."""
+    """When we accepted the latest committed block that had space for more transactions."""
     took_ms: int = 0
-    """How long the last block took from its acceptance here to its commit."""
+    """The commit latency of the last block that we accepted: the time from acceptance to commit."""
     retained_octets: int = 0
     """Size of the committed blocks in memory."""
 
@@ -76,7 +76,7 @@ class ChainState:
                 self.headers[block_hash] = header
 
     def header(self, block_hash: bytes) -> Header | None:
-        """The header of the head, of a known block, or one that came alone."""
+        """Return the header with this hash from `head`, `known` or `headers`; None if we do not have it."""
         if block_hash == self.head_hash:
             return self.head
         known = self.known.get(block_hash)
@@ -90,7 +90,7 @@ class ChainState:
         return higher
 
     def end_epoch(self) -> None:
-        """The head is the last block of its epoch. Forget what is above it, and all certificates but `certificates`."""
+        """End the epoch at the head. Drop all blocks above the head, and all certificates outside `certificates`."""
         for block_hash in [name for row in self.at_height.values() for name in row]:
             self.known.pop(block_hash, None)
         self.at_height.clear()

@@ -1,8 +1,8 @@
-"""How a replica starts from what its disk holds (ledger.md 12).
+"""Start a replica from its snapshot and its write-ahead log (ledger.md 12).
 
-The snapshot gives the state and the head. The log gives what came after it: blocks, certificates, the view, and what
-this replica has signed. It signs nothing anew, but sends its last messages again as they are in the log. So it can
-never vote for two different blocks because it restarted.
+The snapshot provides the state and the head. The log provides what came later: blocks, certificates, the view, and
+everything that this replica has signed. The replica resends its last votes exactly as logged instead of signing them
+again, so a restart never makes it vote for two different blocks.
 """
 
 from edgora.ledger import chain, checkpoints, epochs, views
@@ -20,10 +20,10 @@ __all__ = ["boot"]
 
 
 class _Log:
-    """What the log's records of the present epoch say.
+    """A replay of the log records of the current epoch.
 
-    Blocks, certificates, checkpoints and evidence go into the core as they are read. Our votes and views are kept here;
-    where only one record of a kind can hold, that is the last one.
+    Blocks, certificates, checkpoints and evidence go straight into `core`. This object collects our own votes, our last
+    VIEW_CHANGE and the last NEW_VIEW.
     """
 
     def __init__(self, core: ReplicaState, state: DurableState) -> None:
@@ -60,7 +60,7 @@ class _Log:
                 case pbft.WalEvidence(_, evidence):
                     if evidence not in core.evidence:  # a compaction writes it again
                         core.evidence.append(evidence)
-        del core.out.persist[written:]  # what the core asked to log since is in the log already
+        del core.out.persist[written:]  # the replay must not log the same records again
 
     @staticmethod
     def _body(core: ReplicaState, record: pbft.WalBlock) -> None:
@@ -74,7 +74,7 @@ class _Log:
 
 
 def boot(core: ReplicaState, state: DurableState) -> None:
-    """Rebuild the state, execute what is committed, and send again what was sent last."""
+    """Rebuild the state, execute the committed blocks, and resend our last messages."""
     core.booted = True
     if core.config.voting and not state.begun:
         core.voting_status = VotingStatus.UNKNOWN
@@ -86,8 +86,8 @@ def boot(core: ReplicaState, state: DurableState) -> None:
     for record in state.records:
         if isinstance(record, pbft.WalHandover):
             epochs.keep(core, record.handover)
-    core.out.persist.clear()  # they are in the log already
-    epochs.advance_epoch(core)  # if the snapshot is of a later one than the first
+    core.out.persist.clear()  # these handovers are in the log already
+    epochs.advance_epoch(core)  # the snapshot may belong to a later epoch than the first
     while True:
         log = _Log(core, state)
         chain.advance_commits(core)
@@ -96,7 +96,7 @@ def boot(core: ReplicaState, state: DurableState) -> None:
     _view(core, log)
     if core.may_sign:
         _votes(core, log)
-        _say_again(core)
+        _resend_last_messages(core)
     core.send(ALL, own_status(core))
 
 
@@ -123,7 +123,7 @@ def _view(core: ReplicaState, log: _Log) -> None:
 
 
 def _votes(core: ReplicaState, log: _Log) -> None:
-    """Remember what we voted for in this view."""
+    """Restore our votes of the current view from the log."""
     view, epoch = core.view, core.config.epoch
     for (number, _), record in sorted(log.accepted.items()):
         known = core.chain.known.get(record.block_hash)
@@ -159,7 +159,7 @@ def _votes(core: ReplicaState, log: _Log) -> None:
             view.in_flight.update(core.chain.known[block_hash].hashes)
 
 
-def _say_again(core: ReplicaState) -> None:
+def _resend_last_messages(core: ReplicaState) -> None:
     view = core.view
     for height in sorted(view.accepted):
         core.send(ALL, view.accepted[height].message)

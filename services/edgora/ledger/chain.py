@@ -1,10 +1,10 @@
-"""How blocks become committed (ledger.md 6 and 11).
+"""Commit and execute blocks (ledger.md 6 and 11).
 
-A commit certificate commits its block and all ancestors of it, whoever sends the certificate and in whatever view. All
-commits go through `advance_commits`, in order of height, so each block is executed once.
+A commit certificate commits its block and all ancestors, regardless of its sender and its view. All commits go through
+`advance_commits` in order of height, so each block is executed once.
 
-A header also names results of earlier blocks. If a certified header names other results than ours, this replica has
-diverged: it stops voting for good and repairs nothing by itself.
+A header also states the execution results of earlier blocks. If a certified header disagrees with our results, this
+replica has diverged. It then stops voting for good and attempts no repair.
 """
 
 from edgora.ledger import checkpoints, evidence
@@ -28,11 +28,10 @@ __all__ = [
     "remember",
 ]
 
-_ABANDONED = 16
-"""At most this many buffers (`Params.buffer`) of uncommitted blocks are kept. Of more, the one accepted in the oldest
-view goes first."""
+_MAX_UNCOMMITTED_BUFFERS = 16
+"""The limit on uncommitted blocks in memory, as a multiple of `Params.buffer`."""
 
-_HEARD_AHEAD = 2_048
+_MAX_CERTIFICATE_LEAD = 2_048
 """Commit certificates are kept up to this many heights above the head. The highest one is always kept."""
 
 
@@ -40,7 +39,7 @@ _HEARD_AHEAD = 2_048
 
 
 def identify(core: ReplicaState, block: Block, block_hash: bytes) -> Known | None:
-    """The block with its transactions' hashes; None if these are not the transactions that its header names."""
+    """Hash a block's transactions and return it as a `Known`. Return None if they do not match the header."""
     hashes: list[bytes] = []
     for signed in block.txs:
         entry = core.pool.same(signed)
@@ -52,19 +51,19 @@ def identify(core: ReplicaState, block: Block, block_hash: bytes) -> Known | Non
 
 
 def remember(core: ReplicaState, known: Known) -> Known:
-    """Keep a block. Returns the one that is here already, if there is one."""
+    """Store a block and return it. If the block is already stored, return the stored object."""
     chain = core.chain
     present = chain.known.get(known.hash)
     if present is not None:
         return present
     chain.keep(known)
-    if len(chain.known) - len(chain.committed) > _ABANDONED * core.params.buffer:
+    if len(chain.known) - len(chain.committed) > _MAX_UNCOMMITTED_BUFFERS * core.params.buffer:
         _evict(core, known)
     return known
 
 
 def _evict(core: ReplicaState, newest: Known) -> None:
-    """Drop one block that lies on no chain that we may still need."""
+    """Evict one uncommitted block that is on no chain we may still need: the one accepted in the oldest view."""
     needed = {newest.hash, *ancestry(core, core.view.last_hash), *ancestry(core, newest.header.parent)}
     if core.chain.tip is not None:
         needed.update(ancestry(core, core.chain.tip.vote.block_hash))
@@ -86,7 +85,7 @@ def log_body(core: ReplicaState, known: Known) -> None:
 
 
 def ancestry(core: ReplicaState, block_hash: bytes) -> list[bytes]:
-    """Hashes from this block down towards the head, without the head, as far as headers are here."""
+    """Return the hashes from this block down to the head, excluding the head. Stop early at a missing header."""
     path: list[bytes] = []
     header = core.chain.header(block_hash)
     while header is not None and header.height > core.chain.head.height:
@@ -97,9 +96,9 @@ def ancestry(core: ReplicaState, block_hash: bytes) -> list[bytes]:
 
 
 def missing_path(core: ReplicaState, block_hash: bytes) -> bytes | None:
-    """The lowest block between the head and this one (included) that is not here; None if all are.
+    """Return the hash of the lowest missing block above the head, up to and including this one; None if there is none.
 
-    If the block does not descend from the head, the lowest hash that we know of its ancestry counts as missing.
+    If the block does not descend from the head, its lowest known ancestor hash counts as missing.
     """
     missing: bytes | None = None
     while block_hash != core.chain.head_hash:
@@ -113,7 +112,10 @@ def missing_path(core: ReplicaState, block_hash: bytes) -> bytes | None:
 
 
 def certified_links(core: ReplicaState, height: int) -> tuple[tuple[Header, ...], Certificate] | None:
-    """The next commit certificate that we hold from a committed height on, with the headers up to its block."""
+    """Return the proof of a committed height: the headers above it, and the commit certificate that they lead to.
+
+    The certificate is our first one at or above `height`. Return None if we hold none within `MAX_ANSWER` headers.
+    """
     chain = core.chain
     links: list[Header] = []
     while height not in chain.certificates:
@@ -130,7 +132,7 @@ def certified_links(core: ReplicaState, height: int) -> tuple[tuple[Header, ...]
 
 
 def learn_certificate(core: ReplicaState, certificate: Certificate) -> bool:
-    """Check a commit certificate and take it in. False if it is a bad one."""
+    """Verify and record a commit certificate. Return False if it is invalid."""
     if certificate == core.chain.best:
         return True
     if certificate.vote.epoch != core.config.epoch or not core.check.good(certificate, Phase.COMMIT):
@@ -141,11 +143,14 @@ def learn_certificate(core: ReplicaState, certificate: Certificate) -> bool:
 
 
 def learn_valid(core: ReplicaState, certificate: Certificate) -> None:
-    """Take in a commit certificate that is known to be good."""
+    """Record a commit certificate that is known to be valid."""
     chain, vote, news = core.chain, certificate.vote, False
     if chain.committed.get(vote.height) == vote.block_hash:
         chain.certificates.setdefault(vote.height, certificate)
-    elif chain.head.height < vote.height <= chain.head.height + _HEARD_AHEAD and vote.block_hash not in chain.heard:
+    elif (
+        chain.head.height < vote.height <= chain.head.height + _MAX_CERTIFICATE_LEAD
+        and vote.block_hash not in chain.heard
+    ):
         chain.heard[vote.block_hash] = certificate
         news = True
     news = chain.raise_tip(certificate) or news
@@ -159,7 +164,7 @@ def learn_valid(core: ReplicaState, certificate: Certificate) -> None:
 
 
 def _adopt(core: ReplicaState, vote: Vote) -> None:
-    """Keep the certified block if we have it as a proposal that we could not vote for, say because our clock is off."""
+    """Store the certified block if we hold it as a proposal that we could not vote for, e.g. because of clock skew."""
     proposal = core.view.proposals.get(vote.rank)
     if proposal is None or proposal.block_hash != vote.block_hash or vote.block_hash in core.chain.known:
         return
@@ -172,12 +177,12 @@ def _adopt(core: ReplicaState, vote: Vote) -> None:
 
 
 def advance_commits(core: ReplicaState) -> bool:
-    """Execute blocks that are certified and here. True if the head moved."""
+    """Execute the certified blocks that we have. Return True if the head moved."""
     chain = core.chain
     best = chain.best
     if best is None or best.vote.height <= chain.head.height or core.halted is not None:
         return False
-    # The block of the highest certificate may not be here yet. Then a lower certificate can still commit something.
+    # The block of the highest certificate may still be missing. A lower certificate can then commit earlier blocks.
     lower = sorted(chain.heard.values(), key=lambda c: c.vote.height, reverse=True)
     for certificate in (best, *(c for c in lower if c != best)):
         path = _path_from_head(core, certificate.vote.block_hash)
@@ -214,9 +219,10 @@ def _commit_along(core: ReplicaState, path: list[bytes], certificate: Certificat
 
 
 def difference(core: ReplicaState, header: Header, parent: Header) -> str | None:
-    """How the results that a header names differ from ours; None if they do not, or if we no longer know ours.
+    """Describe how the results stated in a header differ from ours.
 
-    The header's own block must not be executed yet, but all blocks up to its exec_height must be.
+    Return None if they agree, or if we have already discarded ours. The header's own block must not be executed yet,
+    but all blocks up to its `exec_height` must be.
     """
     root = core.executor.root_after(header.exec_height)
     if root is not None and root != header.state_root:
@@ -230,13 +236,13 @@ def difference(core: ReplicaState, header: Header, parent: Header) -> str | None
 
 
 def _commit(core: ReplicaState, known: Known, certificate: Certificate | None) -> None:
-    """Make the head's child the head: execute it, publish it, and tidy up."""
+    """Commit the block that follows the head: execute it, publish it, and drop obsolete state."""
     chain, header, params = core.chain, known.header, core.params
     wrong = difference(core, header, chain.head)
     if wrong is not None:
         core.halt(f"the certified header {header.height} gives {wrong}")
         return
-    log_body(core, known)  # without a sync: a quorum had the block and its tip on its disks before it sent COMMIT
+    log_body(core, known)  # no fsync needed: a quorum logged the block and its prepare certificate before COMMIT
     result = core.executor.execute(header, known.hash, known.block.txs, known.hashes)
     core.meet_named()
     chain.head, chain.head_hash = header, known.hash
@@ -273,7 +279,7 @@ def _commit(core: ReplicaState, known: Known, certificate: Certificate | None) -
 
 
 def _drop_siblings(core: ReplicaState, known: Known) -> None:
-    """Forget the blocks that lost against this one. The pool still has their transactions."""
+    """Drop the other blocks of this block's height. The pool still has their transactions."""
     chain, height = core.chain, known.header.height
     for block_hash in chain.at_height.pop(height, ()):
         if block_hash != known.hash:

@@ -1,10 +1,10 @@
-"""Checkpoints, and what they let a replica forget (ledger.md 9; PBFT 4.3).
+"""Checkpoints and garbage collection (ledger.md 9; PBFT 4.3).
 
-At each multiple of K a replica writes its state to a snapshot, signs it and tells the others. A checkpoint is stable
-once a quorum has signed the same state.
+At each multiple of the checkpoint interval K, a replica writes a snapshot and broadcasts a signed CHECKPOINT. The
+checkpoint is stable once a quorum has signed the same state.
 
-Then older states, votes and blocks go, and the log is compacted: the step appends all records that are still needed, so
-that they and the newest snapshot replace everything before them.
+The replica then drops older states, votes and blocks, and compacts its log: it appends all records that are still
+needed once more, so that they and the newest snapshot replace all earlier records.
 """
 
 from edgora.ledger import evidence
@@ -17,11 +17,11 @@ from edgora.wire.ledger import CheckpointBody, Phase
 __all__ = ["compact", "count", "make_stable", "on_checkpoint", "release", "take"]
 
 _VOTES_PER_SIGNER = 4
-"""Votes that are kept of each signer while no checkpoint is stable: those of the highest checkpoints."""
+"""How many votes for checkpoints that are not yet stable are kept per signer. The highest ones are kept."""
 
 
 def take(core: ReplicaState) -> None:
-    """Write and sign the state of the head."""
+    """Take a snapshot at the head. If we may vote, sign and broadcast the CHECKPOINT."""
     header = core.chain.head
     frozen = core.executor.freeze()
     core.checkpoints.states[header.height] = (header, frozen)
@@ -38,7 +38,7 @@ def take(core: ReplicaState) -> None:
 
 
 def on_checkpoint(core: ReplicaState, peer: int, vote: pbft.CheckpointVote) -> None:
-    """Count a peer's checkpoint."""
+    """Verify and count a peer's CHECKPOINT."""
     body, state = vote.body, core.checkpoints
     interval = core.params.checkpoint_interval
     if body.epoch != core.config.epoch or body.height % interval or body.height <= state.stable_height:
@@ -56,7 +56,7 @@ def on_checkpoint(core: ReplicaState, peer: int, vote: pbft.CheckpointVote) -> N
 
 
 def count(core: ReplicaState, signer: int, vote: pbft.CheckpointVote) -> None:
-    """Keep a vote whose signature is good, and see whether its checkpoint is stable now."""
+    """Store a verified vote, and check whether its checkpoint is now stable."""
     state, height = core.checkpoints, vote.body.height
     state.votes.setdefault(height, {})[signer] = vote
     mine = sorted(h for h, votes in state.votes.items() if signer in votes)
@@ -86,7 +86,7 @@ def make_stable(core: ReplicaState, certificate: pbft.CheckpointCertificate) -> 
         return
     kept = state.states.get(body.height)
     if kept is None:
-        return  # the votes stay until we get there, or until a snapshot brings the certificate
+        return  # the votes stay until we execute that height, or until a snapshot brings the certificate
     header, frozen = kept
     if (header.hash, frozen.root) != (body.block_hash, body.state_root):
         core.halt(f"a quorum certified another state at height {body.height} than ours")
@@ -101,9 +101,10 @@ def make_stable(core: ReplicaState, certificate: pbft.CheckpointCertificate) -> 
 
 
 def release(core: ReplicaState) -> None:
-    """Drop old committed blocks from memory, but keep as many as fit for peers that are a little behind.
+    """Drop committed blocks below the stable checkpoint from memory.
 
-    The checkpoint's block stays, because its certificate is part of the snapshot's offer.
+    Blocks of the last checkpoint interval stay for lagging peers, as far as `Params.retained_octets` allows. The
+    checkpoint's own block always stays, because a snapshot offer needs its certificate.
     """
     chain, stable = core.chain, core.checkpoints.stable_height
     floor = stable - core.params.checkpoint_interval
@@ -116,7 +117,7 @@ def release(core: ReplicaState) -> None:
 
 
 def compact(core: ReplicaState) -> None:
-    """Write everything once more that must outlive a crash, so that earlier records can go."""
+    """Log again everything that must survive a crash, so that all earlier records can be deleted."""
     chain, view, epoch = core.chain, core.view, core.config.epoch
     stable = core.checkpoints.stable
     if stable is not None:

@@ -1,6 +1,6 @@
-"""What a replica is told as it starts: its consortium, its place there, and the parameters of ledger.md.
+"""The configuration of a replica: its consortium, its validator index, and the parameters of ledger.md.
 
-Replicas of one consortium differ in `index` and `voting` only.
+Replicas of one consortium differ only in `index` and `voting`.
 """
 
 from collections.abc import Callable
@@ -17,7 +17,7 @@ from edgora.wire.units import NOBODY, Address
 __all__ = ["LedgerConfig", "Params", "Recover", "Signer", "genesis_header", "params_of"]
 
 Recover = Callable[[bytes, bytes], bytes]
-"""(digest, signature) -> the signer's address, or the zero address. `crypto.sign.recover` is one."""
+"""A function like `crypto.sign.recover`: (digest, signature) -> the signer's address, or the zero address."""
 
 
 class Signer(Protocol):
@@ -27,23 +27,23 @@ class Signer(Protocol):
     def address(self) -> Address: ...
 
     def sign(self, digest: bytes) -> bytes:
-        """65 octets. Equal digests must give equal signatures."""
+        """Return a 65-byte signature. Signing must be deterministic."""
         ...
 
 
 class Params(msgspec.Struct, frozen=True, kw_only=True):
-    """Times are in ms, sizes in octets. ledger.md names the section of each."""
+    """The protocol parameters, which ledger.md explains. Times are in ms, sizes in bytes."""
 
     window: int = 4
-    """W: how many uncommitted heights a primary may have under way."""
+    """W: the maximum number of uncommitted blocks that a primary may have in flight."""
     checkpoint_interval: int = 128
-    """K."""
+    """K: the number of blocks between two checkpoints."""
     timeout_ms: int = 1_000
-    """T: how long something due may wait for a commit before the primary is suspected."""
+    """T: how long pending work may wait for a commit before the replica suspects the primary."""
     timeout_cap_ms: int = 16_000
-    """T doubles with each view that fails, up to this."""
+    """The upper limit of T, which doubles with each view that ends without a commit."""
     inclusion_factor: int = 8
-    """A transaction may be left out for this many T."""
+    """The primary is suspected if it leaves a transaction out of its blocks for this many times T."""
     batch_delay_ms: int = 5
     block_gap_ms: int = 25
     seal_delay_ms: int = 50
@@ -51,30 +51,30 @@ class Params(msgspec.Struct, frozen=True, kw_only=True):
     status_interval_ms: int = 500
     resend_view_change_ms: int = 1_000
     fetch_timeout_ms: int = 500
-    """How long a peer may take to answer before the next one is asked; at least 100."""
+    """How long to wait for a peer's response before asking the next peer. Values below 100 count as 100."""
     block_txs: int = 500
     block_octets: int = 512 * 1024
     tx_octets: int = 16 * 1024
     validity_window: int = 5_000
-    """V_max: how many blocks ahead a transaction's end may be."""
+    """V_max: how many blocks ahead a transaction's `valid_until` may be."""
     pool_txs: int = 10_000
     pool_octets: int = 32 * 2**20
     pool_per_sender: int = 256
     lane_gap: int = 64
     lanes_per_sender: int = 16
     sync_octets: int = 2**20
-    """Of one answer to a question for blocks or buckets."""
+    """The size limit of one response with blocks or snapshot buckets."""
     retained_octets: int = 32 * 2**20
-    """Of the blocks below the stable checkpoint that stay in memory, for peers that are a little behind."""
+    """The memory budget for committed blocks. Blocks below the stable checkpoint stay for lagging peers if they fit."""
 
     @property
     def buffer(self) -> int:
-        """W_buf: how many heights above its head a replica takes messages for."""
+        """W_buf: a replica keeps messages for up to this many heights above its head."""
         return 3 * self.window
 
 
 def params_of(said: ConsensusParams) -> Params:
-    """What the genesis document says."""
+    """Convert the consensus parameters of the genesis document to `Params`."""
     return Params(
         window=said.window,
         block_txs=said.block_txs,
@@ -91,21 +91,21 @@ def params_of(said: ConsensusParams) -> Params:
 
 
 class LedgerConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """One replica of one consortium. Raises ValueError for validators that cannot work together."""
+    """The configuration of one replica. Raises ValueError for an invalid validator set, index or window."""
 
     validators: tuple[bytes, ...]
-    """Addresses by index."""
+    """The validators' addresses, by index."""
     index: int
-    """Our place among them; -1 if we are none of them, and only follow."""
+    """This replica's index in `validators`; -1 if it is not a validator and only follows the ledger."""
     domain: Domain
     genesis: Header
-    """From `genesis_header`."""
+    """The header of height 0, from `genesis_header`."""
     epoch: int = 0
     params: Params = Params()
     version: int = 1
-    """Of the rules, as the genesis document says."""
+    """The initial version of the rules, from the genesis document."""
     voting: bool = True
-    """False: only follow and sign nothing. A replica that lost its log must not vote."""
+    """If False, the replica only follows the ledger and signs nothing. A replica that lost its log must not vote."""
 
     def __post_init__(self) -> None:
         if not 1 <= len(self.validators) <= 64:
@@ -134,7 +134,7 @@ class LedgerConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def genesis_header(genesis_id: bytes, time_ms: int) -> Header:
-    """Header of height 0. Its parent is the genesis id, so every block depends on the genesis document."""
+    """Return the header of height 0. Its parent is the genesis id, so every block depends on the genesis document."""
     zero = bytes(32)
     return Header(
         epoch=0,

@@ -1,9 +1,12 @@
-"""What goes into the ledger core and what comes out (ledger.md 1).
+"""The inputs and effects of the ledger core (ledger.md 1).
 
-`Replica.step(now_ms, input) -> Effects`. The driver owes, in this order: write `snapshot` and append `persist` to the
-log; where `sync` is set make everything up to this step durable; only then send, publish and answer. It may group the
-syncs of many steps, go on stepping meanwhile, and must keep the order: the sends of step k leave when the records of
-all steps <= k are durable. A failed or short write or sync means crash now; never try it again.
+`Replica.step(now_ms, input)` returns `Effects`, which the driver must perform in this order. First it writes `snapshot`
+and appends `persist` to the log. If `sync` is set, it then makes everything up to this step durable. Only then does it
+send, publish and answer.
+
+The driver may cover many steps with one fsync and keep stepping meanwhile, but it must keep the order: the messages of
+step k leave only when the records of all steps <= k are durable. After a failed or short write or a failed fsync it
+must crash at once and never retry.
 """
 
 from collections.abc import Mapping
@@ -47,7 +50,7 @@ ALL = -1
 
 
 class Recv(NamedTuple):
-    """A message from the authenticated node of this server id. In the first epoch that is the validator's index."""
+    """A message from an authenticated peer. `peer` is its server id, which in the first epoch equals its index."""
 
     peer: int
     message: pbft.Message
@@ -60,21 +63,21 @@ class TimerFired(NamedTuple):
 
 
 class ClientTx(NamedTuple):
-    """A transaction that our own API process admitted: its signature was checked there."""
+    """A transaction from our own API process, which has verified its signature."""
 
     tx: SignedTx
     hash: bytes
 
 
 class Verified(NamedTuple):
-    """The answer to Verify: whether each signature is good."""
+    """The result of a `Verify`: whether each signature is valid."""
 
     token: int
     ok: tuple[bool, ...]
 
 
 class Boot(NamedTuple):
-    """First input of a replica's life, exactly once: what its disk holds (nothing for a fresh one)."""
+    """The first input of a replica, given exactly once. `state` is what its disk holds, and is empty on a new one."""
 
     state: "DurableState"
 
@@ -87,20 +90,20 @@ Input = Recv | TimerFired | ClientTx | Verified | Boot
 
 class Send(NamedTuple):
     dest: int
-    """The server id of a validator, or ALL. In the first epoch that is its index."""
+    """The server id of the recipient, or ALL. In the first epoch a server id equals the validator's index."""
     message: pbft.Message
 
 
 class SetTimer(NamedTuple):
-    """Replaces the deadline of the timer of this name."""
+    """Set, move or cancel the timer with this name."""
 
     name: str
     deadline_ms: int | None
-    """On the clock that `now_ms` comes from; None cancels."""
+    """The deadline, on the same clock as `now_ms`. None cancels the timer."""
 
 
 class Verify(NamedTuple):
-    """Signature work for the pool: answer with Verified(token, ...)."""
+    """A request to verify signatures. The driver answers with a `Verified` that has the same token."""
 
     token: int
     items: tuple[tuple[bytes, bytes, bytes], ...]
@@ -108,26 +111,26 @@ class Verify(NamedTuple):
 
 
 class Executed(NamedTuple):
-    """A block that is committed and executed, in height order, each at most once per process life.
+    """A committed and executed block. Blocks are reported in height order, each at most once per process.
 
-    After a boot the blocks above the snapshot come again; after a state transfer the heights that it skipped never
-    come. A database that keeps its applied height beside its effects drops what it has.
+    After a boot, the blocks above the snapshot are reported again. Heights that a state transfer skipped are never
+    reported. A database should store its applied height with its data, and ignore blocks that it already has.
     """
 
     block: Block
     certificate: Certificate | None
-    """A commit certificate of this very block, if we hold one. A block may be committed by that of a later one."""
+    """This block's own commit certificate; None if we hold only the certificate of a later block."""
     receipts: tuple[Receipt, ...]
     events: tuple[msgspec.Struct, ...]
     state_root: bytes
     writes: Writes | None = None
-    """What the block changed in the state."""
+    """The block's changes to the state."""
 
 
 class Answer(NamedTuple):
-    """What became of a ClientTx: admitted to the pool or not, or dropped from it (EXPIRED, DUPLICATE).
+    """The fate of a ClientTx: admitted to the pool, refused, or later dropped from it (EXPIRED, DUPLICATE).
 
-    reason is the name of a `ledger.pool.Admission`.
+    `reason` is the name of a `ledger.pool.Admission`.
     """
 
     hash: bytes
@@ -136,14 +139,14 @@ class Answer(NamedTuple):
 
 
 class SnapshotImage(NamedTuple):
-    """A checkpointed state: must be durable before the CHECKPOINT that the same step sends."""
+    """The state at a checkpoint. It must be durable before the CHECKPOINT of the same step is sent."""
 
     header: Header
-    """Of the block whose execution gave this state."""
+    """The header of the block whose execution produced this state."""
     state_root: bytes
     state: Mapping[bytes, bytes]
     installed: bool = False
-    """True where the state came from peers: the application was restored, the heights in between were not executed."""
+    """True if the state came from peers. The application was then restored without executing the skipped blocks."""
 
     @property
     def height(self) -> int:
@@ -155,14 +158,13 @@ class SnapshotImage(NamedTuple):
 
 
 class DurableState(NamedTuple):
-    """The latest durable snapshot, every log record that is still there in order, and this boot's nonce."""
+    """The latest durable snapshot, all remaining log records in order, and the nonce of this boot."""
 
     snapshot: SnapshotImage | None
     records: tuple[pbft.WalRecord, ...]
     boot_nonce: int
     begun: bool = True
-    """Whether the log is known to hold all that this validator has signed. False on a disk where no vote was allowed
-    yet."""
+    """Whether the log is known to hold everything this validator signed. False until it may first vote on this disk."""
 
 
 class VotingStatus(Enum):
@@ -170,15 +172,15 @@ class VotingStatus(Enum):
 
     VOTES = auto()
     OBSERVES = auto()
-    """It was told to."""
+    """The replica is configured not to vote."""
     UNKNOWN = auto()
-    """It has no log, and asks whether its key has voted before."""
+    """The replica has no log, and is still finding out whether its key has voted before."""
     LOST_LOG = auto()
-    """Its key has voted before, and nobody knows for what."""
+    """The replica's key has voted before, but the log of those votes is lost."""
 
 
 class Fault(NamedTuple):
-    """A peer sent what no correct one sends. Its link should lose credit."""
+    """A report that a peer sent a message that no correct peer sends. The driver should penalize the peer's link."""
 
     peer: int
     reason: str
@@ -190,21 +192,21 @@ class ViewLeft(NamedTuple):
     view: int
     wanted: int
     primary: int
-    """Of the wanted view."""
+    """The index of the primary of view `wanted`."""
     why: str
 
 
 class ViewEntered(NamedTuple):
-    """A view is active; also said at a boot that finds it in the log."""
+    """A view became active. This is also reported when a boot finds the view in the log."""
 
     view: int
     primary: int
     asked: tuple[int, ...]
-    """Validators whose VIEW_CHANGEs stand in its NEW_VIEW."""
+    """The validators whose VIEW_CHANGEs are in the view's NEW_VIEW."""
 
 
 class Effects(msgspec.Struct):
-    """What one step asks for. Empty fields ask for nothing."""
+    """The actions that one step requests from the driver. An empty field requests nothing."""
 
     persist: list[pbft.WalRecord] = []
     snapshot: SnapshotImage | None = None
@@ -219,14 +221,14 @@ class Effects(msgspec.Struct):
     verify: list[Verify] = []
     faults: list[Fault] = []
     evidence: list[pbft.Evidence] = []
-    """New evidence, for observers. It is logged and sent already."""
+    """New evidence, for monitoring only. `persist` and `send` already cover logging and sending it."""
     views: list[ViewLeft | ViewEntered] = []
-    """How we moved between views, in order, for observers."""
+    """The views that this step left and entered, in order, for monitoring only."""
     stable: pbft.CheckpointCertificate | None = None
-    """A checkpoint that became our stable one, for observers."""
+    """A checkpoint that became stable in this step, for monitoring only."""
     voting_status: VotingStatus | None = None
-    """What a replica without a log has found out. VOTES must be on the disk before anything of this step leaves."""
+    """The status that a replica without a log has decided on. VOTES must be durable before this step sends anything."""
     members: list[Member] = []
-    """Validators of later epochs than the first. The driver links us with them."""
+    """Validators of epochs after the first. The driver opens links to them."""
     alarm: str | None = None
-    """Why the replica stops voting for good: its results are not those that a quorum certified."""
+    """Why the replica stops voting for good, e.g. because its results differ from those that a quorum certified."""

@@ -1,8 +1,8 @@
-"""How a replica goes from one epoch to the next (ledger.md 13).
+"""Move a replica from one epoch to the next (ledger.md 13).
 
-The last header of an epoch names the next validators. Once its block is executed, the replica begins anew, as in a
-young consortium that has this block in place of the genesis. Votes, views and certificates of the old epoch stay
-behind, so they can never be mixed with those of the new one. The state, the pool and the blocks in memory go on.
+The last header of an epoch names the next validators. Once its block is executed, consensus restarts with that block in
+place of the genesis block. Votes, views and certificates of the old epoch are dropped, so they never mix with those of
+the new one. The state, the pool and the committed blocks in memory are kept.
 """
 
 from msgspec.structs import replace
@@ -15,7 +15,7 @@ __all__ = ["advance_epoch", "keep"]
 
 
 def advance_epoch(core: ReplicaState) -> bool:
-    """Begin the epoch that our state has come to. True if it is a new one."""
+    """Enter the epoch that execution has reached. Return False if we are in that epoch already."""
     members, ended = core.executor.members, core.chain
     if members.term is None or members.epoch == core.config.epoch:
         return False
@@ -35,7 +35,7 @@ def advance_epoch(core: ReplicaState) -> bool:
 
 
 def keep(core: ReplicaState, handover: Handover) -> None:
-    """Remember how an epoch ended, for those who have to learn it from us."""
+    """Store and log a handover, so that we can send it to nodes that are in an older epoch."""
     epoch = handover.header.epoch
     if epoch not in core.handovers:
         core.handovers[epoch] = handover

@@ -1,13 +1,13 @@
-"""Proof that a validator did what no correct one does (ledger.md 14).
+"""Evidence that a validator misbehaved (ledger.md 14).
 
-Evidence is two signed items that contradict each other. A replica keeps it and tells the others. The node then files it
-on the ledger (`node.duties.evidence`). A validator that votes twice because it restarted without its log is guilty,
-too.
+Evidence is a pair of signed items that contradict each other. A replica that finds such a pair stores and broadcasts
+it. The node then files it on the ledger (`node.duties.evidence`). A double vote is an offence even if the validator
+only restarted without its log.
 
-A primary that proposes two blocks for one place shows each replica only one of them. So a replica that sees a peer vote
-for another block than was proposed to it sends that peer the primary's signature, as PRIMARY_VOTE. It keeps the first
-such place for each peer, and repeats the message until the primary stands convicted. Certificates hold the primary's
-signature, too.
+A primary that proposes two blocks for one view and height shows each replica only one of them. So when a peer votes for
+a different block than the one proposed to us, we send that peer the primary's signed vote, as PRIMARY_VOTE. We keep the
+earliest such conflict for each peer, and repeat the message until there is evidence against the primary. A certificate
+can reveal the primary's other signature, too.
 """
 
 from edgora.ledger.effects import ALL
@@ -30,11 +30,13 @@ __all__ = [
     "show_primary_vote",
 ]
 
-_KEPT = 64
-"""Most items that are kept; of one validator and offence only the first."""
-_SHOW_MS = 1_000
-"""Least time between two PRIMARY_VOTEs to a peer. Release 398c6e2 cannot read them, and forgives one such fault a
-second."""
+_MAX_EVIDENCE = 64
+"""The maximum number of stored items. Only the first item per epoch, validator and offence is stored."""
+_PRIMARY_VOTE_GAP_MS = 1_000
+"""The minimum time between two PRIMARY_VOTEs to one peer.
+
+Release 398c6e2 cannot decode this message, and tolerates one undecodable message per second.
+"""
 
 
 def proven(core: ReplicaState, item: pbft.Evidence) -> bool:
@@ -50,8 +52,8 @@ def _known(core: ReplicaState, accused: int, offence: int) -> bool:
 
 
 def _keep(core: ReplicaState, item: pbft.Evidence) -> bool:
-    """Store new evidence. False if it is known, one too many, or proves nothing."""
-    if _known(core, item.accused, item.offence) or len(core.evidence) >= _KEPT or not proven(core, item):
+    """Store new evidence. Return False if it is already known, exceeds the limit, or proves nothing."""
+    if _known(core, item.accused, item.offence) or len(core.evidence) >= _MAX_EVIDENCE or not proven(core, item):
         return False
     core.evidence.append(item)
     core.out.evidence.append(item)
@@ -68,7 +70,7 @@ def _found(
 
 
 def receive(core: ReplicaState, peer: int, item: pbft.Evidence) -> None:
-    """Evidence that a peer found. It is not sent on, because the finder tells everybody."""
+    """Store evidence from a peer. It is not forwarded, because the finder broadcasts it."""
     if not _known(core, item.accused, item.offence) and not _keep(core, item):
         core.fault(peer, "evidence that proves nothing")
 
@@ -81,14 +83,14 @@ def _vote(core: ReplicaState, slot: Slot, block_hash: bytes, signature: bytes) -
 def double_vote(
     core: ReplicaState, signer: int, slot: Slot, earlier: Cast, block_hash: bytes, signature: bytes
 ) -> None:
-    """A validator voted for two blocks in one slot."""
+    """Record and broadcast evidence that a validator voted for two blocks in one slot."""
     first, second = _vote(core, slot, *earlier), _vote(core, slot, block_hash, signature)
     _found(core, pbft.Offence.DOUBLE_VOTE, signer, first, second)
 
 
 def show_primary_vote(core: ReplicaState, dest: int, view: int, height: int, block_hash: bytes) -> None:
-    """Show `dest` the primary's vote if the primary proposed another block to us than the one that `dest` votes for."""
-    ours, peer = _of_primary(core, view, height), core.peers.get(dest)
+    """Send `dest` the primary's vote if `dest` voted for a different block than the primary proposed to us."""
+    ours, peer = _primary_vote(core, view, height), core.peers.get(dest)
     if ours is None or ours.block_hash == block_hash or peer is None or dest == core.config.primary(view):
         return
     shown = pbft.PrimaryVote(core.config.epoch, view, height, *ours)
@@ -98,24 +100,27 @@ def show_primary_vote(core: ReplicaState, dest: int, view: int, height: int, blo
 
 
 def show_again(core: ReplicaState, dest: int) -> None:
-    """Repeat the last PRIMARY_VOTE to this peer, because it may be lost."""
+    """Resend the PRIMARY_VOTE of our earliest conflict with this peer, in case it was lost."""
     shown = core.peers[dest].contradicts if dest in core.peers else None
-    if shown is not None and _of_primary(core, shown.view, shown.height) is not None:
+    if shown is not None and _primary_vote(core, shown.view, shown.height) is not None:
         _show(core, dest, shown)
 
 
 def _show(core: ReplicaState, dest: int, shown: pbft.PrimaryVote) -> None:
     peer = core.peers[dest]
-    if core.now - peer.shown_ms >= _SHOW_MS:
+    if core.now - peer.shown_ms >= _PRIMARY_VOTE_GAP_MS:
         peer.shown_ms = core.now
         core.send(dest, shown)
 
 
-def _of_primary(core: ReplicaState, view: int, height: int) -> Cast | None:
-    """The primary's vote for what it proposed to us at this place. None if we have none, or if it stands convicted."""
+def _primary_vote(core: ReplicaState, view: int, height: int) -> Cast | None:
+    """Return the primary's vote for the block that it proposed to us at this view and height.
+
+    Return None if we have no such vote, or already have evidence of a double vote by this primary.
+    """
     primary = core.config.primary(view)
     ours = core.votes.verified((Phase.PREPARE, view, height), primary)
-    if ours is None:  # the vote may be pruned already, but not what we have shown to a peer
+    if ours is None:  # the vote may have been pruned, but a PRIMARY_VOTE that we sent still holds a copy
         shown = (peer.contradicts for peer in core.peers.values() if peer.contradicts is not None)
         kept = (Cast(vote.block_hash, vote.signature) for vote in shown if (vote.view, vote.height) == (view, height))
         ours = next(kept, None)
@@ -125,7 +130,7 @@ def _of_primary(core: ReplicaState, view: int, height: int) -> Cast | None:
 def on_primary_vote(core: ReplicaState, peer: int, message: pbft.PrimaryVote) -> None:
     """Compare what the primary proposed to a peer with what it proposed to us."""
     slot, primary = (Phase.PREPARE, message.view, message.height), core.config.primary(message.view)
-    ours = _of_primary(core, message.view, message.height)
+    ours = _primary_vote(core, message.view, message.height)
     if ours is None or ours.block_hash == message.block_hash:
         return
     if core.signed_by(primary, message.vote(), message.signature):
@@ -135,7 +140,7 @@ def on_primary_vote(core: ReplicaState, peer: int, message: pbft.PrimaryVote) ->
 
 
 def compare(core: ReplicaState, certificate: Certificate) -> None:
-    """Find who signed a good certificate and sent us another vote for the same place."""
+    """Find double votes: signers of this valid certificate that sent us a different vote for the same slot."""
     vote = certificate.vote
     slot: Slot = (Phase(vote.phase), *vote.rank)
     held = core.votes.votes(slot)
@@ -146,9 +151,10 @@ def compare(core: ReplicaState, certificate: Certificate) -> None:
 
 
 def fork(core: ReplicaState, ours: Certificate, theirs: Certificate) -> None:
-    """Two quorums committed different blocks at one height. That takes f + 1 guilty ones, who signed for both.
+    """Collect evidence and halt, because two quorums committed different blocks at one height.
 
-    In one view they voted twice. In two views they left the earlier one without a word of their COMMIT.
+    At least f + 1 validators signed both certificates. If the views are equal, these validators voted twice. Otherwise
+    they left the earlier view with a VIEW_CHANGE that omitted the block of their COMMIT.
     """
     older, newer = sorted((ours, theirs), key=lambda certificate: certificate.vote.view)
     slot, view = (Phase.COMMIT, *older.vote.rank), core.view.new_view
@@ -164,7 +170,7 @@ def fork(core: ReplicaState, ours: Certificate, theirs: Certificate) -> None:
 
 
 def forgotten_tip(core: ReplicaState, slot: Slot, cast: Cast, change: pbft.ViewChange) -> None:
-    """A validator sent a COMMIT, and later a VIEW_CHANGE that names nothing as high."""
+    """Record and broadcast evidence that a validator's VIEW_CHANGE names only blocks below its earlier COMMIT."""
     second = pbft.SignedViewChange(change.body, change.signature)
     _found(core, pbft.Offence.FORGOTTEN_TIP, change.signer, _vote(core, slot, *cast), second)
 

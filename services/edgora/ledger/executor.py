@@ -1,12 +1,12 @@
-"""Executes committed blocks, and keeps what headers must say of the results (ledger.md 3 and 8).
+"""Execute committed blocks, and keep the results that later headers must state (ledger.md 3 and 8).
 
-Each transaction runs at most once: in a lane only the next sequence number runs, and it is then used up whatever the
-receipt's code says. Senders that the application does not know can store nothing.
+Each transaction runs at most once. Only the next sequence number of a lane runs, and that number is then consumed even
+if the transaction fails. Senders that the application does not know can store nothing.
 
 Each receipt's output begins with the transaction's kind, so no kind can produce the output of another.
 
-Headers name results some blocks later. Until then the state itself holds them, under keys that begin with
-LEDGER_KEYS. So a replica that starts from a snapshot can check and build the next header.
+A block's results appear in a header some blocks later. Until then they are kept in the state, under keys that begin
+with LEDGER_KEYS, so a replica that starts from a snapshot can check and build the next header.
 """
 
 from collections.abc import Sequence
@@ -37,21 +37,21 @@ Lane = tuple[bytes, int]
 
 
 class BlockResult(NamedTuple):
-    """What executing one block gave."""
+    """The result of executing one block."""
 
     receipts: tuple[Receipt, ...]
     events: tuple[msgspec.Struct, ...]
     state_root: Digest
     substantial: bool
-    """Whether a header must certify something: receipts, events or writes of the application."""
+    """Whether the block produced anything that a later header must certify: receipts, events or application writes."""
     unconsumed: tuple[Lane, ...]
     """Lanes of transactions that did not run."""
     writes: Writes
-    """What the block changed in the state."""
+    """The block's changes to the state."""
 
 
 class _Results(NamedTuple):
-    """What headers say of one height: the state's root after it, and the hashes of its receipts."""
+    """The results of one block that a later header states: the state root after it, and its receipt hashes."""
 
     root: Digest
     leaves: tuple[bytes, ...]
@@ -61,7 +61,7 @@ class Executor:
     """Applies blocks to the application and keeps the state tree."""
 
     def __init__(self, application: Application, validators: Sequence[bytes], params: Params, version: int = 1) -> None:
-        """version: of the rules, as the genesis document says. Raises Refused if this release does not know it."""
+        """`version` is the initial version of the rules. Raises Refused if this release does not know it."""
         check_version(version)
         self._application, self.upgrades = application, Upgrades(version, validators)
         self.members = Electorate(validators, params, application.may_validate)
@@ -69,7 +69,7 @@ class Executor:
         self._tree = StateTree(application.snapshot())
         self._lanes: dict[bytes, dict[int, int]] = {}
         self._outcomes: dict[int, _Results] = {0: _Results(self._tree.root, ())}
-        self._unnamed: dict[int, None] = {}  # heights whose results no header names yet, ascending
+        self._unnamed: dict[int, None] = {}  # heights whose results are in no header yet, ascending
         self.height = 0
 
     @property
@@ -81,7 +81,7 @@ class Executor:
         return self._lanes.get(lane[0], {}).get(lane[1], 0)
 
     def lanes(self, sender: bytes) -> Sequence[Lane]:
-        """Every lane that a sender has, by number."""
+        """Return all lanes of a sender, sorted by number."""
         return [(sender, number) for number in sorted(self._lanes.get(sender, ()))]
 
     def knows(self, sender: bytes) -> bool:
@@ -104,16 +104,16 @@ class Executor:
     # ---- what headers name ------------------------------------------------------------------------------------------
 
     def root_after(self, height: int) -> Digest | None:
-        """State root after a height; None if it is not executed yet, or long ago."""
+        """Return the state root after this height; None if it is not executed yet, or was dropped."""
         outcome = self._outcomes.get(height)
         return None if outcome is None else outcome.root
 
     def latest_receipts(self) -> int:
-        """The highest block with receipts that no header names yet; 0 if there is none."""
+        """Return the highest height with receipts that are in no header yet; 0 if there is none."""
         return max((h for h in self._unnamed if self._outcomes[h].leaves), default=0)
 
     def receipts_between(self, above: int, upto: int) -> tuple[Digest, int] | None:
-        """Root and number of the receipts of blocks above + 1 to upto; None if one of them is not known."""
+        """Return the Merkle root and count of the receipts of blocks `above + 1` to `upto`; None if any is unknown."""
         leaves: list[bytes] = []
         for height in range(above + 1, upto + 1):
             outcome = self._outcomes.get(height)
@@ -127,7 +127,7 @@ class Executor:
     def execute(
         self, header: Header, block_hash: bytes, txs: Sequence[SignedTx], hashes: Sequence[bytes]
     ) -> BlockResult:
-        """Run the next block. Raises Broken if the application does what it must not."""
+        """Execute the next block. Raises Broken if the application violates its interface."""
         assert header.height == self.height + 1
         version = self.upgrades.version(header.height)
         check_version(version, header.height)
@@ -164,9 +164,9 @@ class Executor:
         return BlockContext(header.height, header.time_ms, block_hash, header.proposer, version, self.members.changed)
 
     def _admit(self, tx: Tx, version: int, writes: dict[bytes, bytes | None]) -> Outcome | None:
-        """The outcome of a transaction that the ledger itself answers; None if the application runs it.
+        """Return the outcome of a transaction that the ledger handles itself, or None if the application must run it.
 
-        Adds what changes in the state to `writes`.
+        State changes, such as the consumed sequence number, are added to `writes`.
         """
         lane = (tx.sender, tx.lane)
         if not self.knows(tx.sender):
@@ -185,7 +185,7 @@ class Executor:
         return Outcome(LedgerCode.OK) if tx.kind == Kind.NOOP else None
 
     def _apply(self, context: BlockContext, txs: Sequence[OrderedTx]) -> Applied:
-        """Have the application run the block. Raises Broken if it does what it must not."""
+        """Run the transactions in the application. Raises Broken if it miscounts outcomes or writes a ledger key."""
         applied = self._application.apply(context, txs)
         if len(applied.outcomes) != len(txs):
             raise Broken(f"the application answered {len(applied.outcomes)} of {len(txs)} transactions")
@@ -194,14 +194,14 @@ class Executor:
         return applied
 
     def forget_below(self, height: int) -> None:
-        """Forget results that no header can name any more."""
+        """Drop the results below this height, which no future header can refer to."""
         for old in [h for h in self._outcomes if h < height]:
             del self._outcomes[old]
 
     # ---- snapshots --------------------------------------------------------------------------------------------------
 
     def restore(self, header: Header, state: dict[bytes, bytes], root: bytes) -> None:
-        """Take over the state after this header's block. Raises Broken if it has another root."""
+        """Load the state after this header's block. Raises Broken if `state` does not hash to `root`."""
         tree = StateTree(state)
         if tree.root != root:
             raise Broken(f"the snapshot of height {header.height} has another state root than it claims")
@@ -225,9 +225,9 @@ class Executor:
         self.upgrades.elect(self.members.addresses)
 
     def _take(self, key: bytes, value: bytes | None, root: bytes) -> bool:
-        """Take over a lane or the results of a block from the state. False if the key is for something else.
+        """Load one state entry that holds a lane or the results of a block. Return False for any other key.
 
-        root: the state root after that block. The value itself begins with the root before it.
+        `root` is the state root after that block. The stored value begins with the root before it.
         """
         if key.startswith(_LANE) and value is not None:
             sender, number = key[len(_LANE) : -4], int.from_bytes(key[-4:], "big")

@@ -1,11 +1,12 @@
-"""Whether a validator that starts without a log may vote (ledger.md 12).
+"""Decide whether a validator that starts without a log may vote (ledger.md 12).
 
-It is new, or it has lost its disk. If it has voted before, it no longer knows for what, and its old votes may still
-complete a quorum in any view. So it must never vote with that key again, whatever it has fetched since.
+Such a validator is either new or has lost its disk. If it has voted before, it no longer knows for what, and its old
+votes may still complete a quorum in any view. So it must never vote with that key again, even after it has caught up.
 
-The ledger tells the two apart, because every node files a transaction as it starts. A validator without a log first
-hears as many others as can commit a block together with it, and fetches what they have committed. If the ledger has no
-transaction of its key, it is new and votes. Otherwise it observes. Until that is known, its own transactions wait here.
+The ledger tells the two cases apart, because every node files a transaction at startup. The validator first waits for
+the STATUS of enough peers to form a quorum with itself, and fetches the blocks that they have committed. If the ledger
+has no transaction from its key, the validator is new and votes. Otherwise it only observes. Until then, transactions
+from its own key are held back.
 """
 
 from edgora.ledger import gossip, sync
@@ -16,7 +17,7 @@ __all__ = ["advance_first_start", "on_client_tx"]
 
 
 def on_client_tx(core: ReplicaState, event: ClientTx) -> None:
-    """Take a transaction from our API. One of our own key waits until we know whether there was one before."""
+    """Handle a transaction from our API. Hold back those from our own key until the voting status is decided."""
     if core.voting_status is VotingStatus.UNKNOWN and event.tx.tx.sender == core.address:
         core.held.append(event)
     else:
@@ -24,7 +25,7 @@ def on_client_tx(core: ReplicaState, event: ClientTx) -> None:
 
 
 def advance_first_start(core: ReplicaState) -> bool:
-    """Decide whether we vote once enough others are heard. True if we do from now on."""
+    """Decide the voting status once we have caught up with enough peers. Return True if we start to vote."""
     if core.voting_status is not VotingStatus.UNKNOWN:
         return False
     head = core.chain.head.height
@@ -36,6 +37,6 @@ def advance_first_start(core: ReplicaState) -> bool:
     for event in core.held:
         gossip.on_client_tx(core, event)
     core.held.clear()
-    core.view.entered_ms = core.timers.heartbeat_ms = core.now  # the primary owed us nothing before
-    core.send(ALL, sync.own_status(core))  # who starts with us waits for it
+    core.view.entered_ms = core.timers.heartbeat_ms = core.now  # the primary's timeouts start only now
+    core.send(ALL, sync.own_status(core))  # other validators on their first start are waiting for our STATUS
     return core.may_sign

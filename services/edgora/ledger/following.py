@@ -1,7 +1,7 @@
-"""An executor that takes over what another one on the same machine has computed (ledger.md 1).
+"""An executor that copies the results of another executor on the same machine (ledger.md 1).
 
-Hashing the state would cost more than everything else in following a block. So the state tree lags behind, and is
-brought up to a height only when somebody needs the state of that height.
+Hashing the state would cost more than all other work of following a block. So the state tree is updated lazily, when a
+caller needs the state of a height.
 """
 
 from collections import deque
@@ -23,44 +23,44 @@ class Following(Executor):
 
     def __init__(self, application: Application, validators: Sequence[bytes], params: Params, version: int = 1) -> None:
         super().__init__(application, validators, params, version)
-        self._late = deque[tuple[int, Writes]]()
-        """(height, writes) of the blocks that the tree lacks."""
+        self._pending_writes = deque[tuple[int, Writes]]()
+        """(height, writes) of the blocks that are not yet applied to the tree."""
 
     def follow(self, header: Header, block_hash: bytes, writes: Writes, root: bytes) -> BlockContext:
-        """Take over what another executor wrote for the next block, and the state root after it.
+        """Adopt the writes that another executor computed for the next block, and the state root after that block.
 
-        Returns the context in which the application has to take over its part.
+        Return the block's context, which the caller passes to the application together with the application's writes.
         """
         assert header.height == self.height + 1
         version = self.upgrades.version(header.height)
         check_version(version, header.height)
         context = self._context(header, block_hash, version)
-        self._late.append((header.height, writes))
+        self._pending_writes.append((header.height, writes))
         self.height = header.height
         taken = [self._take(key, value, root) for key, value in writes.items() if key.startswith(LEDGER_KEYS)]
         if not all(taken):  # an approval, an upgrade or a new epoch: all of them are rare
-            self._restore_rules(self._whole())
+            self._restore_rules(self._full_state())
         return context
 
     def state_after(self, height: int) -> FrozenState:
-        """The state after a block. After that, earlier states are not available any more."""
+        """Return the state after this height. Earlier states are no longer available after the call."""
         late: dict[bytes, bytes | None] = {}
-        while self._late and self._late[0][0] <= height:
-            late.update(self._late.popleft()[1])
+        while self._pending_writes and self._pending_writes[0][0] <= height:
+            late.update(self._pending_writes.popleft()[1])
         self._tree.write(late)
         return self._tree.freeze()
 
-    def _whole(self) -> dict[bytes, bytes]:
-        """The present state, with no change to the tree."""
+    def _full_state(self) -> dict[bytes, bytes]:
+        """Return the current state, without updating the tree."""
         state: dict[bytes, bytes | None] = {**self._tree.freeze().merged()}
-        for _, writes in self._late:
+        for _, writes in self._pending_writes:
             state.update(writes)
         return {key: value for key, value in state.items() if value is not None}
 
-    # ---- what an executor does
+    # ---- overrides of Executor
 
     def value(self, key: bytes) -> bytes | None:
-        return next((writes[key] for _, writes in reversed(self._late) if key in writes), super().value(key))
+        return next((writes[key] for _, writes in reversed(self._pending_writes) if key in writes), super().value(key))
 
     @property
     def state_root(self) -> Digest:
@@ -76,5 +76,5 @@ class Following(Executor):
         return super().execute(header, block_hash, txs, hashes)
 
     def restore(self, header: Header, state: dict[bytes, bytes], root: bytes) -> None:
-        self._late.clear()
+        self._pending_writes.clear()
         super().restore(header, state, root)

@@ -1,8 +1,8 @@
-"""How all replicas learn new transactions (ledger.md 6.1 and 8).
+"""Broadcast new transactions to all replicas (ledger.md 6.1 and 8).
 
-All replicas must know a transaction, not only the primary, so that they can complain if it is not ordered. What our API
-admits is sent to all at once, or after a few milliseconds if other transactions have just been sent. What still waits
-after a timeout is sent again, because a link may have lost it.
+Every replica must know a transaction, so that it can suspect a primary that does not order it. A transaction from our
+API is broadcast at once, or after a few milliseconds if another broadcast has just gone out. A transaction that is
+still in the pool after a timeout is broadcast again, because a link may have lost it.
 """
 
 from edgora.ledger.effects import ALL, Answer, ClientTx
@@ -14,16 +14,16 @@ from edgora.wire.ledger import SignedTx, tx_hash
 __all__ = ["flush", "on_client_tx", "on_gossip", "on_gossip_verified", "repeat"]
 
 _GATHER_MS = 5
-"""Least time between two messages. Transactions that come sooner are gathered for the next one."""
+"""The minimum time between two broadcasts. Transactions that arrive sooner are batched into the next one."""
 _MESSAGE_OCTETS = 2**20
-_PENDING = 256
-"""While this many signature checks run, gossip is dropped. Its senders repeat it."""
-_REPEATED = 256
-"""Most transactions that are sent again at a time."""
+_MAX_PENDING_CHECKS = 256
+"""Incoming gossip is dropped while this many signature checks are pending. Its senders resend it later."""
+_MAX_RESENT = 256
+"""The maximum number of transactions that one call of `repeat` resends."""
 
 
 def on_client_tx(core: ReplicaState, event: ClientTx) -> None:
-    """Take a transaction from our API, which has checked its signature."""
+    """Add a transaction from our API to the pool, and queue it for broadcast. The API has verified its signature."""
     admission = core.pool.add(event.tx, event.hash, core.now, core.chain.head.height + 1, own=True)
     if admission is Admission.ADMITTED:
         core.gossip.append(event.hash)
@@ -35,20 +35,20 @@ def on_client_tx(core: ReplicaState, event: ClientTx) -> None:
 
 
 def flush(core: ReplicaState) -> None:
-    """Send the transactions that were gathered, or set the timer for that."""
+    """Broadcast the queued transactions, or set the timer if the last broadcast was too recent."""
     if core.gossip and core.now < core.gossiped_ms + _GATHER_MS and len(core.gossip) < pbft.MAX_BLOCK_TXS:
         core.set_timer("gossip", core.gossiped_ms + _GATHER_MS)
         return
     core.set_timer("gossip", None)
     if core.gossip:
-        _spread(core, core.gossip)
+        _broadcast(core, core.gossip)
         core.gossip, core.gossiped_ms = [], core.now
 
 
 def repeat(core: ReplicaState) -> None:
-    """Send transactions again that have waited for a timeout: our own, and the one of any origin that waits longest.
+    """Resend transactions that have waited for a timeout: our own, and the oldest ready one of any origin.
 
-    If only we knew that one, we would suspect the primary for ever, and nobody would follow us.
+    If no other replica knew that oldest transaction, we alone would suspect the primary, forever.
     """
     due, oldest = core.now - core.params.timeout_ms, core.pool.oldest_ready()
     waiting: list[bytes] = []
@@ -56,12 +56,12 @@ def repeat(core: ReplicaState) -> None:
         if (entry.own or (oldest is not None and entry is oldest[0])) and entry.gossiped_ms <= due:
             entry.gossiped_ms = core.now
             waiting.append(entry.hash)
-            if len(waiting) == _REPEATED:
+            if len(waiting) == _MAX_RESENT:
                 break
-    _spread(core, waiting)
+    _broadcast(core, waiting)
 
 
-def _spread(core: ReplicaState, hashes: list[bytes]) -> None:
+def _broadcast(core: ReplicaState, hashes: list[bytes]) -> None:
     part: list[SignedTx] = []
     octets = 0
     for entry in filter(None, map(core.pool.get, hashes)):
@@ -75,8 +75,8 @@ def _spread(core: ReplicaState, hashes: list[bytes]) -> None:
 
 
 def on_gossip(core: ReplicaState, peer: int, message: pbft.TxGossip) -> None:
-    """Have the signatures checked of those transactions that are new here and could enter the pool."""
-    if len(core.verifying) >= _PENDING:
+    """Request a signature check for the gossiped transactions that are new and could enter the pool."""
+    if len(core.verifying) >= _MAX_PENDING_CHECKS:
         return
     height = core.chain.head.height + 1
     fresh = tuple(

@@ -1,10 +1,10 @@
-"""Who the validators are, and how they decide on the next set (ledger.md 13).
+"""The validator set, and how the validators decide on the next one (ledger.md 13).
 
-Each validator approves the whole next set by a transaction. Once a quorum has approved the same set, the change is
-decided. It takes effect with the first multiple of K that is more than W + 1 blocks ahead, so everybody knows of it in
-time.
+Each validator approves the whole next set with a transaction. The change is decided once a quorum has approved the same
+set. It takes effect at the first multiple of the checkpoint interval K that is more than W + 1 blocks ahead (W is
+`Params.window`), so every replica learns of it in time.
 
-At most f validators may join and at most f may leave at a time. So some correct validator with the last block stays.
+At most f validators may join and at most f may leave at a time, so a correct validator with the last block remains.
 """
 
 from collections import Counter
@@ -28,26 +28,26 @@ _APPROVAL = LEDGER_KEYS + b"member-approval/"
 
 
 class Electorate:
-    """The validators of the next block, a decided change, and the approvals of others."""
+    """The current validators, the decided change if there is one, and the pending approvals."""
 
     def __init__(self, founders: Sequence[bytes], params: Params, may_validate: Callable[[bytes, int], bool]) -> None:
-        """founders: the validators of the genesis document. may_validate: as `Application.may_validate`."""
+        """`founders` are the validators of the genesis document. `may_validate` is `Application.may_validate`."""
         self._founders, self._params, self._may_validate = tuple(founders), params, may_validate
         self.terms: dict[int, Term] = {}
         """All epochs after the first, by number."""
         self.term: Term | None = None
-        """The present epoch; None in the first one."""
+        """The current epoch; None during the first epoch."""
         self.addresses = self._founders
-        """Of the present validators, by index."""
+        """The addresses of the current validators, by index."""
         self.validators = frozenset(founders)
         self.servers = tuple(range(len(self._founders)))
-        """Server ids of the present validators, by index."""
+        """The server ids of the current validators, by index."""
         self.upcoming: Term | None = None
         """The next epoch, once it is decided."""
         self.approvals: dict[bytes, NextMembers] = {}
-        """By validator."""
+        """The pending approval of each validator, by address."""
         self.named: list[Member] = []
-        """Members of the sets that a quorum has approved, until `ReplicaState.meet_named` takes them."""
+        """The members of newly decided sets. `ReplicaState.meet_named` reads and clears this list."""
 
     @property
     def epoch(self) -> int:
@@ -55,27 +55,27 @@ class Electorate:
         return 0 if self.term is None else self.term.number
 
     def of_epoch(self, epoch: int) -> Sequence[bytes]:
-        """Its validators, by index."""
+        """Return the validator addresses of an epoch, by index."""
         return self.terms[epoch].addresses if epoch in self.terms else self._founders
 
     def can_change(self, version: int) -> bool:
-        """Whether validators can approve other ones, under this version of the rules."""
+        """Whether this version of the rules allows the validator set to change."""
         return version >= 2
 
     @property
     def changed(self) -> tuple[bytes, ...]:
-        """The present validators, if they are not those of the genesis document."""
+        """The addresses of the current validators; empty during the first epoch."""
         return () if self.term is None else self.addresses
 
     def named_by(self, height: int) -> bytes:
-        """What the header of this height, which is not executed yet, must say of the next epoch."""
+        """Return the `next_epoch` field for the header of this height, which must not be executed yet."""
         upcoming = self.upcoming
         return bytes(32) if upcoming is None or upcoming.first_height != height + 1 else upcoming.hash
 
     def approve(self, tx: Tx, version: int, writes: dict[bytes, bytes | None]) -> Outcome | None:
-        """Execute an approval, under this version of the rules. None if the transaction is none.
+        """Execute the approval of a validator set, and add its state changes to `writes`.
 
-        Adds what it changes in the state to `writes`.
+        Return None if `tx` is not such an approval by a validator, or if this version of the rules allows none.
         """
         if not self.can_change(version) or tx.sender not in self.validators:
             return None
@@ -113,7 +113,7 @@ class Electorate:
         return None
 
     def _reachable(self, member: Member) -> bool:
-        """Whether others know where its links are. Those of founders were told at the start."""
+        """Whether the member has a usable link endpoint. A founder needs none, because its endpoint is configured."""
         if not member.endpoint:
             return member.server < len(self._founders)
         try:
@@ -122,9 +122,9 @@ class Electorate:
             return False
 
     def close(self, height: int, block_hash: bytes, writes: dict[bytes, bytes | None]) -> bool:
-        """At the end of this block: count the approvals, or begin the next epoch if it was the last block of this one.
+        """Finish a block: count the approvals, or begin the next epoch if this block is the last of its epoch.
 
-        True if a new epoch began.
+        Return True if a new epoch began.
         """
         if self.upcoming is None:
             self._count(height, writes)
@@ -143,7 +143,8 @@ class Electorate:
         if approved is None:
             return
         interval = self._params.checkpoint_interval
-        # A header may name results W + 1 blocks back. Whoever checks the epoch's last header must know of the change.
+        # Execution may lag W + 1 blocks behind a header. A replica must know of the change by the time that it checks
+        # the epoch's last header.
         first = (height + self._params.window + 1) // interval * interval + interval
         self.upcoming = Term(approved.epoch, first, approved.members)
         self.named.extend(approved.members)

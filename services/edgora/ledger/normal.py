@@ -1,14 +1,15 @@
-"""Agreement while a view lasts: proposals, PREPARE and COMMIT (ledger.md 3, 6 and 7; PBFT 4.2).
+"""Normal-case agreement within a view: PRE_PREPARE, PREPARE and COMMIT (ledger.md 3, 6 and 7; PBFT 4.2).
 
-A replica accepts one block at each height of a view, in order, so its PREPARE for a block also stands for all
-ancestors. What it promises is in its log before the message leaves: the block before PREPARE, the prepare certificate
-before COMMIT.
+In each view a replica accepts one block per height, in order, so its PREPARE for a block also covers all ancestors. It
+logs before it votes: the block before PREPARE, and the prepare certificate before COMMIT.
 
-A new block is checked for form, time, signatures and results. The base of a view is not, because a quorum has prepared
-it already. If the primary provably lied, the replica leaves the view at once. If its own clock or a delay may be the
-cause, the proposal waits, and the timers decide.
+A new block is checked for form, timestamp, signatures and execution results. The base of a view (see `views`) needs
+only the last check, because a quorum has already prepared it. If a proposal proves that the primary is faulty, the
+replica leaves the view at once. If the replica's own clock or a delay may be the cause, the proposal waits, and the
+timers decide.
 
-Handlers (`on_...`) only note what came. `advance_...` acts on it, and `Replica.step` calls that until nothing moves.
+The `on_...` handlers only record their input. The `advance_...` functions act on it, and `Replica.step` calls them
+until nothing changes.
 """
 
 from edgora.ledger import chain, evidence, views
@@ -33,10 +34,10 @@ __all__ = [
 ]
 
 _BLOCK_OVERHEAD = 1_024
-"""Octets of a block besides its transactions."""
+"""The bytes allowed for a block in addition to its transactions."""
 
 _CHECKPOINT_LAG = 8
-"""Checkpoint intervals that a replica may run ahead of its stable checkpoint."""
+"""How many checkpoint intervals a replica may run ahead of its stable checkpoint."""
 
 
 class _Misproposed(Exception):
@@ -49,14 +50,14 @@ class _Misproposed(Exception):
 def _in_range(core: ReplicaState, view: int, height: int) -> bool:
     """Whether messages of this view and height are kept.
 
-    Those of the next view are for later. Those of the previous one still commit blocks for a replica that has left it.
+    Messages of the next view are buffered. COMMITs of the previous view can still commit blocks after we left it.
     """
     head = core.chain.head.height
     return head < height <= head + core.params.buffer and abs(view - core.view.view) <= 1
 
 
 def on_pre_prepare(core: ReplicaState, peer: int, message: pbft.PrePrepare) -> None:
-    """Keep a proposal of this view or the next."""
+    """Store a proposal for the current view or the next one."""
     key = (message.view, message.header.height)
     if not _in_range(core, *key) or message.view < core.view.view:
         return
@@ -97,7 +98,7 @@ def on_vote(core: ReplicaState, peer: int, message: pbft.Prepare | pbft.Commit) 
 
 
 def on_verified(core: ReplicaState, proposal: Proposal, ok: tuple[bool, ...]) -> None:
-    """The signatures of a proposal's transactions are checked."""
+    """Handle the result of the signature check of a proposal's transactions."""
     proposal.token = None
     if all(ok):
         proposal.sound = True
@@ -109,7 +110,7 @@ def on_verified(core: ReplicaState, proposal: Proposal, ok: tuple[bool, ...]) ->
 
 
 def advance_votes(core: ReplicaState) -> bool:
-    """Make certificates where a quorum has voted, and act on them. True if there was one."""
+    """Build a certificate wherever a quorum has voted, and act on it. Return True if any was built."""
     made = False
     view = core.view
     for slot in sorted(core.votes.ripe):
@@ -151,9 +152,10 @@ def _prepared(core: ReplicaState, slot: Slot, certificate: Certificate) -> None:
 
 
 def catch_up(core: ReplicaState) -> None:
-    """Go on above the head if commits have passed what we last accepted in this view.
+    """Move the view's last accepted block forward if commits have overtaken it.
 
-    A view prepares one chain, so a commit certificate of this view, and only of this one, says where that chain is.
+    All blocks prepared in one view lie on one chain. The head is known to be on that chain only if the commit
+    certificate is from the current view.
     """
     view, best, head = core.view, core.chain.best, core.chain.head
     base = view.pending_base
@@ -172,12 +174,12 @@ def too_far_ahead(core: ReplicaState, height: int) -> bool:
 
 
 def ends_epoch(core: ReplicaState, header: Header) -> bool:
-    """Whether this is the last header of our epoch. Then nobody votes for a block above it before the next one."""
+    """Whether this is the last header of our epoch. No replica votes for a later block until the next epoch begins."""
     return header.epoch == core.config.epoch and header.next_epoch != bytes(32)
 
 
 def advance_accept(core: ReplicaState) -> bool:
-    """Accept the next proposal of the view if it is here and right. True if one was accepted."""
+    """Accept the view's next proposal if it has arrived and is valid. Return True if it was accepted."""
     catch_up(core)
     view, head = core.view, core.chain.head.height
     height = view.last_height + 1
@@ -222,12 +224,12 @@ def accept(core: ReplicaState, known: Known, message: pbft.Prepare | pbft.PrePre
     slot = (Phase.PREPARE, view.view, header.height)
     core.votes.cast(core.me, slot, known.hash, signature, verified=True)
     for signed, name in zip(known.block.txs, known.hashes, strict=True):
-        if core.pool.get(name) is None:  # so that it waits here again if the block is abandoned
+        if core.pool.get(name) is None:  # pool it, so that it is not lost if the block is abandoned
             core.pool.add(signed, name, core.now, header.height)
 
 
 def _misproposed(core: ReplicaState, proposal: Proposal, what: str) -> None:
-    """The primary signed what no correct one signs: leave its view."""
+    """Report the primary for an invalid proposal, and leave its view if we are still in it."""
     view, header = proposal.message.view, proposal.message.header
     core.fault(core.config.primary(view), f"PRE_PREPARE of height {header.height}: {what}")
     if view == core.view.view and core.view.active:
@@ -235,7 +237,7 @@ def _misproposed(core: ReplicaState, proposal: Proposal, what: str) -> None:
 
 
 def _acceptable(core: ReplicaState, proposal: Proposal) -> Known | None:
-    """The proposed block if it may be accepted now; None if it must wait."""
+    """Return the proposed block if it can be accepted now, or None if it must wait. Raises _Misproposed if invalid."""
     view, message = core.view, proposal.message
     base = view.pending_base
     if base is not None and proposal.block_hash != base.hash:
@@ -266,7 +268,10 @@ def _acceptable(core: ReplicaState, proposal: Proposal) -> Known | None:
 
 
 def base_ready(core: ReplicaState, known: Known) -> bool:
-    """Whether the base's ancestors are here, and so are the results that it names. If ours differ, we have diverged."""
+    """Whether we have all ancestors of the base, and have computed the same results as its header states.
+
+    If our results differ, this replica has diverged and halts.
+    """
     parent = core.chain.header(known.header.parent)
     if parent is None or chain.missing_path(core, known.header.parent) is not None:
         return False
@@ -279,7 +284,7 @@ def base_ready(core: ReplicaState, known: Known) -> bool:
 
 
 def _check_form(core: ReplicaState, proposal: Proposal, known: Known, parent: Header) -> None:
-    """What every replica can check alike, whatever its state: raises _Misproposed."""
+    """Run the checks that do not depend on the application's state. Raises _Misproposed."""
     header, params, txs = known.header, core.params, known.block.txs
     certifies = parent.exec_height <= header.exec_height < header.height <= header.exec_height + params.window + 1
     linked = header.epoch == core.config.epoch and header.height == parent.height + 1
@@ -307,7 +312,7 @@ def _check_form(core: ReplicaState, proposal: Proposal, known: Known, parent: He
 
 
 def _check_signatures(core: ReplicaState, proposal: Proposal, known: Known) -> None:
-    """Have the signatures checked of those transactions that are not in the pool."""
+    """Request a signature check for the block's transactions that are not in the pool."""
     txs = zip(known.block.txs, known.hashes, strict=True)
     unknown = [(signed, name) for signed, name in txs if core.pool.same(signed) is None]
     if unknown:
@@ -317,7 +322,7 @@ def _check_signatures(core: ReplicaState, proposal: Proposal, known: Known) -> N
 
 
 def _timely(core: ReplicaState, proposal: Proposal, parent: Header) -> bool:
-    """Whether the header's time is near our clock at the moment when the proposal came."""
+    """Whether the header's timestamp is close enough to our clock (ledger.md 3)."""
     time_ms, tolerance = proposal.message.header.time_ms, core.params.clock_tolerance_ms
     earliest = proposal.received_ms - max(tolerance, 2 * core.timeout_ms)
     latest = core.wall + tolerance

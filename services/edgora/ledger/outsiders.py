@@ -1,8 +1,8 @@
-"""Nodes of another epoch, and nodes that are no validators of this one (ledger.md 11 and 13).
+"""Handle messages from other epochs, and from nodes that are not validators of this epoch (ledger.md 11 and 13).
 
-A node that is behind says so in its STATUS, which names its epoch. The answer proves how that epoch ended, and all
-after it. Then the node can check every block and snapshot up to now, and gets them as always (`sync`, `transfer`). So
-does a new validator, which begins with the genesis document alone.
+A STATUS names the sender's epoch. If that epoch is older than ours, we reply with the handovers of that epoch and of
+all later ones. The sender can then verify every block and snapshot up to the present, and fetches them as usual
+(`sync`, `transfer`). A new validator, which starts with only the genesis document, catches up in the same way.
 """
 
 from edgora.ledger import chain, epochs, gossip, sync, transfer
@@ -15,7 +15,7 @@ __all__ = ["on_outsider", "on_put_handovers"]
 
 
 def on_outsider(core: ReplicaState, peer: int, message: pbft.Message) -> None:
-    """Take a message of another epoch, or of a node that is no validator of this one. Its votes do not count."""
+    """Handle a message from another epoch, or from a node that is not a current validator. Votes are ignored."""
     present = message.epoch == core.config.epoch
     match message:
         case pbft.TxGossip():
@@ -24,7 +24,7 @@ def on_outsider(core: ReplicaState, peer: int, message: pbft.Message) -> None:
             if present:
                 sync.repair(core, peer, message)
             elif message.epoch < core.config.epoch:
-                _tell_ends(core, peer, message.epoch)
+                _send_handovers(core, peer, message.epoch)
         case pbft.GetBlocks() if message.epoch <= core.config.epoch:
             sync.on_get_blocks(core, peer, message)
         case pbft.GetChunk() if message.epoch <= core.config.epoch:
@@ -41,8 +41,8 @@ def on_outsider(core: ReplicaState, peer: int, message: pbft.Message) -> None:
             pass
 
 
-def _tell_ends(core: ReplicaState, peer: int, epoch: int) -> None:
-    """Prove to a node in an older epoch how that one ended, and those after it."""
+def _send_handovers(core: ReplicaState, peer: int, epoch: int) -> None:
+    """Send a peer the handovers of `epoch` and of later epochs, as many as fit in one message."""
     known: list[Handover] = []
     while epoch + len(known) in core.handovers and len(known) < pbft.MAX_HANDOVERS:
         known.append(core.handovers[epoch + len(known)])
@@ -51,7 +51,7 @@ def _tell_ends(core: ReplicaState, peer: int, epoch: int) -> None:
 
 
 def on_put_handovers(core: ReplicaState, peer: int, message: pbft.PutHandovers) -> None:
-    """Learn how our epoch and later ones ended. Each proves itself by the validators before it."""
+    """Verify and store handovers. Each needs a commit certificate from the validators of the epoch that it ends."""
     for handover in message.handovers:
         epoch = handover.header.epoch
         if epoch in core.handovers:

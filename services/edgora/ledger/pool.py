@@ -1,10 +1,10 @@
-"""Transactions that wait to be ordered (ledger.md 6, 8 and 16).
+"""The pool of transactions that wait to be ordered (ledger.md 6, 8 and 16).
 
-A transaction is checked once, as it enters. It leaves when it is executed, when it expires, or when another transaction
-has used its sequence number. A full pool refuses new ones and never drops old ones.
+A transaction is checked once, on entry. It leaves when it is executed, when it expires, or when another transaction has
+used its sequence number. A full pool refuses new transactions and never evicts old ones.
 
-A lane is ready while the transaction with its next sequence number is here. Those behind a gap wait. `Selection` picks
-from the ready lanes what the primary proposes next.
+A lane is ready while the pool holds the transaction with the lane's next sequence number. Transactions behind a gap in
+the sequence wait. `Selection` picks the primary's next batch from the ready lanes.
 """
 
 import heapq
@@ -23,33 +23,33 @@ __all__ = ["Admission", "Entry", "Pool", "Selection", "malformed"]
 class Admission(StrEnum):
     ADMITTED = auto()
     KNOWN = auto()
-    """This very transaction is here already."""
+    """The same transaction is already in the pool."""
     DUPLICATE = auto()
-    """Its sequence number was executed."""
+    """A transaction with this sequence number was already executed."""
     CONFLICT = auto()
-    """Another transaction with this sequence number waits here."""
+    """Another transaction with this sequence number is in the pool."""
     GAP = auto()
-    """Too far above the lane's next sequence number."""
+    """The sequence number is too far above the lane's next one."""
     UNKNOWN_SENDER = auto()
     TOO_MANY_LANES = auto()
     TOO_LARGE = auto()
     BAD_KIND = auto()
     EXPIRED = auto()
     TOO_FAR = auto()
-    """It ends too far in the future."""
+    """The transaction's `valid_until` is too far ahead."""
     SENDER_FULL = auto()
     POOL_FULL = auto()
 
 
 _FIRST_KINDS = frozenset(range(Kind.ADVERT, Kind.CANCEL + 1))
-"""Nodes of release 398c6e2 vote for no block with another one, so such wait for version 2 of the rules."""
+"""The kinds that version 1 of the rules allows. Nodes of release 398c6e2 vote for no block with any other kind."""
 _KINDS = frozenset(int(kind) for kind in Kind)
 
 
 def malformed(signed: SignedTx, octets: int, height: int, version: int, params: Params) -> Admission | None:
-    """Why no block of this height may hold the transaction, whatever the state; None if one may.
+    """Run the stateless checks: return why a block of this height must not hold the transaction, or None if it may.
 
-    version: of the rules that hold there.
+    `version` is the version of the rules at that height.
     """
     tx = signed.tx
     if octets > params.tx_octets:
@@ -71,10 +71,10 @@ class Entry:
     hash: bytes
     octets: int
     arrival: int
-    """Its place in the order of arrival."""
+    """The entry's position in the order of arrival."""
     gossiped_ms: int
     own: bool
-    """Whether it came by our own API, which waits for an answer."""
+    """Whether the transaction came from our own API, which waits for an answer."""
 
     tx: Tx = field(init=False)
     lane: Lane = field(init=False)
@@ -96,11 +96,11 @@ class Pool:
         self._arrivals = 0
         self.octets = 0
         self.ready: dict[Lane, int] = {}
-        """Ready lanes, each with the time since when it is. The first one has waited longest."""
+        """The time at which each ready lane became ready, oldest first."""
         self.last_executed_arrival = -1
-        """Arrival of the newest transaction that was executed."""
+        """The highest `Entry.arrival` of any executed transaction."""
         self.on_ready: Callable[[Entry], None] | None = None
-        """Called for each transaction that arrives."""
+        """A callback that is called with each new entry, whether or not its lane is ready."""
 
     def __len__(self) -> int:
         return len(self._by_hash)
@@ -109,7 +109,7 @@ class Pool:
         return self._by_hash.get(tx_hash)
 
     def same(self, signed: SignedTx) -> Entry | None:
-        """The entry of this transaction with this very signature, which is checked then."""
+        """Return the entry with the same transaction and signature, if any. A match needs no new signature check."""
         entry = self._by_signature.get(signed.signature)
         return entry if entry is not None and entry.tx == signed.tx else None
 
@@ -121,13 +121,13 @@ class Pool:
         return self._by_hash.values()
 
     def oldest_ready(self) -> tuple[Entry, int] | None:
-        """The next transaction of the lane that is ready longest, and since when."""
+        """Return the next transaction of the lane that has been ready longest, and the time when it became ready."""
         for lane, since in self.ready.items():
             return self._lanes[lane][self._executor.next_seq(lane)], since
         return None
 
     def refusal(self, signed: SignedTx, octets: int, next_height: int) -> Admission | None:
-        """Why this transaction cannot enter now; None if it can. Its signature is not checked."""
+        """Return why the transaction cannot enter the pool now, or None if it can. The signature is not checked."""
         tx = signed.tx
         version = self._executor.upgrades.version(next_height)
         bad = malformed(signed, octets, next_height, version, self._params)
@@ -153,7 +153,7 @@ class Pool:
         return None
 
     def add(self, signed: SignedTx, tx_hash: bytes, now: int, next_height: int, *, own: bool = False) -> Admission:
-        """Take a transaction whose signature is good. Returns ADMITTED, or why it is not."""
+        """Add a transaction whose signature was verified. Return ADMITTED, or the reason why it was not added."""
         if tx_hash in self._by_hash:
             return Admission.KNOWN
         octets = len(encode(signed))
@@ -192,7 +192,10 @@ class Pool:
     def executed(
         self, txs: Sequence[SignedTx], hashes: Sequence[bytes], now: int, height: int
     ) -> list[tuple[Entry, Admission]]:
-        """After a block: drop what it ran, and what can run no more. Returns the latter, with EXPIRED or DUPLICATE."""
+        """Remove the transactions of an executed block, and all entries that can no longer run.
+
+        Return the entries that can no longer run, each with EXPIRED or DUPLICATE.
+        """
         dropped: list[tuple[Entry, Admission]] = []
         lanes: dict[Lane, None] = {}
         for signed, tx_hash in zip(txs, hashes, strict=True):
@@ -220,7 +223,7 @@ class Pool:
         return dropped
 
     def resettle(self, now: int, height: int) -> list[tuple[Entry, Admission]]:
-        """After a snapshot replaced the state: drop and return what can run no more."""
+        """Remove and return the entries that can no longer run after a snapshot has replaced the state."""
         dropped = []
         for entry in list(self._by_hash.values()):
             if entry.tx.seq < self._executor.next_seq(entry.lane):
@@ -235,9 +238,9 @@ class Pool:
 
 
 class Selection:
-    """What the primary proposes next: transactions of ready lanes, in order of arrival.
+    """The primary's next batch: transactions of ready lanes, in order of arrival.
 
-    in_flight: the transactions of blocks that are proposed and not committed.
+    `in_flight` lists the transactions of blocks that are proposed but not yet committed.
     """
 
     def __init__(
@@ -247,9 +250,9 @@ class Selection:
         self._executor = executor
         self._params = params
         self._frontier: dict[Lane, int] = {}
-        """The next sequence number to propose in each lane that has transactions under way."""
+        """The next sequence number to propose in each lane that has transactions in flight or in the batch."""
         self._taken: set[bytes] = set()
-        """Hashes of the transactions that are under way."""
+        """The hashes of the transactions that are in flight or in the batch."""
         self._heap: list[tuple[int, bytes]] = []
         self.batch: list[Entry] = []
         self.octets = 0
@@ -270,13 +273,13 @@ class Selection:
 
     @property
     def full(self) -> bool:
-        """Whether the batch closes without any delay."""
+        """Whether the batch has reached a block limit, and so is proposed without delay."""
         if len(self.batch) >= self._params.block_txs:
             return True
         return bool(self._heap) and self.octets + self._params.tx_octets > self._params.block_octets
 
     def fill(self, height: int) -> None:
-        """Take what is ready into the batch, up to the limits of a block."""
+        """Move ready transactions into the batch, up to the limits of a block."""
         while self._heap and not self.full:
             _, tx_hash = heapq.heappop(self._heap)
             entry = self._pool.get(tx_hash)
@@ -294,7 +297,10 @@ class Selection:
                 self._arrived(following)
 
     def close(self, height: int) -> list[Entry]:
-        """The transactions for a block. What expired meanwhile is left out, with what follows it in its lane."""
+        """Return the batch and start a new one.
+
+        A transaction that has expired or left the pool is omitted, and so are the later transactions of its lane.
+        """
         closed: list[Entry] = []
         broken: set[Lane] = set()
         for entry in self.batch:
@@ -310,7 +316,7 @@ class Selection:
         return closed
 
     def committed(self, hashes: Sequence[bytes], unconsumed: Iterable[Lane]) -> None:
-        """Forget what is executed. Transactions that did not run leave their lanes where they were."""
+        """Forget a committed block's transactions. Rewind the `unconsumed` lanes, whose transactions did not run."""
         self._taken.difference_update(hashes)
         for lane in unconsumed:
             self._frontier.pop(lane, None)

@@ -1,6 +1,7 @@
-"""Makes the proofs that `crypto.proof` checks (ledger.md 8 and 15).
+"""Build the proofs that `crypto.proof` checks (ledger.md 8 and 15).
 
-The headers of a proof follow each other. The first one names what is proven, the certificate is of the last one.
+The headers of a proof are consecutive. The first header holds the root that covers the proven item, and the certificate
+signs the last header.
 """
 
 from collections.abc import Iterable, Sequence
@@ -17,7 +18,10 @@ __all__ = ["prove_receipt", "prove_tx", "prove_value", "prove_values"]
 def prove_tx(
     block: Block, hashes: Sequence[bytes], index: int, headers: Sequence[Header], certificate: Certificate
 ) -> TxProof:
-    """A transaction is in the block. hashes are those of all its transactions, headers[0] is its own."""
+    """Prove that the transaction at `index` is in the block.
+
+    `hashes` are the hashes of all transactions of the block, and `headers[0]` is its header.
+    """
     path = tuple(merkle_path(tx_leaves(block.txs, hashes), index))
     return TxProof(block.txs[index], index, path, tuple(headers), certificate)
 
@@ -25,18 +29,21 @@ def prove_tx(
 def prove_receipt(
     receipts: Sequence[Receipt], place: int, headers: Sequence[Header], certificate: Certificate
 ) -> ReceiptProof:
-    """One of the receipts under headers[0], which are those of blocks parent.exec_height + 1 to exec_height."""
+    """Prove that `receipts[place]` is under the receipt root of `headers[0]`.
+
+    `receipts` are all receipts under that root: those of blocks `parent.exec_height + 1` to `exec_height`.
+    """
     leaves = [_leaf(receipt) for receipt in receipts]
     return ReceiptProof(receipts[place], place, tuple(merkle_path(leaves, place)), tuple(headers), certificate)
 
 
-@lru_cache(4_096)  # receipts are proven one by one, and each proof needs the hashes of all under a header
+@lru_cache(4_096)  # receipts are proven one by one, and each proof needs all receipt hashes of its header
 def _leaf(receipt: Receipt) -> bytes:
     return receipt.struct_hash()
 
 
 def prove_value(state: FrozenState, key: bytes, headers: Sequence[Header], certificate: Certificate) -> StateProof:
-    """What `state` says of a key. It must be the state after block headers[0].exec_height."""
+    """Prove the value of a key. `state` must be the state after block `headers[0].exec_height`."""
     number = bucket_of(key)
     return StateProof(key, headers[0].exec_height, state.pairs(number), state.path(number), tuple(headers), certificate)
 

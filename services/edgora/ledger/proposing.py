@@ -1,10 +1,11 @@
-"""When the primary proposes a block, and what is in it (ledger.md 3, 6 and 7).
+"""Decide when the primary proposes a block, and build the block (ledger.md 3, 6 and 7).
 
-A block is proposed when it is full or after a delay. The delay is short if no block is under way, for low latency, and
-longer otherwise, because many small blocks would keep the processors busy. Without transactions the primary proposes an
-empty block for two reasons: to certify results, and to let ledger time reach a moment for which the application waits.
-While there is little to do, certifying results is as urgent as a transaction, because a client may wait for the
-certificate.
+A block is proposed when it is full, or after a delay. Under light load the delay is short, for low latency. Otherwise
+it is longer, because many small blocks waste CPU time.
+
+Without transactions, the primary proposes an empty block to certify results (a "seal"), to advance ledger time to the
+application's `wake_at`, or to reach the height of a decided validator change. Under light load a seal is as urgent as a
+transaction, because a client may be waiting for the certificate.
 """
 
 from edgora.ledger import chain, normal
@@ -24,9 +25,10 @@ _LONGEST_GAPS = 4
 
 
 def seal_due(core: ReplicaState, above: Header) -> int | None:
-    """When an empty block is due; None if none is.
+    """Return the time at which an empty block is due, or None if none is needed.
 
-    It certifies results that no header up to `above` names, or brings a decided change of the validators nearer.
+    An empty block is needed to certify results that are in no header up to `above`, or to reach the height of a decided
+    validator change.
     """
     if core.chain.results_height <= above.exec_height and core.executor.members.upcoming is None:
         return None
@@ -34,7 +36,7 @@ def seal_due(core: ReplicaState, above: Header) -> int | None:
 
 
 def advance_propose(core: ReplicaState) -> bool:
-    """Propose a block if we are the primary and one is due. True if we did."""
+    """Propose a block if we are the primary and one is due. Return True if we did."""
     normal.catch_up(core)
     view, head = core.view, core.chain.head
     if not view.active or not core.may_sign or not core.is_primary or core.chain.best_height > head.height:
@@ -68,13 +70,13 @@ def advance_propose(core: ReplicaState) -> bool:
 
 
 def _uncommitted(core: ReplicaState) -> list[tuple[bytes, SignedTx]]:
-    """Transactions of the blocks between the head and the last accepted one, by hash."""
+    """Return (hash, transaction) for all transactions of the blocks above the head, up to the last accepted one."""
     blocks = [core.chain.known[name] for name in chain.ancestry(core, core.view.last_hash)]
     return [pair for known in blocks for pair in zip(known.hashes, known.block.txs, strict=True)]
 
 
 def _due(core: ReplicaState, selection: Selection, parent: Header) -> int | None:
-    """When the next block is due; None while there is nothing to propose."""
+    """Return the time at which the next block is due; None while there is nothing to propose."""
     view, params = core.view, core.params
     if not selection.batch:
         view.batch_since = None
@@ -83,7 +85,7 @@ def _due(core: ReplicaState, selection: Selection, parent: Header) -> int | None
     if selection.full:
         return core.now
     spaced = view.proposed_ms + _spacing(core)
-    # While there is little to do, nothing is gained by a pause between blocks.
+    # Under light load, nothing is gained by a pause between blocks.
     quiet = view.filled <= 1 and view.last_height == core.chain.head.height
     instants: list[int] = []
     if view.batch_since is not None:
@@ -98,10 +100,10 @@ def _due(core: ReplicaState, selection: Selection, parent: Header) -> int | None
 
 
 def _spacing(core: ReplicaState) -> int:
-    """How long after a block the next one may follow, unless it is full.
+    """Return the minimum gap in ms before the next block, unless that block is full.
 
-    Four times as long as the last block took to commit. If that was long, the processors are busy: then fewer and
-    larger blocks let everybody do more.
+    The gap is four times the last commit latency, within limits. A high latency means that the CPUs are busy, and then
+    fewer, larger blocks give more throughput.
     """
     gap = core.params.block_gap_ms
     return min(max(4 * core.chain.took_ms, gap), _LONGEST_GAPS * gap)
@@ -135,7 +137,7 @@ def _next_block(core: ReplicaState, selection: Selection, parent: Header) -> Kno
 
 
 def pre_prepare(core: ReplicaState, known: Known, signature: bytes) -> pbft.PrePrepare:
-    """Our proposal of this block. Its certificate lets others commit the blocks whose results the header names."""
+    """Build our PRE_PREPARE for a block. Its commit certificate lets backups execute up to `exec_height`."""
     executed = core.chain.certificates.get(known.header.exec_height) or core.chain.best
     return pbft.PrePrepare(core.config.epoch, core.view.view, known.header, known.block.txs, (), signature, executed)
 

@@ -1,7 +1,8 @@
-"""Votes and the certificates that a quorum of them makes (ledger.md 2 and 6; PBFT 4.2).
+"""Collect votes, and build and verify quorum certificates (ledger.md 2 and 6; PBFT 4.2).
 
-A validator has one vote for each phase, view and height. A second vote for another block does not count and is
-evidence. Signatures are checked only when a quorum has voted for one block, and only until a quorum of them is good.
+A validator has one vote per slot, that is, per phase, view and height. A second vote for another block does not count,
+and is evidence of misbehaviour. Signatures are verified lazily: only once a quorum has voted for one block, and only
+until a quorum of them has proved valid.
 """
 
 from collections.abc import Sequence
@@ -16,12 +17,12 @@ from edgora.wire.members import Handover
 
 __all__ = ["Cast", "CertificateCheck", "Slot", "VoteBook", "certify", "certify_checkpoint"]
 
-_REMEMBERED = 1_024
-"""Certificates known to be good. The same one comes in proposals, view changes and answers."""
+_CACHE_SIZE = 1_024
+"""How many valid certificates are cached. The same certificate arrives in proposals, view changes and responses."""
 
 
 def _lowest(signatures: Sequence[tuple[int, bytes]], need: int) -> tuple[int, tuple[bytes, ...]]:
-    """Bitmap and signatures of the `need` lowest signers."""
+    """Return the bitmap and the signatures of the `need` signers with the lowest indices."""
     chosen = sorted(signatures)[:need]
     return sum(1 << signer for signer, _ in chosen), tuple(signature for _, signature in chosen)
 
@@ -37,7 +38,7 @@ def certify_checkpoint(
 
 
 class CertificateCheck:
-    """Tells good certificates from bad ones, against the validators of their own epoch. Checks each good one once."""
+    """Verifies each certificate against the validators of its own epoch, and caches the valid ones."""
 
     def __init__(self, domain: Domain, epochs: dict[int, tuple[bytes, ...]], recover: Recover) -> None:
         self._domain = domain
@@ -47,13 +48,13 @@ class CertificateCheck:
         self._good: dict[Certificate | pbft.CheckpointCertificate, None] = {}
 
     def learn(self, handover: Handover) -> None:
-        """Know the validators of one epoch more. Those before them can certify nothing above their last block."""
+        """Add the next epoch's validators from a handover. The old epoch can certify nothing above its last block."""
         last = handover.header
         self._ends[last.epoch] = last.height
         self._epochs[last.epoch + 1] = tuple(member.address for member in handover.members)
 
     def enter(self, epoch: int, validators: tuple[bytes, ...], last_height: int) -> None:
-        """Know the validators of an epoch from our own state, and the last block before it."""
+        """Add an epoch's validators from our own state. `last_height` is the last block of the previous epoch."""
         for old in self._epochs:
             if old < epoch:
                 self._ends.setdefault(old, last_height)
@@ -64,13 +65,13 @@ class CertificateCheck:
         return epoch in self._epochs
 
     def trust(self, certificate: Certificate | pbft.CheckpointCertificate) -> None:
-        """Remember a good one, or one that we made ourselves from good signatures."""
+        """Cache a certificate as valid. The caller has verified it, or built it from verified signatures."""
         self._good[certificate] = None
-        if len(self._good) > _REMEMBERED:
+        if len(self._good) > _CACHE_SIZE:
             del self._good[next(iter(self._good))]
 
     def good(self, certificate: Certificate, phase: Phase) -> bool:
-        """Whether a quorum signed this vote, and in this phase."""
+        """Whether the certificate is for this phase and is signed by a quorum."""
         return certificate.vote.phase == phase and self._signed(certificate, certificate.vote)
 
     def good_checkpoint(self, certificate: pbft.CheckpointCertificate) -> bool:
@@ -92,7 +93,7 @@ class CertificateCheck:
 
 
 class Cast(NamedTuple):
-    """One validator's vote as it came."""
+    """One validator's vote as received. Its signature may be unverified."""
 
     block_hash: bytes
     signature: bytes
@@ -118,10 +119,10 @@ class VoteBook:
         self._verified: dict[Slot, set[int]] = {}
         self._certified: set[Slot] = set()
         self.ripe: dict[Slot, bytes] = {}
-        """Slots in which a quorum voted for one block, with that block, until `ripen` made the certificate."""
+        """The block hash of each slot in which a quorum has voted for one block, until `ripen` checks the slot."""
 
     def cast(self, signer: int, slot: Slot, block_hash: bytes, signature: bytes, verified: bool = False) -> Cast | None:
-        """Count a vote. Returns the signer's earlier one if that is for another block."""
+        """Count a vote. If the signer already voted for another block in this slot, return the earlier vote."""
         votes = self._slots.setdefault(slot, {})
         earlier = votes.get(signer)
         if earlier is not None:
@@ -135,7 +136,10 @@ class VoteBook:
         return None
 
     def ripen(self, slot: Slot) -> tuple[Certificate | None, list[int]]:
-        """Check a ripe slot's signatures. Returns the certificate, if enough are good, and the signers of bad ones."""
+        """Verify the signatures of a slot in `ripe`.
+
+        Return the certificate (None if too few signatures are valid) and the signers of invalid signatures.
+        """
         block_hash = self.ripe.pop(slot)
         votes, verified = self._slots[slot], self._verified.setdefault(slot, set())
         phase, view, height = slot
@@ -167,7 +171,7 @@ class VoteBook:
         return self._slots.get(slot, {})
 
     def verified(self, slot: Slot, signer: int) -> Cast | None:
-        """A signer's vote if its signature is known to be good."""
+        """Return a signer's vote if its signature has been verified, or else None."""
         return self._slots[slot].get(signer) if signer in self._verified.get(slot, ()) else None
 
     def slots(self) -> int:

@@ -1,8 +1,8 @@
-"""One PBFT replica, without input or output of its own (ledger.md 1; Castro and Liskov, OSDI 1999).
+"""One PBFT replica as a sans-IO state machine (ledger.md 1; Castro and Liskov, OSDI 1999).
 
-Give `Replica.step` the time and one input, and carry out the effects that it returns, in their order. A step notes the
-input, acts until nothing moves any more, and sets the timers. Of inputs that come together only the last one makes it
-act. Equal inputs give equal effects.
+Call `Replica.step` with the time and one input, then perform the returned effects in the order that `effects`
+describes. A step records the input, advances the protocol until nothing changes, and sets the timers. In a batch of
+inputs, only the last step advances the protocol. Equal inputs give equal effects.
 """
 
 from edgora.crypto.sign import recover as recover_signer
@@ -42,12 +42,14 @@ class Replica:
             raise ValueError(f"the key of {signer.address.hex()} is not that of validator {config.index}")
         self._core = ReplicaState(config, signer, application, recover)
         self._noted = False
-        """Whether the last input was only noted."""
+        """Whether the last input was recorded without advancing the protocol."""
 
     def step(self, now_ms: int, event: Input, *, more: bool = False) -> Effects:
-        """Take one input at this time, in Unix ms. more: another one follows at once, so this one is only noted.
+        """Process one input at `now_ms` (Unix time), and return the effects.
 
-        The clock may jump. After a pause the timeouts start again, and a clock that is set back delays none of them.
+        Set `more` if another input follows at once. This input is then only recorded, and the protocol advances later.
+
+        The clock may jump. After a pause the timeouts restart, and setting the clock back delays none of them.
         """
         core = self._core
         core.out = out = Effects()
@@ -64,7 +66,7 @@ class Replica:
             case Recv(node, message):
                 self._receive(self._core.peer_of(node), message)
                 if isinstance(message, pbft.Prepare | pbft.Commit) and not core.votes.ripe and not self._noted:
-                    return out  # half of all votes complete no quorum, and then nothing can move
+                    return out  # shortcut: this vote completed no quorum, so nothing can advance
             case TimerFired(name):
                 timers.on_timer(core, name)
             case ClientTx():
@@ -78,7 +80,7 @@ class Replica:
         return out
 
     def status(self, now_ms: int) -> ReplicaStatus:
-        """Where we stand and why we wait."""
+        """Return the replica's status, including what it is waiting for."""
         return waiting.status(self._core, now_ms)
 
     # ---- inputs -----------------------------------------------------------------------------------------------------
@@ -136,10 +138,10 @@ class Replica:
         elif work is not None:
             gossip.on_gossip_verified(self._core, *work, ok)
 
-    # ---- the turn ---------------------------------------------------------------------------------------------------
+    # ---- advancing --------------------------------------------------------------------------------------------------
 
     def _advance(self) -> None:
-        """Act until nothing moves. The order is fixed, so effects do not depend on how inputs were grouped."""
+        """Advance until nothing changes. The order is fixed, so effects do not depend on how inputs were grouped."""
         core = self._core
         moved = True
         while moved:

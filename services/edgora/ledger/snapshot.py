@@ -1,6 +1,6 @@
-"""A checkpointed state as the content of a file (ledger.md 9 and 12).
+"""The file format of a snapshot (ledger.md 9 and 12).
 
-magic (8) | MessagePack of [header, state root, installed, pairs by ascending key] | keccak of all that (32)
+magic (8) | MessagePack of [header, state root, installed, pairs by ascending key] | keccak of all before (32)
 """
 
 import msgspec
@@ -24,14 +24,14 @@ class _File(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=
 
 
 def encode_snapshot(image: SnapshotImage) -> bytes:
-    """File content of a snapshot."""
+    """Return the file content for a snapshot."""
     content = _File(image.header, image.state_root, image.installed, tuple(sorted(image.state.items())))
     data = _MAGIC + encode(content)
     return data + keccak(data)
 
 
 def decode_snapshot(data: bytes) -> SnapshotImage:
-    """The image in a file's content. Raises Broken if the file is damaged; an older one may then serve."""
+    """Decode a snapshot file. Raises Broken if it is damaged; the caller may then try an older snapshot."""
     if data[:8] != _MAGIC or keccak(data[:-32]) != data[-32:]:
         raise Broken(f"snapshot of {len(data)} octets is damaged")
     content = decode(data[8:-32], _File)

@@ -1,8 +1,8 @@
-"""What a replica remembers from one step to the next (ledger.md 5).
+"""The state that a replica keeps between steps (ledger.md 5).
 
-`ReplicaState` holds all of it, with the effects of the step that is running. The protocol itself is in the modules
-beside this one: functions that take a ReplicaState, which they call `core`. After a crash `boot` rebuilds from the log
-what must not be lost: the chain, the view, and what this replica has signed.
+`ReplicaState` holds all of this state, and collects the effects of the current step. The protocol is implemented in the
+sibling modules, as functions that take a ReplicaState named `core`. After a crash, `boot` rebuilds the durable part
+from the log: the chain, the view, and everything that this replica has signed.
 """
 
 from collections.abc import Iterable, Sequence
@@ -43,7 +43,7 @@ __all__ = [
 
 
 GUEST = 64
-"""Numbers of peers from here on are of nodes that are no validators of this epoch. They have no say, but may ask."""
+"""A node that is not a validator of this epoch has peer number GUEST + its server id. It may fetch, but not vote."""
 
 
 class Base(NamedTuple):
@@ -53,7 +53,7 @@ class Base(NamedTuple):
     height: int
     hash: bytes
     is_tip: bool
-    """Whether it is only prepared: then it must be the first proposal of the view. Otherwise it is committed."""
+    """True if the block is only prepared, and so must be the view's first proposal. False if it is committed."""
 
 
 @dataclass(slots=True, eq=False)
@@ -64,15 +64,15 @@ class Proposal:
     block_hash: bytes
     received_ms: int
     known: Known | None = None
-    """The block, once its transactions are compared with its header."""
+    """The block, once its transactions have been checked against its header."""
     token: int | None = None
-    """Names the check of its transactions' signatures while that runs."""
+    """The token of the pending signature check of the block's transactions, if there is one."""
     sound: bool = False
-    """Whether these signatures are good."""
+    """Whether all transaction signatures are known to be valid."""
 
 
 class Accepted(NamedTuple):
-    """The block that we accepted at a height of the present view, and what we signed for it."""
+    """The block that we accepted at one height of the current view, with our log record and our signed message."""
 
     block_hash: bytes
     record: pbft.WalAccepted
@@ -82,7 +82,7 @@ class Accepted(NamedTuple):
 
 @dataclass(slots=True)
 class ViewState:
-    """The present view, and what we know of a change to the next one."""
+    """The current view, and the progress of any view change."""
 
     view: int = 0
     active: bool = True
@@ -92,47 +92,47 @@ class ViewState:
     pending_base: Base | None = None
     """The base while it still has to be proposed again."""
     last_height: int = 0
-    """The last block accepted in this view; before the first one, the block that it must build on."""
+    """The height of the last block accepted in this view. Initially, the height of the first proposal's parent."""
     last_hash: bytes = b""
     accepted: dict[int, Accepted] = field(default_factory=dict)
     commits: dict[int, tuple[pbft.WalTip, pbft.Commit, int]] = field(default_factory=dict)
     """Our COMMITs of this view by height, with the time at which each was first sent."""
     in_flight: set[bytes] = field(default_factory=set)
-    """Transactions of the accepted blocks that are not committed. Nothing may depend on the order of this set."""
+    """The transaction hashes of accepted but uncommitted blocks. Nothing may depend on the order of this set."""
     proposals: dict[tuple[int, int], Proposal] = field(default_factory=dict)
-    """By (view, height)."""
+    """The received proposals, by (view, height)."""
     new_view: pbft.NewView | None = None
     """The message that started this view."""
     entered_ms: int = 0
     own_change: pbft.ViewChange | None = None
-    """Our VIEW_CHANGE to this view, while it is not active."""
+    """Our VIEW_CHANGE for this view, until the view becomes active."""
     changes: dict[int, pbft.ViewChange] = field(default_factory=dict)
-    """The highest good VIEW_CHANGE of each validator."""
+    """Each validator's valid VIEW_CHANGE with the highest view."""
     left_because: str = ""
     failures: int = 0
-    """Views in a row that ended without a commit. Each doubles the timeout."""
+    """The number of consecutive views that ended without a commit. Each one doubles the timeout."""
     committed_here: bool = False
     heartbeats: int = 0
-    """Heartbeats of the primary since anything was due."""
+    """The number of consecutive heartbeats of the primary during which no work was pending."""
     selection: Selection | None = None
     """The next batch, if we are the primary."""
     batch_since: int | None = None
     proposed_ms: int = 0
     """When we last proposed a block."""
     filled: int = 0
-    """How many transactions were in the last block of ours that had any."""
+    """The number of transactions in the last non-empty block that we proposed."""
     filled_ms: int = 0
-    """When we proposed that block."""
+    """When we last proposed a non-empty block."""
 
 
 @dataclass(slots=True)
 class CheckpointState:
     stable: pbft.CheckpointCertificate | None = None
     votes: dict[int, dict[int, pbft.CheckpointVote]] = field(default_factory=dict)
-    """By height and signer."""
+    """The CHECKPOINT votes, by height and then by signer."""
     own: pbft.CheckpointVote | None = None
     states: dict[int, tuple[Header, FrozenState]] = field(default_factory=dict)
-    """The states of checkpoints from the stable one up, by height."""
+    """The header and state of the stable checkpoint and of all later ones, by height."""
 
     @property
     def stable_height(self) -> int:
@@ -144,24 +144,24 @@ class PeerState:
     status: pbft.Status | None = None
     heard_ms: int = 0
     repaired_ms: int = 0
-    """When we last sent this peer what it lacks by its status."""
+    """When we last sent this peer messages that its STATUS showed to be missing."""
     new_view_ms: int = 0
     ahead_since: int | None = None
-    """Since when it waits for a later view than ours."""
+    """When the peer began to wait for a later view than ours; None if it is not waiting."""
     followed: int = 0
-    """How often we have left a view while it waited so."""
+    """How often we have left a view while this peer was waiting for a later one."""
     contradicts: pbft.PrimaryVote | None = None
-    """What a primary proposed to us where this peer voted for another block; the first such place."""
+    """The primary's vote at the earliest (view, height) where this peer voted against the proposal that we received."""
     shown_ms: int = 0
-    """When we last showed it such a vote."""
+    """When we last sent this peer a PRIMARY_VOTE."""
 
 
 class Fetch(NamedTuple):
-    """A question to one peer that is not answered yet."""
+    """A pending request to one peer."""
 
     peer: int
     what: bytes | int
-    """A block hash, or the first height."""
+    """The hash of the requested block, or the requested height."""
     deadline_ms: int
 
 
@@ -174,13 +174,13 @@ class SnapshotFetch:
 @dataclass(slots=True)
 class SyncState:
     claimed: int = 0
-    """The height that f + 1 peers claim to have."""
+    """The highest height that at least f + 1 peers claim to have committed."""
     behind_since: int | None = None
     wanted_since: int | None = None
     blocks: Fetch | None = None
     body: Fetch | None = None
     turn: int = 0
-    """Grows with each question, so that all peers get their share of them."""
+    """The round-robin counter that spreads requests over the peers."""
     snapshot: SnapshotFetch | None = None
 
 
@@ -188,25 +188,25 @@ class SyncState:
 class TimerState:
     armed: dict[str, int] = field(default_factory=dict)
     progress_since: int | None = None
-    """Since when something is due and nothing was committed."""
+    """When the current wait for a commit began; None while no work is pending."""
     heartbeat_ms: int = 0
-    """When the primary was last heard. If we are the primary: when we last spoke."""
+    """When we last heard from the primary. On the primary: when it last broadcast a proposal or STATUS."""
     new_view_since: int | None = None
-    """Since when a quorum asks for the view that we wait for."""
+    """When we first saw a quorum of VIEW_CHANGEs for the view that we are waiting for."""
     rearmed_ms: int = 0
-    """Time before this moment counts for no timeout, because we were paused or the clock was set."""
+    """When the timeouts last restarted, as after a pause or a clock jump. Earlier time counts for no timeout."""
     overdue: dict[str, str] = field(default_factory=dict)
-    """Timers that ran out, each with the reason to leave the view. While there is one, we suspect the primary."""
+    """The expired timers, each with a reason to leave the view. We suspect the primary while there are any."""
     told: bool = False
-    """Whether the peers know that we suspect the primary."""
+    """Whether we have announced our suspicion of the primary in a STATUS."""
     suspicion: tuple[int, str] = (0, "")
-    """Why we suspected this view's primary, and until when peers may count on that."""
+    """(deadline, reason) of our last suspicion in this view. Peers may rely on the suspicion until the deadline."""
     resent_ms: int = 0
     status_ms: int = 0
 
 
 class ReplicaState:
-    """One replica's memory. Its methods record effects, which `Replica.step` returns."""
+    """The state of one replica. Its methods record effects, which `Replica.step` returns."""
 
     def __init__(self, config: LedgerConfig, signer: Signer, application: Application, recover: Recover) -> None:
         self.params = config.params
@@ -219,11 +219,11 @@ class ReplicaState:
         self.checkpoints = CheckpointState()
         self.timers = TimerState()
         self.handovers: dict[int, Handover] = {}
-        """How epochs ended, by number."""
+        """The handover of each finished epoch, by epoch number."""
         self.evidence: list[pbft.Evidence] = []
         self.voting_status = VotingStatus.VOTES if config.voting else VotingStatus.OBSERVES
         self.held: list[ClientTx] = []
-        """Our own transactions while we do not know whether we may vote."""
+        """Transactions of our own key, held back until we know whether we may vote."""
         self.halted: str | None = None
         self.boot_nonce = 0
         self.booted = False
@@ -231,20 +231,20 @@ class ReplicaState:
         """Hashes of the transactions that the next TX_GOSSIP carries."""
         self.gossiped_ms = 0
         self.wall = 0
-        """The driver's clock. Block times are compared with it."""
+        """The driver's wall clock, in ms. Block timestamps are compared with it."""
         self.now = 0
-        """A clock that never goes back. Timeouts use it."""
+        """A monotonic clock, in ms, for timeouts."""
         self.shift = 0
-        """now - wall: by how much the driver's clock was set back in all."""
+        """`now - wall`: the total time by which the driver's clock has been set back."""
         self.out = Effects()
         self._signer = signer
         self._met = set(range(config.n))
-        """Server ids of all who were validators at some time or will be, as far as we know."""
+        """The server ids of all known past, current and future validators."""
         self._tokens = 0
         self.enter_epoch(config, Base(0, 0, config.genesis.hash, is_tip=False))
 
     def enter_epoch(self, config: LedgerConfig, origin: Base) -> None:
-        """Begin an epoch that stands on this block. All that its validators say to each other begins anew."""
+        """Begin an epoch on top of block `origin`. Reset all votes, views, peer states and timeouts."""
         self.config, self.origin = config, origin
         self.me = config.index
         self.n, self.f, self.q = config.n, config.f, config.q
@@ -253,40 +253,40 @@ class ReplicaState:
         self.peers = {i: PeerState() for i in range(config.n) if i != config.index}
         self.sync = SyncState()
         self.timers = TimerState(self.timers.armed, heartbeat_ms=self.now, rearmed_ms=self.now, status_ms=self.now)
-        self.timers.status_ms -= self.params.status_interval_ms  # the others hear at once where we are
+        self.timers.status_ms -= self.params.status_interval_ms  # send a STATUS at once
         self.verifying: dict[int, Proposal | tuple[int, tuple[tuple[SignedTx, bytes], ...]]] = {}
-        """Signature checks that run, by token: of a proposal, or of (peer, its gossiped transactions with hashes)."""
+        """The pending signature checks, by token. Each is for a proposal, or for gossip: (peer, (tx, hash) pairs)."""
         self._nodes = self.executor.members.servers
         self._indices = {node: index for index, node in enumerate(self._nodes)}
 
-    # ---- who is who --------------------------------------------------------------------------------------------------
+    # ---- identities --------------------------------------------------------------------------------------------------
 
     def peer_of(self, node: int) -> int:
-        """The index of a node that is a validator; GUEST + its number for another one that we have met; else -1."""
+        """Convert a server id to a peer number: the validator index, GUEST + id for another known node, or else -1."""
         return self._indices.get(node, GUEST + node if node in self._met else -1)
 
     def node_of(self, peer: int) -> int:
         return peer - GUEST if peer >= GUEST else self._nodes[peer]
 
     def meet(self, members: Sequence[Member]) -> None:
-        """Links to these are wanted: they are validators of some epoch."""
+        """Record validators of any epoch as known nodes, and ask the driver for links to them."""
         self._met.update(member.server for member in members)
         self.out.members.extend(members)
 
     def meet_named(self) -> None:
-        """Meet those whom a quorum has approved."""
+        """Call `meet` for the members of validator sets that were decided since the last call."""
         if self.executor.members.named:
             self.meet(self.executor.members.named)
             self.executor.members.named = []
 
     @property
     def address(self) -> bytes:
-        """Our own."""
+        """This replica's address."""
         return self._signer.address
 
     @property
     def may_sign(self) -> bool:
-        """False for an observer, for a node that is no validator, and for a replica that has stopped for good."""
+        """Whether we may vote. False for an observer, a node that is not a validator, and a halted replica."""
         return self.voting_status is VotingStatus.VOTES and self.me >= 0 and self.halted is None
 
     @property
@@ -295,12 +295,12 @@ class ReplicaState:
 
     @property
     def timeout_ms(self) -> int:
-        """How long something due may wait for a commit in this view (T)."""
+        """T: how long pending work may wait for a commit in this view."""
         return min(self.params.timeout_ms << min(self.view.failures, 16), self.params.timeout_cap_ms)
 
     @property
     def fetch_deadline_ms(self) -> int:
-        """Until when a question that is asked now may be answered."""
+        """The deadline for a request that is sent now."""
         return self.now + max(self.params.fetch_timeout_ms, 100)
 
     # ---- effects ----------------------------------------------------------------------------------------------------
@@ -316,7 +316,7 @@ class ReplicaState:
     def verify(
         self, txs: Iterable[tuple[SignedTx, bytes]], work: Proposal | tuple[int, tuple[tuple[SignedTx, bytes], ...]]
     ) -> int:
-        """Have the signatures of these transactions checked. The answer comes as `Verified` with this token."""
+        """Request a signature check of these transactions. Return the token that the `Verified` input will carry."""
         self._tokens += 1
         self.verifying[self._tokens] = work
         items = tuple((signed.tx.sender, tx_hash, signed.signature) for signed, tx_hash in txs)
@@ -324,7 +324,7 @@ class ReplicaState:
         return self._tokens
 
     def persist(self, record: pbft.WalRecord, *, sync: bool = False) -> None:
-        """Append to the log. With sync it is durable before anything that this step sends."""
+        """Append a record to the log. With `sync`, the record is durable before this step sends anything."""
         self.out.persist.append(record)
         self.out.sync = self.out.sync or sync
 
@@ -343,12 +343,12 @@ class ReplicaState:
         self.out.answers += [Answer(entry.hash, admitted=False, reason=why.name) for entry, why in dropped if entry.own]
 
     def halt(self, why: str) -> None:
-        """Stop voting for good: our results are not those that a quorum certified."""
+        """Stop voting for good and raise an alarm, because we have diverged or the chain has forked."""
         if self.halted is None:
             self.halted = self.out.alarm = why
 
     def set_timer(self, name: str, deadline: int | None) -> None:
-        """Arm or move a timer; None cancels it. The driver hears only of changes."""
+        """Arm or move a timer; None cancels it. Only a change produces a `SetTimer` effect."""
         armed = self.timers.armed
         if armed.get(name) == deadline:
             return
@@ -356,26 +356,26 @@ class ReplicaState:
             del armed[name]
         else:
             armed[name] = deadline
-        self._tell_timer(name)
+        self._emit_timer(name)
 
-    def _tell_timer(self, name: str) -> None:
+    def _emit_timer(self, name: str) -> None:
         deadline = self.timers.armed.get(name)
         self.out.timers.append(SetTimer(name, None if deadline is None else deadline - self.shift))
 
     # ---- a step ------------------------------------------------------------------------------------------------------
 
     def turn(self, wall_ms: int) -> int:
-        """Begin a step at this time of the driver's clock. Returns the time since the step before."""
+        """Set the clocks at the start of a step. Return the ms since the previous step."""
         if wall_ms < self.wall:
             self.shift += self.wall - wall_ms
             for name in sorted(self.timers.armed):
-                self._tell_timer(name)
+                self._emit_timer(name)
         elapsed = wall_ms + self.shift - self.now if self.booted else 0
         self.wall, self.now = wall_ms, wall_ms + self.shift
         return elapsed
 
     def forget_below(self, height: int) -> None:
-        """Drop what the present view holds of heights up to this one, and old votes."""
+        """Drop the view's proposals and own votes up to and including this height, and prune the vote book."""
         view = self.view
         for old in [h for h in view.accepted if h <= height]:
             del view.accepted[old]

@@ -1,4 +1,4 @@
-"""How a replica stands, as values."""
+"""Value types that describe the status of a replica."""
 
 import msgspec
 
@@ -17,14 +17,14 @@ class WaitReason(msgspec.Struct, frozen=True):
     """Validators whose vote or message is still missing."""
 
     def sentence(self) -> str:
-        """What is waited for, and for whom."""
+        """Return the reason as a sentence, followed by the validators that we are waiting for."""
         who = ", ".join(map(str, self.silent))
         text = CONSENSUS[self.code].sentence.format(**self.numbers)
         return f"{text}; silent: {who}" if who else text
 
 
 class VoteStatus(msgspec.Struct, frozen=True):
-    """Who has voted for the next height in this view."""
+    """The validators that have and have not voted for the next height in this view."""
 
     height: int
     prepared: tuple[int, ...]
@@ -48,23 +48,23 @@ class ReplicaStatus(msgspec.Struct, frozen=True):
     active: bool
     primary: int
     height: int
-    """Committed and executed."""
+    """The height of the head: the last committed and executed block."""
     block_hash: bytes
     time_ms: int
     """Header time of the head."""
     state_root: bytes
     certified: int
-    """The highest block whose results a committed header names."""
+    """The highest height whose results are in a committed header."""
     accepted: int
     """Last height accepted in this view."""
     tip_view: int
     tip_height: int
     checkpoint: int
-    """Last stable checkpoint."""
+    """The height of the last stable checkpoint."""
     pool: int
     pool_octets: int
     oldest_wait_ms: int
-    """Of the transaction that has waited longest and could run."""
+    """How long the oldest ready transaction has been ready; 0 if there is none."""
     timeout_ms: int
     timers: dict[str, int]
     """Armed timers and their deadlines."""
@@ -72,10 +72,10 @@ class ReplicaStatus(msgspec.Struct, frozen=True):
     peers: tuple[PeerStatus, ...]
     waiting: WaitReason
     left_because: str
-    """Why the previous view was left, while the present one is not active."""
+    """Why we left the previous view. Empty once the current view is active."""
     evidence: tuple[pbft.Evidence, ...]
     halted: str | None
     validators: tuple[bytes, ...] = ()
-    """Addresses by index."""
+    """The validators' addresses, by index."""
     servers: tuple[int, ...] = ()
-    """Their server ids, by index."""
+    """The validators' server ids, by index."""

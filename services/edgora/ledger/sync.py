@@ -1,10 +1,11 @@
-"""How a replica gets what it missed (ledger.md 11). `transfer` does it by snapshot, for those far behind.
+"""Catch up on missed blocks and votes (ledger.md 11). A replica that is far behind uses `transfer` instead.
 
-A replica asks one peer at a time, for blocks or for one block by its hash, and the next peer when the answer is late.
-It believes no peer: a commit certificate and the hashes below it must prove every block. A peer whose answer is wrong
-loses credit.
+A replica requests a range of blocks, or one block by hash, from one peer at a time. After a timeout it tries the next
+peer. No peer is trusted: every block must be linked by hashes to a commit certificate. A peer that sends a wrong
+response is reported with a `Fault`.
 
-Votes and certificates need no question. Each replica sees in a peer's STATUS what that peer lacks, and sends it.
+Votes and certificates are never requested. Each replica sees from a peer's STATUS which ones the peer lacks, and sends
+them.
 """
 
 from edgora.ledger import chain, evidence, transfer
@@ -25,8 +26,8 @@ __all__ = [
     "repair",
 ]
 
-_PATIENCE_MS = 100
-"""How long to wait for votes that are under way before asking, and between two questions."""
+_FETCH_DELAY_MS = 100
+"""How long to wait for votes in transit before fetching blocks. Also the minimum gap between two body requests."""
 
 
 # ---- status and repair -----------------------------------------------------------------------------------------------
@@ -49,7 +50,7 @@ def own_status(core: ReplicaState) -> pbft.Status:
 
 
 def on_status(core: ReplicaState, peer: int, status: pbft.Status) -> None:
-    """Note where a peer stands, and send it what it lacks."""
+    """Record a peer's STATUS, and send the peer what it lacks."""
     state = core.peers[peer]
     state.status, state.heard_ms = status, core.now
     if status.active or status.view <= core.view.view:
@@ -63,7 +64,7 @@ def on_status(core: ReplicaState, peer: int, status: pbft.Status) -> None:
 
 
 def repair(core: ReplicaState, peer: int, status: pbft.Status) -> bool:
-    """Send what a peer lacks although it had time to arrive. True if anything was sent."""
+    """Send a peer the certificates and votes that it should have received by now. Return True if any were sent."""
     before, view = len(core.out.send), core.view
     stale = core.now - core.params.status_interval_ms
     head = core.chain.head.height
@@ -98,13 +99,13 @@ def _resend_votes(core: ReplicaState, peer: int, status: pbft.Status, stale: int
 
 
 def on_put_certificate(core: ReplicaState, peer: int, message: pbft.PutCertificate) -> None:
-    """A commit certificate that we seem to lack, or one that contradicts ours."""
+    """Handle a commit certificate that the peer thinks we lack, or that conflicts with ours."""
     vote = message.certificate.vote
     ours = core.chain.certificates.get(vote.height)
     if ours is not None and ours.vote.block_hash != vote.block_hash:
         if core.check.good(message.certificate, Phase.COMMIT):
             if core.halted is None:
-                core.send(peer, pbft.PutCertificate(core.config.epoch, ours))  # it has to know as well
+                core.send(peer, pbft.PutCertificate(core.config.epoch, ours))  # the peer must see the fork too
             evidence.fork(core, ours, message.certificate)
         else:
             core.fault(peer, "an invalid commit certificate")
@@ -119,12 +120,15 @@ def on_put_certificate(core: ReplicaState, peer: int, message: pbft.PutCertifica
 
 
 def behind_target(core: ReplicaState) -> int:
-    """A height that is certainly committed: a certificate or f + 1 peers say so."""
+    """Return the highest height known to be committed, from a certificate or from the STATUS of f + 1 peers."""
     return max(core.chain.best_height, core.sync.claimed)
 
 
 def _wanted_body(core: ReplicaState) -> tuple[bytes, list[int]] | None:
-    """Hash of a block that we lack below the view's base, and who should have it: those who prepared the base."""
+    """Return the hash of the lowest missing block up to the view's base, and the peers that prepared the base.
+
+    Those peers should have the block. Return None if no block is missing.
+    """
     view, base = core.view, core.view.pending_base
     if not view.active or base is None or view.new_view is None:
         return None
@@ -136,15 +140,15 @@ def _wanted_body(core: ReplicaState) -> tuple[bytes, list[int]] | None:
 
 
 def advance_sync(core: ReplicaState) -> None:
-    """Ask for what is missing, and set the timer for the next look."""
+    """Request missing blocks, and set the "fetch" timer for the next check."""
     _advance_blocks(core)
     _advance_body(core)
     sync = core.sync
     deadlines = [fetch.deadline_ms for fetch in (sync.blocks, sync.body) if fetch is not None]
     if sync.blocks is None and sync.behind_since is not None:
-        deadlines.append(sync.behind_since + _PATIENCE_MS)
+        deadlines.append(sync.behind_since + _FETCH_DELAY_MS)
     if sync.body is None and sync.wanted_since is not None:
-        deadlines.append(sync.wanted_since + _PATIENCE_MS)
+        deadlines.append(sync.wanted_since + _FETCH_DELAY_MS)
     core.set_timer("fetch", min(deadlines, default=None))
 
 
@@ -157,9 +161,9 @@ def _advance_blocks(core: ReplicaState) -> None:
     if sync.behind_since is None:
         sync.behind_since = core.now
     if sync.blocks is not None and core.now < sync.blocks.deadline_ms:
-        return  # a question is under way
-    if target <= head + core.params.buffer and core.now < sync.behind_since + _PATIENCE_MS:
-        return  # votes that are under way may still commit these blocks
+        return  # a request is still pending
+    if target <= head + core.params.buffer and core.now < sync.behind_since + _FETCH_DELAY_MS:
+        return  # votes in transit may still commit these blocks
     peer = _next_peer(core, head + 1)
     if sync.snapshot is not None:
         first = transfer.next_bucket(sync.snapshot)
@@ -178,7 +182,7 @@ def _advance_body(core: ReplicaState) -> None:
     wanted, holders = found
     if sync.body is not None and sync.body.what == wanted and core.now < sync.body.deadline_ms:
         return
-    if not holders or (sync.wanted_since is not None and core.now < sync.wanted_since + _PATIENCE_MS):
+    if not holders or (sync.wanted_since is not None and core.now < sync.wanted_since + _FETCH_DELAY_MS):
         return
     sync.turn += 1
     peer = holders[sync.turn % len(holders)]
@@ -188,9 +192,9 @@ def _advance_body(core: ReplicaState) -> None:
 
 
 def _next_peer(core: ReplicaState, height: int) -> int:
-    """The peers that claim to have this height take turns; all do if none claims it.
+    """Choose the peer to ask next: round-robin among the peers that claim this height, or among all if none does.
 
-    If our epoch is over, those of the newest one that we know of take turns. They have everything.
+    If our epoch has ended, choose among the validators of the newest known epoch, which have all blocks.
     """
     others = sorted(core.peers)
     able = [p for p in others if (s := core.peers[p].status) is not None and s.height >= height]
@@ -223,7 +227,7 @@ def on_get_blocks(core: ReplicaState, peer: int, message: pbft.GetBlocks) -> Non
         if blocks and octets + known.octets > core.params.sync_octets:
             break
         if known.header.epoch > message.epoch:
-            break  # another certificate proves those
+            break  # blocks of a later epoch need a certificate of that epoch
         blocks.append(known.block)
         octets += known.octets
         height += 1
@@ -233,12 +237,12 @@ def on_get_blocks(core: ReplicaState, peer: int, message: pbft.GetBlocks) -> Non
 
 
 def on_put_blocks(core: ReplicaState, peer: int, message: pbft.PutBlocks) -> None:
-    """Take the blocks that we asked this peer for. Some may have been committed here meanwhile."""
+    """Check and store the blocks that we requested from this peer. Skip those that we have committed meanwhile."""
     sync = core.sync
     if sync.blocks is None or sync.blocks.peer != peer:
         return
     if message.certificate is None:
-        return  # it has none of them: at the deadline we ask the next peer
+        return  # the peer has none of the blocks: we ask the next peer after the timeout
     head = core.chain.head.height
     blocks = [b for b in message.blocks if b.header.height > head]
     new = [header for header in (*(b.header for b in blocks), *message.links) if header.height > head]
@@ -257,7 +261,7 @@ def on_put_blocks(core: ReplicaState, peer: int, message: pbft.PutBlocks) -> Non
         if block_hash not in core.chain.known:
             core.chain.keep(known)
     core.chain.keep_headers(message.links)
-    sync.blocks, sync.behind_since = None, core.now - _PATIENCE_MS
+    sync.blocks, sync.behind_since = None, core.now - _FETCH_DELAY_MS
 
 
 # ---- bodies ----------------------------------------------------------------------------------------------------------
@@ -270,7 +274,7 @@ def on_get_body(core: ReplicaState, peer: int, message: pbft.GetBody) -> None:
 
 
 def on_put_body(core: ReplicaState, peer: int, message: pbft.PutBody) -> None:
-    """Take the block that we asked this peer for."""
+    """Check and store the block that we requested from this peer."""
     sync, block_hash = core.sync, message.block.header.hash
     if sync.body is None or sync.body.peer != peer or sync.body.what != block_hash:
         return

@@ -1,21 +1,21 @@
-"""When a replica loses patience with its primary (ledger.md 10; PBFT 4.4 and 4.5.2).
+"""A replica's timers, which decide when it suspects the primary (ledger.md 10; PBFT 4.4 and 4.5.2).
 
-Each timer follows from the state: `update` derives all deadlines anew at the end of a step. So a timer runs only while
-its reason exists, and while nothing is due nothing can time out.
+`update` recomputes the deadlines from the state at the end of each step. So a timer runs only while its condition
+holds, and an idle ledger never times out for lack of commits.
 
-| timer | runs while | when it ends |
+| timer | runs while | on expiry |
 |---|---|---|
-| progress | something is due and nothing is committed | suspect the primary |
-| inclusion | a transaction waits although blocks had room for it, or later ones were executed | suspect the primary |
-| heartbeat | the view is active, since the primary was last heard | suspect it; the primary itself sends a STATUS |
+| progress | work is pending and nothing is committed | suspect the primary |
+| inclusion | a transaction waits although blocks had space for it, or later ones were executed | suspect the primary |
+| heartbeat | the view is active; restarts when the primary is heard | suspect the primary, or as primary send STATUS |
 | view | a quorum asks for the view that we wait for | suspect its primary |
-| stranded | a peer waits for a later view, and too few ask for that | leave our view as well |
+| stranded | a peer waits for a later view, and too few others ask for it | suspect the primary |
 | resend | we wait for a view | send the VIEW_CHANGE again |
-| status | always | send STATUS, and waiting transactions again |
-| propose, fetch, gossip | set by the modules of these names | those look again what is due |
+| status | always | send STATUS, and resend waiting transactions |
+| propose, fetch, gossip | `proposing`, `sync` or `gossip` has delayed work | that module checks what is due |
 
 A replica that suspects the primary tells its peers and still votes. It leaves once f others suspect it too (`views`). A
-commit, the primary's voice, a NEW_VIEW, or a pause of our own ends the suspicion.
+commit, a heartbeat of the primary, a NEW_VIEW, or a pause of our own ends the suspicion.
 """
 
 from edgora.ledger import gossip, proposing, sync
@@ -24,8 +24,11 @@ from edgora.ledger.state import PeerState, ReplicaState, VotingStatus
 
 __all__ = ["clock_leapt", "duties", "heartbeat_interval", "on_heartbeat", "on_timer", "update"]
 
-_MISSED = 4
-"""A backup suspects a primary that missed this many heartbeats. As many in an idle view end the back-off."""
+_MISSED_HEARTBEATS = 4
+"""A backup suspects the primary after this many missed heartbeats, but not before T has passed.
+
+The same number of heartbeats in an idle view resets the backoff of T.
+"""
 _SUSPICIONS = {
     "progress": "no commit although something is due",
     "inclusion": "a transaction is left out",
@@ -33,12 +36,14 @@ _SUSPICIONS = {
     "view": "no NEW_VIEW",
     "stranded": "a validator waits for a later view",
 }
-"""Timers that make a replica suspect the primary, and the reason that it gives."""
-_STRANDED = 8
-"""A peer that waits for a later view is followed after this many T, and each time after twice as many. So a validator
-that only pretends to wait cannot make the others change views often."""
-_BINDS = 3
-"""A replica stands by its suspicion for this many `resend_view_change_ms`, because a peer may have left on its word."""
+"""The timers that make a replica suspect the primary, each with the reason that the replica reports."""
+_STRANDED_TIMEOUTS = 8
+"""How many times T a peer may wait for a later view before we suspect the primary, in order to follow the peer.
+
+The wait doubles each time we follow that peer, so a validator that only pretends cannot force frequent view changes.
+"""
+_SUSPICION_INTERVALS = 3
+"""A suspicion stays binding for this many `resend_view_change_ms`, because a peer may have relied on it and left."""
 
 
 def heartbeat_interval(core: ReplicaState) -> int:
@@ -46,13 +51,13 @@ def heartbeat_interval(core: ReplicaState) -> int:
 
 
 def _status_interval(core: ReplicaState) -> int:
-    """A new consortium begins once its validators have heard each other, so they speak more often until then."""
+    """Return the ms between STATUS messages. It is shorter on a first start, which waits for the peers' STATUS."""
     interval = core.params.status_interval_ms
     return interval // 5 if core.voting_status is VotingStatus.UNKNOWN else interval
 
 
 def duties(core: ReplicaState) -> bool:
-    """Whether something must lead to a commit: ready transactions, results to certify, or a block under way."""
+    """Whether work is pending that needs a commit: ready transactions, results to certify, or a block in flight."""
     view, chain = core.view, core.chain
     return bool(
         core.pool.ready
@@ -80,7 +85,10 @@ def _progress_deadline(core: ReplicaState) -> int | None:
 
 
 def _inclusion_deadline(core: ReplicaState) -> int | None:
-    """A full block may leave a transaction out, one with room for it may not, be it empty."""
+    """Return the inclusion deadline of the oldest ready transaction; None unless the primary has passed it over.
+
+    It was passed over if a later arrival was executed, or if a committed block, even an empty one, had space for it.
+    """
     oldest = core.pool.oldest_ready()
     if oldest is None:
         return None
@@ -95,15 +103,17 @@ def _heartbeat_deadline(core: ReplicaState) -> int | None:
     if not core.peers:
         return None
     interval = heartbeat_interval(core)
-    return core.timers.heartbeat_ms + (interval if core.is_primary else max(_MISSED * interval, core.timeout_ms))
+    return core.timers.heartbeat_ms + (
+        interval if core.is_primary else max(_MISSED_HEARTBEATS * interval, core.timeout_ms)
+    )
 
 
 def _followed_at(core: ReplicaState, peer: PeerState) -> int | None:
-    """When we follow a peer into the view that it waits for; None if it does not wait, or is silent."""
-    silent = core.now - peer.heard_ms > _MISSED * core.params.status_interval_ms
+    """Return when to follow a peer into the later view that it waits for; None if it is not waiting or is silent."""
+    silent = core.now - peer.heard_ms > _MISSED_HEARTBEATS * core.params.status_interval_ms
     if peer.ahead_since is None or peer.status is None or peer.status.view <= core.view.view or silent:
         return None
-    return peer.ahead_since + (_STRANDED * core.params.timeout_ms << min(peer.followed, 16))
+    return peer.ahead_since + (_STRANDED_TIMEOUTS * core.params.timeout_ms << min(peer.followed, 16))
 
 
 def _stranded_deadline(core: ReplicaState) -> int | None:
@@ -112,7 +122,7 @@ def _stranded_deadline(core: ReplicaState) -> int | None:
 
 
 def update(core: ReplicaState) -> None:
-    """Derive all deadlines anew. Tell the peers if we have begun or ceased to suspect the primary."""
+    """Recompute the deadlines. Broadcast a STATUS if we have started or stopped suspecting the primary."""
     timers, params = core.timers, core.params
     votes, waits = core.may_sign and core.view.active, core.may_sign and not core.view.active
     asked_since = timers.new_view_since
@@ -127,26 +137,26 @@ def update(core: ReplicaState) -> None:
     ):
         if name in timers.overdue:
             if deadline is not None and deadline <= core.now:
-                continue  # nothing has ended the wait since it ran out
+                continue  # the timer is still overdue
             del timers.overdue[name]
         core.set_timer(name, deadline)
     for why in timers.overdue.values():
-        timers.suspicion = core.now + _BINDS * params.resend_view_change_ms, why
+        timers.suspicion = core.now + _SUSPICION_INTERVALS * params.resend_view_change_ms, why
     if timers.told != bool(timers.overdue):
         timers.told = not timers.told
-        _speak(core)
+        _broadcast_status(core)
 
 
 def on_timer(core: ReplicaState, name: str) -> None:
-    """Act on a timer that ran out. One that was moved or cancelled meanwhile does nothing."""
+    """Handle an expired timer. Ignore it if it was moved or cancelled meanwhile."""
     deadline = core.timers.armed.get(name)
     if deadline is None or deadline > core.now:
         return
     del core.timers.armed[name]
     match name:
         case "heartbeat" if core.is_primary:
-            _speak(core)
-            _calm(core)
+            _broadcast_status(core)
+            _count_idle_heartbeat(core)
         case "progress" | "inclusion" | "heartbeat" | "view" | "stranded":
             core.timers.overdue[name] = _SUSPICIONS[name]
         case "resend":
@@ -155,36 +165,36 @@ def on_timer(core: ReplicaState, name: str) -> None:
                 core.send(ALL, core.view.own_change)
         case "status":
             core.timers.status_ms = core.now
-            _speak(core)
+            _broadcast_status(core)
             gossip.repeat(core)
         case _:
-            pass  # the step that this timer caused is all that was wanted
+            pass  # the other timers only trigger a step
 
 
-def _speak(core: ReplicaState) -> None:
+def _broadcast_status(core: ReplicaState) -> None:
     core.send(ALL, sync.own_status(core))
     if core.is_primary:
         core.timers.heartbeat_ms = core.now
 
 
 def on_heartbeat(core: ReplicaState) -> None:
-    """The primary of the active view has spoken."""
+    """Record a heartbeat from the primary of the active view."""
     core.timers.heartbeat_ms = core.now
-    _calm(core)
+    _count_idle_heartbeat(core)
 
 
-def _calm(core: ReplicaState) -> None:
-    """End the back-off after some heartbeats of an idle view. While something is due only a commit ends it."""
+def _count_idle_heartbeat(core: ReplicaState) -> None:
+    """Reset the backoff of T after enough idle heartbeats. While work is pending, only a commit resets it."""
     if duties(core):
         core.view.heartbeats = 0
         return
     core.view.heartbeats += 1
-    if core.view.heartbeats >= _MISSED:
+    if core.view.heartbeats >= _MISSED_HEARTBEATS:
         core.view.failures = 0
 
 
 def clock_leapt(core: ReplicaState, by_ms: int) -> None:
-    """We were paused, or the clock was set forward: all timeouts start again."""
+    """Restart the timeouts after the process was paused or the clock jumped forward."""
     timers = core.timers
     timers.rearmed_ms = core.now
     timers.heartbeat_ms += by_ms

@@ -1,10 +1,10 @@
-"""Catching up by snapshot (ledger.md 11).
+"""Catch up by fetching a snapshot (ledger.md 11).
 
-A peer that no longer has the blocks we ask for offers its stable checkpoint: the signatures of a quorum under the
-state's root, and the hashes of all buckets below it. We then fetch the buckets, a few at a time. Each bucket is checked
-by its own hash. A peer goes on being asked while it sends the bucket that we asked for; after a lie, or an answer
-without that bucket, the next peer is asked. If a newer checkpoint replaces this one meanwhile, we keep the buckets that
-did not change.
+A peer that no longer has the blocks we request offers its stable checkpoint instead. The offer holds a quorum's
+signatures on the state root, and the hashes of all buckets. We fetch the buckets in chunks, and check each bucket
+against its hash. We stay with one peer as long as it delivers the requested bucket. After a forged bucket, or a
+response without the requested one, we move to the next peer. If a newer checkpoint replaces the offered one meanwhile,
+we keep the buckets that did not change.
 """
 
 from edgora.ledger import chain, checkpoints, epochs
@@ -22,7 +22,7 @@ _EMPTY_BUCKET = bucket_hash(())
 
 
 def offer_of(core: ReplicaState, epoch: int) -> pbft.SnapshotOffer | None:
-    """Our stable checkpoint, for a peer in this epoch; None if we cannot prove it."""
+    """Build the offer of our stable checkpoint for a peer in `epoch`. Return None if we lack its state or proof."""
     stable = core.checkpoints.stable
     if stable is None:
         return None
@@ -42,11 +42,11 @@ def on_snapshot_offer(core: ReplicaState, peer: int, offer: pbft.SnapshotOffer) 
     if sync.blocks is None or sync.blocks.peer != peer or body.height <= core.chain.head.height:
         return
     if not core.check.knows(body.epoch):
-        return  # we still have to learn who its validators are
+        return  # we do not know the validators of that epoch yet
     present = sync.snapshot
     if present is not None and present.offer.checkpoint.body.height >= body.height:
         return
-    failure = _unsound(core, offer)
+    failure = _offer_error(core, offer)
     if failure is not None:
         core.fault(peer, failure)
         return
@@ -62,7 +62,7 @@ def on_snapshot_offer(core: ReplicaState, peer: int, offer: pbft.SnapshotOffer) 
     _next_chunk_or_install(core, peer, fetch)
 
 
-def _unsound(core: ReplicaState, offer: pbft.SnapshotOffer) -> str | None:
+def _offer_error(core: ReplicaState, offer: pbft.SnapshotOffer) -> str | None:
     body = offer.checkpoint.body
     if not core.check.good_checkpoint(offer.checkpoint):
         return "a snapshot without a quorum of checkpoints"
@@ -86,7 +86,7 @@ def next_bucket(fetch: SnapshotFetch) -> int:
 
 
 def on_get_chunk(core: ReplicaState, peer: int, message: pbft.GetChunk) -> None:
-    """Answer with buckets of that state, or offer the newer one that has replaced it."""
+    """Answer with buckets of the requested snapshot, or offer the newer snapshot that has replaced it."""
     kept = core.checkpoints.states.get(message.height)
     stable = core.checkpoints.stable_height
     if kept is None or message.height > stable or message.first >= pbft.BUCKETS:
@@ -107,7 +107,7 @@ def on_get_chunk(core: ReplicaState, peer: int, message: pbft.GetChunk) -> None:
 
 
 def on_put_chunk(core: ReplicaState, peer: int, message: pbft.PutChunk) -> None:
-    """Take the buckets that we asked this peer for."""
+    """Check and store the buckets that we requested from this peer."""
     sync = core.sync
     fetch = sync.snapshot
     if fetch is None or sync.blocks is None or sync.blocks.peer != peer:
@@ -135,7 +135,7 @@ def _next_chunk_or_install(core: ReplicaState, peer: int, fetch: SnapshotFetch) 
 
 
 def _install(core: ReplicaState, fetch: SnapshotFetch) -> None:
-    """Take over the checkpoint's state. In the same epoch our view, our tip and what we accepted stay as they are."""
+    """Install the fetched state. If the epoch stays the same, keep our view, our tip and our accepted blocks."""
     offer = fetch.offer
     header, body = offer.header, offer.checkpoint.body
     state = {key: value for number in range(pbft.BUCKETS) for key, value in fetch.buckets[number]}

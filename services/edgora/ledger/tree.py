@@ -1,10 +1,10 @@
-"""The state as a hash tree, whose root each header names (ledger.md 3).
+"""The state as a Merkle tree, whose root is in each header (ledger.md 3).
 
-4096 buckets hold the keys, and a binary tree stands above them. After a block only the buckets that it wrote, and the
-nodes above these, are hashed again.
+The keys are spread over 4096 buckets, which are the leaves of a binary tree. After a block, only the changed buckets
+and their ancestors are hashed again.
 
-A bucket is copied before it is first written in a block. So `freeze` only copies references, and a checkpoint keeps the
-state of its height while execution goes on.
+Buckets are copy-on-write: each is copied before its first write in a block. So `freeze` copies only references, and a
+checkpoint keeps its state while execution continues.
 """
 
 from collections.abc import Mapping, Sequence
@@ -17,15 +17,15 @@ from edgora.wire.units import Digest
 __all__ = ["FrozenState", "StateTree", "bucket_hash", "bucket_of", "fold"]
 
 
-def _above(row: Sequence[bytes]) -> list[bytes]:
+def _parent_row(row: Sequence[bytes]) -> list[bytes]:
     return [keccak(b"\x01" + row[i] + row[i + 1]) for i in range(0, len(row), 2)]
 
 
 def fold(bucket_hashes: Sequence[bytes]) -> Digest:
-    """Root over all bucket hashes."""
+    """Return the Merkle root of the bucket hashes."""
     row = list(bucket_hashes)
     while len(row) > 1:
-        row = _above(row)
+        row = _parent_row(row)
     return Digest(row[0])
 
 
@@ -39,19 +39,19 @@ def _empty_levels() -> list[list[bytes]]:
 
 
 class FrozenState:
-    """The state as it was at one moment; later writes to the tree do not show."""
+    """An immutable copy of the state. Later writes to the tree do not change it."""
 
     __slots__ = ("_buckets", "_rows", "hashes", "root")
 
     def __init__(self, buckets: tuple[Mapping[bytes, bytes], ...], hashes: tuple[bytes, ...], root: Digest) -> None:
         self._buckets = buckets
         self._rows: list[Sequence[bytes]] = []
-        """The tree above the buckets, once a proof needs it."""
+        """The levels of the tree, from the bucket hashes up. They are computed when the first proof needs them."""
         self.hashes = hashes
         self.root = root
 
     def pairs(self, bucket: int) -> tuple[tuple[bytes, bytes], ...]:
-        """One bucket by ascending key."""
+        """Return the (key, value) pairs of one bucket, sorted by key."""
         return tuple(sorted(self._buckets[bucket].items()))
 
     def path(self, bucket: int) -> tuple[bytes, ...]:
@@ -60,7 +60,7 @@ class FrozenState:
             row: Sequence[bytes] = self.hashes
             while len(row) > 1:
                 self._rows.append(row)
-                row = _above(row)
+                row = _parent_row(row)
         return tuple(row[(bucket >> depth) ^ 1] for depth, row in enumerate(self._rows))
 
     def merged(self) -> dict[bytes, bytes]:
@@ -69,7 +69,7 @@ class FrozenState:
 
 
 class StateTree:
-    """Keys to values under one root."""
+    """A key-value store with a Merkle root."""
 
     def __init__(self, state: Mapping[bytes, bytes] | None = None) -> None:
         self._buckets: list[dict[bytes, bytes]] = [{} for _ in range(pbft.BUCKETS)]
@@ -115,6 +115,6 @@ class StateTree:
         return self._root
 
     def freeze(self) -> FrozenState:
-        """The present state, which later writes do not change."""
+        """Return an immutable copy of the current state."""
         root = self.root  # from here on each bucket is copied before it is written
         return FrozenState(tuple(self._buckets), tuple(self._levels[0]), root)

@@ -1,8 +1,8 @@
-"""Which version of the rules holds at a height, and how validators switch to another one (ledger.md 13).
+"""The version of the rules at each height, and how the validators upgrade it (ledger.md 13).
 
-A validator approves a version by a transaction, from some height on. Once a quorum's approvals count, the version holds
-LEAD blocks later. The result is the same whatever versions a replica knows, so no approval can part old releases from
-new ones.
+A validator approves a version with a transaction that names the height from which the approval counts. Once the
+approvals of a quorum count, the version takes effect LEAD blocks later. The outcome does not depend on which versions a
+replica knows, so an approval cannot make old and new releases diverge.
 """
 
 from collections import Counter
@@ -16,28 +16,31 @@ from edgora.wire.ledger import LedgerCode, Upgrade, quorum
 __all__ = ["LEAD", "Upgrades"]
 
 LEAD = 16
-"""No primary may have more blocks under way, so everybody knows a block's version before it is proposed."""
+"""The number of blocks between the decision on an upgrade and its effect.
+
+No primary may have more blocks in flight, so a block's version is known before the block is proposed.
+"""
 _DECIDED = LEDGER_KEYS + b"upgrades"
 _APPROVAL = LEDGER_KEYS + b"approval/"
 
 
 class Upgrades:
-    """The upgrades that a quorum has approved, and the approvals of others."""
+    """The decided upgrades, and the pending approvals."""
 
     def __init__(self, version: int, validators: Sequence[bytes]) -> None:
-        """version: with which the consortium began."""
+        """`version` is the version of the rules with which the consortium began."""
         self._first, self._validators = version, frozenset(validators)
         self.decided: tuple[Upgrade, ...] = ()
-        """By height."""
+        """The decided upgrades, in order of height."""
         self.approvals: dict[bytes, Upgrade] = {}
-        """By validator; of versions that no quorum has approved yet."""
+        """The pending approval of each validator, by address."""
 
     def elect(self, validators: Sequence[bytes]) -> None:
-        """From now on these decide. Approvals of others no longer count."""
+        """Replace the validator set. Approvals by former validators no longer count."""
         self._validators = frozenset(validators)
 
     def version(self, height: int) -> int:
-        """Of the rules that hold for this block."""
+        """Return the version of the rules for the block at this height."""
         for upgrade in reversed(self.decided):
             if upgrade.height <= height:
                 return upgrade.version
@@ -45,11 +48,11 @@ class Upgrades:
 
     @property
     def newest(self) -> int:
-        """The newest version that holds or will hold."""
+        """The newest decided version, even if it has not taken effect yet."""
         return self.decided[-1].version if self.decided else self._first
 
     def approve(self, sender: bytes, payload: bytes, writes: dict[bytes, bytes | None]) -> Outcome:
-        """Execute an approval. Adds what it changes in the state to `writes`."""
+        """Execute the approval of an upgrade, and add its state changes to `writes`."""
         try:
             upgrade = decode(payload, Upgrade)
         except WireError:

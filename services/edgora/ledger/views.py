@@ -1,21 +1,21 @@
-"""How a replica leaves a view and enters the next (ledger.md 10; PBFT 4.4).
+"""View changes: leave a view and enter the next (ledger.md 10; PBFT 4.4).
 
-Blocks are linked by hashes and several are under way at a time. So one certificate, on the highest block of the highest
-view, speaks for all ancestors of that block. A VIEW_CHANGE carries the sender's highest commit certificate and its tip.
+Blocks are linked by hashes and several are in flight at a time. So one certificate, on the highest block of the highest
+view, covers all ancestors of that block. A VIEW_CHANGE carries the sender's highest commit certificate and its tip,
+which is its highest prepare certificate above that.
 
-The base of a view is the block of highest (view, height) that the view changes of a quorum name. If it is committed,
-the view goes on above it. Otherwise it is the first block that anyone may vote for in this view. Its ancestors are not
-voted for again: they commit with it. (Voting for them one by one could let a low block of the new view replace a
-committed one.)
+The base of a view is the block with the highest (view, height) in a quorum of VIEW_CHANGEs. If the base is committed,
+the view continues above it. Otherwise the base must be the first block voted for in the view. Its ancestors get no new
+votes and commit with it. (Voting for them one by one could let a low block of the new view replace a committed one.)
 
-When a replica leaves:
+A replica leaves its view:
 
-- at once, if the primary provably lied, or if f + 1 others have left;
+- at once, if the primary is provably faulty, or if f + 1 other replicas have left;
 - after a timeout, only if f others suspect the primary too. VIEW_CHANGE is a promise not to vote in the old view any
   more, so a replica that left alone after a short disconnection could not vote with the others. Zyzzyva (Kotla et al.,
-  SOSP 2007) and Raft's pre-vote (Ongaro's thesis, 9.6) wait in the same way. A replica stands by its suspicion for a
-  while (`TimerState.suspicion`), so that it follows a peer that has left because of it. If a replica has left alone all
-  the same, the others follow it after a longer while (the timer "stranded").
+  SOSP 2007) and Raft's pre-vote (Ongaro's thesis, 9.6) wait in the same way. A suspicion stays binding for a short
+  time (`TimerState.suspicion`), so the replica follows a peer that relied on it and left. If a replica still ends up
+  alone in a later view, the others follow it when their "stranded" timer expires.
 """
 
 from collections.abc import Sequence
@@ -61,7 +61,10 @@ def leave(core: ReplicaState, new_view: int, why: str) -> None:
 
 
 def _tip_headers(core: ReplicaState) -> tuple[Header, ...] | None:
-    """Headers above our highest commit up to the tip; () if the tip is not above it; None if they are no chain."""
+    """Return the headers above our highest commit, up to the tip.
+
+    Return () if the tip is not above that commit, and None if the headers do not link the two.
+    """
     tip, best = core.chain.tip, core.chain.best
     floor = core.origin.hash if best is None else best.vote.block_hash
     if tip is None or tip.vote.phase != Phase.PREPARE or tip.vote.height <= core.chain.best_height:
@@ -78,14 +81,14 @@ def _tip_headers(core: ReplicaState) -> tuple[Header, ...] | None:
 
 
 def _named(certificate: Certificate | None, origin: Base | None) -> tuple[int, int, bytes]:
-    """How a VIEW_CHANGE names the block of a certificate; without one it names the origin, or zeros."""
+    """Return a certificate's (view, height, hash) for a VIEW_CHANGE. Without one, use `origin`, or else zeros."""
     if certificate is not None:
         return *certificate.vote.rank, certificate.vote.block_hash
     return (0, 0, bytes(32)) if origin is None else (0, origin.height, origin.hash)
 
 
 def _forget_view(core: ReplicaState) -> None:
-    """Drop what belonged to the view that we leave."""
+    """Drop the state of the view that we are leaving."""
     view = core.view
     view.base = view.pending_base = view.new_view = view.selection = view.batch_since = None
     view.accepted.clear()
@@ -107,14 +110,14 @@ def _forget_view(core: ReplicaState) -> None:
 
 
 def on_view_change(core: ReplicaState, peer: int, change: pbft.ViewChange) -> None:
-    """Keep a peer's VIEW_CHANGE if it is good and its highest so far."""
+    """Store a peer's VIEW_CHANGE if it is valid and asks for a higher view than the peer's previous one."""
     view = core.view
     if change.signer != peer:
         core.fault(peer, "VIEW_CHANGE under another's name")
         return
     wanted = change.body.new_view
     if wanted < view.view or (wanted == view.view and view.active):
-        _help(core, peer)
+        _resend_new_view(core, peer)
         return
     kept = view.changes.get(peer)
     if kept is not None and kept.body.new_view >= wanted:
@@ -126,7 +129,7 @@ def on_view_change(core: ReplicaState, peer: int, change: pbft.ViewChange) -> No
     _compare_with_votes(core, change)
 
 
-def _help(core: ReplicaState, peer: int) -> None:
+def _resend_new_view(core: ReplicaState, peer: int) -> None:
     """Send our NEW_VIEW to a peer that asks for this view or an older one."""
     state, view = core.peers[peer], core.view
     if view.active and view.new_view is not None and core.now - state.new_view_ms >= core.params.status_interval_ms:
@@ -135,7 +138,7 @@ def _help(core: ReplicaState, peer: int) -> None:
 
 
 def _compare_with_votes(core: ReplicaState, change: pbft.ViewChange) -> None:
-    """Look for a COMMIT of the sender that its VIEW_CHANGE does not account for."""
+    """Record evidence if the sender sent a COMMIT above every block that its VIEW_CHANGE names."""
     body = change.body
     named = max((body.commit_view, body.commit_height), (body.tip_view, body.tip_height))
     view = body.new_view - 1
@@ -148,7 +151,10 @@ def _compare_with_votes(core: ReplicaState, change: pbft.ViewChange) -> None:
 
 
 def valid_change(core: ReplicaState, change: pbft.ViewChange, new_view: int) -> bool:
-    """Whether a VIEW_CHANGE for this view is right in everything. A good commit certificate in a wrong one is kept."""
+    """Whether `change` is a valid VIEW_CHANGE for `new_view`.
+
+    A valid commit certificate in it is recorded, even if a later check fails.
+    """
     body, config = change.body, core.config
     if change.epoch != config.epoch or body.epoch != config.epoch or body.new_view != new_view:
         return False
@@ -180,7 +186,7 @@ def _valid_tip(core: ReplicaState, change: pbft.ViewChange, tip: Certificate) ->
 
 
 def _suspects(core: ReplicaState) -> str:
-    """Why we suspect the primary; also why we did until lately, if a peer has left since. Empty if neither."""
+    """Return why we suspect the primary, or "" if we do not. A recent suspicion still counts if a peer has left."""
     timers, view = core.timers, core.view
     if timers.overdue:
         return next(iter(timers.overdue.values()))
@@ -190,7 +196,7 @@ def _suspects(core: ReplicaState) -> str:
 
 
 def _suspecting(core: ReplicaState) -> int:
-    """How many others suspect this view's primary or have left it."""
+    """Return how many other replicas suspect this view's primary or have left the view."""
     view = core.view
     left = {signer for signer, change in view.changes.items() if change.body.new_view > view.view}
     said = {
@@ -202,7 +208,7 @@ def _suspecting(core: ReplicaState) -> int:
 
 
 def advance_views(core: ReplicaState) -> bool:
-    """Leave our view, or as its primary start the one that we wait for. True if we did."""
+    """Leave the view if that is due, or send NEW_VIEW if we are the new primary. Return True if we did either."""
     view, config = core.view, core.config
     if not core.may_sign:
         return False
@@ -239,7 +245,7 @@ def advance_views(core: ReplicaState) -> bool:
 
 
 def on_new_view(core: ReplicaState, peer: int, message: pbft.NewView) -> None:
-    """Enter a view that a quorum asked for. The message proves itself, so anybody may deliver it."""
+    """Verify a NEW_VIEW and enter its view. The message carries all signatures, so any peer may relay it."""
     view, config = core.view, core.config
     if message.view < view.view or (message.view == view.view and view.active):
         return
@@ -259,7 +265,7 @@ def on_new_view(core: ReplicaState, peer: int, message: pbft.NewView) -> None:
 
 
 def base_of(changes: Sequence[pbft.ViewChange]) -> Base:
-    """The highest block that these name, by (view, height). If it is named as commit and as tip, it is a commit."""
+    """Return the highest block in these VIEW_CHANGEs, by (view, height). On a tie, a commit beats a tip."""
     candidates = [Base(c.body.commit_view, c.body.commit_height, c.body.commit_hash, is_tip=False) for c in changes]
     candidates += [
         Base(c.body.tip_view, c.body.tip_height, c.body.tip_hash, is_tip=True) for c in changes if c.tip is not None
@@ -281,7 +287,7 @@ def enter(core: ReplicaState, message: pbft.NewView) -> None:
     for change in message.view_changes:
         core.chain.keep_headers(change.headers)
     if base.is_tip and base.height <= core.chain.head.height:
-        # The others may not know yet that it is committed.
+        # The others may not know yet that the base is committed.
         if core.chain.best is not None:
             core.send(ALL, pbft.PutCertificate(core.config.epoch, core.chain.best))
     elif base.is_tip:

@@ -1,4 +1,4 @@
-"""Reads off a replica's state what it waits for, and how it stands."""
+"""Derive a replica's status, and the reason why it waits, from its state."""
 
 from edgora.ledger import sync, timers
 from edgora.ledger.normal import too_far_ahead
@@ -21,7 +21,7 @@ def _others_than(core: ReplicaState, seen: tuple[int, ...]) -> tuple[int, ...]:
 
 
 def reason(core: ReplicaState) -> WaitReason:
-    """What this replica waits for before the next commit."""
+    """Return what this replica is waiting for before its next commit."""
     head = core.chain.head.height
     if not core.booted:
         return WaitReason("booting")

@@ -1,6 +1,6 @@
-"""The log as octets (ledger.md 12). No file is touched here.
+"""The byte format of the write-ahead log (ledger.md 12). This module does no I/O.
 
-A log is a row of segments, each named by the index of its first record. A segment is
+A log is a sequence of segments, each named by the index of its first record. A segment is
 
     magic (8) | first index (u64) | record | record | ... | zeros up to its preallocated size
 
@@ -8,7 +8,7 @@ and a record, all integers big endian,
 
     payload length (u32) | crc32c of all that follows (u32) | type (u8) | epoch (u64) | index (u64) | payload
 
-The index grows by one from record to record, so a missing record shows.
+The index grows by one from record to record, so a missing record is detected.
 
 After a crash the last records may be torn. They are cut off, which is safe, because nothing that depends on them was
 sent. A valid record after the damage, a gap, or damage in an older segment means that a vote may be lost. Then the log
@@ -33,7 +33,7 @@ _MAX_PAYLOAD = 8 * 2**20  # above any record: a block is 512 KiB, a NEW_VIEW at 
 
 
 class Write(NamedTuple):
-    """Octets for an offset of the segment whose first index is `segment`. Offset 0 creates it."""
+    """Bytes to write at `offset` of the segment whose first index is `segment`. Offset 0 creates the segment."""
 
     segment: int
     offset: int
@@ -41,15 +41,18 @@ class Write(NamedTuple):
 
 
 class Scan(NamedTuple):
-    """What a log holds."""
+    """The contents of a log, as read by `scan`."""
 
     records: tuple[pbft.WalRecord, ...]
     indices: tuple[int, ...]
     cursor: "LogCursor"
     """Where the next record goes."""
     torn: int
-    """Octets that were cut off. If there are any, the last segment must be truncated or zeroed from the cursor on, and
-    synced, before anything is appended."""
+    """The length of the torn tail, in bytes.
+
+    If it is not 0, the caller must truncate or zero the last segment from the cursor on, and fsync it, before
+    appending.
+    """
 
 
 class LogCursor:
@@ -62,12 +65,12 @@ class LogCursor:
     ) -> None:
         self.next_index = next_index
         self.segment = segment
-        """First index of the open segment; None if the next record opens one."""
+        """The first index of the open segment; None if the next record starts a new segment."""
         self.offset = offset
         self.segment_octets = segment_octets
 
     def place(self, records: Sequence[pbft.WalRecord]) -> list[Write]:
-        """The writes that append these records: one for each segment."""
+        """Return the writes that append these records, one per segment, and advance the cursor."""
         writes: list[Write] = []
         start, parts, size = self.offset, list[bytes](), 0
         for record in records:
@@ -87,7 +90,7 @@ class LogCursor:
 
 
 def frame(index: int, record: pbft.WalRecord) -> bytes:
-    """One record as it stands in a segment."""
+    """Encode one record with its length, checksum and index."""
     payload = pbft.encode_record(record)
     kind = record.__struct_config__.tag
     assert isinstance(kind, int)
@@ -96,7 +99,7 @@ def frame(index: int, record: pbft.WalRecord) -> bytes:
 
 
 def _record_at(data: bytes, offset: int) -> tuple[int, int, pbft.WalRecord] | None:
-    """Index, end and content of the record at this place; None if there is no valid one."""
+    """Return (index, end offset, record) for the record at `offset`; None if no valid record starts there."""
     if offset + _FRAME_OCTETS > len(data):
         return None
     length = int.from_bytes(data[offset : offset + 4], "big")
@@ -117,8 +120,8 @@ def _record_at(data: bytes, offset: int) -> tuple[int, int, pbft.WalRecord] | No
 
 
 def _valid_after(data: bytes, offset: int, expected: int) -> int | None:
-    """Index of a valid record somewhere behind this offset; None if there is none."""
-    # The upper octets of a later index are those of the expected one, or one more.
+    """Search past `offset` for a valid record with an index above `expected`. Return its index, or None."""
+    # The upper five bytes of a later index equal those of the expected index, or are greater by one.
     high = [(expected >> 24) + carry for carry in (0, 1)]
     upper = b"|".join(re.escape(value.to_bytes(5, "big")) for value in high)
     candidates = re.compile(b"(?s)(?=[\\x01-\\x7f].{8}(?:" + upper + b"))")
@@ -143,7 +146,7 @@ def scan(segments: Sequence[tuple[int, bytes]], segment_octets: int = SEGMENT_OC
             cursor.next_index = first
         if data[:HEADER_OCTETS] != _MAGIC + first.to_bytes(8, "big"):
             if last and _valid_after(data, 0, max(first - 1, 0)) is None and not _record_at(data, HEADER_OCTETS):
-                # It was created and never synced, so nothing relies on it.
+                # The segment was created but never synced, so nothing relies on it.
                 return Scan(tuple(records), tuple(indices), _in_new_segment(cursor), len(data.rstrip(b"\0")))
             raise Broken(f"log segment {first} has a wrong header; a log is not repaired, restore it or re-join")
         offset, content_end = HEADER_OCTETS, len(data.rstrip(b"\0"))
@@ -169,5 +172,5 @@ def scan(segments: Sequence[tuple[int, bytes]], segment_octets: int = SEGMENT_OC
 
 
 def _in_new_segment(cursor: LogCursor) -> LogCursor:
-    """The same place, but in a segment still to be created."""
+    """Return a cursor with the same next index that starts a new segment."""
     return LogCursor(cursor.next_index, None, 0, cursor.segment_octets)

@@ -1,1 +1,1 @@
-"""Events turned into metrics, traces and logs. Imported by composition roots only."""
+"""Metrics, traces and logs. Only composition roots import this package."""

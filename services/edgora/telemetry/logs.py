@@ -1,7 +1,7 @@
-"""Structured logs: one JSON object a line on stderr, no payloads.
+"""Structured logs: one JSON object per line on stderr.
 
-A record's `extra` fields become members. What never goes into a log: plaintexts, content keys, sealed octets,
-signatures, request bodies. Values are cut at 200 characters, so a slip stays small.
+A record's `extra` fields become JSON fields. Never log plaintexts, content keys, ciphertexts, signatures or request
+bodies. Values are truncated to 200 characters, which limits an accidental leak.
 """
 
 import json
@@ -14,22 +14,22 @@ from edgora.wire.errors import Refused
 __all__ = ["JsonFormatter", "configure"]
 
 _STANDARD = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
-_LONGEST = 200
+_MAX_VALUE_CHARS = 200
 
 
 def _short(value: object) -> object:
     if isinstance(value, (bytes, bytearray)):
         value = "0x" + bytes(value).hex()
-    if isinstance(value, str) and len(value) > _LONGEST:
-        return value[:_LONGEST] + "..."
+    if isinstance(value, str) and len(value) > _MAX_VALUE_CHARS:
+        return value[:_MAX_VALUE_CHARS] + "..."
     return value if isinstance(value, (str, int, float, bool, type(None))) else _short(str(value))
 
 
 class JsonFormatter(logging.Formatter):
-    """Members: time (UTC, ms), level, logger, event (the message), then the record's extra fields, then error."""
+    """Formats a record as JSON: time (UTC, ms), level, logger, event (the message), extra fields, error and trace."""
 
     def format(self, record: logging.LogRecord) -> str:
-        """One line of JSON."""
+        """Return the record as one line of JSON."""
         stamp = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(record.created))
         line: dict[str, object] = {
             "time": f"{stamp}.{int(record.msecs):03d}Z",
@@ -45,7 +45,7 @@ class JsonFormatter(logging.Formatter):
 
 
 def configure(level: str = "INFO") -> None:
-    """Send every logger of this process to stderr as JSON; for composition roots. Raises Refused for an unknown level."""
+    """Send all logs of this process to stderr as JSON. Call it at startup. Raises Refused for an unknown level."""
     root = logging.getLogger()
     try:
         root.setLevel(level.upper())
@@ -55,4 +55,4 @@ def configure(level: str = "INFO") -> None:
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(JsonFormatter())
     root.handlers[:] = [handler]
-    logging.getLogger("httpx2").setLevel(logging.WARNING)  # else a line for each request to the chain
+    logging.getLogger("httpx2").setLevel(logging.WARNING)  # at INFO it logs every request to the chain

@@ -1,7 +1,7 @@
 """Ledger events and node status as Prometheus metrics.
 
-Each node has a registry of its own, so several nodes can run in one process. Labels are names of event types, kinds,
-codes and states, so users cannot make their number grow.
+Each node has its own registry, so several nodes can run in one process. Label values are names of event types, kinds,
+codes and states, so users cannot increase the label cardinality.
 """
 
 from collections import Counter as TallyOf
@@ -23,7 +23,7 @@ __all__ = ["NodeMetrics"]
 
 _SECONDS = (0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 1800)
 _WORK_SECONDS = tuple(round(0.001 * 1.25**i, 6) for i in range(45))
-"""1 ms to 18 s, each a quarter above the one before: percentiles are exact to about a tenth."""
+"""Histogram buckets from 1 ms to 18 s, each 25% above the previous one. Percentiles are accurate to about 10%."""
 _WAITING = sorted({wait.status for wait in CONSENSUS.values()})
 _STAGES = {
     events.TaskAssigned: "assigned",
@@ -32,12 +32,12 @@ _STAGES = {
     events.TaskSettled: "settled",
     events.TaskRefunded: "refunded",
 }
-_FOLLOWED = 20_000
-"""Tasks whose stages are timed at once; older ones are forgotten."""
+_MAX_TRACKED = 20_000
+"""The maximum number of tasks whose stages are timed at once. Beyond it, the oldest task is dropped."""
 
 
 class NodeMetrics:
-    """Everything that /metrics of one node shows."""
+    """All metrics that one node serves at /metrics."""
 
     def __init__(self) -> None:
         self.registry = CollectorRegistry()
@@ -99,18 +99,21 @@ class NodeMetrics:
             registry=registry,
         )
         self._counted = TallyOf[tuple[Counter, tuple[str, ...]]]()
-        """Counted since the last exposition. Adding to the counters for each block would take longer."""
+        """The counter increments since the last scrape. Updating the counters for each block would be slower."""
         self._since_opening = {kind: self._stages.labels(stage) for kind, stage in _STAGES.items()}
         self._opened_ms: OrderedDict[bytes, int] = OrderedDict()
         self._policies: set[str] = set()
         self._height = 0
 
     def work(self, stage: str, elapsed_ms: int) -> None:
-        """One stage of an executed task: transfer (module and input fetched), run, hold (result kept by f+1)."""
+        """Record how long a stage of executing a task took.
+
+        `stage` is "transfer" (fetch module and input), "run", or "hold" (get the result stored by f + 1 servers).
+        """
         self._work.labels(stage).observe(elapsed_ms / 1000)
 
     def block(self, stored: StoredBlock, events: Sequence[tuple[int, msgspec.Struct]]) -> None:
-        """Count a block that was applied. events: (header time in ms, event)."""
+        """Count an applied block with its receipts and events. `events` holds (header time in ms, event) pairs."""
         self._count(self._blocks)
         self._height = stored.block.header.height
         for signed, receipt in zip(stored.block.txs, stored.receipts, strict=True):
@@ -128,7 +131,7 @@ class NodeMetrics:
         match event:
             case events.TaskOpened():
                 self._opened_ms[event.offer_id] = time_ms
-                if len(self._opened_ms) > _FOLLOWED:
+                if len(self._opened_ms) > _MAX_TRACKED:
                     self._opened_ms.popitem(last=False)
             case events.ResultFiled():
                 self._count(self._results, ResultCode(event.code).name)
@@ -149,13 +152,13 @@ class NodeMetrics:
                 pass
 
     def _policy(self, name: str) -> str:
-        """Policy names are validators' words: keep the first few as labels."""
+        """Return the label for a policy. Validators choose the names, so only the first 16 get their own label."""
         if len(self._policies) < 16:
             self._policies.add(name)
         return name if name in self._policies else "OTHER"
 
     def _time(self, time_ms: int, event: msgspec.Struct) -> None:
-        """If the event is a stage of a task, note how long after its opening it came."""
+        """If the event marks a stage of a task, record the time since the task was opened."""
         stage = self._since_opening.get(type(event))
         opened = None if stage is None else self._opened_ms.get(getattr(event, "offer_id", b""))
         if stage is not None and opened is not None:
@@ -186,7 +189,7 @@ class NodeMetrics:
         )
 
     def exposition(self) -> bytes:
-        """Prometheus text format 0.0.4."""
+        """Return all metrics in the Prometheus text format 0.0.4."""
         for (counter, labels), count in self._counted.items():
             (counter.labels(*labels) if labels else counter).inc(count)
         self._counted.clear()

@@ -1,14 +1,14 @@
-"""Sends spans to OpenTelemetry, and makes those that follow from the ledger's events. For whoever starts a process.
+"""Export spans to OpenTelemetry, and derive spans from ledger events. Composition roots set this up.
 
-`open_tracing` gives NO_TRACING unless EDGORA_TRACE asks for more; only then is OpenTelemetry imported (extra `trace`).
+`open_tracing` returns NO_TRACING while tracing is off. OpenTelemetry (extra `trace`) is imported only if it is on.
 
     EDGORA_TRACE=off    default
     EDGORA_TRACE=otlp   OTLP over HTTP to EDGORA_TRACE_ENDPOINT (default http://127.0.0.1:4318), in batches. A thread
-                        sends them, and drops them if the collector is away, so no task waits
-    EDGORA_TRACE=file   one JSON object a line, appended to EDGORA_TRACE_FILE, at once
+                        sends them, and drops them if the collector is unreachable, so no task waits
+    EDGORA_TRACE=file   one JSON object per line, appended to EDGORA_TRACE_FILE without batching
 
-A span is made when its stage is over. Its ids follow from the task (ports.tracing), so there is no current span and no
-context to pass on.
+A span is created when its stage ends. Its ids are derived from the task's id (`ports.tracing`), so there is no current
+span and no context to propagate.
 """
 
 import logging
@@ -37,10 +37,10 @@ V = TypeVar("V")
 _log = logging.getLogger("edgora.trace")
 KINDS: Final = ("off", "otlp", "file")
 ENDPOINT: Final = "http://127.0.0.1:4318"
-_FOLLOWED = 20_000
-"""Tasks, and rounds, that are followed at once; older ones are forgotten."""
+_MAX_TRACKED = 20_000
+"""The maximum number of tasks, and of rounds, that are tracked at once. Beyond it, the oldest is dropped."""
 STALE_MS = 60_000
-"""A node that starts reads old blocks again. What ended longer ago than this was reported before."""
+"""Stages that ended more than this many ms ago are not reported, because a starting node replays old blocks."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +54,7 @@ class TraceSettings:
 
 
 def from_environment(environ: Mapping[str, str]) -> TraceSettings:
-    """EDGORA_TRACE, EDGORA_TRACE_ENDPOINT, EDGORA_TRACE_FILE."""
+    """Read the settings from EDGORA_TRACE, EDGORA_TRACE_ENDPOINT and EDGORA_TRACE_FILE."""
     file = environ.get("EDGORA_TRACE_FILE")
     return TraceSettings(
         environ.get("EDGORA_TRACE", "off") or "off",
@@ -65,12 +65,12 @@ def from_environment(environ: Mapping[str, str]) -> TraceSettings:
 
 class Closable(Tracing, Protocol):
     def close(self) -> None:
-        """Hand over what is kept; nothing is taken afterwards."""
+        """Flush the buffered spans. Later spans are dropped."""
         ...
 
 
 def open_tracing(service: str, instance: str, settings: TraceSettings) -> Closable:
-    """A sink of one process's spans. Raises Refused for an unknown kind, or if what it needs is not installed."""
+    """Open the span sink of this process. Raises Refused for invalid settings, or if OpenTelemetry is missing."""
     if settings.kind == "off":
         return NO_TRACING
     if settings.kind not in KINDS:
@@ -113,7 +113,7 @@ def _processor(settings: TraceSettings) -> "SpanProcessor":
 
 
 class Exporter:
-    """Makes OpenTelemetry's spans of ours and hands them to a processor."""
+    """Converts our spans to OpenTelemetry spans and passes them to a span processor."""
 
     on = True
 
@@ -127,15 +127,15 @@ class Exporter:
         self._closed = False
 
     def span(self, span: Span) -> None:
-        """Never raises: no task may fail because of its trace."""
+        """Export a span. This never raises, because tracing must not make a task fail."""
         if self._closed:
             return
         try:
-            self._processor.on_end(self._made(span))
+            self._processor.on_end(self._convert(span))
         except Exception:
             _log.exception("a span was lost", extra={"task": span.task, "stage": str(span.stage)})
 
-    def _made(self, span: Span) -> "ReadableSpan":
+    def _convert(self, span: Span) -> "ReadableSpan":
         from opentelemetry.sdk.trace import ReadableSpan
         from opentelemetry.trace import SpanContext, SpanKind, Status, StatusCode, TraceFlags
 
@@ -156,7 +156,7 @@ class Exporter:
         )
 
     def close(self) -> None:
-        """Send what is kept, and stop the thread. What is told afterwards is dropped."""
+        """Flush the buffered spans and stop the export thread. Later spans are dropped."""
         if not self._closed:
             self._closed = True
             self._processor.shutdown()
@@ -166,47 +166,47 @@ _CLIENT: Final = {"submit": Stage.SUBMIT, "deliver": Stage.DELIVER}
 
 
 def client_span(sink: Tracing, done: tuple[str, bytes, int, int, str | None]) -> None:
-    """Report what a client says that it did (client.Done: verb, task, begin, end, error)."""
+    """Report a client's finished operation as a span. `done` is a `client.Done`: (verb, task, begin, end, error)."""
     verb, task, began_ms, ended_ms, error = done
     sink.span(Span(task, _CLIENT[verb], began_ms, ended_ms, error=error))
 
 
-# ---- what the ledger tells -------------------------------------------------------------------------------------------
+# ---- spans from ledger events ----------------------------------------------------------------------------------------
 
 
-class _Story(msgspec.Struct):
-    """What is known of a task whose source we are. Instants in ms."""
+class _TaskTimes(msgspec.Struct):
+    """When a task whose source is this server began, and when it became final, in ms."""
 
     begin_ms: int
     final_ms: int | None = None
 
 
 class LedgerSpans:
-    """A node's tracing. It passes spans on, and adds those that follow from the ledger's events.
+    """A node's tracing: forwards spans to a sink, and adds spans that it derives from ledger events.
 
-    Every node sees every event. Only a task's source reports its spans, so each is reported once.
+    Every node sees every event. Only a task's source reports the derived spans, so each is reported once.
     """
 
     def __init__(self, sink: Tracing, server: int, now_ms: Callable[[], int]) -> None:
         self._sink, self._server, self._now_ms = sink, server, now_ms
-        self._stories: OrderedDict[bytes, _Story] = OrderedDict()
+        self._tasks: OrderedDict[bytes, _TaskTimes] = OrderedDict()
         self._rounds: OrderedDict[int, tuple[int, list[bytes]]] = OrderedDict()
-        """Open rounds: when they were opened, and which of our tasks are in."""
+        """The opening time of each open round and the ids of our tasks in it, by round number."""
 
     @property
     def on(self) -> bool:
         return self._sink.on
 
     def span(self, span: Span) -> None:
-        """Pass it on; a task begins with the first word that its source hears of it."""
+        """Forward a span. A successful STORE span also marks the start of its task."""
         if not self.on:
             return
         if span.stage is Stage.STORE and span.error is None:
-            self._story(span.task, span.begin_ms)
+            self._track(span.task, span.begin_ms)
         self._sink.span(span)
 
     def block(self, events: Iterable[tuple[int, msgspec.Struct]]) -> None:
-        """Events of a block that was applied, each with its header time in ms."""
+        """Derive spans from the events of an applied block. `events` holds (header time in ms, event) pairs."""
         if self.on:
             for time_ms, event in events:
                 self._event(time_ms, event)
@@ -214,29 +214,31 @@ class LedgerSpans:
     def _event(self, time_ms: int, event: msgspec.Struct) -> None:
         match event:
             case events.TaskOpened() if event.offer.source == self._server:
-                self._story(event.offer_id, time_ms)
+                self._track(event.offer_id, time_ms)
             case events.RoundOpened():
-                mine = [task.offer_id for task in event.instance.tasks if task.offer_id in self._stories]
+                mine = [task.offer_id for task in event.instance.tasks if task.offer_id in self._tasks]
                 _keep(self._rounds, event.instance.round, (time_ms, mine))
             case events.RoundClosed():
                 self._round_closed(time_ms, event)
-            case events.TaskFinal() if event.offer_id in self._stories:
-                self._stories[event.offer_id].final_ms = time_ms
-            case events.TaskEnded() if event.offer_id in self._stories:
-                self._stories[event.offer_id].final_ms = None
-            case events.TaskSettled() if event.offer_id in self._stories:
-                begun = self._stories[event.offer_id].final_ms
+            case events.TaskFinal() if event.offer_id in self._tasks:
+                self._tasks[event.offer_id].final_ms = time_ms
+            case events.TaskEnded() if event.offer_id in self._tasks:
+                self._tasks[event.offer_id].final_ms = None
+            case events.TaskSettled() if event.offer_id in self._tasks:
+                begun = self._tasks[event.offer_id].final_ms
                 if begun is not None:
-                    self._tell(Span(event.offer_id, Stage.SETTLE, begun, time_ms, attributes={"batch": event.batch_id}))
+                    self._report(
+                        Span(event.offer_id, Stage.SETTLE, begun, time_ms, attributes={"batch": event.batch_id})
+                    )
                 self._ended(event.offer_id, time_ms, TaskState.SETTLED)
-            case events.TaskRefunded() if event.offer_id in self._stories:
+            case events.TaskRefunded() if event.offer_id in self._tasks:
                 self._ended(event.offer_id, time_ms, TaskState.REFUNDED)
             case _:
                 pass
 
-    def _story(self, task: bytes, begin_ms: int) -> None:
-        if task not in self._stories:
-            _keep(self._stories, task, _Story(begin_ms))
+    def _track(self, task: bytes, begin_ms: int) -> None:
+        if task not in self._tasks:
+            _keep(self._tasks, task, _TaskTimes(begin_ms))
 
     def _round_closed(self, time_ms: int, event: events.RoundClosed) -> None:
         opened_ms, mine = self._rounds.pop(event.round, (time_ms, []))
@@ -261,20 +263,20 @@ class LedgerSpans:
             placed: dict[str, str | int | bool] = {"placed": server is not None}
             if server is not None:
                 placed["executor"] = server
-            self._tell(replace(whole, task=task, attributes={**whole.attributes, **placed}))
+            self._report(replace(whole, task=task, attributes={**whole.attributes, **placed}))
 
     def _ended(self, task: bytes, time_ms: int, state: TaskState) -> None:
-        story = self._stories.pop(task)
-        self._tell(
+        story = self._tasks.pop(task)
+        self._report(
             Span(task, Stage.TASK, story.begin_ms, time_ms, attributes={"state": state.name, "source": self._server})
         )
 
-    def _tell(self, span: Span) -> None:
+    def _report(self, span: Span) -> None:
         if self._now_ms() - span.end_ms <= STALE_MS:
             self._sink.span(span)
 
 
 def _keep(table: "OrderedDict[K, V]", key: K, value: V) -> None:
     table[key] = value
-    while len(table) > _FOLLOWED:
+    while len(table) > _MAX_TRACKED:
         table.popitem(last=False)
