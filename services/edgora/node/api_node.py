@@ -1,6 +1,6 @@
-"""The API half of a node, put together (ledger.md 1): it follows the ledger, does the server's duties and serves REST.
+"""Assembles the API half of a node, which follows the ledger, performs the duties and serves REST (ledger.md 1).
 
-`node.app` runs one in a process of its own; the embedded platform runs four in one process.
+`node.app` runs one API half in its own process. The embedded platform runs four in one process.
 """
 
 import asyncio
@@ -89,17 +89,17 @@ MakeTaskRunner = Callable[[Genesis, ContentKeys, Runner], TaskRunner]
 
 
 def no_more(_: Member) -> Sequence[Duty]:
-    """No duties beyond a node's own."""
+    """Return no extra duties. This is the default `MoreDuties`."""
     return ()
 
 
 @dataclass(frozen=True, slots=True)
 class Ports:
-    """What an API half is connected to. It closes the runner; whoever opened the others closes them."""
+    """The ports of an API half. `ApiNode.stop` closes the runner; the caller closes all other ports."""
 
     consensus: Consensus
     store: BlockReader
-    """What the consensus half stores."""
+    """Read access to the block store of the consensus half."""
     chain: Chain
     bus: Bus
     runner: Runner
@@ -107,7 +107,10 @@ class Ports:
 
 
 class ApiNode:
-    """The API half of one node. Its owner serves `app`. `failed` ends with the error that made the node stop."""
+    """The API half of one node. The caller serves `app` over HTTP.
+
+    If an error stops the node, the future `failed` raises that error.
+    """
 
     def __init__(
         self,
@@ -118,9 +121,9 @@ class ApiNode:
         more: MoreDuties = no_more,
         task_runner: MakeTaskRunner = TaskRunner,
     ) -> None:
-        """more: makes further duties. task_runner: makes the task runner; a lying node has another one.
+        """`more` creates extra duties. `task_runner` creates the task runner; a lying node passes its own.
 
-        Raises Refused if a key is not the one that the genesis document names.
+        Raises Refused if a key differs from the one in the genesis document.
         """
         index, clock, limits = settings.index, ports.clock, settings.limits
 
@@ -145,9 +148,9 @@ class ApiNode:
         member = Member(genesis, index, clock, follower, self._outbox, self._tracing, self._metrics.work)
         documents = keys.documents(settings.network_url, settings.public_url)
         _check_documents(documents, member)
-        follower.listen(self._count)
+        follower.listen(self._observe_block)
 
-        # ---- what it stores, and what it exchanges with other servers
+        # ---- storage, and data exchange with other servers
 
         peers = Peers(ports.consensus)
         self._directory = Directory(index, documents, settings.advert.position_mm, follower, peers)
@@ -227,7 +230,7 @@ class ApiNode:
             ledger.router(genesis, follower, ports.consensus, proofs, clock),
             events.router(self._streams),
             tx.router(gateway, admission.txs),
-            operations.router(health.ready, self._exposition, faucet),
+            operations.router(health.ready, self._metrics_text, faucet),
         )
         usual = UsualTask(uploads, submissions, deliveries, admission.txs)
         self.app: FastAPI = build_app(
@@ -245,7 +248,10 @@ class ApiNode:
         self._background = Background()
 
     def _work_duties(self, member: Member, deployer: SigningKey | None) -> Iterator[Duty]:
-        """Duties of a consortium with work rounds. deployer: on a development chain, the key that fills the pool."""
+        """Yield the duties for work rounds, if the consortium has work rounds.
+
+        `deployer` is the key that funds the reward pool on a development chain.
+        """
         params = work_params(member.genesis)
         if params is None:
             return
@@ -254,14 +260,14 @@ class ApiNode:
             outbox = _outbox_of(deployer, member.genesis, member.follower, self._ports.consensus)
             yield Pool(member, self._ports.chain, outbox, params)
 
-    def _count(self, step: Step) -> None:
+    def _observe_block(self, step: Step) -> None:
         events_ = [(item.time_ms, item.event) for item in step.events]
         self._metrics.block(step.stored, events_)
         self._tracing.block(events_)
         self._task_log.block(events_)
         self._load.block(events_)
 
-    async def _exposition(self) -> bytes:
+    async def _metrics_text(self) -> bytes:
         try:
             status = await self._ports.consensus.status()
         except Unavailable:
@@ -273,9 +279,12 @@ class ApiNode:
         return self._metrics.exposition()
 
     async def start(self) -> None:
-        """Catch up, answer peers, take up the duties. Raises Broken if the contract is not ours."""
+        """Catch up with the ledger, then start serving peers and running the duties.
+
+        Raises Broken if the contract on the chain is not this consortium's.
+        """
         self.failed = asyncio.get_running_loop().create_future()
-        while self.follower.catch_up(256):  # noqa: ASYNC110 - others get a turn between chunks; nothing is polled
+        while self.follower.catch_up(256):  # noqa: ASYNC110 - yields to other tasks between chunks; not polling
             await asyncio.sleep(0)
         try:
             await self._registration.check()
@@ -293,10 +302,10 @@ class ApiNode:
         _log.info("API half is up", extra={"height": self.follower.height})
 
     async def _introduce(self) -> None:
-        """Order a first transaction. The others then know that this key has voted, even if its log is lost later.
+        """Send a NOOP transaction if this key has never sent one, or if this node has no certified state.
 
-        Order one, too, while no state is certified here. Clients ask for certified state, and an idle ledger makes no
-        block.
+        The first NOOP records on the ledger that this key has voted, even if the node later loses its log. A NOOP also
+        causes a new block: clients ask for certified state, and an idle ledger produces no blocks.
         """
         certified = True
         try:
@@ -307,7 +316,7 @@ class ApiNode:
             await self._outbox.send(Kind.NOOP, b"")
 
     async def _follow(self) -> None:
-        """Follow the ledger, also while the consensus half restarts."""
+        """Follow the ledger, and retry while the consensus half restarts."""
         while True:
             try:
                 await self.follower.run(self._ports.consensus)
@@ -322,10 +331,10 @@ class ApiNode:
             _log.critical("the API half stops", exc_info=error)
             if self.failed is not None and not self.failed.done():
                 self.failed.set_exception(error)
-                self.failed.exception()  # marks it as seen: nobody has to await `failed`
+                self.failed.exception()  # marks the exception as retrieved, so awaiting `failed` is optional
 
     def end_streams(self) -> None:
-        """Let open event streams end, so that a web server can shut down."""
+        """Close the open event streams, so that the web server can shut down."""
         self._streams.close()
 
     async def stop(self) -> None:
@@ -342,16 +351,16 @@ class ApiNode:
 
 
 def _outbox_of(key: SigningKey, genesis: Genesis, follower: Follower, consensus: Consensus) -> Outbox:
-    """The outbox of a key, which hears of every block."""
+    """Create an outbox for `key` that receives the receipts of every block."""
     outbox = Outbox(key, genesis.ledger_domain(), follower, consensus)
     follower.listen(lambda step: outbox.executed(step.stored.block.header.height, step.stored.receipts))
     return outbox
 
 
 def _check_documents(documents: Sequence[ServerMetadata], member: Member) -> None:
-    """Check that one of our key documents is certified, by the genesis document or later on the ledger.
+    """Check that the genesis document or the ledger certifies one of this server's key documents.
 
-    A server that joins has none certified before it is registered.
+    A joining server passes the check, because it has no certified document until it is registered.
     """
     certified = [server.meta_hash for server in member.genesis.servers if server.id == member.index]
     if member.own is not None:

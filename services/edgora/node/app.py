@@ -1,6 +1,6 @@
 """The two processes of a node: `python -m edgora.node.app api [--config FILE]` and `... consensus --config FILE`.
 
-`api_node` puts the API half together, `consensus_node` the consensus half. A Unix socket joins them.
+`api_node` assembles the API half, and `consensus_node` the consensus half. They communicate over a Unix socket.
 """
 
 import argparse
@@ -47,8 +47,8 @@ __all__ = ["ApiNode", "MoreDuties", "NodeKeys", "main", "no_more"]
 _log = logging.getLogger("edgora.node")
 
 
-async def _opened_store(settings: NodeSettings, genesis: Genesis, enough: asyncio.Event) -> SqliteReader | None:
-    """Wait for the consensus half's block store. None: we are told to stop first."""
+async def _open_store(settings: NodeSettings, genesis: Genesis, enough: asyncio.Event) -> SqliteReader | None:
+    """Open the block store of the consensus half once it is readable. Return None if `enough` is set first."""
     path = settings.store_file or settings.consensus_socket.parent / "consensus" / "blocks.sqlite"
     while not enough.is_set():
         if path.exists():
@@ -73,7 +73,7 @@ def _bus(settings: NodeSettings) -> Bus:
 
 
 async def run_api(settings: NodeSettings) -> None:
-    """Run an API half until SIGTERM or SIGINT. Raises whatever else makes it stop."""
+    """Run an API half until SIGTERM or SIGINT. Raises any error that stops the node earlier."""
     genesis = read_genesis(settings.genesis_file)
     faucet = settings.deployer_key_file
     keys = NodeKeys(
@@ -84,7 +84,7 @@ async def run_api(settings: NodeSettings) -> None:
         tuple(read_sealing_key(path, "sealing_key_file") for path in retired_keys(settings.sealing_key_file)),
     )
     enough = end_signal()
-    store = await _opened_store(settings, genesis, enough)
+    store = await _open_store(settings, genesis, enough)
     if store is None:
         return
     async with contextlib.AsyncExitStack() as closing:
@@ -110,10 +110,10 @@ async def run_api(settings: NodeSettings) -> None:
         node = ApiNode(genesis, keys, settings, ports, more, task_runner)
         await node.start()
         closing.push_async_callback(node.stop)
-        await _served(node, settings, enough)
+        await _serve_http(node, settings, enough)
 
 
-async def _served(node: ApiNode, settings: NodeSettings, enough: asyncio.Event) -> None:
+async def _serve_http(node: ApiNode, settings: NodeSettings, enough: asyncio.Event) -> None:
     config = uvicorn.Config(
         node.app,
         http=HttpConnection,
@@ -124,7 +124,7 @@ async def _served(node: ApiNode, settings: NodeSettings, enough: asyncio.Event) 
         lifespan="off",
         timeout_graceful_shutdown=5,
         server_header=False,
-        proxy_headers=False,  # uvicorn would believe whoever connects from 127.0.0.1; see settings.client_header
+        proxy_headers=False,  # uvicorn would trust any client on 127.0.0.1; see settings.client_header
     )
     server = uvicorn.Server(config)
     serving = asyncio.ensure_future(server._serve())  # noqa: SLF001 - serve() would take over the signals
@@ -138,10 +138,10 @@ async def _served(node: ApiNode, settings: NodeSettings, enough: asyncio.Event) 
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Run a process with these arguments, by default those of the command line. Returns its exit status."""
+    """Run one half of a node and return the exit status. `arguments` defaults to the command line."""
     parser = argparse.ArgumentParser(prog="edgora.node.app", description="One half of an Edgora node.")
     parser.add_argument("half", choices=["api", "consensus"])
-    parser.add_argument("--config", type=Path, help="TOML file; the API half reads EDGORA_* from the environment, too")
+    parser.add_argument("--config", type=Path, help="TOML settings file; the API half also reads EDGORA_* variables")
     found = parser.parse_args(arguments)
     if found.half == "consensus":
         return consensus_process.main([] if found.config is None else ["--config", str(found.config)])

@@ -1,11 +1,11 @@
-"""Records of tasks, batches and the last rounds, and of what servers earned (market.md 6, 7).
+"""The history of tasks, batches, recent rounds and server earnings (market.md 6, 7).
 
-The ledger's state forgets a task soon after its deadline, and a round when it closes, but people ask later. So the
-archive keeps records, made from the ledger's events. They are for answers only: no state root, payment or refusal
+The ledger state drops a task soon after its deadline, and a round as soon as it closes. Users ask about both later, so
+the archive builds records from the ledger's events. The records only serve queries: no state root, payment or refusal
 depends on them.
 
-Blocks are taken whole and in order. All records are of the height `Archive.height`. They are saved every few blocks. A
-start reads later events from the stored blocks.
+The archive processes whole blocks in order, so all records are as of `Archive.height`. It saves them every few blocks.
+After a restart, the events since the last save are replayed from the block store.
 """
 
 from collections import deque
@@ -59,16 +59,21 @@ __all__ = [
     "decode_event",
 ]
 
-TASKS, BATCHES = 4_096, 256
-"""Records in memory."""
-ROUNDS, EVIDENCE = 4_096, 1_024
-"""Older ones are forgotten."""
+TASKS = 4_096
+"""The number of task records cached in memory."""
+BATCHES = 256
+"""The number of records cached in memory for each of batches, rounds and work rounds."""
+ROUNDS = 4_096
+"""The number of recent rounds kept on disk. Older rounds are deleted."""
+EVIDENCE = 1_024
+"""The number of recent evidence records kept."""
 SAVE_EVERY = 64
-"""Blocks."""
+"""The number of blocks between saves."""
 LATE_PROPOSALS = 64
+"""The maximum number of late proposals recorded per round."""
 K = TypeVar("K", bytes, int)
 V = TypeVar("V")
-_MISSED = frozenset((Code.NO_ROUND, Code.WRONG_ROUND))
+_LATE_CODES = frozenset((Code.NO_ROUND, Code.WRONG_ROUND))
 _decoder: msgspec.msgpack.Decoder[events.Event] = msgspec.msgpack.Decoder(events.Event)
 
 
@@ -77,7 +82,7 @@ def decode_event(data: bytes) -> events.Event:
 
 
 class _Summary(msgspec.Struct, frozen=True, array_like=True):
-    """Up to which height the records are saved, and the sums and lists beside them."""
+    """The saved height, and the archive's counters, earnings and evidence at that height."""
 
     height: int
     last_event: int
@@ -87,7 +92,7 @@ class _Summary(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Archive:
-    """Makes the records from blocks and their events. It knows no clock."""
+    """Builds the records from blocks and their events. It never reads a clock."""
 
     def __init__(self, shelf: Shelf) -> None:
         self._shelf = shelf
@@ -107,12 +112,12 @@ class Archive:
         summary = _Summary(0, 0, 0, {}, []) if saved is None else msgspec.msgpack.decode(saved, type=_Summary)
         self.height, self.last_event, self.opened = summary.height, summary.last_event, summary.opened
         self.earned = {server: int.from_bytes(wei, "big") for server, wei in summary.earned.items()}
-        """Wei by server id, over the settled tasks that were folded."""
+        """Wei by server id, earned from settled tasks, work round rewards and payments for settling batches."""
         self.evidence: deque[EvidenceRecord] = deque(summary.evidence, maxlen=EVIDENCE)
         self._saved, self._closed = self.height, False
 
     def save(self) -> None:
-        """Store all that changed. Only between blocks."""
+        """Save all changes. Call this only between blocks."""
         kinds = (self.tasks, self.rounds, self.batches, self.work)
         earned = {server: wei.to_bytes(16, "big") for server, wei in self.earned.items()}
         summary = _Summary(self.height, self.last_event, self.opened, earned, list(self.evidence))
@@ -124,12 +129,12 @@ class Archive:
     def listed(
         self, records: RecordsByKey[K, V], cursor: str | None, labels: Mapping[str, int | bytes] = {}
     ) -> Iterator[tuple[int, V]]:
-        """(number, record) with this cursor and labels, newest first."""
+        """Return (number, record) for the records below `cursor` that match `labels`, newest first."""
         self.save()
         return records.newest(None if cursor is None else int(cursor), labels)
 
     def reached(self, height: int) -> None:
-        """Note that all blocks up to this height are in the records."""
+        """Note that the records cover all blocks up to `height`. Save them every SAVE_EVERY blocks."""
         self.height = height
         if height - self._saved >= SAVE_EVERY:
             self.save()
@@ -138,14 +143,14 @@ class Archive:
                 self._shelf.forget(Room.ROUNDS, newest[0] - ROUNDS)
 
     def close(self) -> None:
-        """Idempotent."""
+        """Save the records and close the shelf. Idempotent."""
         if not self._closed:
             self._closed = True
             self.save()
             self._shelf.close()
 
     def task(self, offer_id: bytes) -> TaskRecord:
-        """The record of a task. Raises NotFound."""
+        """Return the record of a task. Raises NotFound."""
         found = self.tasks.get(offer_id)
         if found is None:
             raise NotFound(
@@ -155,10 +160,10 @@ class Archive:
             )
         return found
 
-    # ---- folding
+    # ---- folding events and transactions into the records
 
     def fold_events(self, stored: Sequence[StoredEvent]) -> list[ArchivedEvent]:
-        """Add further events to the records. Returns them decoded."""
+        """Apply stored events to the records, and return the decoded events."""
         fresh: list[ArchivedEvent] = []
         for item in stored:
             fresh.append(ArchivedEvent(item.id, item.height, item.time_ms, decode_event(item.data)))
@@ -166,12 +171,12 @@ class Archive:
         return fresh
 
     def fold_event(self, item: ArchivedEvent) -> None:
-        """Add the next event to the records."""
+        """Apply the next event to the records."""
         self.last_event = item.id
         self._fold(item)
 
     def fold_block(self, stored: StoredBlock) -> None:
-        """Add a block's transactions to the records, after its events and before `reached`."""
+        """Apply a block's transactions to the records. Call this after the block's events and before `reached`."""
         for signed, receipt in zip(stored.block.txs, stored.receipts, strict=True):
             self._fold_tx(signed, receipt)
 
@@ -179,12 +184,12 @@ class Archive:
         tx = signed.tx
         if tx.kind == Kind.EVIDENCE:
             self.evidence.append(EvidenceRecord("LEDGER", receipt.height, None, receipt.tx_hash, tx.payload))
-        if tx.kind == Kind.ALLOCATION and receipt.code in _MISSED:
-            self._late(tx, receipt)
+        if tx.kind == Kind.ALLOCATION and receipt.code in _LATE_CODES:
+            self._record_late_proposal(tx, receipt)
         if receipt.code != 0:
             return
         if tx.kind == Kind.TASK:
-            task = self.tasks.get(receipt.output[2:])  # after the kind comes the offer's id
+            task = self.tasks.get(receipt.output[2:])  # the output is a 2-byte kind, then the offer id
             if task is not None:
                 task.tx_hash = receipt.tx_hash
         elif tx.kind == Kind.RESULT_HASH:
@@ -197,7 +202,7 @@ class Archive:
             if batch is not None and batch.settlement_tx is None:
                 batch.settlement_tx = receipt.tx_hash
 
-    def _late(self, tx: Tx, receipt: Receipt) -> None:
+    def _record_late_proposal(self, tx: Tx, receipt: Receipt) -> None:
         try:
             allocation = decode(tx.payload, Allocation)
         except WireError:
@@ -322,9 +327,9 @@ class Archive:
     # ---- after a state transfer
 
     def adopt(self, market: Market) -> None:
-        """Bring the records up to a restored state: for blocks that were never stored there are no events.
+        """Update the task records from a restored state, because the skipped blocks left no events here.
 
-        Rounds, choices and transactions of those blocks stay unknown.
+        The rounds, choices and transactions of the skipped blocks stay unknown.
         """
         for task in market.tasks():
             record = self.tasks.get(task.offer_id)
@@ -350,7 +355,7 @@ class Archive:
 
 
 def _labels(task: TaskRecord) -> Mapping[str, int | bytes | None]:
-    """By what lists of tasks can be filtered."""
+    """Return the labels by which task lists can be filtered."""
     offer = task.offer
     return {
         "ue": offer.ue,
@@ -362,7 +367,7 @@ def _labels(task: TaskRecord) -> Mapping[str, int | bytes | None]:
 
 
 def _filed(task: Task) -> events.ResultFiled:
-    """The event that told of this task's result."""
+    """Reconstruct the ResultFiled event of a task from its state."""
     assert task.result is not None
     assert task.executor is not None
     filing, audit = task.result.filing, task.audit

@@ -30,12 +30,12 @@ __all__ = [
 
 @dataclass(slots=True)
 class TaskRecord:
-    """One task since it was opened. Instants are header times in ms."""
+    """The history of one task since it was opened. Times are block header times in ms."""
 
     offer_id: bytes
     offer: Offer
     order: int
-    """Its number in the order of the ledger, from 1."""
+    """The position of the task in ledger order, starting at 1."""
     opened_ms: int
     maximum: int
     state: TaskState = TaskState.OPEN
@@ -50,29 +50,29 @@ class TaskRecord:
     reopened: int = 0
     result: ResultFiled | None = None
     filed_height: int = 0
-    """Of the block with `result`."""
+    """The height of the block in which `result` was filed."""
     audit: AuditDrawn | None = None
     amount: int = 0
     shares: tuple[int, int] = (0, 0)
-    """What the source and the executor get, wei."""
+    """The shares of the source and of the executor, in wei."""
     auditors: dict[int, int] = field(default_factory=dict)
-    """What auditors get from the UE, wei by server id: it disputed a right result."""
+    """Wei by server id that the UE pays to auditors because it disputed a correct result."""
     settling: int = 0
-    """What it paid for being settled, where gas costs money."""
+    """The gas fee in wei that the UE paid for the task's settlement, on chains where gas costs money."""
     batch: int | None = None
     choice: Choice | None = None
     cause: TaskState | None = None
-    """How it ended if it was not paid: LATE, FAILED and so on. It stays when the task becomes REFUNDED."""
+    """Why an unpaid task ended: LATE, FAILED and so on. The value is kept when the task becomes REFUNDED."""
     reason: Reason | None = None
     ended_ms: int | None = None
-    """When it became SETTLED or REFUNDED."""
+    """The time at which the task became SETTLED or REFUNDED."""
     events: list[int] = field(default_factory=list)
-    """Ids of the stored events that name it."""
+    """The ids of the stored events about this task."""
 
 
 @dataclass(frozen=True, slots=True)
 class LateProposal:
-    """An ALLOCATION that was ordered after its round. It changes nothing, so the market has no event for it."""
+    """An ALLOCATION that was ordered after its round closed. It has no effect, so the market emits no event for it."""
 
     sender: bytes
     policy: str
@@ -103,9 +103,9 @@ class BatchRecord:
     fact: BatchSettled | None = None
     settled_ms: int | None = None
     payload_hash: bytes | None = None
-    """Known if this node saw it frozen."""
+    """None unless this node saw the batch while it was frozen."""
     tasks: list[bytes] = field(default_factory=list)
-    """Offer ids of its lines. If this node did not see it frozen, only of those that were paid."""
+    """The offer ids of the batch's tasks. If this node missed the frozen batch, only the paid tasks are listed."""
 
 
 @dataclass(slots=True)
@@ -114,9 +114,9 @@ class WorkRoundRecord:
     opened_height: int
     opened_ms: int
     proposals: list[GrantsProposed] = field(default_factory=list)
-    """Grants for this round."""
+    """The grants proposed for this work round."""
     later: list[GrantsProposed] = field(default_factory=list)
-    """Grants for the next one."""
+    """The grants proposed for the next work round."""
     won: WorkWon | None = None
     orphans: list[int] = field(default_factory=list)
     published: BatchPublisher | None = None
@@ -124,7 +124,10 @@ class WorkRoundRecord:
 
 @dataclass(slots=True)
 class EvidenceRecord:
-    """An EVIDENCE transaction, whose payload names the accused, or two CHAIN_FACTs of one validator that contradict."""
+    """Evidence against a validator: an EVIDENCE transaction, or two contradictory CHAIN_FACTs.
+
+    For an EVIDENCE transaction, `accused` is None and the payload names the validator.
+    """
 
     kind: Literal["LEDGER", "CHAIN_FACT"]
     height: int

@@ -1,10 +1,11 @@
-"""The audit chains of this server (market.md 5). An advert commits the tip of one; each draw opens its next value.
+"""The audit hash chains of this server (market.md 5).
 
-Only the seeds are stored. A seed is random, because an executor that guesses it foresees its audits. It is stored
-before anybody hears of the tip, because draws are missed if it is lost.
+An advert commits to the tip of a chain, and each audit draw reveals the next preimage. Only the seeds are stored. A
+seed is random, because an executor that guesses it can predict its audits. A seed is stored before its tip is
+published, because the server misses its draws if it loses the seed.
 
-The ledger's state says which value was opened last. After a renewal the old chain serves until the ledger has the new
-tip.
+The ledger state holds the last revealed value, which is the current tip. After a renewal, the old chain stays in use
+until the ledger has the new tip.
 """
 
 import secrets
@@ -18,7 +19,7 @@ _SEEDS = "audit.seeds"
 
 
 class AuditChains:
-    """At most two chains, the newest last."""
+    """The last two audit chains of this server, the newest last."""
 
     def __init__(self, journal: Journal, length: int = LENGTH) -> None:
         self._journal, self._length = journal, length
@@ -30,19 +31,19 @@ class AuditChains:
 
     @property
     def tip(self) -> bytes:
-        """The newest chain's first tip: what an ADVERT commits."""
+        """The first tip of the newest chain. An ADVERT commits to this value."""
         return self._chains[-1].first_tip
 
     def left(self, tip: bytes) -> int:
-        """Draws left from this tip; 0 if it is not ours."""
+        """Return the number of draws left from `tip`, or 0 if `tip` is on neither chain."""
         return max(chain.left(tip) for chain in self._chains)
 
     def newest_has(self, tip: bytes) -> bool:
-        """Whether the ledger's tip is of the newest chain. Then its first tip was committed, and must not be again."""
+        """Return whether `tip` is on the newest chain. If so, that chain must not be committed a second time."""
         return tip == self._seeds[-1] or self._chains[-1].left(tip) > 0
 
     def preimage(self, tip: bytes) -> bytes | None:
-        """The value whose hash is tip; None if the tip is not of our chains, or is the end of one."""
+        """Return the value that hashes to `tip`, or None if `tip` is on neither chain or its chain is used up."""
         return next((found for chain in self._chains if (found := chain.preimage(tip)) is not None), None)
 
     def renew(self) -> None:

@@ -1,11 +1,13 @@
-"""Back up and restore a stopped node's home: keys, log, ledger, sealed bulk, in one archive of mode 0600.
+"""Back up and restore the home folder of a stopped node.
 
-Rule 1: a running node is not backed up. Its log may change during the copy, and two running copies of a validator are a
-        fault (ledger.md 12). The lock of the data directory tells whether the node runs.
-Rule 2: an import needs an empty home, and leaves it empty if a file is damaged.
-Rule 3: a restored node only observes. A backup lacks what the validator signed later, so the node might sign another
-        block of the same height, which is equivocation. It votes only if the caller vouches that this is the newest
-        backup and that the node has not run since.
+The backup is one archive of mode 0600 with the keys, the log, the ledger and the sealed bulk data.
+
+Rule 1: a running node cannot be backed up. Its log may change during the copy, and two running copies of a validator
+        count as one faulty validator (ledger.md 12). The lock on the data directory shows whether the node runs.
+Rule 2: an import needs an empty home, and leaves the home empty if a file is damaged.
+Rule 3: a restored node only observes. A backup lacks the votes that the validator signed later, so the node might sign
+        a second block at the same height, which is equivocation. The node votes only if the caller confirms that this
+        is the newest backup and that the node has not run since.
 """
 
 import hashlib
@@ -25,8 +27,8 @@ from edgora.wire.errors import Refused
 __all__ = ["OBSERVER", "export_node", "import_node"]
 
 OBSERVER = "observer"
-"""A file in a home: this node follows the ledger and never votes."""
-_OBSERVES = "restored from a backup that may not be the newest; from an old log a validator votes twice\n"
+"""The name of a marker file. A node with this file in its home follows the ledger and never votes."""
+_OBSERVER_TEXT = "restored from a backup that may not be the newest; from an old log a validator votes twice\n"
 _MANIFEST = "edgora-backup.json"
 _SKIPPED = frozenset(("consensus.sock", "consensus.toml", "lock"))
 
@@ -38,7 +40,7 @@ class _Manifest(msgspec.Struct, forbid_unknown_fields=True):
 
 
 def _files(home: Path) -> list[Path]:
-    """What belongs into a backup. Links are followed, because a ledger or a key may lie on another disk."""
+    """Return the files to back up. Symbolic links are followed, because the ledger or a key may be on another disk."""
     found = (Path(folder, name) for folder, _, names in os.walk(home, followlinks=True) for name in names)
     return sorted(path for path in found if path.is_file() and path.name not in _SKIPPED)
 
@@ -49,15 +51,15 @@ def _digest(path: Path) -> str:
 
 
 def export_node(home: Path, archive: Path | BinaryIO) -> int:
-    """Write the archive, to a new file or a stream. Returns the number of files.
+    """Write a backup of `home` to a new file or to a stream. Return the number of files in the backup.
 
-    Raises Conflict while the node runs, Refused if there is no node or the file exists.
+    Raises Conflict if the node is running, and Refused if `home` holds no node or the archive file exists.
     """
     if not (home / "signer.key").exists():
         raise Refused(f"{home} is no node's home: it has no signer.key", field="home")
     lock = DataDirectory(home / "consensus")
     try:
-        files = _files(home)  # before there is an archive, which may be in the home itself
+        files = _files(home)  # list the files first, because the archive may be created inside the home
         if isinstance(archive, Path):
             _write_new(home, files, archive)
         else:
@@ -68,7 +70,7 @@ def export_node(home: Path, archive: Path | BinaryIO) -> int:
 
 
 def _write_new(home: Path, files: Sequence[Path], archive: Path) -> None:
-    """Write the archive durably to a new file, or leave none."""
+    """Write the archive to a new file and fsync it. Delete the file on failure."""
     try:
         handle = os.open(archive, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     except OSError as error:
@@ -97,16 +99,16 @@ def _write(home: Path, files: Sequence[Path], out: BinaryIO) -> None:
 
 
 def import_node(archive: Path | BinaryIO, home: Path, *, votes: bool = False) -> int:
-    """Restore an archive, from a file or a stream, into an empty home. Returns the number of files.
+    """Restore an archive from a file or a stream into an empty home. Return the number of files.
 
-    votes: the caller vouches for rule 3. Raises Refused if the archive is damaged, the home is not empty, or a node
-    that only observed is to vote.
+    With `votes`, the caller confirms the conditions of rule 3, and the node may vote. Raises Refused if the archive is
+    damaged, the home is not empty, or `votes` is set for the backup of an observer.
     """
     if home.exists() and (not home.is_dir() or any(home.iterdir())):
         raise Refused(f"{home} is not an empty folder", field="home", fix="restore into an empty folder or a new one")
     try:
         home.mkdir(parents=True, exist_ok=True, mode=0o700)
-        (home / OBSERVER).write_text(_OBSERVES)  # first: if this process ends half way, the node there must not vote
+        (home / OBSERVER).write_text(_OBSERVER_TEXT)  # written first, so that a partly restored node cannot vote
         manifest = _read(archive, home)
         _check(manifest, home, votes=votes)
         if votes:
@@ -141,7 +143,7 @@ def _read(archive: Path | BinaryIO, home: Path) -> _Manifest:
 
 
 def _restore(home: Path, member: tarfile.TarInfo, content: IO[bytes]) -> None:
-    """Restore one file, durably. Refuse paths outside the home, and never let others write to the file."""
+    """Write one file and fsync it. Refuse paths outside the home, and drop write permission for group and others."""
     name = PurePosixPath(member.name)
     if name.is_absolute() or ".." in name.parts:
         raise Refused(f"the archive names {member.name}, which is outside a home", field="archive")
@@ -162,6 +164,6 @@ def _check(manifest: _Manifest, home: Path, *, votes: bool) -> None:
 
 
 def _clear(home: Path) -> None:
-    """Empty the home, and keep the folder: it may be a mount point."""
+    """Delete the contents of `home`. Keep the folder itself, because it may be a mount point."""
     for path in home.iterdir() if home.is_dir() else ():
         shutil.rmtree(path) if path.is_dir() and not path.is_symlink() else path.unlink()

@@ -1,6 +1,6 @@
-"""Modules, sealed inputs and sealed results, from this node's own store or from a server that has them.
+"""Access to bulk data (modules, sealed inputs and sealed results), stored locally or fetched from other servers.
 
-What another server sends is checked against a digest on the ledger, and kept.
+Data from another server is verified against a digest on the ledger, and then cached in the local store.
 """
 
 import asyncio
@@ -27,23 +27,24 @@ __all__ = ["Bulk"]
 T = TypeVar("T")
 
 SLOW_S = 1.0
-"""If a server has not answered by then, another one is asked too."""
+"""If no server confirms its copy of a result within this time, one more server is asked."""
 AGAIN_S = 0.5
+"""The maximum delay before `Bulk.spread` retries when too few servers hold a result."""
 LARGE = 2
-"""So many large files are read at a time, so that requests for them cannot fill the memory."""
+"""The maximum number of concurrent reads of large files. The limit keeps requests from exhausting memory."""
 
 
 class Bulk:
-    """Finds and stores bulk."""
+    """Reads, fetches and stores bulk data."""
 
     def __init__(self, member: Member, storage: Storage, peers: Peers) -> None:
         self._member, self._storage, self._peers = member, storage, peers
         self._large = asyncio.Semaphore(LARGE)
         self._fetching: dict[tuple[bytes, bytes], asyncio.Future[tuple[Envelope, int]]] = {}
-        """Results on their way from their holders. Each is fetched once, however many clients ask for it."""
+        """Pending fetches of results, by (offer id, cipher digest). Concurrent requests share one fetch."""
 
     async def get(self, room: Room, key: bytes) -> bytes | None:
-        """From our own store only."""
+        """Return a blob from the local store, or None. No other server is asked."""
         blobs = self._storage.blobs
         octets = blobs.octets(room, key)
         self._storage.used(room, key)
@@ -53,11 +54,11 @@ class Bulk:
             return await asyncio.to_thread(blobs.get, room, key)
 
     async def put(self, room: Room, key: bytes, data: bytes, *, durable: bool = True) -> None:
-        """durable: False for what others keep as well."""
+        """Store a blob. `durable=False` skips the fsync, for data that other servers also hold."""
         await self._storage.put(room, key, data, durable=durable)
 
     async def record(self, room: Room, key: bytes, kind: type[T]) -> T | None:
-        """What we keep of a task; None if it is not here or was damaged by a loss of power."""
+        """Read and decode a local record. Return None if it is missing or was damaged by a power loss."""
         data = await self.get(room, key)
         try:
             return None if data is None else decode(data, kind)
@@ -69,11 +70,11 @@ class Bulk:
         return self._storage.has(room, key)
 
     def octets(self, room: Room, key: bytes) -> int | None:
-        """How large it is; None if it is not here."""
+        """Return the size of a blob in bytes, or None if it is not stored here."""
         return self._storage.blobs.octets(room, key) if self.has(room, key) else None
 
     async def keep(self, room: Room, key: bytes, data: bytes, owner: Owner) -> bool:
-        """Store an upload that is not there yet. Returns whether it was new."""
+        """Store an upload unless it is already stored. Return whether it was new."""
         fresh = not self.has(room, key)
         if fresh:
             await self._storage.put(room, key, data, owner)
@@ -82,7 +83,7 @@ class Bulk:
         return fresh
 
     async def module(self, digest: bytes, servers: Sequence[int]) -> bytes:
-        """A module, from the first of these servers that has it if we do not. Raises Unavailable."""
+        """Return a module from the local store, or else from the first of `servers` that has it. Raises Unavailable."""
         own = await self.get(Room.MODULES, digest)
         if own is not None:
             return own
@@ -92,7 +93,7 @@ class Bulk:
         return wasm
 
     async def sealed_input(self, offer_id: bytes, offer: Offer, servers: Sequence[int]) -> InputRecord:
-        """A task's input, sealed to us. Raises Unavailable."""
+        """Return a task's input, sealed to this server. Fetch it from `servers` if necessary. Raises Unavailable."""
         own = await self.record(Room.INPUTS, offer_id, InputRecord)
         if own is not None and own.envelope.cipher_digest == offer.input_digest:
             return own
@@ -100,26 +101,26 @@ class Bulk:
             self._others(servers), lambda server: self._peers.sealed_input(server, offer_id, offer.input_digest)
         )
         record = InputRecord(offer, envelope, result_key)
-        with contextlib.suppress(TooMany):  # it is here now; keeping it is for others
+        with contextlib.suppress(TooMany):  # the caller has the input; the stored copy only serves other servers
             await self.put(Room.INPUTS, offer_id, encode(record), durable=False)
         return record
 
     async def sealed_result(
         self, offer_id: bytes, code: int, cipher_digest: bytes, servers: Sequence[int]
     ) -> tuple[Envelope, int]:
-        """(a task's sealed result, the server whose store it came from). Raises Unavailable."""
+        """Return a task's sealed result and the id of the server that supplied it. Raises Unavailable."""
         own = await self.record(Room.RESULTS, offer_id, ResultRecord)
         if own is not None and own.envelope.cipher_digest == cipher_digest:
             return own.envelope, self._member.index
         name = (offer_id, cipher_digest)
         if name not in self._fetching:
             fetching = self._fetching[name] = asyncio.ensure_future(
-                self._fetched(offer_id, code, cipher_digest, servers)
+                self._fetch_result(offer_id, code, cipher_digest, servers)
             )
             fetching.add_done_callback(lambda ended: (self._fetching.pop(name), ended.cancelled() or ended.exception()))
         return await asyncio.shield(self._fetching[name])
 
-    async def _fetched(
+    async def _fetch_result(
         self, offer_id: bytes, code: int, cipher_digest: bytes, servers: Sequence[int]
     ) -> tuple[Envelope, int]:
         for server in self._others(servers):
@@ -136,12 +137,12 @@ class Bulk:
         )
 
     async def keep_log(self, offer_id: bytes, log: Envelope) -> None:
-        """Keep a run's sealed log if there is room. A result is worth more than a log."""
+        """Store the sealed log of a run if there is space. A full store is not an error: logs are optional."""
         with contextlib.suppress(TooMany):
             await self.put(Room.LOGS, offer_id, encode(log))
 
     async def log(self, offer_id: bytes) -> Envelope | None:
-        """The sealed log of a run on this server."""
+        """Return the sealed log of a run on this server, or None."""
         return await self.record(Room.LOGS, offer_id, Envelope)
 
     def _others(self, servers: Sequence[int]) -> list[int]:
@@ -150,9 +151,10 @@ class Bulk:
     # ---- copies of a result at other servers
 
     async def spread(self, result: ResultRecord, told: Callable[[int, int], None]) -> tuple[HeldPart, ...]:
-        """Keep our result here and have f+1 other servers keep it. Returns what they signed.
+        """Store a result locally and replicate it to f+1 other servers. Return their signed confirmations.
 
-        told: hears (servers that hold it, servers needed). Tries until it succeeds or is cancelled.
+        `told` is called with the number of servers that hold the result and the number needed. The method retries until
+        it succeeds or is cancelled.
         """
         await self.put(Room.RESULTS, result.offer_id, encode(result), durable=False)
         needed = self._member.market.core.f + 1
@@ -166,7 +168,7 @@ class Bulk:
     async def _ask_to_hold(
         self, result: ResultRecord, held: dict[int, HeldPart], needed: int, told: Callable[[int, int], None]
     ) -> None:
-        """Ask as many servers as are missing, and one more whenever one fails or is slow."""
+        """Ask one server for each missing copy, and one more whenever a server fails or is slow."""
         candidates = iter([server for server in self._holders_of(result.offer_id) if server not in held])
         asked: set[asyncio.Task[Kept]] = set()
 
@@ -195,8 +197,10 @@ class Bulk:
             await asyncio.gather(*asked, return_exceptions=True)  # one may have failed meanwhile
 
     def _holders_of(self, offer_id: bytes) -> list[int]:
-        """The other registered servers. The task's source is first, because its UE asks there. Where the others begin depends
-        on the task, which spreads the load.
+        """Return the other registered servers, in the order in which they are asked to hold a result.
+
+        The task's source comes first, because the UE asks there. The rest are rotated by the offer id to spread the
+        load.
         """
         servers = self._others([server.id for server in self._member.market.servers() if server.registered])
         start = int.from_bytes(offer_id[:4], "big") % len(servers) if servers else 0

@@ -1,8 +1,8 @@
-"""What this node remembers of the chain, so that it notices when there is another one, or another past.
+"""Remembers block hashes of the chain, to detect that the chain was replaced or rolled back.
 
-It keeps three blocks by hash: the first one of the chain, the last one that it has read, and the newest one with a fact
-that it attested. While the last of these still stands, nothing that the ledger was told has become untrue. Else
-`node.chain_rollback` says what has.
+The node keeps the hashes of three blocks: the first block of the chain, the last block that it read, and the newest
+block with a fact that it attested. As long as the third is still on the chain, all facts reported to the ledger hold.
+Otherwise `node.chain_rollback` determines which facts were lost.
 """
 
 from collections.abc import Sequence
@@ -14,28 +14,37 @@ from edgora.ports.journal import Journal
 
 __all__ = ["ChainMemory"]
 
-_READ, _FIRST, _FACT = "chain.cursor", "chain.first", "chain.fact"
+_READ = "chain.cursor"
+"""The journal key of the last block that was read."""
+_FIRST = "chain.first"
+"""The journal key of the hash of the chain's first block."""
+_FACT = "chain.fact"
+"""The journal key of the newest block with an attested fact."""
 
 
-class _Place(NamedTuple):
-    """hash is empty where an earlier release kept the number alone."""
+class _BlockRef(NamedTuple):
+    """A block's number and hash. `hash` is empty if unknown, for example if an earlier release stored no hash."""
 
     number: int
     hash: bytes
 
 
 class ChainMemory:
-    """`trouble` says why this chain cannot be the one that the ledger knows; empty: it can."""
+    """Checks that the chain is still the one that the ledger knows.
+
+    If it is not, `trouble` says why and `fix` says what to do. Otherwise both are empty.
+    """
 
     def __init__(self, journal: Journal, first_block: int = 0, *, forgives: bool = False) -> None:
-        """first_block: of the deployment. No fact is older.
+        """`first_block` is the block in which the contract was deployed. No fact is older.
 
-        forgives: this is a development chain, which may come back from a crash without its last seconds.
+        `forgives` is set for a development chain, which may lose its last seconds in a crash. A rollback then does not
+        set `trouble`.
         """
         self._journal, self._forgives = journal, forgives
-        self._before = _Place(max(0, first_block - 1), b"")
+        self._before = _BlockRef(max(0, first_block - 1), b"")
         found = {key: journal.get(key) or b"" for key in (_READ, _FACT)}
-        self._read, self._fact = (_Place(int.from_bytes(kept[:8], "big"), kept[8:]) for kept in found.values())
+        self._read, self._fact = (_BlockRef(int.from_bytes(kept[:8], "big"), kept[8:]) for kept in found.values())
         if not found[_READ]:
             self._read = self._before
         self.log = FactLog(journal, self._before.number, self._fact)
@@ -43,50 +52,56 @@ class ChainMemory:
         self.trouble = ""
         self.fix = ""
         self.rolled_back_to = 0
-        """Number of the newest attested fact's block, if another one stands there now; else 0."""
+        """The number of the newest block with an attested fact, if a rollback has removed that block. Otherwise 0."""
 
     @property
     def read(self) -> int:
-        """The block up to which facts were read."""
+        """The number of the last block whose facts were read."""
         return self._read.number
 
     async def advance(self, chain: Chain, number: int, found: Sequence[FoundFact]) -> None:
-        """Facts up to this block were read and attested: these."""
+        """Record that all blocks up to `number` were read, and that the facts `found` in them were attested."""
         if found:
             self.log.add(found)
             self._fact = await self._keep(chain, _FACT, found[-1].block_number)
         self._read = await self._keep(chain, _READ, number)
 
     def go_back(self, rollback: Rollback | None) -> None:
-        """The ledger was told of a rollback: read what came instead. None: read all again."""
+        """Rewind after a rollback was reported to the ledger, so that the replacement blocks are read.
+
+        If `rollback` is None, everything since the deployment is read again.
+        """
         place = self._before
         if rollback is not None:
             self.log.take_back(rollback.lost)
-            place = _Place(rollback.block_number, rollback.block_hash)
+            place = _BlockRef(rollback.block_number, rollback.block_hash)
         for key in (_FACT, _READ):
             self._put(key, place)
         self._read = self._fact = place
         self.trouble, self.fix, self.rolled_back_to = "", "", 0
 
-    async def _keep(self, chain: Chain, key: str, number: int) -> _Place:
+    async def _keep(self, chain: Chain, key: str, number: int) -> _BlockRef:
         block = await chain.block(number)
-        place = _Place(number, b"" if block is None else block.hash)
+        place = _BlockRef(number, b"" if block is None else block.hash)
         self._put(key, place)
         return place
 
-    def _put(self, key: str, place: _Place) -> None:
+    def _put(self, key: str, place: _BlockRef) -> None:
         self._journal.put(key, place.number.to_bytes(8, "big") + place.hash)
 
     async def compare(self, chain: Chain, latest: ChainBlock) -> None:
-        """Look whether this is still the chain that we know. Reads again what changed since the last attested fact."""
+        """Check that the chain is still the known one, and update `trouble`, `fix` and `rolled_back_to`.
+
+        If only blocks after the last attested fact were replaced, rewind `read` to the block of that fact.
+        """
         if self._seen and self._seen in {latest.hash, latest.parent} and not self.trouble and not self.rolled_back_to:
             self._seen = latest.hash
             return
         self.rolled_back_to = 0
         self.trouble, self.fix = await self._trouble(chain, latest)
         self._seen = latest.hash
-        if not self.trouble and not await self._stands(chain, self._read):
-            self._read = self._fact  # only blocks without a fact went: there may be new facts in their place
+        if not self.trouble and not await self._is_on_chain(chain, self._read):
+            self._read = self._fact  # only blocks without facts were lost, but their replacements may have some
 
     async def _trouble(self, chain: Chain, latest: ChainBlock) -> tuple[str, str]:
         first = await self._first(chain)
@@ -98,7 +113,7 @@ class ChainMemory:
                 "the chain was reset or swapped for another: its first block is not the one that we know",
                 "start the node with the --rpc of the old chain, or restore its state; deposits are on that one alone",
             )
-        if await self._stands(chain, self._fact):
+        if await self._is_on_chain(chain, self._fact):
             return "", ""
         number = self._fact.number
         if self._forgives:
@@ -116,14 +131,14 @@ class ChainMemory:
         )
 
     async def _first(self, chain: Chain) -> bytes | None:
-        """Hash of the first block, as the second one names it: anvil may make its first block anew when it starts."""
+        """Return the hash of block 0, preferably as block 1 names it: anvil may recreate block 0 when it starts."""
         second = await chain.block(1)
         if second is not None and second.parent:
             return second.parent
         first = await chain.block(0)
         return None if first is None else first.hash
 
-    async def _stands(self, chain: Chain, place: _Place) -> bool:
+    async def _is_on_chain(self, chain: Chain, place: _BlockRef) -> bool:
         if not place.hash:
             return True
         block = await chain.block(place.number)

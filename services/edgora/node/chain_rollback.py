@@ -1,8 +1,8 @@
-"""What a rollback of the chain undoes, and how the ledger learns of it (contracts.md 9).
+"""Finds the facts that a chain rollback removed, and the facts that cancel them on the ledger (contracts.md 9).
 
-The ledger counts a fact for good. If the fact's block is gone, validators attest the opposite, at a place that follows
-from the first one. So a deposit that the chain lost leaves its user's account, and all others are paid. A transaction
-that comes into another block is a new fact.
+The ledger never retracts a fact. If a fact's block disappears, the validators attest the opposite fact, at a chain
+position derived from that of the lost fact. For example, a lost deposit is taken out of its user's account, so that the
+tasks of all other users can still be paid. A transaction that is mined again in another block is a new fact.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -29,12 +29,17 @@ from edgora.wire.market import (
 __all__ = ["FactLog", "Rollback", "opposite", "untrue"]
 
 KEPT = 256
-"""So many facts are remembered. A rollback that took more is not one that we can tell the ledger of."""
-_COUNT, _ENTRY, _MISSING = "chain.facts", "chain.facts.{}", "chain.missing"
+"""The number of recent facts in the log. A rollback that loses more facts cannot be reported to the ledger."""
+_COUNT = "chain.facts"
+"""The journal key of the total number of logged facts."""
+_ENTRY = "chain.facts.{}"
+"""The journal key of one slot in the ring buffer of facts."""
+_MISSING = "chain.missing"
+"""The journal key of the lost deposits."""
 
 
 def opposite(lost: ChainFact) -> ChainFact | None:
-    """What the ledger must be told so that a lost fact counts no more. None where it does no harm to others."""
+    """Return the fact that cancels a lost fact on the ledger, or None if the loss harms no other user."""
     other: Exited | Deposited | ExitRequested | OfferRefunded
     match lost.fact:
         case Deposited(ue, wei):
@@ -51,7 +56,7 @@ def opposite(lost: ChainFact) -> ChainFact | None:
 
 
 async def untrue(chain: Chain, lost: Iterable[ChainFact]) -> str:
-    """What the contract has forgotten without which it can pay nobody; empty: nothing of that kind."""
+    """Describe a loss that leaves the contract unable to pay anyone. Return "" if there is no such loss."""
     if await chain.code_hash(chain.market) is None:
         return "the contract"
     head = await chain.head()
@@ -67,7 +72,10 @@ async def untrue(chain: Chain, lost: Iterable[ChainFact]) -> str:
 
 
 class Rollback(NamedTuple):
-    """lost: newest first. Before them stands the newest fact that is still on the chain; block_hash is empty if there is none."""
+    """The facts that a rollback removed (`lost`, newest first), and the block of the newest surviving fact.
+
+    If no fact survived, `block_number` is the block before the deployment and `block_hash` is empty.
+    """
 
     lost: Sequence[ChainFact]
     block_number: int
@@ -75,10 +83,14 @@ class Rollback(NamedTuple):
 
 
 class FactLog:
-    """The newest facts that this node has read and attested, and deposits that the chain has lost."""
+    """A persistent log of the newest facts that this node attested, and of the deposits that the chain lost."""
 
     def __init__(self, journal: Journal, before: int, known: tuple[int, bytes]) -> None:
-        """before: the block before the deployment. known: block of the newest fact that an earlier release has read."""
+        """`before` is the number of the block before the deployment.
+
+        `known` is the (number, hash) of the newest block with an attested fact. It seeds the log if the journal comes
+        from an earlier release that kept no log.
+        """
         self._journal, self._before = journal, before
         count = journal.get(_COUNT)
         self._count = int.from_bytes(count or b"", "big")
@@ -98,7 +110,7 @@ class FactLog:
             if again is not None:
                 missing.remove(again)
         if len(missing) < len(self._missing):
-            self._miss(missing)
+            self._set_missing(missing)
 
     def _newest(self) -> Iterator[FoundFact]:
         for index in range(self._count - 1, max(self._count - KEPT, 0) - 1, -1):
@@ -106,7 +118,7 @@ class FactLog:
             yield FoundFact(int.from_bytes(entry[:8], "big"), decode(entry[8:], ChainFact))
 
     async def rollback(self, chain: Chain) -> Rollback | None:
-        """What the chain has lost; None if that is more than we remember."""
+        """Return the facts that the chain lost, or None if the rollback reaches back further than this log."""
         lost: list[ChainFact] = []
         for number, fact in self._newest():
             block = await chain.block(number)
@@ -118,18 +130,18 @@ class FactLog:
         return Rollback(lost, self._before, b"") if self._count <= KEPT else None
 
     def take_back(self, lost: Sequence[ChainFact]) -> None:
-        """The ledger was told that these are lost."""
+        """Remove lost facts from the log after their loss was reported to the ledger. Remember the lost deposits."""
         self._count -= len(lost)
         self._journal.put(_COUNT, self._count.to_bytes(8, "big"))
-        self._miss((*self._missing, *(fact for fact in lost if isinstance(fact.fact, Deposited))))
+        self._set_missing((*self._missing, *(fact for fact in lost if isinstance(fact.fact, Deposited))))
 
-    def _miss(self, lost: Iterable[ChainFact]) -> None:
+    def _set_missing(self, lost: Iterable[ChainFact]) -> None:
         self._missing = tuple(lost)
         self._journal.put(_MISSING, encode(self._missing))
 
     @property
     def missing(self) -> str:
-        """Deposits that the chain has lost and nobody has made again; empty: none."""
+        """A message that lists the lost deposits that have not been made again, or "" if there are none."""
         sums = [
             f"{ether(from_u96(lost.fact.wei))} of 0x{lost.fact.ue.hex()}"
             for lost in self._missing

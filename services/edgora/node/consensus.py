@@ -1,6 +1,6 @@
-"""The consensus half in a process of its own: `python -m edgora.node.consensus --config FILE`.
+"""Runs the consensus half as its own process: `python -m edgora.node.consensus --config FILE`.
 
-It serves the API half over a Unix socket. What it is made of is in `consensus_node`.
+The process serves the API half over a Unix socket. `consensus_node` assembles its parts.
 """
 
 import argparse
@@ -42,34 +42,37 @@ _log = logging.getLogger(__name__)
 
 
 class ConsensusConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What a consensus process is told (TOML). Paths are relative to the file's folder."""
+    """The TOML configuration of a consensus process. Paths are relative to the folder of the TOML file."""
 
     genesis_file: str
     """The canonical genesis document."""
     index: U16
-    """Our server id."""
+    """This node's server id."""
     signer_key_file: str
-    """secp256k1 secret in hex."""
+    """The file with the secp256k1 secret key in hex."""
     link_key_file: str
-    """Ed25519 secret, 32 octets in hex."""
+    """The file with the Ed25519 secret key, 32 bytes in hex."""
     data_dir: str
     socket: str
-    """Unix socket for the API half."""
+    """The path of the Unix socket that the API half connects to."""
     endpoints: tuple[str, ...]
-    """host:port of the links of each validator in the genesis document, by index, as the others reach it."""
+    """The host:port at which other validators reach each validator of the genesis document, by index."""
     bind: str = ""
-    """host:port to listen on; :port for all addresses; empty: our own endpoint."""
+    """The host:port to listen on. ":port" listens on all addresses. If empty, this node's entry in `endpoints`."""
     observer: bool = False
     require_log: bool = False
     segment_octets: int = SEGMENT_OCTETS
     check_threads: int = 2
     lie_file: str = ""
-    """Where the scenario allows faults: names the lie that this node tells (node.lies). Empty: none, ever."""
+    """The file that names the lie that this node tells (node.lies), if the scenario allows faults.
+
+    If empty, the node cannot be made to lie.
+    """
     log_level: str = "INFO"
 
 
 def read_config(path: Path) -> ConsensusConfig:
-    """Raises Refused, naming the setting at fault."""
+    """Read the configuration file and resolve its paths. Raises Refused, naming the invalid setting."""
     try:
         found = msgspec.convert(toml_of(path.read_bytes(), str(path), "config"), type=ConsensusConfig)
     except OSError as error:
@@ -88,7 +91,7 @@ def _bind(text: str) -> LinkEndpoint | None:
 
 
 async def run(config: ConsensusConfig) -> None:
-    """One node until SIGTERM or SIGINT; raises what stopped the replica otherwise."""
+    """Run the consensus half until SIGTERM or SIGINT. Raises any error that stops the replica earlier."""
     genesis = read_genesis(Path(config.genesis_file))
     count = len(genesis.validators)
     if len(config.endpoints) != count:
@@ -137,7 +140,7 @@ market = Market.from_genesis  # released name
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Run the process with these arguments, by default those of the command line. Returns its exit status."""
+    """Run the consensus process and return its exit status. `arguments` defaults to the command line."""
     parser = argparse.ArgumentParser(prog="edgora.node.consensus", description="The consensus half of an Edgora node.")
     parser.add_argument("--config", type=Path, required=True, help="TOML file; see ConsensusConfig")
     found = parser.parse_args(arguments)

@@ -1,11 +1,11 @@
-"""The consensus half of a node, put together: one replica over a data directory, a transport and a clock (ledger.md 1).
+"""Assembles the consensus half of a node: one replica with a data directory, a transport and a clock (ledger.md 1).
 
-A data directory holds the lock, the log (`wal/`), the block store (`blocks.sqlite`) and, after a divergence of results,
-the dumped state (`alarm.bin`).
+The data directory holds a lock, the write-ahead log (`wal/`) and the block store (`blocks.sqlite`). If execution
+results diverge between nodes, it also gets a dump of the state (`alarm.bin`).
 
-A validator that lost its log must never vote with its old key again: it may have voted for something that it no longer
-knows of. In an empty directory it finds out from the ledger whether its key is new, and else only observes
-(`ledger.first_start`). With `require_log = true` it refuses to start without a log.
+A validator that lost its log must never vote with its old key again, because it could contradict a forgotten vote. A
+validator that starts in an empty directory therefore checks the ledger. It votes if its key is new, and otherwise only
+observes (`ledger.first_start`). With `require_log = true`, it refuses to start without a log.
 """
 
 import asyncio
@@ -36,7 +36,7 @@ _log = logging.getLogger(__name__)
 
 
 def ledger_config(genesis: Genesis, index: int, *, observer: bool = False) -> LedgerConfig:
-    """What genesis says, as the core takes it. index: our server id."""
+    """Build the replica's configuration from the genesis document. `index` is this node's server id."""
     return LedgerConfig(
         validators=genesis.addresses,
         index=index if index < len(genesis.validators) else -1,
@@ -67,9 +67,9 @@ class ConsensusNode:
         segment_octets: int = SEGMENT_OCTETS,
         check_threads: int = 2,
     ) -> None:
-        """The application must be in its genesis state. Raises Refused if a key is not the one that genesis names.
+        """`application` must be in its genesis state. Raises Refused if a key differs from the genesis document.
 
-        A node that genesis does not name follows the ledger, and votes once the others have made it a validator.
+        A node that is not in the genesis document follows the ledger, and votes once it has been made a validator.
         """
         genesis, index, signer = identity.genesis, identity.index, identity.signing_key
         joins = index >= len(genesis.validators)
@@ -93,9 +93,9 @@ class ConsensusNode:
         self._driver: Driver | None = None
 
     async def start(self) -> None:
-        """Read the disk, boot the replica, connect.
+        """Read the data directory, boot the replica and connect to the peers.
 
-        Raises Conflict if the data directory is in use, Broken if what it holds cannot be trusted.
+        Raises Conflict if the data directory is in use, and Broken if its contents cannot be trusted.
         """
         with contextlib.ExitStack() as opened:
             opened.callback(DataDirectory(self._data_dir).close)
@@ -118,7 +118,7 @@ class ConsensusNode:
                 log=log,
                 store=self.store,
                 on_alarm=self._dump,
-                on_voting_status=self._decided,
+                on_voting_status=self._record_voting_status,
                 check_threads=self._check_threads,
             )
             self.consensus = LocalConsensus(driver, self._transport, self._index)
@@ -130,8 +130,8 @@ class ConsensusNode:
             log.records = ()
             self._driver, self._closing = driver, opened.pop_all()
 
-    def _decided(self, voting_status: VotingStatus) -> None:
-        """Note on the disk that this validator may vote from now on; or say that its log is lost, so that it cannot."""
+    def _record_voting_status(self, voting_status: VotingStatus) -> None:
+        """Record on disk that this validator may vote from now on, or log an error if it has lost its log."""
         if voting_status is VotingStatus.VOTES:
             begin_log(self._data_dir)
         else:
@@ -143,19 +143,19 @@ class ConsensusNode:
             )
 
     def _dump(self, reason: str) -> None:
-        """Store our state after results differed between nodes, so that people can compare them."""
+        """Dump the state to `alarm.bin` after results diverged, so that operators can compare the nodes' states."""
         state = sorted(self._application.snapshot().items())
         write_file(self._data_dir / "alarm.bin", encode([reason, self._clock.now_ms(), state]))
 
     async def failed(self) -> None:
-        """Wait for the end: returns after `stop`, raises what made the replica stop by itself."""
+        """Wait until the replica stops. Return after `stop`, or raise the error that stopped the replica."""
         if self._driver is None:
             raise Unavailable("the node is not started")
         with contextlib.suppress(asyncio.CancelledError):
             await asyncio.shield(self._driver.failed)
 
     async def stop(self) -> None:
-        """Stop at once. A later start goes on from what is on the disk. Twice does no harm."""
+        """Stop immediately. A later start resumes from the data directory. Idempotent."""
         driver, self._driver = self._driver, None
         if driver is not None:
             await driver.stop()

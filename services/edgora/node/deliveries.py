@@ -1,4 +1,4 @@
-"""Results on their way to UEs: the sealed result of a task, and all of a finished task in one answer."""
+"""Delivers results to UEs: either the sealed result alone, or the task with its proofs and result in one response."""
 
 import asyncio
 import contextlib
@@ -20,20 +20,26 @@ __all__ = ["Deliveries"]
 
 NOT_SERVED = frozenset((TaskState.LATE, TaskState.DISPUTED))
 AWAITED = 16_384
+"""The maximum number of tasks with a wake-up event. A request whose event is evicted wakes after LOOK_S."""
 LOOK_S = 5.0
+"""The interval at which a waiting request checks its task even without a ledger event."""
 _UNFILED = frozenset((TaskState.OPEN, TaskState.ASSIGNED))
 
 
 class Deliveries:
-    """Finds results, here or at their holders."""
+    """Gets results from the local store or from the servers that hold them."""
 
     def __init__(self, follower: Follower, queries: Queries, proofs: Proofs, bulk: Bulk) -> None:
         self._follower, self._queries, self._proofs, self._bulk = follower, queries, proofs, bulk
         self._awaited = Latest[bytes, asyncio.Event](AWAITED)
-        follower.listen(self._noticed)
+        follower.listen(self._on_block)
 
     async def result(self, record: TaskRecord) -> rest.SealedResult:
-        """Raises Conflict or NotFound if the task has no result, Unavailable if no holder is reached."""
+        """Return the sealed result of a task.
+
+        Raises Conflict if the result is withheld (NOT_SERVED), NotFound if there is no result, and Unavailable if no
+        holder can be reached.
+        """
         filed, ended = record.result, record.cause or self._queries.state(record)
         if ended in NOT_SERVED:
             raise Conflict(
@@ -56,13 +62,16 @@ class Deliveries:
         )
 
     async def of_task(self, offer_id: bytes, timeout_ms: int) -> rest.TaskDelivery:
-        """Answer once the task's result is certified, or the task ended without one, or the time is over."""
+        """Return a task with its proofs and, if available, its result.
+
+        Waits until the result is certified, the task ends without a result, or the timeout expires.
+        """
         archive = self._follower.archive
         record = archive.task(offer_id)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_ms / 1000):
                 while not self._certified(record) and not self._without_result(record):
-                    await (self._follower.moved() if record.result else self._news(offer_id))
+                    await (self._follower.moved() if record.result else self._wait_for_change(offer_id))
                     record = archive.task(offer_id)
         proofs, result = self._proofs.of_task(views.hex_of(offer_id)), None
         if any(proof.name == "RESULT_HASH" for proof in proofs.items):
@@ -70,24 +79,27 @@ class Deliveries:
                 result = await self.result(record)
         return rest.TaskDelivery(task=self._queries.task(record), proofs=proofs, result=result)
 
-    async def _news(self, offer_id: bytes) -> None:
-        """Wait until the task is filed or ended. A state transfer may bring that without an event, so look now and then."""
+    async def _wait_for_change(self, offer_id: bytes) -> None:
+        """Wait until the task gets a result or ends, but at most LOOK_S.
+
+        The timeout is needed because a state transfer can change the task without an event.
+        """
         await within(LOOK_S, self._awaited.setdefault(offer_id, asyncio.Event()).wait())
 
-    def _noticed(self, step: Step) -> None:
+    def _on_block(self, step: Step) -> None:
         if self._awaited:
             for item in step.events:
                 if isinstance(item.event, (ResultFiled, TaskEnded)) and item.event.offer_id in self._awaited:
                     self._awaited.pop(item.event.offer_id).set()
 
     def _without_result(self, record: TaskRecord) -> bool:
-        """Whether the task ended and nobody gets a result."""
+        """Return whether the task ended without a result to deliver."""
         if record.cause is not None:
             return True
         filed = record.result
         return self._queries.state(record) not in _UNFILED and (filed is None or filed.cipher_digest is None)
 
     def _certified(self, record: TaskRecord) -> bool:
-        """Whether the filing of the task's result can be proven."""
+        """Return whether the transaction that filed the task's result is certified."""
         filed = record.result_tx is not None and self._queries.state(record) not in _UNFILED
         return filed and record.filed_height <= self._follower.certified

@@ -1,4 +1,4 @@
-"""Only for development chains: play money for whoever asks, and what a fleet tells for the web page."""
+"""Features for development chains only: a faucet for test money, and the fleet's reports for the web page."""
 
 from collections.abc import Callable
 
@@ -12,21 +12,26 @@ from edgora.wire.errors import Refused
 
 __all__ = ["Faucet", "Positions"]
 
-PER_SECOND, BURST = 2, 64
+PER_SECOND = 2
+"""The rate limit on faucet calls, shared by all clients."""
+BURST = 64
+"""The burst size of that rate limit."""
 MOST = 1_024
+"""The maximum number of UE positions kept."""
 MOST_PARTS = 16
+"""The maximum number of papers whose `PaperPart` is kept."""
 
 
 class Faucet:
-    """Pays deposits from the deployer's account, within a budget."""
+    """Pays deposits from the deployer's account, with a rate limit and a maximum amount per call."""
 
     def __init__(self, chain: Chain, key: SigningKey, most_wei: int, clock_s: Callable[[], float]) -> None:
-        """most_wei: for one call."""
+        """`most_wei` is the maximum amount per call."""
         self._chain, self._key, self._most = chain, key, most_wei
         self._calls = Buckets(PER_SECOND, BURST, clock_s, "faucet calls")
 
     async def give(self, order: rest.FaucetOrder) -> rest.FaucetReceipt:
-        """Deposit for an address; returns once the chain has mined it."""
+        """Make a deposit for an address, and return once the transaction is mined."""
         wei = int(order.wei)
         if not 0 < wei <= self._most:
             raise Refused(f"wei {wei} is not within 1..{self._most}", field="wei", fix="ask several times for more")
@@ -36,7 +41,10 @@ class Faucet:
 
 
 class Positions:
-    """The newest word of a fleet on each UE's place and each paper's part. Only the last `MOST` UEs are remembered."""
+    """The latest position of each UE and the latest `PaperPart` of each paper, as reported by a fleet.
+
+    Only the MOST most recently reported UEs are kept.
+    """
 
     def __init__(self) -> None:
         self._known = Latest[str, rest.Position](MOST)

@@ -1,7 +1,7 @@
-"""The key documents of all servers (protocol.md 2): to whom inputs are sealed, and where REST is.
+"""The key documents of all servers (protocol.md 2). A key document has a server's sealing key and its REST URLs.
 
-A document counts only if its hash is the one on the ledger. If that changes, the server is asked again. A server also
-tells its position, which nobody can check.
+A document is valid only if its hash matches the one on the ledger. When that hash changes, the document is fetched
+again. Each server also reports its position, which cannot be verified.
 """
 
 import asyncio
@@ -23,7 +23,7 @@ RETRY_S = 1.0
 
 
 class Directory:
-    """Server id to document. `run` fills it and keeps it fresh."""
+    """A cache of key documents by server id. `run` fills it and keeps it up to date."""
 
     def __init__(
         self,
@@ -33,30 +33,30 @@ class Directory:
         follower: Follower,
         peers: Peers,
     ) -> None:
-        """documents: of this server, the newest first."""
+        """`own` is this server's id. `documents` are its key documents, newest first."""
         self._follower, self._peers = follower, peers
         self._own = own
         self._documents: dict[int, Sequence[ServerMetadata]] = {own: documents}
         self._positions: dict[int, tuple[int, int] | None] = {own: position_mm}
         self._asked: set[int] = set()
-        """Servers whose answer `run` waits for."""
+        """The servers to which `run` has a pending request."""
 
     def get(self, server: int) -> ServerMetadata | None:
-        """The document of a server, if we have the certified one."""
+        """Return the certified document of a server, or None if it is not in the cache."""
         known = self._follower.market.server(server)
         if known is None:
             return None
         return next((found for found in self._documents.get(server, ()) if found.hash == known.meta_hash), None)
 
     def own(self) -> ServerMetadata:
-        """What this server tells of itself: the certified document, else its newest."""
+        """Return this server's certified document, or its newest document if none is certified."""
         return self.get(self._own) or self._documents[self._own][0]
 
     def position_mm(self, server: int) -> tuple[int, int] | None:
         return self._positions.get(server)
 
     async def sealing_key(self, server: int) -> SealingPublicKey:
-        """The RSA key of a server, asked for if we do not have it. Raises Unavailable."""
+        """Return a server's RSA key, fetching its document if necessary. Raises Unavailable."""
         found = self.get(server) or await self._ask(server)
         try:
             return public_key(found.rsa_spki)
@@ -75,7 +75,7 @@ class Directory:
         return document
 
     async def run(self) -> None:
-        """Each second, ask the servers whose documents are missing, all at the same time."""
+        """Request all missing documents concurrently, every RETRY_S, until cancelled."""
         async with asyncio.TaskGroup() as questions:
             while True:
                 for server in self._follower.market.servers():

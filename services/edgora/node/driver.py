@@ -1,14 +1,15 @@
-"""Runs one replica: performs what its steps ask for, in the order that the replica relies on (ledger.md 1).
+"""Runs one replica, and performs the effects of its steps in the order that the replica relies on (ledger.md 1).
 
-Rule 1: only one task steps the replica. Frames, timers, finished checks and client transactions wait in the inbox.
-Rule 2: a turn takes what waits in the inbox, step by step, and the replica acts at the last step. Then it syncs the log
-        once, if one of these steps demands it. Only then does anything leave that they send, store or answer, in the order
-        of the steps. The event loop waits for the disk meanwhile: to hand the sync to a thread would cost more than it
-        takes, and nothing could leave before its end anyway.
-Rule 3: a snapshot is stored after the blocks up to its height, and before the messages of its own step leave. After that
-        the log records that it replaces are deleted.
-Rule 4: after a write or sync that failed, nothing leaves any more. The process ends, and the next one reads the disk
-        (ledger.md 12).
+Rule 1: only one asyncio task steps the replica. Frames, timers, verified signatures and client transactions queue in
+        the inbox.
+Rule 2: the driver works in turns. A turn feeds the queued inputs to the replica, one step each, and the replica acts on
+        them in the last step. The driver then fsyncs the log once, if any step requires it. Only after that does it
+        send messages, store blocks and answer clients, in step order. The fsync blocks the event loop: a thread would
+        cost more than the fsync itself, and all output has to wait for the fsync anyway.
+Rule 3: a snapshot is stored after the blocks up to its height, and before the messages of its own step are sent. The
+        log records that the snapshot replaces are deleted afterwards.
+Rule 4: after a failed write or fsync, the driver produces no more output. The process exits, and the next process
+        recovers from disk (ledger.md 12).
 """
 
 import asyncio
@@ -48,16 +49,20 @@ __all__ = ["Core", "Driver", "StateMachine"]
 
 _log = logging.getLogger(__name__)
 
-_TURN, _LARGE = 64, 1024
-"""A turn takes at most _TURN inputs, because what they send waits for its end. A frame counts as one more for each _LARGE
-octets."""
-_STEPS, _CHECKPOINTS = 64, 16
+_TURN = 64
+"""The maximum number of inputs per turn. The limit bounds latency, because output waits for the end of the turn."""
+_BYTES_PER_INPUT = 1024
+"""A frame counts as one extra input for each multiple of this many bytes."""
+_STEPS = 64
+"""The number of recent view transitions kept for status queries."""
+_CHECKPOINTS = 16
+"""The number of recent stable checkpoints kept for status queries."""
 _CREDIT = 10.0
-"""Faults that a peer may have at once."""
+"""The number of protocol violations that a peer may commit in a burst before its links are cut."""
 
 
 class StateMachine(Protocol):
-    """`ledger.replica.Replica`, or a test's stand-in."""
+    """The interface of `ledger.replica.Replica` that the driver uses. Tests substitute their own."""
 
     def step(self, now_ms: int, event: Input, *, more: bool = False) -> Effects: ...
 
@@ -65,7 +70,7 @@ class StateMachine(Protocol):
 
 
 class _Held(NamedTuple):
-    """What a step wants to send, store or answer, and the log index of its first record."""
+    """A step's effects, held back until the end of the turn, and the log index of the step's first record."""
 
     effects: Effects
     first: int
@@ -86,16 +91,17 @@ class Driver:
         on_voting_status: Callable[[VotingStatus], None] = lambda _: None,
         check_threads: int = 2,
     ) -> None:
-        """on_alarm is told the reason when the replica stops voting for good; it should dump the state.
+        """`on_alarm` is called with the reason when the replica stops voting permanently. It should dump the state.
 
-        on_voting_status hears whether a replica without a log may vote, and must have noted it on the disk when it returns.
+        `on_voting_status` is called when a replica without a log learns whether it may vote. The callback must persist
+        the decision before it returns.
         """
         self._core, self._clock, self._transport, self._log = core, clock, transport, log
         self._on_alarm, self._on_voting_status = on_alarm, on_voting_status
         self.failed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        """Ends with the error that stopped the driver; `stop` cancels it."""
+        """A future that raises the error that stopped the driver. `stop` cancels it."""
         self.handler: PeerHandler | None = None
-        """Our API half's answers to other nodes."""
+        """The handler through which this node's API half answers other nodes."""
         self.alarm: str | None = None
         self.view_changes = 0
         self.steps: deque[ViewStep] = deque(maxlen=_STEPS)
@@ -116,17 +122,17 @@ class Driver:
         self._credit: dict[int, tuple[float, int]] = {}
         self._tasks: list[asyncio.Task[None]] = []
 
-    # ---- life --------------------------------------------------------------------------------------------------------
+    # ---- lifecycle ---------------------------------------------------------------------------------------------------
 
     async def start(self, state: DurableState) -> None:
-        """Boot the core from its disk and go. Returns when the transport is up."""
+        """Boot the replica from its durable state and start running it. Return when the transport is up."""
         self._step(Boot(state))
         self._release()
         self._tasks = [asyncio.ensure_future(self._guarded(work)) for work in (self._run(), self._writer.run())]
         await self._transport.start(self, state.boot_nonce)
 
     async def stop(self) -> None:
-        """Stop at once, as a crash would. Returns when all threads and tasks have ended."""
+        """Stop immediately, as a crash would. Return when all threads and tasks have ended."""
         self.failed.cancel()
         for timer in self._timers.values():
             timer.cancel()
@@ -134,24 +140,24 @@ class Driver:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
         await self._transport.stop()
-        self._abandon(Unavailable("the consensus process is stopping"))
+        self._fail_waiters(Unavailable("the consensus process is stopping"))
         for end_threads in (self._writer.close, self._checks.close):
             await asyncio.to_thread(end_threads)
         self._log.close()
 
     def _fail(self, error: BaseException) -> None:
-        """Send and store nothing more. The owner of the driver ends the process."""
+        """Stop all output after a fatal error. The owner of the driver then ends the process."""
         if not self.failed.done():
             _log.critical("the replica stops: %s", error)
             self.failed.set_exception(error)
-            self.failed.exception()  # marks it as seen: nobody has to await it
+            self.failed.exception()  # marks the exception as retrieved, so awaiting `failed` is optional
         self._held.clear()
-        self._abandon(Unavailable(f"consensus has failed here: {error}"))
+        self._fail_waiters(Unavailable(f"consensus has failed here: {error}"))
         for task in self._tasks:
             if task is not asyncio.current_task():
                 task.cancel()
 
-    def _abandon(self, error: EdgoraError) -> None:
+    def _fail_waiters(self, error: EdgoraError) -> None:
         for futures in self._waiting.values():
             for future in futures:
                 if not future.done():
@@ -178,7 +184,7 @@ class Driver:
         return await self.handler(peer, request)
 
     async def submit(self, tx: SignedTx, tx_hash: bytes) -> Admission:
-        """Give the replica a transaction whose signature was checked, and wait for its answer."""
+        """Pass a transaction to the replica and wait for its admission. The caller must have verified the signature."""
         if self.failed.done():
             raise Unavailable("consensus has stopped here")
         if self.alarm is not None:
@@ -190,7 +196,7 @@ class Driver:
         return await answer
 
     async def heights(self) -> AsyncIterator[int]:
-        """Each stored height, beginning with the present one. A slow reader gets only the newest."""
+        """Yield the stored height now and whenever it grows. A slow reader skips to the newest height."""
         seen = -1
         while True:
             if self.stored_height > seen:
@@ -200,7 +206,7 @@ class Driver:
                 await asyncio.shield(self._height_changed)
 
     def quiet_ms(self) -> int:
-        """How long ago the last block was stored here."""
+        """Return the time since this node last stored a block."""
         return max(0, self._clock.now_ms() - self._progress_ms)
 
     def status(self) -> ReplicaStatus:
@@ -216,17 +222,17 @@ class Driver:
             while events:
                 for place, event in enumerate(events, 1):
                     self._step(event, more=place < len(events))
-                events, room = self._take(room)  # such as signatures that a step had checked at once
+                events, room = self._take(room)  # new inputs, such as signatures that were verified inline
             self._release()
             await asyncio.sleep(0)
 
     def _take(self, room: int) -> tuple[Sequence[Input], int]:
-        """The next inputs of a turn with room for so many, and the room that they leave."""
+        """Take inputs from the inbox until the budget `room` is used up. Return them and the remaining budget."""
         events: list[Input] = []
         while room > 0 and (item := self._inbox.take()) is not None:
             room -= 1
             if isinstance(item, Frame):
-                room -= len(item.data) // _LARGE
+                room -= len(item.data) // _BYTES_PER_INPUT
                 try:
                     events.append(Recv(item.peer, decode_message(item.data)))
                 except WireError as error:
@@ -262,7 +268,7 @@ class Driver:
             self._on_alarm(effects.alarm)
 
     def _note(self, effects: Effects) -> None:
-        """Remember views and checkpoints, for questions that come later."""
+        """Record view transitions and stable checkpoints for later status queries."""
         if not effects.views and effects.stable is None:
             return
         now = self._clock.now_ms()
@@ -285,8 +291,10 @@ class Driver:
             self._timers[name] = self._clock.call_at(deadline_ms, lambda: self._inbox.put_own(TimerFired(name)))
 
     def _fault(self, fault: Fault) -> None:
-        """Count a fault of a peer. It may have ten, and one more a second; then its links are cut for a while
-        (ledger.md 16).
+        """Count a protocol violation by a peer (ledger.md 16).
+
+        A token bucket allows a burst of _CREDIT violations and one more per second. Beyond that, the peer's links are
+        cut for a while.
         """
         now = self._clock.now_ms()
         credit, since = self._credit.get(fault.peer, (_CREDIT, now))
@@ -297,10 +305,10 @@ class Driver:
             credit = _CREDIT
         self._credit[fault.peer] = (credit, now)
 
-    # ---- leaving -----------------------------------------------------------------------------------------------------
+    # ---- outputs -----------------------------------------------------------------------------------------------------
 
     def _release(self) -> None:
-        """End a turn: write what its steps logged, durably if one demands it. Then do what they asked for."""
+        """End a turn: write the log, fsync it if a step requires that, and then perform the held effects."""
         held, self._held = self._held, []
         if self._want_sync and self._durable < self._appended:
             self._durable = self._log.flush()
@@ -308,9 +316,9 @@ class Driver:
             self._log.write()
         self._want_sync = False
         for item in held:
-            self._let_out(item)
+            self._perform_effects(item)
 
-    def _let_out(self, held: _Held) -> None:
+    def _perform_effects(self, held: _Held) -> None:
         effects = held.effects
         for answer in effects.answers:
             for future in self._waiting.pop(answer.hash, ()):
@@ -341,7 +349,7 @@ class Driver:
             if job.executed is not None:
                 height = max(height, job.executed.block.header.height)
             if job.snapshot is not None:
-                height = max(height, job.snapshot.height)  # one from peers may be at the head, with no block after it
+                height = max(height, job.snapshot.height)  # a snapshot from peers may have no block after it yet
             self._send(job.send)
         if height > self.stored_height:
             self.stored_height = height
@@ -351,7 +359,7 @@ class Driver:
 
 
 def _reason(answer: Answer) -> str:
-    """The pool's answer in the words of `ports.consensus.Admission`."""
+    """Translate the pool's answer into a reason of `ports.consensus.Admission`."""
     word = answer.reason.upper()
     return "" if answer.admitted else "LANE_GAP" if word == "GAP" else word
 

@@ -1,6 +1,6 @@
-"""Work that the driver gives to threads: checking signatures, and filling the block store.
+"""The driver's worker threads, which verify signatures and write to the block store.
 
-The native code that checks signatures lets other threads of the interpreter run meanwhile.
+The native code that verifies signatures releases the GIL.
 """
 
 import asyncio
@@ -17,33 +17,33 @@ from edgora.wire.codec import encode
 
 __all__ = ["SignatureChecks", "StoreJob", "StoreWriter"]
 
-_AT_ONCE = 32
-"""Up to so many signatures are checked at once, without a thread. They take a millisecond or two."""
-_A_JOB = 256
-"""A thread takes requests until it has so many signatures."""
+_INLINE_SIGNATURES = 32
+"""A request with at most this many signatures is verified on the event loop. That takes a millisecond or two."""
+_JOB_SIGNATURES = 256
+"""Requests are batched into one thread job until the job has this many signatures."""
 
 
 class SignatureChecks:
-    """Checks signatures for the replica: few at once, many in threads. Answers come in any order."""
+    """Verifies signatures for the replica: small requests inline, large ones in threads. Results come in any order."""
 
     def __init__(self, threads: int, told: Callable[[Verified], None], failed: Callable[[BaseException], None]) -> None:
-        self._threads, self._told, self._failed = threads, told, failed
+        self._threads, self._on_verified, self._failed = threads, told, failed
         self._pool = ThreadPoolExecutor(threads, "edgora-check")
         self._waiting: deque[Verify] = deque()
         self._running = 0
 
     def check(self, verify: Verify) -> None:
-        if len(verify.items) <= _AT_ONCE:
-            self._told(_checked(verify))
+        if len(verify.items) <= _INLINE_SIGNATURES:
+            self._on_verified(_checked(verify))
             return
         self._waiting.append(verify)
         self._dispatch()
 
     def _dispatch(self) -> None:
-        """Give what waits to idle threads. One job takes many small requests, which saves a tenth of the CPU or more."""
+        """Hand queued requests to idle threads. Batching several requests per job saves 10 % of CPU time or more."""
         while self._waiting and self._running < self._threads:
             job = [self._waiting.popleft()]
-            while self._waiting and sum(len(verify.items) for verify in job) < _A_JOB:
+            while self._waiting and sum(len(verify.items) for verify in job) < _JOB_SIGNATURES:
                 job.append(self._waiting.popleft())
             self._running += 1
             done = asyncio.get_running_loop().run_in_executor(self._pool, _check_all, job)
@@ -58,7 +58,7 @@ class SignatureChecks:
             self._failed(error)
             return
         for verified in done.result():
-            self._told(verified)
+            self._on_verified(verified)
         self._dispatch()
 
     def close(self) -> None:
@@ -74,16 +74,22 @@ def _check_all(job: Sequence[Verify]) -> list[Verified]:
     return [_checked(verify) for verify in job]
 
 
-_GROUP, _FEW = 32, 2
-"""The thread takes up to _GROUP jobs. Up to _FEW blocks are stored without it."""
+_GROUP = 32
+"""The maximum number of jobs handed to the thread in one call."""
+_INLINE_BLOCKS = 2
+"""A group of at most this many blocks is stored on the event loop, without the thread."""
 _BACKLOG = 256
-"""If more jobs wait, the replica pauses."""
-_WRITTEN_OUT = 8
-"""After so many jobs the store is synced to the disk."""
+"""The replica pauses while more than this many jobs are queued."""
+_SYNC_EVERY = 8
+"""The number of jobs after which the store is synced to disk."""
 
 
 class StoreJob(NamedTuple):
-    """A block, a snapshot and the messages that wait for it, or segments of the log that a snapshot replaces."""
+    """One job for the `StoreWriter`.
+
+    A job stores a block (`executed`), stores a `snapshot`, or deletes the log segments that a snapshot replaces
+    (`drop_before`). The messages in `send` are sent only after the snapshot is stored.
+    """
 
     executed: Executed | None = None
     snapshot: SnapshotImage | None = None
@@ -92,31 +98,31 @@ class StoreJob(NamedTuple):
 
 
 class StoreWriter:
-    """Fills the block store in a thread. Calls `stored` with jobs that are done."""
+    """Writes to the block store in a thread, and calls `stored` with each group of completed jobs."""
 
     def __init__(self, store: BlockStore, log: Log, stored: Callable[[Sequence[StoreJob]], None]) -> None:
         self._store, self._log, self._stored = store, log, stored
         self._thread = ThreadPoolExecutor(1, "edgora-store")
         self._jobs: deque[StoreJob] = deque()
         self._since_written = 0
-        """Jobs since the last sync began."""
+        """The number of jobs since the last sync began."""
         self._writing_out: asyncio.Future[None] | None = None
-        self._wake, self._room = asyncio.Event(), asyncio.Event()
-        self._room.set()
+        self._wake, self._below_backlog = asyncio.Event(), asyncio.Event()
+        self._below_backlog.set()
 
     def put(self, jobs: Iterable[StoreJob]) -> None:
         self._jobs.extend(jobs)
         if self._jobs:
             self._wake.set()
         if len(self._jobs) > _BACKLOG:
-            self._room.clear()
+            self._below_backlog.clear()
 
     async def has_room(self) -> None:
-        """Return once few enough jobs wait."""
-        await self._room.wait()
+        """Wait until the backlog is small enough for the replica to continue."""
+        await self._below_backlog.wait()
 
     async def run(self) -> None:
-        """Store what waits, until cancelled. Raises Broken if the store refuses."""
+        """Perform queued jobs until cancelled. Raises Broken if the store fails."""
         loop = asyncio.get_running_loop()
         while True:
             await self._wake.wait()
@@ -125,18 +131,18 @@ class StoreWriter:
             self._jobs.clear()
             for first in range(0, len(jobs), _GROUP):
                 group = jobs[first : first + _GROUP]
-                if len(group) <= _FEW and all(job.executed is not None for job in group):
+                if len(group) <= _INLINE_BLOCKS and all(job.executed is not None for job in group):
                     self._perform(group)
                 else:
                     await loop.run_in_executor(self._thread, self._perform, group)
                 self._stored(group)
                 self._since_written += len(group)
-                if self._since_written >= _WRITTEN_OUT:
+                if self._since_written >= _SYNC_EVERY:
                     self._write_out()
-            self._room.set()
+            self._below_backlog.set()
 
     def _write_out(self) -> None:
-        """Begin to sync the store, unless that is under way. Raises Broken if the last sync failed."""
+        """Start syncing the store, unless a sync is in progress. Raises Broken if the previous sync failed."""
         if self._writing_out is not None:
             if not self._writing_out.done():
                 return
@@ -145,7 +151,7 @@ class StoreWriter:
         self._writing_out = asyncio.get_running_loop().run_in_executor(self._thread, self._store.write_out)
 
     def _perform(self, jobs: Sequence[StoreJob]) -> None:
-        """One transaction a block."""
+        """Perform the jobs, with one database transaction per block."""
         for job in jobs:
             if job.executed is not None:
                 block, certificate, receipts, events, root, writes = job.executed

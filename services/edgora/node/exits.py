@@ -1,4 +1,7 @@
-"""Carries the exits of users who have no coins for gas, such as those of a phone: they sign, this node's key sends and pays."""
+"""Relays exits for users who have no coins for gas, such as phone users.
+
+The user signs the exit. This node sends the chain transaction and pays the gas.
+"""
 
 from collections.abc import Callable
 
@@ -12,8 +15,14 @@ from edgora.wire.errors import Conflict, Refused, RuleRefused
 __all__ = ["LEAST_WEI", "Exits"]
 
 LEAST_WEI = 10**15
-"""A smaller deposit is not worth the 70,000 gas that its exit costs us. On development chains gas costs nothing."""
-PER_SECOND, BURST = 1, 16
+"""The smallest deposit whose exit the node relays. A smaller one is not worth the 70,000 gas that the exit costs.
+
+Development chains have no minimum, because their gas is free.
+"""
+PER_SECOND = 1
+"""The rate limit on exit requests, shared by all clients."""
+BURST = 16
+"""The burst size of that rate limit."""
 
 
 class Exits:
@@ -22,7 +31,7 @@ class Exits:
         self._calls = Buckets(PER_SECOND, BURST, clock_s, "exits")
 
     async def look(self, address: str) -> rest.Exit:
-        """How the address stands on the chain."""
+        """Return the deposit and exit status of an address on the chain."""
         found = await self._chain.account(unhex(address, "address"))
         latest = await self._chain.latest()
         return rest.Exit(
@@ -34,8 +43,8 @@ class Exits:
         )
 
     async def carry(self, address: str, order: rest.ExitOrder | rest.MoveOrder) -> rest.Exit:
-        """Announce a signed exit. One that is under way already stays as it is."""
-        now = await self._worth(address)
+        """Announce a signed exit or move on the chain. Do nothing if an exit is already pending."""
+        now = await self._look_checked(address)
         if now.exit_at_s is None:
             ue, signature, due = unhex(address, "address"), unhex(order.signature, "signature"), order.valid_until_s
             signed = f"Exit({now.nonce}, valid_until_s)"
@@ -46,7 +55,7 @@ class Exits:
                 else:
                     await self._chain.request_exit_for(self._key, ue, due, signature)
             except RuleRefused as refused:
-                if refused.rule == "TaskMarketExiting":  # by another node, a moment ago
+                if refused.rule == "TaskMarketExiting":  # another node has just announced the exit
                     return await self.look(address)
                 refused.field = "signature"
                 refused.fix = f"sign {signed} for this contract, with a time to come"
@@ -54,8 +63,8 @@ class Exits:
         return await self.look(address)
 
     async def finish(self, address: str) -> rest.Exit:
-        """Pay an exit whose delay is over to its address, or to where it leads."""
-        now = await self._worth(address)
+        """Pay out an exit whose delay has passed: to the user's address or, for a move, to the target region."""
+        now = await self._look_checked(address)
         if now.exit_at_s is None:
             raise Refused("no exit is under way", field="address", fix="announce it first: POST /v1/accounts/…/exit")
         try:
@@ -70,7 +79,8 @@ class Exits:
             ) from None
         return await self.look(address)
 
-    async def _worth(self, address: str) -> rest.Exit:
+    async def _look_checked(self, address: str) -> rest.Exit:
+        """Like `look`, but enforce the minimum deposit (Refused) and the rate limit (TooMany)."""
         found = await self.look(address)
         if int(found.deposit) < max(1, self._least):
             raise Refused(

@@ -1,14 +1,15 @@
-"""The API half's own copy of the ledger: it follows the blocks that the consensus half has stored (ledger.md 1, 8).
+"""The API half's copy of the ledger state. It follows the blocks that the consensus half stores (ledger.md 1, 8).
 
-Rule 1: what the consensus half wrote for a block is taken over, in order. A block whose writes are not kept any more is
-        executed. If our state has another root than that of the consensus half, this machine is faulty and the node stops.
-Rule 2: listeners hear of each block once, when the state has it. They must not wait. Who waits for something particular
-        has an alarm, and sleeps through all other blocks.
-Rule 3: a block is applied between two awaits of one event loop, so readers need no lock.
+Rule 1: the follower applies, in block order, the state writes that the consensus half stored with each block. If a
+        block's writes are no longer stored, the follower executes the block. If the state roots of the two halves
+        differ, this machine is faulty and the node stops.
+Rule 2: listeners are called once per block, after the block is applied. They must not block. Code that waits for
+        specific events uses `Follower.alarm`, so that other blocks do not wake it.
+Rule 3: a block is applied without yielding to the event loop, so readers need no lock.
 
-A follower starts from the newest snapshot. Its archive has what was before, or reads the stored events that it lacks.
-If the consensus half takes its state from its peers, some blocks are never stored. Then the follower starts again from
-the newest snapshot.
+A follower starts from the newest snapshot. The archive covers the history before the snapshot, and reads any events
+that it lacks from the store. After a state transfer, the consensus half never stores the skipped blocks, so the
+follower restarts from the newest snapshot.
 """
 
 import asyncio
@@ -43,11 +44,11 @@ __all__ = ["COMPARED", "CertifiedState", "Follower", "Step"]
 _log = logging.getLogger("edgora.follower")
 EVENT_PAGE = 1_024
 CHUNK_BLOCKS = 32
-"""Blocks applied before other work of the event loop gets a turn."""
+"""The number of blocks applied before the follower yields to the event loop."""
 FROZEN = 24
-"""So many past states are kept for certified reads. The state that a header names is never older."""
+"""The number of past states kept for certified reads. A header never refers to a state more blocks back than this."""
 COMPARED = 32
-"""The state is hashed and compared once in so many blocks, and when somebody reads what is certified."""
+"""The state root is computed and compared with the stored root every this many blocks, and on each certified read."""
 
 
 class Step(NamedTuple):
@@ -58,11 +59,11 @@ class Step(NamedTuple):
 
 
 Signed = tuple[tuple[Header, ...], Certificate]
-"""Headers that follow each other, and a quorum's commit certificate of the last one."""
+"""Consecutive headers, and the commit certificate of the last one."""
 
 
 class CertifiedState(NamedTuple):
-    """A state that a quorum has signed. headers[0] has its root; the certificate is of the last header."""
+    """A state that a quorum has signed. `headers[0]` contains its root, and `certificate` covers the last header."""
 
     height: int
     state: FrozenState
@@ -71,7 +72,7 @@ class CertifiedState(NamedTuple):
 
 
 Concerns = Callable[[Event], bool]
-"""Whether somebody waits for this event of the ledger."""
+"""A predicate that selects the ledger events that should set an alarm."""
 
 
 class Follower:
@@ -85,27 +86,31 @@ class Follower:
         self.archive = Archive(shelf)
         self.header_time_ms = genesis.time_ms
         self.state_root: bytes = self.executor.state_root
-        """After the last block that was followed, as the consensus half says."""
+        """The state root after the last applied block, as the consensus half stored it."""
         self.restored = 0
+        """The number of restarts from a snapshot after a state transfer."""
         self._listeners: list[Callable[[Step], None]] = []
         self._waiting: dict[bytes, list[asyncio.Future[Receipt]]] = {}
         self._frozen = Latest[int, FrozenState](FROZEN)
         self._moved = asyncio.Event()
         self._alarms: dict[type[Event], list[tuple[Concerns, asyncio.Event]]] = {}
         self.certified = 0
-        """Results up to this height stand under a header that a quorum has signed."""
+        """The height up to which execution results are covered by a header that a quorum has signed."""
         self._start()
 
     @property
     def height(self) -> int:
-        """The height that all reads speak of."""
+        """The height of the last applied block. All reads are as of this height."""
         return self.executor.height
 
     def next_seq(self, sender: bytes, lane: int) -> int:
         return self.executor.next_seq((sender, lane))
 
     def advise(self, tx: OrderedTx, now_ms: int) -> Outcome:
-        """The outcome if tx were executed now. The caller gives the time, because an idle ledger's time stands still."""
+        """Predict the outcome of executing `tx` now.
+
+        The caller supplies `now_ms`, because ledger time does not advance while the ledger is idle.
+        """
         core = self.market.core
         before, core.now_ms = core.now_ms, max(core.now_ms, now_ms)
         try:
@@ -114,16 +119,16 @@ class Follower:
             core.now_ms = before
 
     def lanes_of(self, sender: bytes) -> list[tuple[int, int]]:
-        """(lane, next sequence number) of every lane that a sender has."""
+        """Return (lane, next sequence number) for each lane of a sender."""
         return [(lane[1], self.executor.next_seq(lane)) for lane in self.executor.lanes(sender)]
 
     def chain_seen(self, now_ms: int) -> bool:
-        """Whether a quorum has looked at the chain lately, by our clock (contracts.md 9)."""
+        """Return whether a quorum has observed the chain recently, judged by the local time (contracts.md 9)."""
         seen = self.market.chain_seen_ms()
         return seen > 0 and max(now_ms, self.header_time_ms) - seen <= self._genesis.market.margin_ms // 2
 
     def is_live(self, server: Server, now_ms: int) -> bool:
-        """Whether a server gets new work, by our clock: ledger time stands still while nothing happens."""
+        """Return whether a server can get new work, judged by the local time because an idle ledger's time stops."""
         advert = server.advert
         return self.market.is_live(server) and advert is not None and advert.until_ms > now_ms
 
@@ -131,9 +136,9 @@ class Follower:
         self._listeners.append(listener)
 
     def alarm(self, *kinds: type[Event], concerns: Concerns = lambda _: True) -> asyncio.Event:
-        """Set by each block with a ledger event of this kind that concerns the caller, and by a state transfer.
+        """Return an asyncio event that is set by each matching ledger event, and by each state transfer.
 
-        The caller clears it.
+        A ledger event matches if its type is one of `kinds` and `concerns` returns True. The caller clears the alarm.
         """
         alarm = asyncio.Event()
         for kind in kinds:
@@ -143,7 +148,7 @@ class Follower:
     # ---- following
 
     def _start(self) -> None:
-        """Take the state of the newest snapshot, and read the stored events before it."""
+        """Restore the state from the newest snapshot, and bring the archive up to the snapshot's height."""
         snapshot = self.store.newest_snapshot()
         if snapshot is None:
             return
@@ -152,7 +157,7 @@ class Follower:
         self.market = Market.from_genesis(genesis)
         self.executor = Following(self.market, genesis.addresses, self._params, genesis.version)
         self.executor.restore(snapshot.header, dict(snapshot.state), snapshot.state_root)
-        self.market.core.version = self.executor.upgrades.version(height + 1)  # duties ask before the next block comes
+        self.market.core.version = self.executor.upgrades.version(height + 1)  # duties read it before the next block
         self.header_time_ms, self.certified = snapshot.header.time_ms, snapshot.header.exec_height
         if self.archive.height < height:
             self._read_events(height)
@@ -167,13 +172,13 @@ class Follower:
         _log.info("following from a snapshot", extra={"height": height})
 
     async def run(self, consensus: Consensus) -> None:
-        """Follow until cancelled. Raises Broken on a divergence."""
+        """Apply blocks as they are stored, until cancelled. Raises Broken if the state roots of the halves differ."""
         async for height in consensus.heights():
-            while self.height < height and self.catch_up(min(CHUNK_BLOCKS, height - self.height)):  # noqa: ASYNC110 - others get a turn between chunks
+            while self.height < height and self.catch_up(min(CHUNK_BLOCKS, height - self.height)):  # noqa: ASYNC110 - yields to other tasks between chunks
                 await asyncio.sleep(0)
 
     def catch_up(self, limit: int | None = None) -> int:
-        """Apply stored blocks, at most `limit`. Returns how many there were."""
+        """Apply at most `limit` stored blocks. Return the number applied."""
         applied = 0
         while limit is None or applied < limit:
             stored = self.store.block(self.height + 1)
@@ -203,7 +208,7 @@ class Follower:
         events = [
             ArchivedEvent(first + place, header.height, header.time_ms, event) for place, event in enumerate(happened)
         ]
-        if header.height > self.archive.height:  # it may be ahead of the snapshot that we started from
+        if header.height > self.archive.height:  # the archive may be ahead of the starting snapshot
             for item in events:
                 self.archive.fold_event(item)
             self.archive.fold_block(stored)
@@ -211,7 +216,7 @@ class Follower:
                 self._keep_batch()
             self.archive.reached(header.height)
         for receipt in stored.receipts:
-            self._tell(receipt)
+            self._resolve_waiters(receipt)
         if header.height % COMPARED == 0:
             with suppress(Unavailable):
                 self.certified_state()
@@ -224,7 +229,7 @@ class Follower:
                     alarm.set()
 
     def _follow(self, stored: StoredBlock) -> Sequence[Event]:
-        """Bring the state up to the next block. Returns what happened in it."""
+        """Advance the state by one block. Return the block's events."""
         header = stored.block.header
         changes = self.store.changes(header.height)
         if changes is None:
@@ -238,7 +243,7 @@ class Follower:
         return [decode_event(data) for data in changes.events]
 
     def _keep_batch(self) -> None:
-        """Copy what the state knows of the open batch and forgets when it is settled."""
+        """Archive the open batch's payload hash and tasks, which the state drops once the batch is settled."""
         batch = self.market.batch()
         record = None if batch is None else self.archive.batches.get(batch.record.id)
         if batch is not None and record is not None and record.payload_hash is None:
@@ -256,7 +261,7 @@ class Follower:
             self.archive.reached(at)
 
     def _events_upto(self, height: int) -> Iterator[StoredEvent]:
-        """The stored events up to a height that the archive lacks."""
+        """Yield the stored events up to `height` that the archive has not yet applied."""
         after = self.archive.last_event
         while page := self.store.events(after, EVENT_PAGE):
             for item in page:
@@ -267,22 +272,22 @@ class Follower:
 
     # ---- receipts
 
-    def _tell(self, receipt: Receipt) -> None:
-        """Give a receipt to those who wait for it."""
+    def _resolve_waiters(self, receipt: Receipt) -> None:
+        """Pass a receipt to the `wait_receipt` calls that wait for it."""
         waiting = self._waiting.pop(receipt.tx_hash, ())
         if waiting and receipt.code in NOT_EXECUTED:
-            receipt = self.receipt(receipt.tx_hash) or receipt  # it may have been executed before: that is the answer
+            receipt = self.receipt(receipt.tx_hash) or receipt  # prefer the receipt of an earlier execution
         for future in waiting:
             if not future.done():
                 future.set_result(receipt)
 
     def receipt(self, tx_hash: bytes) -> Receipt | None:
-        """The receipt of a transaction in a block up to `height`; None if there is none."""
+        """Return the receipt of a transaction, or None if no applied block has executed it."""
         found = self.executed(tx_hash)
         return None if found is None else found[0].receipts[found[1]]
 
     def executed(self, tx_hash: bytes) -> tuple[StoredBlock, int] | None:
-        """The stored block that a transaction was executed in, and its place there."""
+        """Return the block that executed a transaction and the transaction's index in it, or None."""
         place = self.store.place_of(tx_hash)
         if place is None or place[0] > self.height:
             return None
@@ -290,7 +295,7 @@ class Follower:
         return None if stored is None else (stored, place[1])
 
     async def wait_receipt(self, tx_hash: bytes, timeout_ms: int) -> Receipt:
-        """The receipt, once there is one. Raises Unknown when the time is over."""
+        """Wait for the receipt of a transaction and return it. Raises Unknown on timeout."""
         found = self.receipt(tx_hash)
         if found is not None:
             return found
@@ -312,7 +317,7 @@ class Follower:
                 self._waiting.pop(tx_hash, None)
 
     async def reach(self, height: int, timeout_ms: int) -> None:
-        """Return once this height is applied. Raises Unknown when the time is over."""
+        """Wait until the block at `height` is applied. Raises Unknown on timeout."""
         try:
             async with asyncio.timeout(timeout_ms / 1000):
                 while self.height < height:
@@ -321,13 +326,16 @@ class Follower:
             raise Unknown(f"height {height} was not reached in {timeout_ms} ms", fix="try again") from None
 
     async def moved(self) -> None:
-        """Return once further blocks were applied."""
+        """Wait until at least one more block is applied."""
         await self._moved.wait()
 
     # ---- what a quorum has signed
 
     def signed_from(self, height: int) -> Signed | None:
-        """The headers from this height up to the next one with a commit certificate, and the certificate."""
+        """Return the headers from `height` up to the next one with a commit certificate, and that certificate.
+
+        Return None if there is no such certificate yet, or if a header is not stored here.
+        """
         found = self.store.certificate_from(height)
         if found is None:
             return None
@@ -335,20 +343,26 @@ class Follower:
         return (headers, found[1]) if len(headers) == found[0] - height + 1 else None
 
     def handover(self, epoch: int) -> Handover | None:
-        """Proves the validators of the epoch after this one; None if there is none yet, or its proof is not stored here."""
+        """Return the handover that ends `epoch` and proves the validators of the next epoch.
+
+        Return None if the epoch has not ended, or if the proof is not stored here.
+        """
         term = self.executor.members.terms.get(epoch + 1)
         signed = None if term is None else self.signed_from(term.first_height - 1)
-        if term is None or signed is None or len(signed[0]) > 1:  # only its own certificate proves the last header
+        if term is None or signed is None or len(signed[0]) > 1:  # the epoch's last header needs its own certificate
             return None
         return Handover(signed[0][0], signed[1], term.members)
 
     def certified_by(self, height: int) -> Signed | None:
-        """The headers and the certificate that prove the results of a height. The first header names them."""
+        """Return the headers and the certificate that prove the execution results of `height`, or None.
+
+        The first header is the one that commits to those results.
+        """
         naming = next((h for h in self.store.headers(height + 1, height + FROZEN) if h.exec_height >= height), None)
         return None if naming is None else self.signed_from(naming.height)
 
     def certified_state(self) -> CertifiedState:
-        """The newest state whose root stands under a commit certificate. Raises Unavailable shortly after a start."""
+        """Return the newest state whose root has a commit certificate. Raises Unavailable shortly after a start."""
         for header in reversed(self.store.headers(max(1, self.height - FROZEN), self.height)):
             signed = self.signed_from(header.height)
             if signed is None:
@@ -362,7 +376,7 @@ class Follower:
         raise Unavailable("no certified state is at hand since this node's start", fix="try again in a second")
 
     def _freeze(self, stored: StoredBlock) -> None:
-        """Keep the state after this block for certified reads. Raises Broken if it is not what the other half has."""
+        """Keep the state after this block for certified reads. Raises Broken if its root is not the stored root."""
         height = stored.block.header.height
         state = self._frozen[height] = self.executor.state_after(height)
         if state.root != stored.state_root:
@@ -372,5 +386,5 @@ class Follower:
             )
 
     def value(self, key: bytes) -> bytes | None:
-        """A state value as of `height`."""
+        """Return the value of a state key as of `height`."""
         return self.executor.value(key)

@@ -1,8 +1,9 @@
-"""Python's garbage collector, set up so that it never holds up a node.
+"""Tunes Python's garbage collector to avoid long pauses in a node.
 
-It looks for unused objects that refer to each other in a circle. A full collection looks at all objects. A node keeps
-hundreds of thousands, and would answer nobody for a fifth of a second. So whatever outlives a full collection is left
-out of the next ones. Now and then all objects are looked at again, for circles that became unused later.
+A full collection scans all objects for reference cycles. A node holds hundreds of thousands of objects, so a full
+collection would pause it for about 200 ms. The survivors of each full collection are therefore frozen (`gc.freeze`),
+which excludes them from later collections. They are unfrozen periodically, to collect cycles that became garbage in the
+meantime.
 """
 
 import gc
@@ -13,14 +14,20 @@ from contextlib import contextmanager
 __all__ = ["brief_searches"]
 
 _THRESHOLDS = 10_000, 2, 3
-"""For `gc.set_threshold`. No collection takes much over 10 ms of a processor. A block makes thousands of objects and hardly a
-circle: with Python's own threshold of 700 new objects, collections take 4 % of a busy node's processor time."""
-_ALL_S = 600.0
+"""The arguments of `gc.set_threshold`. With them, no collection takes much more than 10 ms of CPU time.
+
+A block allocates thousands of objects but hardly any cycles. With Python's default threshold of 700 new objects,
+collections take 4 % of a busy node's CPU time.
+"""
+_UNFREEZE_EVERY_S = 600.0
 
 
 @contextmanager
-def brief_searches(all_s: float = _ALL_S) -> Iterator[None]:
-    """In this process, until the block ends. all_s: how often every object is looked at."""
+def brief_searches(all_s: float = _UNFREEZE_EVERY_S) -> Iterator[None]:
+    """Apply the tuning to the whole process for the duration of the `with` block.
+
+    `all_s` is the minimum interval between collections that include the frozen objects.
+    """
     last, before = time.monotonic(), gc.get_threshold()
 
     def watch(phase: str, info: dict[str, int]) -> None:
@@ -35,7 +42,7 @@ def brief_searches(all_s: float = _ALL_S) -> Iterator[None]:
 
     gc.set_threshold(*_THRESHOLDS)
     gc.callbacks.append(watch)
-    gc.freeze()  # modules, above all
+    gc.freeze()  # freezes what exists already, mostly modules
     try:
         yield
     finally:

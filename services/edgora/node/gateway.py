@@ -1,8 +1,8 @@
-"""Transactions of clients on their way through this node: signature, admission, receipt, certificate (ledger.md 8).
+"""Takes a client's transaction through signature check, admission, receipt and certificate (ledger.md 8).
 
 Rule 1: a transaction enters the pool only if it is well formed and signed by its sender.
-Rule 2: whoever sends an executed transaction again gets its receipt.
-Rule 3: when the time to wait is over, the answer is Unknown. That is no failure: the same bytes may be sent again.
+Rule 2: resending an executed transaction returns its receipt.
+Rule 3: a timeout raises Unknown. The transaction has not failed, and the client may resend the same bytes.
 """
 
 import asyncio
@@ -33,12 +33,12 @@ __all__ = ["TX_OCTETS", "Gateway", "Ordered", "rule_refused"]
 
 TX_OCTETS = 16 * 1024
 CATCH_UP_MS = 1_000
-"""How far this half may lag behind the consensus half."""
+"""The time that the API half is given to catch up with the consensus half when it looks for a receipt."""
 Level = Literal["admitted", "committed", "certified"]
 
 
 class Ordered(NamedTuple):
-    """How far a transaction has come. receipt None: ADMITTED only."""
+    """The progress of a transaction. `receipt` is None if the transaction has only been admitted."""
 
     tx_hash: bytes
     receipt: Receipt | None
@@ -46,7 +46,7 @@ class Ordered(NamedTuple):
 
 
 def rule_refused(receipt: Receipt, *, field: str | None = None) -> RuleRefused:
-    """The error for a receipt with a code other than 0: the ledger's own sentence."""
+    """Build the error for a receipt with a nonzero code, using the ledger's sentence for that code."""
     sentence = refusal_sentence(receipt.code, refusal_numbers(receipt.output[2:]))
     what, _, fix = sentence.partition("; ")
     return RuleRefused(what, rule=code_name(receipt.code), field=field or _FIELDS.get(code_name(receipt.code)), fix=fix)
@@ -75,7 +75,7 @@ _RULES_OF = {
     "voucher.valid_until_s": "VOUCHER_TOO_EARLY VOUCHER_TOO_LATE",
     "offer": "LOCK_UNKNOWN LOCK_SHORT",
 }
-"""By field of a request: the rules about it."""
+"""For each request field, the names of the ledger rules that concern it."""
 _FIELDS = {rule: field for field, rules in _RULES_OF.items() for rule in rules.split()}
 
 
@@ -83,8 +83,9 @@ class Gateway:
     """Orders transactions and waits for their receipts."""
 
     def __init__(self, genesis: Genesis, follower: Follower, consensus: Consensus, senders: Buckets) -> None:
-        """senders: how many transactions each may have ordered. One that was executed before costs its sender nothing,
-        because anybody can read it on the ledger and send it again.
+        """`senders` is the rate limit on transactions per sender.
+
+        A transaction that was already executed does not count, because anyone can read it on the ledger and replay it.
         """
         self._senders = senders
         self._domain: Domain = genesis.ledger_domain()
@@ -92,14 +93,14 @@ class Gateway:
         self._follower, self.consensus = follower, consensus
 
     def hash_of(self, signed: SignedTx) -> bytes:
-        """A transaction's hash. Raises Refused for a field that does not fit its width."""
+        """Return a transaction's hash. Raises Refused if a field is out of range for its type."""
         try:
             return signed.tx.digest(self._domain)
         except ValueError as error:
             raise Refused(f"the transaction does not hash: {error}", field="tx") from None
 
     def check(self, signed: SignedTx) -> bytes:
-        """Stateless validity. Returns the hash; raises Refused naming the field at fault."""
+        """Run the stateless checks and return the transaction's hash. Raises Refused, naming the invalid field."""
         tx = signed.tx
         if tx.kind not in Kind.__members__.values():
             raise Refused(f"kind {tx.kind} is unknown", field="kind", fix=f"use one of 1..{max(Kind)}, see ledger.md 3")
@@ -115,7 +116,7 @@ class Gateway:
         return digest
 
     def check_window(self, signed: SignedTx) -> None:
-        """Whether the transaction may still be ordered. Raises Refused."""
+        """Raise Refused if the transaction has expired, or if its `valid_until` height is too far ahead."""
         height = self._follower.height
         if not height < signed.tx.valid_until <= height + self._valid_blocks:
             raise self._out_of_window(signed)
@@ -129,7 +130,10 @@ class Gateway:
         )
 
     async def order(self, signed: SignedTx, tx_hash: bytes, level: Level, timeout_ms: int) -> Ordered:
-        """Have a checked transaction ordered and wait for the level. Raises what admission says, or Unknown."""
+        """Submit a checked transaction and wait until it reaches `level`.
+
+        Raises the matching error if the pool refuses the transaction, and Unknown on timeout.
+        """
         found = self._follower.receipt(tx_hash)
         deadline = asyncio.get_running_loop().time() + timeout_ms / 1000
         if found is None:
@@ -137,7 +141,7 @@ class Gateway:
             self._senders.take(signed.tx.sender)
             admission = await self.consensus.submit(signed, tx_hash)
             if admission.reason == "DUPLICATE":
-                found = await self._earlier(signed, tx_hash, timeout_ms)
+                found = await self._duplicate_receipt(signed, tx_hash, timeout_ms)
             elif not admission.admitted and admission.reason != "KNOWN":
                 raise self._refusal(admission, signed)
             elif level == "admitted":
@@ -145,11 +149,15 @@ class Gateway:
             else:
                 found = await self._follower.wait_receipt(tx_hash, timeout_ms)
         if level == "certified":
-            await self._certified(found, deadline)
+            await self._wait_certified(found, deadline)
         return Ordered(tx_hash, found, level == "certified")
 
-    async def _earlier(self, signed: SignedTx, tx_hash: bytes, timeout_ms: int) -> Receipt:
-        """What to answer if the sequence number is used: by the same bytes, whose receipt comes soon, or by others."""
+    async def _duplicate_receipt(self, signed: SignedTx, tx_hash: bytes, timeout_ms: int) -> Receipt:
+        """Handle a transaction whose sequence number is already used.
+
+        If the same transaction used the number, its receipt arrives shortly and is returned. Otherwise raise
+        RuleRefused.
+        """
         try:
             return await self._follower.wait_receipt(tx_hash, min(timeout_ms, CATCH_UP_MS))
         except Unknown:
@@ -161,7 +169,7 @@ class Gateway:
                 fix=f"sign again with seq {self._follower.next_seq(tx.sender, tx.lane)}",
             ) from None
 
-    async def _certified(self, receipt: Receipt, deadline: float) -> None:
+    async def _wait_certified(self, receipt: Receipt, deadline: float) -> None:
         try:
             async with asyncio.timeout_at(deadline):
                 while self._follower.certified < receipt.height:

@@ -1,4 +1,4 @@
-"""How this node is doing: /v1/status and /readyz, and figures for /metrics (ledger.md 18, market.md 7)."""
+"""The health of this node: /v1/status, /readyz and gauges for /metrics (ledger.md 18, market.md 7)."""
 
 from collections.abc import Callable, Iterator, Sequence
 
@@ -18,16 +18,16 @@ __all__ = ["Health", "Standing"]
 
 
 class Health:
-    """Puts together what consensus, the followed state and the duties say of themselves."""
+    """Combines the status of consensus, of the ledger state and of the duties."""
 
     def __init__(
         self, member: Member, consensus: Consensus, duties: Sequence[Duty], running: Callable[[], int]
     ) -> None:
-        """running: how many tasks this node has in hand."""
+        """`running` returns the number of tasks that this node is working on."""
         self._member, self._consensus, self._duties, self._running = member, consensus, duties, running
 
     async def status(self) -> rest.Status:
-        """Raises Unavailable while the consensus half is away."""
+        """Return the body of /v1/status. Raises Unavailable if the consensus half cannot be reached."""
         found, market, follower = await self._consensus.status(), self._member.market, self._member.follower
         seen = follower.chain_seen(self._member.clock.now_ms())
         unseen = sentence(Reason("CHAIN_NOT_SEEN_SINCE", "", (market.chain_seen_ms(),)))
@@ -62,7 +62,7 @@ class Health:
         return next((memory.log.missing for memory in self._memories()), "")
 
     def figures(self) -> dict[str, float]:
-        """What /metrics shows of the market. Ages are by this node's clock."""
+        """Return the market and chain gauges for /metrics. Ages are measured with this node's clock."""
         market, now = self._member.market, self._member.ledger_ms()
         unpaid = [task.ended_ms for task in market.tasks(TaskState.FINAL, TaskState.CERTIFIED)]
         round_ = market.round_state()
@@ -76,7 +76,11 @@ class Health:
         }
 
     async def ready(self) -> rest.Health:
-        """Ready: an active view, no alarm, and at most a window of blocks behind."""
+        """Return the body of /readyz.
+
+        The node is ready if it has an active view, no alarm and a connected quorum, is not syncing, and the API half
+        lags by at most one consensus window of blocks.
+        """
         try:
             found = await self._consensus.status()
         except Unavailable as error:

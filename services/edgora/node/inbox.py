@@ -1,11 +1,10 @@
-"""What waits for the replica, and in which order it comes (ledger.md 16).
+"""The replica's input queues and their priorities (ledger.md 16).
 
-The replica's own events (timers, finished checks) come first, then consensus, then sync, and last gossip together with
-clients' transactions. For every eighth input the traffic classes have the opposite order, so that a flood of one
-starves no other.
+The replica's own events (timers, verified signatures) come first. Consensus messages come next, then sync messages, and
+last gossip together with client transactions. For every eighth input the order of the traffic classes is reversed, so
+that a flood in one class cannot starve another.
 
-Each peer has its own room in each traffic class. When it is full, that connection is not read until there is room
-again.
+Each peer has its own buffer limit in each traffic class. While a buffer is full, its connection is not read.
 """
 
 import asyncio
@@ -18,12 +17,15 @@ from edgora.wire.pbft import TrafficClass
 __all__ = ["Frame", "Inbox"]
 
 _PEER_OCTETS = 2 * 2**20
+"""The buffer limit per peer and traffic class, in bytes."""
 _CLIENT_TXS = 20_000
+"""The maximum number of queued client transactions."""
 _REVERSED = 8
+"""The priority of the traffic classes is reversed once per this many inputs."""
 
 
 class Frame(NamedTuple):
-    """An encoded message of a peer, not decoded yet."""
+    """A message from a peer that is not decoded yet."""
 
     peer: int
     traffic: TrafficClass
@@ -34,7 +36,7 @@ Item = Frame | ClientTx | TimerFired | Verified
 
 
 class Inbox:
-    """Many tasks fill it, one empties it; all in one event loop."""
+    """A priority queue with many producers and one consumer, all on the same event loop."""
 
     def __init__(self) -> None:
         self._own: deque[TimerFired | Verified] = deque()
@@ -43,14 +45,14 @@ class Inbox:
         self._clients = 0
         self._taken = 0
         self._filled = asyncio.Event()
-        self._room = asyncio.Event()
+        self._space_freed = asyncio.Event()
 
     def put_own(self, event: TimerFired | Verified) -> None:
         self._own.append(event)
         self._filled.set()
 
     def put_client(self, tx: ClientTx) -> bool:
-        """False: too many wait already."""
+        """Queue a client transaction. Return False if the queue is full."""
         if self._clients >= _CLIENT_TXS:
             return False
         self._clients += 1
@@ -59,11 +61,11 @@ class Inbox:
         return True
 
     async def put_frame(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
-        """Returns when the frame is in. Each peer may have 2 MiB here in each traffic class."""
+        """Queue a frame. Wait first if the peer's buffer for this traffic class is full."""
         key = (peer, traffic)
         while self._octets.get(key, 0) >= _PEER_OCTETS:
-            self._room.clear()
-            await self._room.wait()
+            self._space_freed.clear()
+            await self._space_freed.wait()
         self._octets[key] = self._octets.get(key, 0) + len(data)
         self._queues[traffic].append(Frame(peer, traffic, data))
         self._filled.set()
@@ -73,7 +75,7 @@ class Inbox:
         await self._filled.wait()
 
     def take(self) -> Item | None:
-        """The next input; None if nothing waits."""
+        """Remove and return the next input, or None if the inbox is empty."""
         self._taken += 1
         if self._own:
             return self._own.popleft()
@@ -93,4 +95,4 @@ class Inbox:
         before = self._octets[key]
         self._octets[key] = before - len(item.data)
         if before >= _PEER_OCTETS > self._octets[key]:
-            self._room.set()
+            self._space_freed.set()

@@ -10,7 +10,7 @@ V = TypeVar("V")
 
 
 class Latest(OrderedDict[K, V]):
-    """Keeps the last `limit` entries: each new one beyond them drops the oldest."""
+    """A dictionary with at most `limit` entries. Inserting beyond the limit evicts the oldest entry."""
 
     def __init__(self, limit: int) -> None:
         super().__init__()

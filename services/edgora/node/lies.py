@@ -1,16 +1,16 @@
-"""A node that lies on purpose, so that people can watch how the others deal with it (ports.faults).
+"""Makes a node lie on purpose, so that users can watch how the other nodes react (ports.faults).
 
-Rule 1: only a platform whose scenario allows faults imports this module. It then wraps a port or adds a duty.
-Rule 2: replica, market and sandbox stay honest. Their messages are changed on the way out, and signed with the node's own
-        key.
-Rule 3: the node asks each time whether to lie. So a lie begins and ends while it runs.
+Rule 1: this module is imported only if the scenario allows faults. Each lie wraps a port or adds a duty.
+Rule 2: the replica, the market and the sandbox stay honest. A lie alters their output, which is then signed with the
+        node's own key.
+Rule 3: the node checks at every opportunity whether to lie, so a lie can be switched on and off at run time.
 
-    equivocate        EquivocatingLinks over the transport: as primary, another block to each backup (ledger.md 19)
-    false_allocation  FalseAllocations, a duty: a plan worth less than it claims, and one that the rules forbid
-    false_result      FalsifyingRunner over the runner: one octet of the output is wrong, in runs and audits alike
-    false_seal        FalseSeals instead of the task runner: the digest is right, what is sealed to the user is not
+    equivocate        EquivocatingLinks wraps the transport: the primary sends each backup another block (ledger.md 19).
+    false_allocation  The duty FalseAllocations proposes a plan with an inflated value, and one that breaks the rules.
+    false_result      FalsifyingRunner wraps the runner: one byte of the output is wrong, in both runs and audits.
+    false_seal        FalseSeals replaces the task runner: the digest is correct, but the sealed output is not.
 
-Its clock can be wrong, too (`WrongClock`). That is no lie: an honest node with a bad clock says what it believes.
+A node's clock can also be skewed (`WrongClock`). That is not a lie: a node with a bad clock can still be honest.
 """
 
 import asyncio
@@ -61,21 +61,21 @@ __all__ = [
 ]
 
 Chosen = Callable[[], Lie | None]
-"""The lie in force now; asked whenever there is something to lie about."""
+"""Returns the active lie, or None. It is called at every opportunity to lie."""
 
 _REMEMBERED = 256
-"""False headers that we remember: enough for a window of blocks and 63 backups."""
-_LOOK_NS = 100_000_000
-"""How often a wrong clock looks how wrong it is to be."""
+"""The number of forged headers kept: enough for a window of blocks and 63 backups."""
+_REREAD_NS = 100_000_000
+"""The interval at which `WrongClock` rereads its offset file."""
 
 
-# ---- the switch of a node that has processes of its own --------------------------------------------------------------
+# ---- switching lies in a node that runs as processes -----------------------------------------------------------------
 
 
 class LieFile:
-    """The lie in force, as a file in the node's home. It stays over a restart, until the node is healed.
+    """The active lie, stored as a file in the node's home. It survives restarts until the node is healed.
 
-    There is no route to it: only whoever may write in the home can choose a lie.
+    No REST route sets the lie. Choosing one requires write access to the home.
     """
 
     def __init__(self, path: Path) -> None:
@@ -84,11 +84,11 @@ class LieFile:
     def __call__(self) -> Lie | None:
         try:
             return Lie(self._path.read_text().strip())
-        except (FileNotFoundError, ValueError):  # none chosen, or none that we know
+        except (FileNotFoundError, ValueError):  # no lie is chosen, or its name is unknown
             return None
 
     def choose(self, lie: Lie | None) -> None:
-        """Atomic: both halves of the node read it at any time."""
+        """Set or clear the lie. The update is atomic, because both halves of the node may read the file at any time."""
         if lie is None:
             self._path.unlink(missing_ok=True)
             return
@@ -98,7 +98,7 @@ class LieFile:
 
 
 def chosen_lie(word: str) -> Lie | None:
-    """A lie by its name; None for "none". Raises Refused."""
+    """Return the lie named `word`, or None for "none". Raises Refused for an unknown name."""
     if word == "none":
         return None
     with contextlib.suppress(ValueError):
@@ -107,16 +107,16 @@ def chosen_lie(word: str) -> Lie | None:
 
 
 class WrongClock(SystemClock):
-    """The machine's clock, wrong by as many milliseconds as a file beside the node's lie says."""
+    """The system clock plus an offset in milliseconds, read from the file `clock` next to the lie file."""
 
     def __init__(self, lie_file: Path) -> None:
-        self._path, self._off_ns, self._look_at = _clock_file(lie_file), 0, 0
+        self._path, self._off_ns, self._reread_at = _clock_file(lie_file), 0, 0
         super().__init__(self._wrong_ns)
 
     def _wrong_ns(self) -> int:
         steady = time.monotonic_ns()
-        if steady >= self._look_at:
-            self._look_at = steady + _LOOK_NS
+        if steady >= self._reread_at:
+            self._reread_at = steady + _REREAD_NS
             try:
                 self._off_ns = int(self._path.read_text()) * 1_000_000
             except (FileNotFoundError, ValueError):
@@ -125,7 +125,7 @@ class WrongClock(SystemClock):
 
 
 def set_clock(lie_file: Path, off_ms: int) -> None:
-    """Make the clock of a running node wrong by so much; 0 sets it right."""
+    """Set the clock offset of a running node. An offset of 0 restores the correct time."""
     path = _clock_file(lie_file)
     new = path.with_suffix(".new")
     new.write_text(f"{off_ms}\n")
@@ -140,16 +140,17 @@ def _clock_file(lie_file: Path) -> Path:
 
 
 class EquivocatingLinks:
-    """A validator's transport. While the lie is in force, each backup is proposed a block of its own.
+    """Wraps a validator's transport. While the lie is active, the primary proposes a different block to each backup.
 
-    The blocks are correct, and differ in their time by a millisecond. So every backup accepts the one it got, and no two
-    vote for the same. There is no quorum, and after a while the others move on to the next primary.
+    The blocks are valid, and their timestamps differ by a millisecond from one backup to the next. Each backup accepts
+    its block, but no two vote for the same one. No quorum forms, so the backups time out and change to the next
+    primary.
     """
 
     def __init__(self, links: Transport, key: SigningKey, domain: Domain, chosen: Chosen) -> None:
         self._links, self._key, self._domain, self._chosen = links, key, domain, chosen
-        self._told = Latest[tuple[int, int, int], Header](_REMEMBERED)
-        """(peer, view, height) -> what that peer was told is the block there."""
+        self._forged = Latest[tuple[int, int, int], Header](_REMEMBERED)
+        """The forged header that was sent, by (peer, view, height)."""
 
     @property
     def peers(self) -> Sequence[int]:
@@ -172,10 +173,10 @@ class EquivocatingLinks:
             return data
         header = message.header
         other = msgspec.structs.replace(header, time_ms=header.time_ms + 1 + list(self.peers).index(peer))
-        below = self._told.get((peer, message.view, header.height - 1))
+        below = self._forged.get((peer, message.view, header.height - 1))
         if below is not None:
             other = msgspec.structs.replace(other, parent=below.struct_hash())
-        self._told[peer, message.view, header.height] = other
+        self._forged[peer, message.view, header.height] = other
         signature = self._key.sign(message.vote(other.struct_hash()).digest(self._domain))
         return encode_message(msgspec.structs.replace(message, header=other, signature=signature))
 
@@ -196,7 +197,11 @@ class EquivocatingLinks:
 
 
 def _forbidden(table: Table, own: int) -> Pairs:
-    """Pairs that the rules refuse: one that is not ok, else more than our room holds, else a server that is not there."""
+    """Return (task, server) pairs that the rules refuse.
+
+    The first option that exists is used: a pair that the table does not allow, more fuel than server `own` has room
+    for, or a server that does not exist.
+    """
     for j, row in enumerate(table.ok):
         for i, good in enumerate(row):
             if not good:
@@ -208,7 +213,7 @@ def _forbidden(table: Table, own: int) -> Pairs:
 
 
 def false_plans(instance: RoundInstance, own: int) -> tuple[Allocation, Allocation]:
-    """What a liar proposes for a round: the greedy plan at twice its worth, and a plan that the rules forbid."""
+    """Return two false proposals: the greedy plan with twice its true value, and a plan that breaks the rules."""
     table, digest = round_table(instance), instance_digest(instance)
     best = greedy(table)
     pairs = _forbidden(table, own)
@@ -220,7 +225,7 @@ def false_plans(instance: RoundInstance, own: int) -> tuple[Allocation, Allocati
 
 
 class FalseAllocations:
-    """Orders false plans for every round that opens while the lie is in force; unlike `Rounds` it does not ask the rules."""
+    """Submits false plans for each round that opens while the lie is active. Unlike `Rounds`, it skips validation."""
 
     name = "false allocations"
 
@@ -228,9 +233,9 @@ class FalseAllocations:
         self._member, self._chosen = member, chosen
         self.says = "honest so far"
         self._opened: asyncio.Queue[RoundInstance] = asyncio.Queue()
-        member.follower.listen(self._noticed)
+        member.follower.listen(self._on_block)
 
-    def _noticed(self, step: Step) -> None:
+    def _on_block(self, step: Step) -> None:
         if self._chosen() is not Lie.FALSE_ALLOCATION:
             return
         now = self._member.clock.now_ms()
@@ -242,11 +247,11 @@ class FalseAllocations:
         while True:
             instance = await self._opened.get()
             try:
-                await asyncio.gather(*(self._tell(plan) for plan in false_plans(instance, self._member.index)))
+                await asyncio.gather(*(self._propose(plan) for plan in false_plans(instance, self._member.index)))
             except EdgoraError as error:
                 self.says = f"round {instance.round}: the false plans did not get out: {error.detail}"
 
-    async def _tell(self, plan: Allocation) -> None:
+    async def _propose(self, plan: Allocation) -> None:
         receipt = await self._member.file(Kind.ALLOCATION, plan)
         self.says = f"round {plan.round}: the plan {plan.policy} was answered {code_name(receipt.code)}"
 
@@ -255,10 +260,10 @@ class FalseAllocations:
 
 
 class FalsifyingRunner:
-    """A node's runner. While the lie is in force, outputs come out with their last octet inverted.
+    """Wraps a node's runner. While the lie is active, the last byte of each output is inverted.
 
-    Digest, sealing and filing follow the false output, so nothing but another run of the task can tell. An empty output
-    becomes one octet.
+    The false output is hashed, sealed and filed as usual, so only another run of the task can expose it. An empty
+    output becomes one byte.
     """
 
     def __init__(self, runner: Runner, chosen: Chosen) -> None:
@@ -293,7 +298,7 @@ class FalsifyingRunner:
 
 
 class FalseSeals(TaskRunner):
-    """While the lie is in force, results are sealed with an octet too many. Their digests are the right ones."""
+    """While the lie is active, appends one byte to each output before sealing it. The result digest stays correct."""
 
     def __init__(self, chosen: Chosen, genesis: Genesis, keys: ContentKeys, runner: Runner) -> None:
         super().__init__(genesis, keys, runner)

@@ -1,15 +1,15 @@
-"""Whether this node takes further tasks (ledger.md 16).
+"""Load shedding: decides whether this node accepts more tasks (ledger.md 16).
 
-A node that has too much work refuses more at once, so that what it has in hand need not wait longer. There are two
-signs of it:
+An overloaded node refuses new work immediately, so that the latency of accepted work does not grow. There are two signs
+of overload:
 
-- The node has many requests in hand, and the oldest is not done yet. Slow consensus, a busy processor and a slow disk all
-  look like that.
-- Many tasks wait for a server, none of them longer than those that got one lately. A task that has waited for longer may be
-  one that no server wants. It says nothing about the servers, so nobody can make them seem busy by such tasks.
+- Many requests are in progress, and the oldest is slow. Slow consensus, a busy CPU and a slow disk all cause this.
+- Many tasks wait for a server. Only tasks that are newer than the oldest recently assigned task count. An older task
+  may be one that no server wants, so it says nothing about load. This keeps an attacker from using such tasks to make
+  the servers look busy.
 
-While many wait, a node takes tasks about as fast as its tasks get servers. So the servers always have enough to do, and
-no task waits long. Everybody else is told when it will be their turn.
+While many tasks wait, a node accepts tasks at about the rate at which its own tasks are assigned. The servers then stay
+busy, and waiting times stay short. Refused clients are told when to retry.
 """
 
 from collections import deque
@@ -24,37 +24,40 @@ from edgora.wire.market_events import TaskAssigned, TaskEnded, TaskOpened
 
 __all__ = ["Load"]
 
-MANY, MOST = 32, 1_024
-"""Requests in hand. With fewer than MANY a node is never overloaded. It never takes more than MOST."""
+MANY = 32
+"""The number of requests in progress, or of waiting tasks, at which load shedding can begin."""
+MOST = 1_024
+"""The hard limit on requests in progress."""
 SLOW_S = 1.0
-"""A request that is in hand for longer is late. If tasks wait so long for a server, a node takes as many as get one."""
+"""A request that takes longer than this is slow. This is also the target for how long a task waits for a server."""
 RECENT_S = 2.0
-"""What happened in this time says how busy the servers are."""
+"""The time window over which the assignment rate is measured."""
 BURST_S = 0.25
-"""After a pause a node takes the tasks of so much time at once."""
+"""After a pause, the node accepts a burst of as many tasks as it would accept in this time."""
 LONGEST_S = 30
-"""Nobody is sent away for longer."""
+"""The maximum retry delay that `Load.check_servers` gives a refused client."""
 
 
 class Load:
-    """Requests that are being worked on, and tasks that wait for a server."""
+    """Tracks the requests in progress and the tasks that wait for a server."""
 
     def __init__(self, clock_s: Callable[[], float], index: int) -> None:
-        """index: the number of our server."""
+        """`index` is this node's server id."""
         self._clock_s, self._index = clock_s, index
         self._begun: dict[int, float] = {}
         self._numbers = count()
         self._opened: dict[bytes, tuple[int, bool]] = {}
-        """Of each task that has no server, the oldest first: since which ledger time, and whether we are its source."""
+        """Unassigned tasks, oldest first: (ledger time of opening in ms, whether this node is the source)."""
         self._assigned = deque[tuple[float, int, bool]]()
-        """Of each task that got a server recently: when we heard so, since when it had waited, and whether we are its source."""
+        """Recently assigned tasks: (local time of assignment, ledger time of opening, whether this node is the source).
+        """
         self._waiting = 0
-        """How many have no server, and came after the oldest of those that got one."""
+        """The number of unassigned tasks that were opened after the oldest task in `_assigned`."""
         self._next_s = self._turn_s = 0.0
-        """When the next task may come, and when it is the turn of who was refused last."""
+        """`_next_s` is when the next task may be accepted. `_turn_s` is the retry time of the last refused client."""
 
     def block(self, happened: Iterable[tuple[int, msgspec.Struct]]) -> None:
-        """Events of a block that was applied, each with its header time in ms."""
+        """Update the statistics from the events of an applied block, given as (header time in ms, event)."""
         for time_ms, event in happened:
             if isinstance(event, TaskOpened):
                 self._opened[event.offer_id] = time_ms, event.offer.source == self._index
@@ -73,13 +76,13 @@ class Load:
             self._assigned.popleft()
 
     def check_servers(self) -> None:
-        """Raises TooMany if the servers have too much work for a further task."""
+        """Raise TooMany if the servers are too busy for another task."""
         self._forget()
         if self._waiting < MANY or not self._assigned:
             return
         now, waits_s = self._clock_s(), self._waiting * RECENT_S / len(self._assigned)
         ours_per_s = max(1, sum(ours for *_, ours in self._assigned)) / RECENT_S
-        # More than get a server while they wait for less than SLOW_S, and fewer if they wait for longer.
+        # Accept tasks faster than they are assigned while the wait is below SLOW_S, and slower while it is above.
         apart_s = 1 / (ours_per_s * max(0.25, 1.5 - waits_s / SLOW_S / 2))
         due_s = max(self._next_s, now - BURST_S)
         if due_s <= now:
@@ -94,7 +97,7 @@ class Load:
 
     @contextmanager
     def one_more(self) -> Iterator[None]:
-        """While this is open, a request is in hand. Raises TooMany if the node is overloaded."""
+        """Count a request as in progress during the `with` block. Raises TooMany if the node is overloaded."""
         now, number = self._clock_s(), next(self._numbers)
         waited_s = now - next(iter(self._begun.values()), now)
         if len(self._begun) >= MOST or (len(self._begun) >= MANY and waited_s > SLOW_S):

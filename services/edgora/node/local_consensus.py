@@ -1,4 +1,4 @@
-"""`ports.consensus.Consensus` over a replica in this process and event loop."""
+"""Implements `ports.consensus.Consensus` for a replica in the same process and event loop."""
 
 from collections.abc import AsyncIterator
 
@@ -14,10 +14,10 @@ __all__ = ["LocalConsensus"]
 
 
 class LocalConsensus:
-    """What a node's API half sees of its consensus half."""
+    """The interface of the consensus half, as the API half uses it."""
 
     def __init__(self, driver: Driver, transport: Transport, index: int) -> None:
-        """index: our server id."""
+        """`index` is this node's server id."""
         self._driver, self._transport, self._index = driver, transport, index
 
     async def submit(self, tx: SignedTx, tx_hash: bytes) -> Admission:
@@ -93,4 +93,4 @@ class LocalConsensus:
         self._driver.handler = handler
 
     async def close(self) -> None:
-        """The node that owns the driver stops it."""
+        """Do nothing. The `ConsensusNode` that owns the driver stops it."""

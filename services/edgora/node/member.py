@@ -1,4 +1,4 @@
-"""This server as its own parts see it. It knows its id and the ledger's state, files transactions and reports work."""
+"""The context that the parts of an API half share: server id, ledger state, outbox, clock and telemetry."""
 
 import asyncio
 import contextlib
@@ -23,7 +23,7 @@ __all__ = ["Member", "within"]
 
 
 async def within(seconds: float, happens: Awaitable[object]) -> None:
-    """Wait for something, but no longer than this."""
+    """Await `happens` for at most `seconds`. On timeout, cancel it and return without an error."""
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(seconds):  # not wait_for: Python 3.11's may swallow a cancellation
             await happens
@@ -31,7 +31,7 @@ async def within(seconds: float, happens: Awaitable[object]) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """One member of the consortium: `index` is its server id and its validator index."""
+    """This server as a member of the consortium. `index` is its server id."""
 
     genesis: Genesis
     index: int
@@ -40,43 +40,43 @@ class Member:
     outbox: Outbox
     tracing: Tracing = NO_TRACING
     work: Callable[[str, int], None] = lambda _stage, _elapsed_ms: None
-    """Hears how many milliseconds this server spent on `transfer`, `run` and `hold` of a task."""
+    """Called with a stage of a task (`transfer`, `run` or `hold`) and the milliseconds that this server spent on it."""
 
     @property
     def market(self) -> Market:
-        """The followed state. A state transfer replaces the object, so ask for it each time."""
+        """The current market state. Do not cache it: a state transfer replaces the object."""
         return self.follower.market
 
     @property
     def signer(self) -> SigningKey:
-        """This server's key: for its transactions, what it signs for UEs and other servers, and its chain account."""
+        """This server's key. It signs transactions and statements to UEs and servers, and owns the chain account."""
         return self.outbox.key
 
     @property
     def own(self) -> Server | None:
-        """What the ledger says of this server; None before it is registered."""
+        """The ledger's record of this server, or None before the server is registered."""
         return self.market.server(self.index)
 
     def ledger_ms(self) -> int:
-        """Our clock, but never behind ledger time."""
+        """Return the local time, or the ledger time if that is later."""
         return max(self.clock.now_ms(), self.follower.header_time_ms)
 
     async def file(self, kind: Kind, payload: msgspec.Struct, *, offer_id: bytes = b"") -> Receipt:
-        """Order a transaction of ours and wait for its receipt, however long the ledger takes."""
+        """Submit a transaction signed by this server, and wait for its receipt without a timeout."""
         return await self.outbox.send(kind, encode(payload), offer_id=offer_id)
 
     def advised(self, kind: Kind, payload: msgspec.Struct) -> Outcome:
-        """What the ledger would answer to this transaction of ours now."""
+        """Predict the outcome of a transaction from this server if it were executed now."""
         draft = Tx(int(kind), self.signer.address, int(kind), 0, 0, encode(payload))
         return self.follower.advise(OrderedTx(bytes(32), draft), self.clock.now_ms())
 
     async def moved_or(self, seconds: float) -> None:
-        """Wait for the next blocks, but no longer than this."""
+        """Wait for the next block, but at most `seconds`."""
         await within(seconds, self.follower.moved())
 
     def over(
         self, task: bytes, stage: Stage, began_ms: int, *which: int, error: str | None = None, **attributes: Attribute
     ) -> None:
-        """Report a stage of a task that ends now. which: numbers that tell spans of this stage apart."""
+        """Record a tracing span for a task stage that ends now. `which` distinguishes spans of the same stage."""
         if self.tracing.on:
             self.tracing.span(Span(task, stage, began_ms, self.clock.now_ms(), which, attributes, error or None))

@@ -1,4 +1,4 @@
-"""The validators as `GET /v1/info` shows them: the present ones, a decided change, and what is only proposed."""
+"""The validators as `GET /v1/info` shows them: the current set, an approved change, and proposed changes."""
 
 from collections.abc import Sequence
 
@@ -12,7 +12,7 @@ __all__ = ["membership"]
 
 
 def membership(executor: Executor, genesis: Genesis) -> rest.Membership:
-    """What the state says after its last block."""
+    """Return the membership as of the last executed block."""
     members, upcoming = executor.members, executor.members.upcoming
     founders = [Member(founder.address, i, founder.link_key) for i, founder in enumerate(genesis.validators)]
     server_of = dict(zip(members.addresses, members.servers, strict=True))

@@ -1,16 +1,17 @@
-"""This node's own transactions: numbered, signed, and sent again until they are executed (ledger.md 8, market.md 3).
+"""Numbers, signs and resends this node's own transactions until they are executed (ledger.md 8, market.md 3).
 
-Each kind has a lane of its own, and RESULT_HASH has eight. So a lost transaction holds up few others. A lane may have
-several under way.
+Each transaction kind has its own lane, and RESULT_HASH has eight, so a lost transaction delays few others. A lane may
+have several transactions in flight.
 
-An order waits until one of its transactions has a receipt. Until then it may be signed again:
+An order is a payload that waits to be executed. It is complete when one of its transactions has a receipt. Until then,
+it is signed again in three cases:
 
-    its height window is over     the same sequence number, a later validUntil
-    SEQ_GAP                       the same number: a lower one was missing when its block was made
-    its number was used           the lane's next free number: a transaction from before a restart had taken this one, or
-                                  the order was executed in a block that a state transfer skipped
+- Its `valid_until` height has passed. It keeps its sequence number and gets a later height.
+- It got SEQ_GAP, because a lower sequence number was missing when its block was built. It keeps its sequence number.
+- Its sequence number is used up. It gets the lane's next free number. Either a transaction from before a restart took
+  the number, or the order was executed in a block that a state transfer skipped.
 
-Every second the same bytes are sent again, in case the pool has lost them.
+Pending transactions are resent every second, in case the pool has lost them.
 """
 
 import asyncio
@@ -28,26 +29,27 @@ from edgora.wire.ledger import Kind, LedgerCode, Receipt, SignedTx, Tx
 __all__ = ["RESULT_LANES", "Lanes", "Outbox", "Sequences", "lane_of"]
 
 RESULT_LANES = 100
-"""First of the eight lanes of RESULT_HASH."""
+"""The first of the eight lanes for RESULT_HASH."""
 VALID_BLOCKS = 1_000
+"""The number of blocks for which a newly signed transaction is valid."""
 OFFER_AGAIN_S = 1.0
 
 
 def lane_of(kind: Kind, offer_id: bytes = b"") -> int:
-    """The validator's lane for a transaction."""
+    """Return the lane on which a validator sends a transaction of this kind."""
     if kind is Kind.RESULT_HASH:
         return RESULT_LANES + int.from_bytes(offer_id, "big") % 8
     return int(kind)
 
 
 class Sequences(Protocol):
-    """What the outbox needs to know of the ledger."""
+    """The part of the ledger state that the outbox reads."""
 
     @property
     def height(self) -> int: ...
 
     def next_seq(self, sender: bytes, lane: int) -> int:
-        """First sequence number of the lane that was not executed."""
+        """Return the lane's first sequence number that has not been executed."""
         ...
 
 
@@ -61,7 +63,7 @@ class _Order:
     done: asyncio.Future[Receipt]
     seq: int = -1
     txs: dict[bytes, SignedTx] = field(default_factory=dict)
-    """By hash: the transactions that were signed for it, the newest last. At most one is executed."""
+    """The transactions signed for this order, by hash, newest last. At most one of them is executed."""
 
     @property
     def newest(self) -> tuple[bytes, SignedTx]:
@@ -69,7 +71,7 @@ class _Order:
 
 
 class Outbox:
-    """All transactions of one key that are under way. One event loop."""
+    """The pending transactions of one key. Use it from a single event loop."""
 
     def __init__(
         self,
@@ -86,12 +88,12 @@ class Outbox:
         self._signed_anew = asyncio.Event()
 
     async def send(self, kind: Kind, payload: bytes, *, offer_id: bytes = b"") -> Receipt:
-        """Order a payload and wait for its receipt. Waits as long as the ledger does; cancel to give up waiting."""
+        """Submit a payload and wait for its receipt. There is no timeout; cancel the call to stop waiting."""
         order = _Order(kind, lane_of(kind, offer_id), payload, asyncio.get_running_loop().create_future())
         self.orders.append(order)
         self._number(order)
-        await self._offer(order)
-        # Shielded: if nobody waits any more it may still be executed, so the order stays and its number is taken.
+        await self._submit(order)
+        # Shielded: the transaction may still be executed after a cancellation, so the order must keep its number.
         return await asyncio.shield(order.done)
 
     def _number(self, order: _Order) -> None:
@@ -108,13 +110,13 @@ class Outbox:
         order.txs[digest] = SignedTx(tx, self.key.sign(digest))
         self._signed_anew.set()
 
-    async def _offer(self, order: _Order) -> None:
+    async def _submit(self, order: _Order) -> None:
         digest, signed = order.newest
-        with contextlib.suppress(Unavailable):  # `run` asks a consensus half that is away again
+        with contextlib.suppress(Unavailable):  # `run` retries if the consensus half is unreachable
             await self._consensus.submit(signed, digest)
 
     def executed(self, height: int, receipts: Sequence[Receipt]) -> None:
-        """Take the receipts of a block. Call it for every block, in order."""
+        """Process the receipts of a block. Call this for every block, in order."""
         orders = {digest: order for order in self.orders for digest in order.txs}
         for receipt in receipts:
             order = orders.get(receipt.tx_hash)
@@ -132,7 +134,7 @@ class Outbox:
                 self._sign(order)
 
     async def run(self) -> None:
-        """Send waiting orders again: at once if they were signed anew, otherwise every second."""
+        """Resend pending orders: immediately after they are signed again, and otherwise every second."""
         offered: set[bytes] = set()
         while True:
             offered &= {digest for order in self.orders for digest in order.txs}
@@ -140,7 +142,7 @@ class Outbox:
                 digest, _ = order.newest
                 if digest not in offered:
                     offered.add(digest)
-                    await self._offer(order)
+                    await self._submit(order)
             try:
                 async with asyncio.timeout(OFFER_AGAIN_S):
                     await self._signed_anew.wait()

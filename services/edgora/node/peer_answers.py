@@ -1,9 +1,9 @@
-"""What this node answers other nodes' API halves (wire.peer, ledger.md 17). What it asks them is in `peers`.
+"""Answers requests from the API halves of other nodes (wire.peer, ledger.md 17). `peers` is the client side.
 
-Rule 1: inputs and results are given out only for a reason that stands on the ledger: an assignment, a drawn audit, a
-        filed result. We may be some blocks behind the caller, so we wait a moment for a reason that is not there yet.
-Rule 2: an input's key is sealed anew, to the caller's certified RSA key and to nobody else.
-Rule 3: Held is signed after the sealed result is on disk.
+Rule 1: an input or result is handed out only if the ledger authorizes it, through an assignment, a drawn audit or a
+        filed result. This node may be a few blocks behind the caller, so it waits briefly for the authorization.
+Rule 2: an input's content key is resealed to the caller's certified RSA key and to no other key.
+Rule 3: Held is signed only after the sealed result is on disk.
 """
 
 import asyncio
@@ -32,12 +32,13 @@ __all__ = ["Holds", "PeerAnswers"]
 
 T = TypeVar("T")
 LAG_S = 2.0
-"""How long we wait for a reason that the caller's state may have before ours."""
+"""How long a request waits for its authorization to appear in this node's copy of the ledger."""
 SHARED = 256
+"""The number of cached keys that are shared with other servers."""
 PARTIAL = 64
-"""Results that may be on their way to us at a time."""
+"""The maximum number of partly received results."""
 SENDING = 4
-"""Large inputs, and as many large results, that stay in memory from their first chunk to their last."""
+"""The number of large inputs, and also of large results, that stay in memory while they are sent in chunks."""
 
 
 class PeerAnswers:
@@ -46,15 +47,15 @@ class PeerAnswers:
     def __init__(self, member: Member, directory: Directory, bulk: Bulk, keys: ContentKeys) -> None:
         self._member, self._directory, self._bulk, self._keys = member, directory, bulk, keys
         self._shared = Latest[bytes, SharedKey](SHARED)
-        """By the digest of the other server's RSA key."""
+        """The keys shared with other servers, by the digest of the other server's RSA key."""
         self._partial = Latest[tuple[bytes, int], bytearray](PARTIAL)
-        """By offer id and executor: the beginnings of results that are on their way to us."""
+        """Partly received results, by (offer id, executor)."""
         self._inputs = Latest[tuple[bytes, int], InputRecord](SENDING)
         self._results = Latest[tuple[bytes, int], tuple[bytes, int, bytes]](SENDING)
-        """By offer id and caller: the sealed result, its code and its digest."""
+        """Results that are being sent, by (offer id, caller): (sealed result, result code, result digest)."""
 
     async def answer(self, caller: int, data: bytes) -> bytes:
-        """Answer one request; a refusal is an answer, too."""
+        """Answer one encoded request. An EdgoraError is returned as an encoded `Refusal`."""
         try:
             return encode(await self._answer(caller, decode_request(data)))
         except EdgoraError as error:
@@ -73,8 +74,8 @@ class PeerAnswers:
             case peer.GetResult():
                 return await self._result(caller, request)
 
-    async def _once(self, holds: Callable[[], bool], refusal: str) -> None:
-        """Wait until our state gives the reason. Raises Refused."""
+    async def _wait_until(self, holds: Callable[[], bool], refusal: str) -> None:
+        """Wait until `holds` returns True. Raises Refused with the message `refusal` after LAG_S."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + LAG_S
         while not holds():
@@ -98,7 +99,7 @@ class PeerAnswers:
     async def _input(self, caller: int, request: peer.GetInput | peer.GetInputShared) -> peer.InputAnswer:
         member, offer_id = self._member, request.offer_id
         reason = f"server {caller} has neither an assignment nor an audit of this task"
-        await self._once(lambda: duties.may_fetch_input(member.market, offer_id, caller), reason)
+        await self._wait_until(lambda: duties.may_fetch_input(member.market, offer_id, caller), reason)
         record = self._inputs.pop((offer_id, caller), None)
         if record is None or request.offset == 0:
             record = await self._record(Room.INPUTS, offer_id, InputRecord, "input")
@@ -113,7 +114,10 @@ class PeerAnswers:
         return peer.InputAnswer(head, len(ciphertext), piece, record.result_key)
 
     async def _resealed(self, caller: int, record: InputRecord, bare: Envelope, *, shared: bool) -> Envelope:
-        """The envelope for the caller alone, under a key that we share with it if it knows such keys."""
+        """Reseal the envelope for the caller only.
+
+        With `shared`, use a key that is shared with the caller. Otherwise use the caller's RSA key directly.
+        """
         theirs = await self._directory.sealing_key(caller)
         try:
             key = await self._keys.of(record)
@@ -128,8 +132,8 @@ class PeerAnswers:
     async def _hold(self, caller: int, request: peer.HoldResult) -> peer.Kept:
         member, offer_id = self._member, request.offer_id
         reason = f"server {caller} is not the executor of this task"
-        await self._once(lambda: duties.may_hold_result(member.market, offer_id, caller), reason)
-        whole = self._collected(caller, request)
+        await self._wait_until(lambda: duties.may_hold_result(member.market, offer_id, caller), reason)
+        whole = self._add_chunk(caller, request)
         if whole is None:
             return peer.Kept(member.index, 0, None)
         envelope = decode(whole, Envelope)
@@ -141,8 +145,8 @@ class PeerAnswers:
         held = Held(offer_id, request.result_digest, request.cipher_digest, seen_ms)
         return peer.Kept(member.index, seen_ms, member.signer.sign(held.digest(member.genesis.ledger_domain())))
 
-    def _collected(self, caller: int, request: peer.HoldResult) -> bytes | None:
-        """The whole sealed result once its last chunk is here."""
+    def _add_chunk(self, caller: int, request: peer.HoldResult) -> bytes | None:
+        """Buffer one chunk. Return the whole sealed result after the last chunk, and None before it."""
         if request.total > MAX_SEALED_RESULT or len(request.data) > peer.CHUNK:
             raise TooLarge(f"a result of {request.total} octets in chunks of {len(request.data)}")
         name = (request.offer_id, caller)
@@ -164,11 +168,11 @@ class PeerAnswers:
         market, record = self._member.market, self._member.follower.archive.tasks.get(offer_id)
         if market.task(offer_id) is not None or record is None:
             return duties.may_serve_result(market, offer_id)
-        return record.result is not None and record.cause in {None, TaskState.UNPAYABLE}  # the state has forgotten it
+        return record.result is not None and record.cause in {None, TaskState.UNPAYABLE}  # known only to the archive
 
     async def _result(self, caller: int, request: peer.GetResult) -> peer.ResultAnswer:
         offer_id = request.offer_id
-        await self._once(lambda: self._serves(offer_id), "this task's result is not served")
+        await self._wait_until(lambda: self._serves(offer_id), "this task's result is not served")
         sending = self._results.pop((offer_id, caller), None)
         if sending is None or request.offset == 0:
             record = await self._record(Room.RESULTS, offer_id, ResultRecord, "result")

@@ -1,7 +1,7 @@
-"""What this node asks of other nodes' API halves (wire.peer). What it answers them is in `peer_answers`.
+"""Sends requests to the API halves of other nodes (wire.peer). `peer_answers` is the server side.
 
-Rule 1: no peer is trusted: what it sends is checked against a digest that stands on the ledger.
-Rule 2: a peer's refusal is raised as Unavailable, because another server may well have the same thing.
+Rule 1: no peer is trusted. Its data is verified against a digest on the ledger.
+Rule 2: a peer's refusal is raised as Unavailable, because another server may have the same data.
 """
 
 import asyncio
@@ -26,14 +26,14 @@ T = TypeVar("T")
 Part = TypeVar("Part", peer.Chunk, peer.InputAnswer, peer.ResultAnswer)
 
 MAX_SEALED_RESULT = MAX_OUTPUT + 1024 * 1024
-"""Ciphertext and its envelope."""
+"""The maximum size in bytes of a sealed result, including its envelope."""
 TIMEOUT_MS = 5_000
 _requests: msgspec.msgpack.Decoder[peer.Request] = msgspec.msgpack.Decoder(peer.Request)
 _answers: msgspec.msgpack.Decoder[peer.Answer] = msgspec.msgpack.Decoder(peer.Answer)
 
 
 def decode_request(data: bytes) -> peer.Request:
-    """Raises WireError for anything but one canonical request."""
+    """Decode a request. Raises WireError unless `data` is exactly one canonically encoded request."""
     return decode_with(_requests, data, "peer request")
 
 
@@ -44,33 +44,33 @@ def decode_answer(data: bytes) -> peer.Answer:
         raise Unavailable(error.detail) from None
 
 
-class _Unread(Unavailable):
-    """The other server does not know this request: it is of an older release."""
+class _UnknownRequest(Unavailable):
+    """The other server could not decode the request, because it runs an older release."""
 
 
 @dataclass(frozen=True)
 class Peers:
-    """Asks the other nodes."""
+    """A client for the other nodes."""
 
     consensus: Consensus
     _older: set[int] = field(default_factory=set)
-    """Servers that do not know `GetInputShared`."""
+    """The servers that do not support `GetInputShared`."""
 
     async def _ask(self, server: int, request: peer.Request, kind: type[T]) -> T:
         answer = decode_answer(await self.consensus.call(server, encode(request), TIMEOUT_MS))
         if isinstance(answer, peer.Refusal):
-            refused = _Unread if answer.code == WireError.code else Unavailable
+            refused = _UnknownRequest if answer.code == WireError.code else Unavailable
             raise refused(f"server {server} refuses: {answer.detail}")
         if not isinstance(answer, kind):
             raise Unavailable(f"server {server} answered with a {type(answer).__name__}")
         return answer
 
-    async def _whole(
+    async def _download(
         self, server: int, request: Callable[[int], peer.Request], kind: type[Part], limit: int
     ) -> tuple[Part, bytes]:
-        """Get something that comes in parts. Returns (the first answer, all data).
+        """Download data in chunks, at most `limit` bytes. Return the first answer and the complete data.
 
-        request: asks for the part at an offset.
+        `request` builds the request for the chunk at a given offset.
         """
         first = part = await self._ask(server, request(0), kind)
         data = bytearray()
@@ -86,25 +86,25 @@ class Peers:
         return await self._ask(server, peer.Describe(), peer.Description)
 
     async def module(self, server: int, digest: bytes) -> bytes:
-        """A module's octets, checked against its digest."""
-        _, data = await self._whole(server, lambda offset: peer.GetModule(digest, offset), peer.Chunk, MAX_MODULE)
+        """Fetch a module and verify it against its digest."""
+        _, data = await self._download(server, lambda offset: peer.GetModule(digest, offset), peer.Chunk, MAX_MODULE)
         if keccak(data) != digest:
             raise Unavailable(f"server {server} sent another module than {digest.hex()}")
         return data
 
     async def sealed_input(self, server: int, offer_id: bytes, input_digest: bytes) -> tuple[Envelope, bytes]:
-        """The sealed input with one recipient, us, and the SPKI that the result is to be sealed to."""
+        """Fetch an input, resealed to this server only. Return it and the SPKI of the key to seal the result to."""
         if server not in self._older:
             try:
                 return await self._sealed_input(server, peer.GetInputShared, offer_id, input_digest)
-            except _Unread:
+            except _UnknownRequest:
                 self._older.add(server)
         return await self._sealed_input(server, peer.GetInput, offer_id, input_digest)
 
     async def _sealed_input(
         self, server: int, request: type[peer.GetInput | peer.GetInputShared], offer_id: bytes, input_digest: bytes
     ) -> tuple[Envelope, bytes]:
-        first, ciphertext = await self._whole(
+        first, ciphertext = await self._download(
             server, lambda offset: request(offer_id, offset), peer.InputAnswer, MAX_INPUT
         )
         try:
@@ -116,7 +116,7 @@ class Peers:
         return envelope, first.result_key
 
     async def hold(self, server: int, result: ResultRecord) -> peer.Kept:
-        """Give a sealed result to keep; the last chunk's answer carries the signature."""
+        """Send a sealed result for `server` to hold. Return the answer to the last chunk, which has the signature."""
         offer_id, code, digest, envelope = result.offer_id, result.code, result.result_digest, result.envelope
         data = encode(envelope)
         for offset in range(0, len(data), peer.CHUNK):
@@ -128,8 +128,8 @@ class Peers:
         return kept
 
     async def sealed_result(self, server: int, offer_id: bytes, cipher_digest: bytes) -> tuple[Envelope, bytes]:
-        """(envelope, result digest) from a holder, checked against the ledger's cipher digest."""
-        first, data = await self._whole(
+        """Fetch (envelope, result digest) from a holder. The envelope is verified against `cipher_digest`."""
+        first, data = await self._download(
             server, lambda offset: peer.GetResult(offer_id, offset), peer.ResultAnswer, MAX_SEALED_RESULT
         )
         try:
@@ -141,7 +141,7 @@ class Peers:
         return envelope, first.result_digest
 
     async def first_of(self, servers: list[int], ask: Callable[[int], Awaitable[T]]) -> T:
-        """Ask one server after the other until one answers. Raises Unavailable if none does."""
+        """Try the servers in order and return the first answer. Raises Unavailable if all fail."""
         told: list[str] = []
         for server in servers:
             try:

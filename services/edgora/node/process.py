@@ -1,4 +1,4 @@
-"""What both processes of a node do: read their files, end on a signal, say why they cannot go on."""
+"""Helpers for both processes of a node: reading key files, stopping on a signal, and reporting fatal errors."""
 
 import asyncio
 import re
@@ -27,7 +27,7 @@ __all__ = [
 
 
 def read_file(path: Path, setting: str) -> bytes:
-    """The content of the file that a setting names. Raises Refused."""
+    """Read the file that `setting` names. Raises Refused if it cannot be read."""
     try:
         return path.read_bytes()
     except OSError as error:
@@ -35,7 +35,11 @@ def read_file(path: Path, setting: str) -> bytes:
 
 
 def retired_keys(sealing_key_file: Path) -> Sequence[Path]:
-    """Files of the sealing keys that this one replaced, the newest first: sealing.1.pem, sealing.2.pem and so on."""
+    """Return the files of the retired sealing keys, newest first.
+
+    They are next to `sealing_key_file` and numbered: sealing.1.pem, sealing.2.pem and so on. The highest number is the
+    newest.
+    """
     name = re.compile(rf"{re.escape(sealing_key_file.stem)}\.([0-9]+){re.escape(sealing_key_file.suffix)}")
     numbered = {int(m[1]): path for path in sealing_key_file.parent.iterdir() if (m := name.fullmatch(path.name))}
     return [numbered[number] for number in sorted(numbered, reverse=True)]
@@ -46,7 +50,7 @@ def read_genesis(path: Path) -> Genesis:
 
 
 def read_secret(path: Path, setting: str) -> bytes:
-    """32 octets, written in hex. An error never shows them."""
+    """Read a 32-byte secret that is stored in hex. Error messages never include the secret."""
     try:
         secret = bytes.fromhex(read_file(path, setting).decode().strip().removeprefix("0x"))
     except ValueError:
@@ -71,7 +75,7 @@ def read_sealing_key(path: Path, setting: str) -> SealingKey:
 
 
 def end_signal() -> asyncio.Event:
-    """Set by SIGTERM and SIGINT."""
+    """Return an event that is set on SIGTERM or SIGINT."""
     enough, loop = asyncio.Event(), asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, enough.set)
@@ -79,7 +83,7 @@ def end_signal() -> asyncio.Event:
 
 
 async def ended(enough: asyncio.Event, *works: Awaitable[None]) -> None:
-    """Wait for the signal, or until one of the works ends. Raises what that one raised."""
+    """Wait until `enough` is set or one of `works` finishes. If that work raised an error, raise it here."""
     ends: list[Awaitable[object]] = [enough.wait(), *works]
     waits = [asyncio.ensure_future(end) for end in ends]
     try:
@@ -93,13 +97,16 @@ async def ended(enough: asyncio.Event, *works: Awaitable[None]) -> None:
 def _new_loop() -> asyncio.AbstractEventLoop:
     try:
         import uvloop
-    except ImportError:  # there is none for Windows
+    except ImportError:  # uvloop is not available on Windows
         return asyncio.new_event_loop()
     return uvloop.new_event_loop()
 
 
 def exit_status(work: Callable[[], Coroutine[object, object, None]]) -> int:
-    """Run a process: 0 after a signal, 2 for a refused start, 1 when the node had to stop."""
+    """Run `work` as the main coroutine of a process, and return the exit status.
+
+    The status is 0 after a normal stop, 2 if the node refused to start, and 1 if an error stopped the node.
+    """
     try:
         with brief_searches(), asyncio.Runner(loop_factory=_new_loop) as runner:
             runner.run(work())

@@ -1,4 +1,4 @@
-"""Proofs that something stands on the ledger. Whoever has the list of validators can check them offline."""
+"""Inclusion proofs for transactions and receipts. Anyone with the list of validators can verify them offline."""
 
 from dataclasses import dataclass
 from typing import Literal
@@ -19,7 +19,10 @@ ProofName = Literal["TASK", "RESULT_HASH", "SETTLEMENT", "TX", "RECEIPT"]
 
 @dataclass(frozen=True)
 class Proofs:
-    """Every proof is made from stored blocks. Raises NotFound without them, Unavailable until they are certified."""
+    """Builds proofs from stored blocks.
+
+    A proof raises NotFound if its transaction is in no stored block, and Unavailable if it is not certified yet.
+    """
 
     follower: Follower
 
@@ -34,7 +37,7 @@ class Proofs:
         return found
 
     def tx(self, tx_hash: str, name: ProofName = "TX") -> rest.Proof:
-        """Prove that the transaction stands in a certified block."""
+        """Prove that a certified block contains the transaction."""
         digest = views.unhex(tx_hash, "hash")
         stored, index = self._executed(digest)
         signed = self.follower.signed_from(stored.block.header.height)
@@ -44,12 +47,12 @@ class Proofs:
         return _body(name, "tx", proof, stored.receipts[index])
 
     def receipt(self, tx_hash: str, name: ProofName = "RECEIPT") -> rest.Proof:
-        """Prove that the transaction's receipt stands under a certified header."""
+        """Prove that a certified header commits to the transaction's receipt."""
         proof = self.receipt_proof(views.unhex(tx_hash, "hash"))
         return _body(name, "receipt", proof, proof.receipt)
 
     def receipt_proof(self, tx_hash: bytes) -> ReceiptProof:
-        """The same as `receipt`, in the form that the contract takes."""
+        """Return the same proof as `receipt`, in the form that the contract accepts."""
         stored, index = self._executed(tx_hash)
         receipt = stored.receipts[index]
         signed = self.follower.certified_by(receipt.height)
@@ -59,7 +62,7 @@ class Proofs:
         return prove_receipt(receipts, place, *signed)
 
     def _receipts_under(self, header: Header, receipt: Receipt) -> tuple[list[Receipt], int]:
-        """(all receipts that this header names, place of one of them)."""
+        """Return all receipts that `header` commits to, and the index of `receipt` among them."""
         parent = self.follower.store.headers(header.height - 1, header.height - 1)
         above = parent[0].exec_height if parent else 0
         receipts: list[Receipt] = []
@@ -71,9 +74,10 @@ class Proofs:
         return receipts, receipts.index(receipt)
 
     def of_task(self, task_id: str) -> rest.TaskProofs:
-        """The certified receipts of a task's life: TASK, RESULT_HASH, the SETTLEMENT of its batch.
+        """Return the proofs for a task's TASK, RESULT_HASH and SETTLEMENT transactions, as far as they are certified.
 
-        With each comes its transaction. The receipt proves that the rules accepted it, the transaction what it said.
+        Each transaction gets two proofs. The receipt proof shows that the ledger accepted it, and the transaction proof
+        shows its content.
         """
         archive = self.follower.archive
         task = archive.task(views.unhex(task_id, "id"))

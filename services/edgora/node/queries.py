@@ -1,6 +1,7 @@
-"""What a node answers about tasks; why a task waits, and why consensus waits (market.md 7, ledger.md 18).
+"""Answers queries about tasks and accounts, and explains why a task or consensus waits (market.md 7, ledger.md 18).
 
-The market's state is asked first, and the archive for what the state has forgotten. Every sentence is in `wire.reasons`.
+A query reads the market state first, and falls back to the archive for tasks that the state has dropped. The sentence
+templates are in `wire.reasons`.
 """
 
 from collections.abc import Iterable, Mapping
@@ -25,17 +26,20 @@ T = TypeVar("T")
 
 
 def page(items: Iterable[tuple[int, T]], cursor: str | None, limit: int) -> tuple[list[T], str | None]:
-    """Items that come newest first with their number, below the cursor; and the cursor for the next page."""
+    """Return up to `limit` items numbered below `cursor`, and the cursor of the next page (None on the last page).
+
+    `items` yields (number, item), newest first.
+    """
     wanted = (item for item in items if cursor is None or item[0] < int(cursor))
     found = list(islice(wanted, limit + 1))
     return [item for _, item in found[:limit]], str(found[limit - 1][0]) if len(found) > limit else None
 
 
 class Queries:
-    """Tasks as this node knows them. An answer names the height that it speaks of."""
+    """Answers queries about tasks. Each answer includes the height at which it was read."""
 
     def __init__(self, member: Member, progress: Mapping[bytes, Reason]) -> None:
-        """progress: what this node's own workers say of the tasks in their hands."""
+        """`progress` says, by offer id, what each task that this node is running waits for."""
         self._member, self._follower, self._progress = member, member.follower, progress
 
     def state(self, record: TaskRecord) -> TaskState:
@@ -61,7 +65,7 @@ class Queries:
         )
 
     def why(self, record: TaskRecord) -> rest.Why:
-        """What the task waits for, or how it ended."""
+        """Explain what the task waits for, or how it ended."""
         state = self.state(record)
         since = {TaskState.OPEN: record.opened_ms, TaskState.ASSIGNED: record.assigned_ms}
         return rest.Why(
@@ -76,7 +80,7 @@ class Queries:
         )
 
     def _reasons(self, record: TaskRecord) -> list[Reason]:
-        """The most important first."""
+        """Return the reasons for the task's state, the most important first."""
         task = self._member.market.task(record.offer_id)
         if task is None:
             if record.state == TaskState.SETTLED:
@@ -94,7 +98,7 @@ Explainer = Queries  # released name
 
 
 def account_of(member: Member, ue: bytes) -> rest.Account:
-    """An address as the ledger has it now; a stranger has zeroes."""
+    """Return the current ledger account of an address. An unknown address has zero amounts."""
     follower, account = member.follower, member.market.account(ue)
     balance, spent, reserved = (account.balance, account.spent, account.reserved) if account else (0, 0, 0)
     return rest.Account(
@@ -113,16 +117,16 @@ def account_of(member: Member, ue: bytes) -> rest.Account:
     )
 
 
-_FIRST = {wait.status: wait.sentence for wait in reversed(CONSENSUS.values())}
-"""What /v1/status says it waits for, in the words of the first reason of that kind."""
+_STATUS_SENTENCES = {wait.status: wait.sentence for wait in reversed(CONSENSUS.values())}
+"""The sentence template for each `waiting` value of /v1/status, taken from the first reason with that value."""
 
 
 def consensus_sentence(status: ConsensusStatus) -> str:
-    """What consensus waits for, with the numbers, and who is silent."""
+    """Describe what consensus waits for and which validators are disconnected."""
     others = [voter for voter in status.voters if voter.index != status.own_index]
     deciding = status.waiting in {"ORDERING", "PREPARING", "COMMITTING"}
     target = max((voter.committed_height for voter in others), default=0)
-    text = _FIRST[status.waiting].format(
+    text = _STATUS_SENTENCES[status.waiting].format(
         height=status.next_height if deciding else status.committed_height,
         primary=status.primary,
         have=status.votes,

@@ -1,6 +1,6 @@
-"""Token buckets: how often somebody may ask for something.
+"""Rate limiting with token buckets.
 
-Only the keys that were used last are remembered. The caller passes the clock.
+Only the buckets of the MOST_KEYS most recently used keys are kept. The caller supplies the clock.
 """
 
 from collections.abc import Callable
@@ -14,17 +14,17 @@ MOST_KEYS = 4_096
 
 
 class Buckets:
-    """One token bucket for each key: `rate` tokens a second up to `burst`."""
+    """One token bucket per key. A bucket gains `rate` tokens per second and holds at most `burst`."""
 
     def __init__(self, rate: int, burst: int, clock_s: Callable[[], float], name: str) -> None:
         self._rate, self._burst, self._clock, self._name = rate, burst, clock_s, name
         self._buckets = Latest[str | bytes, tuple[float, float]](MOST_KEYS)
-        """Tokens, and when they were counted."""
+        """By key: (number of tokens, time of the last update)."""
 
     def take(self, key: str | bytes, count: int = 1) -> None:
-        """Spend tokens. Raises TooMany, which says when there will be enough.
+        """Spend `count` tokens. Raises TooMany with a retry delay if there are too few.
 
-        To spend more than `burst` takes a full bucket, and leaves a debt.
+        A `count` above `burst` needs a full bucket, and leaves the bucket negative.
         """
         now = self._clock()
         tokens, counted = self._buckets.pop(key, (float(self._burst), now))

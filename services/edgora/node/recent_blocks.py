@@ -1,4 +1,4 @@
-"""The last blocks in memory, in front of the store. Most questions about a block come soon after it."""
+"""An in-memory cache of the newest blocks in front of the block store. Most queries concern recent blocks."""
 
 from collections.abc import Sequence
 
@@ -10,11 +10,14 @@ from edgora.wire.ledger import Certificate, Header
 
 __all__ = ["RecentBlocks"]
 
-BLOCKS, TXS = 256, 16_384
+BLOCKS = 256
+"""The number of cached blocks."""
+TXS = 16_384
+"""The number of transactions whose position (height, index) is cached."""
 
 
 class RecentBlocks:
-    """`ports.store.BlockReader` over another one. It remembers the blocks that it is told, which come in order."""
+    """A `ports.store.BlockReader` that wraps another one. It caches the blocks passed to `remember` in height order."""
 
     def __init__(self, store: BlockReader) -> None:
         self._store = store
@@ -24,7 +27,7 @@ class RecentBlocks:
     def remember(self, stored: StoredBlock) -> None:
         height = stored.block.header.height
         if height - 1 not in self._blocks:
-            self._blocks.clear()  # no gaps
+            self._blocks.clear()  # the cached heights must be contiguous
         self._blocks[height] = stored
         for receipt in stored.receipts:
             if receipt.code not in NOT_EXECUTED:
@@ -37,7 +40,7 @@ class RecentBlocks:
         return self._blocks.get(height) or self._store.block(height)
 
     def headers(self, first: int, last: int) -> Sequence[Header]:
-        if first - 1 not in self._blocks:  # `first` itself may be the next block, for which the store is not asked
+        if first - 1 not in self._blocks:  # not `first`: a query for the next block should not hit the store
             return self._store.headers(first, last)
         newest = next(reversed(self._blocks))
         return [self._blocks[height].block.header for height in range(first, min(last, newest) + 1)]

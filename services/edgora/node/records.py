@@ -1,4 +1,4 @@
-"""What a node keeps of a task's bulk, as stored: ciphertext and what belongs to it, canonical MessagePack."""
+"""A node's keys, and the records in which it stores sealed inputs and results (as canonical MessagePack)."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -18,17 +18,17 @@ __all__ = ["InputRecord", "NodeKeys", "ResultRecord", "context_of"]
 
 
 class InputRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """A sealed input that this node keeps: as its source from the upload, or fetched to run or audit it."""
+    """A stored sealed input. This node either received it as the task's source, or fetched it to run or audit it."""
 
     offer: Offer
     envelope: Envelope
-    """This server is one of its recipients."""
+    """The sealed input. This server is one of its recipients."""
     result_key: bytes
-    """SPKI DER that the result is to be sealed to."""
+    """The public key to seal the result to, as SPKI DER."""
 
 
 class ResultRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """A sealed result: ours, or one that we hold for its executor."""
+    """A sealed result that this node computed or holds for its executor."""
 
     offer_id: B32
     code: U8
@@ -38,20 +38,21 @@ class ResultRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_
 
 @dataclass(frozen=True, slots=True)
 class NodeKeys:
-    """A node's secrets. signer: votes, Held, Stored, duties and the chain account; sealing: inputs are sealed to it.
+    """A node's keys.
 
-    retired: sealing keys that it replaced. Inputs of earlier tasks are sealed to them.
+    `signer` signs votes, Held and Stored statements and the transactions of duties, and owns the chain account. Inputs
+    are sealed to `sealing`. `retired` are earlier sealing keys, which the inputs of earlier tasks still need.
     """
 
     signer: SigningKey
     sealing: SealingKey
     link_spki: bytes
     faucet: SigningKey | None = None
-    """Development only: pays deposits for whoever asks."""
+    """The key from which the faucet pays deposits, on development chains only."""
     retired: tuple[SealingKey, ...] = ()
 
     def check(self, genesis: Genesis, index: int) -> None:
-        """Whether this is the signer that genesis names for this server, if it names one. Raises Refused."""
+        """Raise Refused if the genesis document names a different signer for server `index`."""
         if index >= len(genesis.servers):
             return
         named = {"server": genesis.servers[index].signer, "validator": genesis.validators[index].address}
@@ -64,11 +65,14 @@ class NodeKeys:
                 )
 
     def documents(self, network_url: str, public_url: str) -> Sequence[ServerMetadata]:
-        """The key document of the present sealing key, then those of retired ones. The hash of one is certified."""
+        """Return the key documents of the current sealing key and then of the retired keys.
+
+        The ledger certifies the hash of one of them.
+        """
         keys = (self.sealing, *self.retired)
         return [ServerMetadata(network_url, public_url, key.public.spki, self.link_spki) for key in keys]
 
 
 def context_of(genesis: Genesis, offer: Offer) -> Context:
-    """What the envelopes of a task are bound to."""
+    """Return the context that a task's envelopes are bound to as associated data."""
     return Context(genesis.chain_id, genesis.id, offer.ue, offer.nonce, offer.module_digest)

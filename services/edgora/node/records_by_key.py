@@ -1,4 +1,4 @@
-"""Records of one kind: all of them on a shelf, and those that were used last in memory, too."""
+"""Records of one kind, stored on a `Shelf` with a write-back cache of the most recently used ones."""
 
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Mapping
@@ -17,8 +17,10 @@ _encoder = msgspec.msgpack.Encoder()
 
 
 class RecordsByKey(Generic[K, V]):
-    """Records by key. A caller may change a record that it got until the next `saved`, so `changed` has every record
-    that was asked for.
+    """A mapping from keys to mutable records.
+
+    A caller may modify a record that it looked up, until the next call of `saved`. `changed` therefore yields every
+    record that was looked up or set since the last save.
     """
 
     def __init__(
@@ -30,26 +32,26 @@ class RecordsByKey(Generic[K, V]):
         limit: int,
         labels: Callable[[V], Mapping[str, int | bytes | None]] = lambda _: {},
     ) -> None:
-        """number: the place of a record in lists. limit: how many stay in memory."""
+        """`number` returns a record's sort key in listings. `limit` is the number of records cached after a save."""
         self._shelf, self._room, self._number, self._limit, self._labels = shelf, room, number, limit, labels
         self._decoder = msgspec.msgpack.Decoder(kind)
-        self._near: OrderedDict[K, V] = OrderedDict()
-        self._asked: set[K] = set()
+        self._cache: OrderedDict[K, V] = OrderedDict()
+        self._dirty: set[K] = set()
 
     def get(self, key: K) -> V | None:
-        found = self._near.get(key)
+        found = self._cache.get(key)
         if found is None:
             data = self._shelf.get(self._room, _octets(key))
             if data is None:
                 return None
-            found = self._near[key] = self._decoder.decode(data)
-        self._asked.add(key)
+            found = self._cache[key] = self._decoder.decode(data)
+        self._dirty.add(key)
         return found
 
     def peek(self, key: K) -> V | None:
-        """Get a record to read it once. It is neither kept in memory nor saved again."""
-        if key in self._near:
-            return self._near[key]
+        """Return a record for reading only. The lookup neither caches the record nor marks it as changed."""
+        if key in self._cache:
+            return self._cache[key]
         data = self._shelf.get(self._room, _octets(key))
         return None if data is None else self._decoder.decode(data)
 
@@ -63,29 +65,29 @@ class RecordsByKey(Generic[K, V]):
         return found
 
     def __setitem__(self, key: K, value: V) -> None:
-        self._near[key] = value
-        self._asked.add(key)
+        self._cache[key] = value
+        self._dirty.add(key)
 
     def newest(self, below: int | None = None, labels: Mapping[str, int | bytes] = {}) -> Iterator[tuple[int, V]]:
-        """(number, record) from the highest number below this one down, as they were last saved."""
+        """Yield (number, record) for the saved records numbered under `below` that match `labels`, highest first."""
         while page := self._shelf.newest(self._room, below, PAGE, labels):
             for number, data in page:
                 yield number, self._decoder.decode(data)
             below = page[-1][0]
 
     def changed(self) -> Iterator[tuple[Room, Kept]]:
-        """The records to save."""
-        for key in self._asked:
-            record = self._near[key]
+        """Yield the records that need saving."""
+        for key in self._dirty:
+            record = self._cache[key]
             yield self._room, Kept(_octets(key), self._number(record), _encoder.encode(record), self._labels(record))
 
     def saved(self) -> None:
-        """Note that what `changed` gave is saved."""
-        for key in self._asked:
-            self._near.move_to_end(key)
-        self._asked.clear()
-        while len(self._near) > self._limit:
-            self._near.popitem(last=False)
+        """Mark the records from `changed` as saved, and trim the cache to its limit."""
+        for key in self._dirty:
+            self._cache.move_to_end(key)
+        self._dirty.clear()
+        while len(self._cache) > self._limit:
+            self._cache.popitem(last=False)
 
 
 def _octets(key: bytes | int) -> bytes:

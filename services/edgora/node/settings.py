@@ -1,8 +1,9 @@
-"""A node's own settings: what may differ between nodes without splitting the consortium.
+"""A node's local settings, which may differ between the nodes of a consortium.
 
-What all nodes must agree on is in the genesis document instead. A setting may be given as an argument, in the environment
-(EDGORA_LISTEN_PORT; nested ones as EDGORA_ADVERT__SPEED) or in the TOML file that the process was started with. The first
-of these that has it counts. Unknown names are refused. Secrets are paths to files, never values.
+Values that all nodes must agree on are in the genesis document instead. A setting comes from an argument, from the
+environment, or from the TOML file that the process was started with, in that order of precedence. Environment variables
+look like EDGORA_LISTEN_PORT, or EDGORA_ADVERT__SPEED for nested settings. Unknown names are refused. Secrets are given
+as file paths, never as values.
 """
 
 from pathlib import Path
@@ -29,18 +30,18 @@ class AdvertSettings(BaseModel):
     model_config = ConfigDict(extra="forbid", frozen=True)
 
     speed: Annotated[int, Field(ge=1, lt=2**48)] = 2_000_000
-    """fuel per second, each slot; no more is sold than the node measures at its start"""
+    """Speed of each slot in fuel per second. The node never advertises more than its measured speed."""
     capacity: Annotated[int, Field(ge=0, lt=2**48)] = 2_000_000_000
-    """fuel; 0 takes no work"""
+    """Fuel that the server accepts at a time. With 0 it accepts no work."""
     slots: Annotated[int, Field(ge=1, le=64)] = 2
     ask: Annotated[int, Field(ge=1, lt=2**32)] = 20
-    """gwei per Mfuel"""
+    """Asking price in gwei per Mfuel."""
     uplink: Annotated[int, Field(ge=1, lt=2**40)] = 12_500_000
-    """octets per second"""
+    """Uplink bandwidth in bytes per second."""
     forward: Annotated[int, Field(ge=0, lt=2**63)] = 1_000
-    """wei per KiB forwarded"""
+    """Fee for forwarding an input, in wei per KiB."""
     valid_ms: Annotated[int, Field(ge=10_000, le=3_600_000)] = 600_000
-    """How long each advert stands; renewed at half of it."""
+    """How long each advert is valid. The node renews it after half of this time."""
     position_m: tuple[float, float] | None = None
 
     @property
@@ -49,103 +50,118 @@ class AdvertSettings(BaseModel):
 
 
 class LimitSettings(BaseModel):
-    """Admission at the edge (ledger.md 16). A benchmark of one source raises them."""
+    """Rate limits and quotas for clients (ledger.md 16). Raise them for a benchmark that sends from one address."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
     tx_per_s: Annotated[int, Field(ge=1)] = 200
-    """Transactions from one client's address, and of one sending account."""
+    """Transactions per second, for each client address and for each sending account."""
     tx_burst: Annotated[int, Field(ge=1)] = 400
     requests_per_s: Annotated[int, Field(ge=1)] = 400
-    """Requests of any kind from one client's address."""
+    """Requests of any kind per second, for each client address."""
     request_burst: Annotated[int, Field(ge=1)] = 800
     streams: Annotated[int, Field(ge=1)] = 256
-    """Open event streams at a time; an address gets no more than are left, so half of them at most."""
+    """Maximum number of open event streams. One client address can hold at most half of them."""
     disk_octets: Annotated[int, Field(ge=2**30)] = 10 * 2**30
-    """What this node stores for its users: two fifths inputs, two fifths results, a tenth modules, a tenth logs. Compiled
-    modules take another tenth. With less than 1 GiB, strangers could not store the largest input."""
+    """Disk quota for user data, in bytes: 40 % for inputs, 40 % for results, 10 % for modules and 10 % for logs.
+    Compiled modules take an additional 10 %. The minimum is 1 GiB, so that strangers can store the largest input.
+    """
     traffic_octets: Annotated[int, Field(ge=192 * 2**20)] = 2**30
-    """Requests and answers on their way: half of it large uploads of accounts, which wait on disk, an eighth those of
-    strangers; a quarter answers and an eighth other requests, in memory. With less than 192 MiB, strangers could not upload
-    the largest input."""
+    """Limit on the bytes of requests and responses in transit. Large uploads wait on disk: accounts get 1/2 of the
+    limit and strangers 1/8. The rest is in memory: 1/4 for responses and 1/8 for other requests. The minimum is 192
+    MiB, so that strangers can upload the largest input.
+    """
     faucet_wei: Annotated[int, Field(ge=1)] = 10**19
-    """Most that one call of the development faucet gives."""
+    """Maximum amount that the development faucet pays per call."""
 
 
 class _TomlFile(TomlConfigSettingsSource):
-    """The settings file, read as all other TOML files are."""
+    """Reads the settings file with `toml_of`, like every other TOML file in the project."""
 
     def _read_file(self, file_path: Any) -> dict[str, Any]:
         return toml_of(file_path.read_bytes(), str(file_path), "file")
 
 
 class NodeSettings(BaseSettings):
-    """One node. Defaults suit a node on a developer's machine: everything on 127.0.0.1."""
+    """The settings of a node's API half. The defaults suit a developer's machine, with everything on 127.0.0.1."""
 
     model_config = SettingsConfigDict(env_prefix="EDGORA_", env_nested_delimiter="__", extra="forbid", frozen=True)
 
     data_dir: Path = Path("data")
-    """Bulk, journal and the store; created if missing."""
+    """Folder for bulk data, the journal, the archive and compiled modules. It is created if missing."""
     genesis_file: Path = Path("genesis.bin")
     """The canonical genesis document."""
     index: Annotated[int, Field(ge=0, le=63)] = 0
-    """This node's validator index and server id."""
+    """This node's server id."""
     signer_key_file: Path = Path("signer.key")
-    """secp256k1 secret in hex: votes, Held, Stored, duties, and the chain account that pays their gas."""
+    """File with the secp256k1 secret key in hex. The key signs votes, Held and Stored statements and the node's
+    transactions, and its chain account pays the node's gas.
+    """
     sealing_key_file: Path = Path("sealing.pem")
-    """RSA key that inputs are sealed to."""
+    """File with the private RSA key, in PEM, that opens the inputs sealed to this server."""
     link_key_file: Path = Path("link.spki")
-    """SubjectPublicKeyInfo of the TLS key of this node's links, DER."""
+    """File with the public TLS key of this node's links to other nodes, as SubjectPublicKeyInfo in DER."""
     deployer_key_file: Path | None = None
-    """Development only: the faucet's chain account."""
+    """File with the secret key of the faucet's chain account. For development only."""
 
     listen_host: str = "127.0.0.1"
     listen_port: Annotated[int, Field(ge=0, le=65_535)] = 8100
     public_url: str = "http://127.0.0.1:8100"
-    """Where clients reach this node; part of the certified key document."""
+    """URL at which clients reach this node. It is part of the certified key document."""
     network_url: str = "http://127.0.0.1:8100"
-    """Where this node is reached inside the deployment's own network; part of the key document too."""
+    """URL of this node inside the deployment's own network. It is also part of the key document."""
     client_header: str = ""
-    """Behind a proxy: the header in which it names the client's address, as X-Forwarded-For or X-Real-IP. Limits then count
-    that address. Set it only if nobody reaches this node past the proxy. Empty: the connection's own address counts."""
+    """Header in which a reverse proxy passes the client's address, such as X-Forwarded-For or X-Real-IP. Limits then
+    apply to that address. Set it only if clients cannot bypass the proxy. If empty, the address of the connection is
+    used.
+    """
     cors_origins: tuple[str, ...] = ()
-    """Origins whose pages may read /v1 and send tasks, as the board's http://127.0.0.1:8080; none by default."""
+    """Origins whose web pages may read /v1 and send tasks, such as the board's http://127.0.0.1:8080."""
     consensus_socket: Path = Path("consensus.sock")
     """Unix socket of this node's consensus process."""
     store_file: Path | None = None
-    """The consensus process's block store; null: consensus/blocks.sqlite beside the socket."""
+    """Block store of the consensus process. If unset, consensus/blocks.sqlite in the folder of the socket."""
 
     chain_rpc: str = "http://127.0.0.1:8545"
     chain_most_fee_gwei: Annotated[int, Field(ge=1)] = 200
-    """The node pays no more for a unit of gas; it waits until gas is cheaper."""
+    """Highest gas price that the node pays. Above this price it waits until gas is cheaper."""
     contract_code_hash: Annotated[str, Field(pattern="^(0x)?[0-9a-fA-F]{64}$")] | None = None
-    """keccak of the market contract's runtime code, from the deployment file; another code is a refusal to start."""
+    """Keccak hash of the market contract's runtime code, from the deployment file. The node refuses to start if the
+    code on the chain differs.
+    """
     contract_block: Annotated[int, Field(ge=0)] = 0
-    """The block that created the contract, from the deployment file: the chain is read from there on."""
+    """Block in which the contract was deployed, from the deployment file. The node reads the chain from this block."""
     confirmations: Annotated[int, Field(ge=0, le=256)] | None = None
-    """Blocks on top of a chain fact before it is attested; null: it must be final, or 12 deep where the chain does
-    not say what is final; on chain 31337, two seconds old."""
+    """Number of confirmations that a chain fact needs before the node attests it. If unset, the fact's block must be
+    final, or 12 blocks deep if the chain does not report finality, or two seconds old on a development chain such as
+    31337.
+    """
     redis_url: str = ""
-    """Bus to the allocator; empty: in this process's memory."""
+    """Redis URL of the bus to the allocator. If empty, the node uses an in-memory bus."""
     development: bool | None = None
-    """Whether the faucet is open; null: on chain 31337 with a deployer key only."""
+    """Development mode: opens the faucet if there is a deployer key, and relays exits of any amount. If unset, the mode
+    is on for development chains such as 31337.
+    """
     lie_file: Path | None = None
-    """Where the scenario allows faults: names the lie that this node tells (node.lies). Null: it cannot be made to lie."""
+    """File that names the lie that this node tells (node.lies), if the scenario allows faults. If unset, the node
+    cannot be made to lie.
+    """
     measured_speed: Annotated[int, Field(ge=0, lt=2**48)] = 0
-    """fuel per second that each slot here keeps for every module, as `edgora doctor` says; 0: the node measures it at its
-    start, in a second."""
+    """Speed in fuel per second that each slot sustains for any module, as `edgora doctor` reports it. With 0 the node
+    measures the speed at startup, which takes a second.
+    """
     worker_processes: Annotated[int, Field(ge=0, le=64)] = 0
-    """Sandbox processes; 0: one a slot."""
+    """Number of sandbox processes. With 0 the node starts one per slot."""
 
     advert: AdvertSettings = AdvertSettings()
     limits: LimitSettings = LimitSettings()
     log_level: str = "INFO"
     trace: Literal["off", "otlp", "file"] = "off"
-    """Where spans of tasks go (docs/observing.md); otlp and file need the extra `trace`."""
+    """Where the tracing spans of tasks are exported (docs/observing.md). otlp and file need the `trace` extra."""
     trace_endpoint: str = "http://127.0.0.1:4318"
-    """OTLP/HTTP collector, for trace = otlp."""
+    """URL of the OTLP/HTTP collector, for trace = otlp."""
     trace_file: Path | None = None
-    """JSON lines are appended here, for trace = file."""
+    """File to which spans are appended as JSON lines, for trace = file."""
 
     @property
     def code_hash(self) -> bytes | None:
@@ -168,14 +184,14 @@ class NodeSettings(BaseSettings):
         dotenv_settings: PydanticBaseSettingsSource,  # noqa: ARG003 - the base class fixes the signature
         file_secret_settings: PydanticBaseSettingsSource,  # noqa: ARG003
     ) -> tuple[PydanticBaseSettingsSource, ...]:
-        """Arguments, environment, TOML."""
+        """Return the sources in order of precedence: arguments, environment, TOML file."""
         file = settings_cls.model_config.get("toml_file")
         toml = (_TomlFile(settings_cls, file),) if file else ()
         return (init_settings, env_settings, *toml)
 
 
 def read_settings(file: Path | None = None, **overrides: Any) -> NodeSettings:
-    """Settings from a TOML file and the environment. Raises Refused with the path of the first setting at fault."""
+    """Read the settings from a TOML file and the environment. Raises Refused, naming the first invalid setting."""
     if file is not None and not file.is_file():
         raise Refused(f"no settings file {file}", field="file", fix="give the path of a TOML file")
 

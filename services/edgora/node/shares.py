@@ -1,4 +1,8 @@
-"""Room that clients share. Nobody gets more than is left, so one client alone holds half of it at most."""
+"""A limited resource that clients share.
+
+A client's total may not exceed what was free before its request, so one client cannot use up the resource in small
+steps.
+"""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -11,16 +15,19 @@ AGAIN_S = 5
 
 
 class Shares:
-    """Who holds how much of `room`. The caller says who a client is: an account that proved itself, or an address."""
+    """Tracks how much of the capacity `room` each client holds.
+
+    The caller identifies a client by its authenticated account (bytes) or its network address (str).
+    """
 
     def __init__(self, room: int, name: str) -> None:
-        """name: what is held, for refusals."""
+        """`name` describes the resource in error messages."""
         self._room, self._name = room, name
         self._held: dict[str | bytes, int] = {}
         self.held = 0
 
     def take(self, who: str | bytes, count: int = 1) -> None:
-        """Raises TooMany if the client would then hold more than was left."""
+        """Reserve `count` units. Raises TooMany if the client's new total would exceed what is free now."""
         if not count:
             return
         own = self._held.get(who, 0)
@@ -34,7 +41,7 @@ class Shares:
         self.held += count
 
     def give_back(self, who: str | bytes, count: int = 1) -> None:
-        """Give back what was taken."""
+        """Release units that `take` reserved."""
         own = self._held.pop(who, 0) - count
         self.held -= count
         if own:
@@ -42,7 +49,7 @@ class Shares:
 
     @contextmanager
     def hold(self, who: str | bytes, count: int = 1) -> Iterator[None]:
-        """Take it while this is open. Raises TooMany."""
+        """Reserve `count` units for the duration of the `with` block. Raises TooMany."""
         self.take(who, count)
         try:
             yield

@@ -1,8 +1,9 @@
-"""The bulk that a node stores for others, and who may store how much of it (security.md).
+"""Stores bulk data for others and enforces the disk quotas (security.md).
 
-An account proves itself by its signature on an upload, or by its task on the ledger. Everybody else is a stranger, and all
-strangers share a small part of each room. In a full room what was used longest ago is deleted, but never what an open task
-needs. A deleted module is fetched again from a server that has it.
+An account is authenticated by its signature on an upload, or by its task on the ledger. Every other uploader is a
+stranger. Each storage area (`Room`) has a quota, and all strangers share a small part of it. When a quota is full, the
+least recently used blobs are evicted, except those that an unfinished task needs. An evicted module is fetched again
+from a server that has it.
 """
 
 import asyncio
@@ -20,22 +21,24 @@ from edgora.wire.market_events import TaskOpened
 __all__ = ["Storage"]
 
 STRANGERS = 16
-"""They share one part in so many."""
-NOBODY, EARLIER = b"", ""
-"""The owners of what no task names: of modules that this node fetched, and of inputs from before its start."""
+"""All strangers together get 1/STRANGERS of each quota."""
+NOBODY = b""
+"""The placeholder owner of blobs that belong to no task, such as modules that this node fetched."""
+EARLIER = ""
+"""The placeholder stranger who owns the inputs that were on disk at startup and belong to no task."""
 
 
 class Storage:
-    """Writes and deletes. To read, use `blobs`."""
+    """Writes and deletes blobs within the quotas. To read, use `blobs`."""
 
     def __init__(self, member: Member, blobs: Blobs, quota: Mapping[Room, int]) -> None:
-        """quota: octets of each room."""
+        """`quota` is the size of each storage area in bytes."""
         self._member, self.blobs = member, blobs
-        needed = dict.fromkeys(Room, self._is_open) | {Room.MODULES: self._runs}
+        needed = dict.fromkeys(Room, self._is_open) | {Room.MODULES: self._module_in_use}
         self._known = {room: Holdings(quota[room] - quota[room] // STRANGERS, needed[room]) for room in Room}
         self._strangers = {room: Holdings(quota[room] // STRANGERS, needed[room]) for room in Room}
-        self._gone: set[tuple[Room, bytes]] = set()
-        """These files are deleted before the next one is written."""
+        self._evicted: set[tuple[Room, bytes]] = set()
+        """Evicted blobs. Their files are deleted before the next write."""
         self._writing = asyncio.Lock()
         self._modules, self._modules_at = frozenset[bytes](), -1
         for room in Room:
@@ -43,38 +46,39 @@ class Storage:
                 payer = self._payer(stored.key)
                 if payer or room is not Room.INPUTS:
                     self._known[room].enter(payer, stored.key, stored.octets)
-                else:  # it may never become a task
+                else:  # an uploaded input may never become a task
                     self._strangers[room].enter(EARLIER, stored.key, stored.octets)
-        member.follower.listen(self._opened)
+        member.follower.listen(self._on_block)
 
     async def put(
         self, room: Room, key: bytes, data: bytes, owner: Owner | None = None, *, durable: bool = True
     ) -> None:
-        """Raises TooMany. owner: None for what belongs to a task on the ledger, or to nobody.
+        """Store a blob. Raises TooMany if it does not fit the quota.
 
-        A write that has begun is finished, even if the caller is cancelled.
+        If `owner` is None, the blob is charged to the UE of its task, or to NOBODY if there is no such task. A write
+        that has started completes even if the caller is cancelled.
         """
         owner = self._payer(key) if owner is None else owner
         known, strangers = self._known[room], self._strangers[room]
         if isinstance(owner, bytes):
-            self._gone |= {(room, name) for name in known.add(owner, key, len(data))}
+            self._evicted |= {(room, name) for name in known.add(owner, key, len(data))}
             strangers.drop(key)
         elif key not in known:
-            self._gone |= {(room, name) for name in strangers.add(owner, key, len(data))}
-        await asyncio.shield(self._written(room, key, data, durable))
+            self._evicted |= {(room, name) for name in strangers.add(owner, key, len(data))}
+        await asyncio.shield(self._write_serialized(room, key, data, durable))
 
-    async def _written(self, room: Room, key: bytes, data: bytes, durable: bool) -> None:
+    async def _write_serialized(self, room: Room, key: bytes, data: bytes, durable: bool) -> None:
         async with self._writing:
-            self._gone.discard((room, key))
-            gone = self._gone.copy()
+            self._evicted.discard((room, key))
+            gone = self._evicted.copy()
             try:
                 await by_size(len(data), self._write, gone, room, key, data, durable)
             except BaseException:
                 self._drop(room, key)
                 raise
-            self._gone -= gone
-            if key not in self._known[room] and key not in self._strangers[room]:  # it lost its place meanwhile
-                self._gone.add((room, key))
+            self._evicted -= gone
+            if key not in self._known[room] and key not in self._strangers[room]:  # evicted during the write
+                self._evicted.add((room, key))
 
     def _write(self, gone: set[tuple[Room, bytes]], room: Room, key: bytes, data: bytes, durable: bool) -> None:
         for where, name in gone:
@@ -90,25 +94,25 @@ class Storage:
         await asyncio.to_thread(self.blobs.delete, room, key)
 
     def has(self, room: Room, key: bytes) -> bool:
-        return (room, key) not in self._gone and self.blobs.has(room, key)
+        return (room, key) not in self._evicted and self.blobs.has(room, key)
 
     def used(self, room: Room, key: bytes) -> None:
-        """Somebody uses it now, so others are deleted before it."""
+        """Mark a blob as recently used, so that it is evicted later than others."""
         self._known[room].used(key)
         self._strangers[room].used(key)
 
     def claim(self, room: Room, key: bytes, owner: bytes) -> None:
-        """Give this account what a stranger uploaded, if it has room for it."""
+        """Move a stranger's upload to the account `owner`, if it fits the quota for accounts."""
         octets = self._strangers[room].size_of(key)
         if octets:
             try:
                 gone = self._known[room].add(owner, key, octets)
             except TooMany:
                 return
-            self._gone |= {(room, name) for name in gone}
+            self._evicted |= {(room, name) for name in gone}
             self._strangers[room].drop(key)
 
-    def _opened(self, step: Step) -> None:
+    def _on_block(self, step: Step) -> None:
         for item in step.events:
             if isinstance(item.event, TaskOpened):
                 offer = item.event.offer
@@ -116,7 +120,7 @@ class Storage:
                 self.claim(Room.MODULES, offer.module_digest, offer.ue)
 
     def _payer(self, key: bytes) -> bytes:
-        """The account whose task this belongs to."""
+        """Return the UE of the task whose offer id is `key`, or NOBODY if there is no such task."""
         record = self._member.follower.archive.tasks.peek(key)
         return NOBODY if record is None else record.offer.ue
 
@@ -124,7 +128,7 @@ class Storage:
         task = self._member.market.task(key)
         return task is not None and task.state not in FINISHED
 
-    def _runs(self, module: bytes) -> bool:
+    def _module_in_use(self, module: bytes) -> bool:
         height = self._member.follower.height
         if self._modules_at != height:
             tasks = self._member.market.tasks(*UNFINISHED)

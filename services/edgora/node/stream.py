@@ -1,7 +1,7 @@
-"""Server-sent events: all of the ledger's, or those of one task. A reader goes on after the last event that it saw.
+"""Streams of server-sent events, for the whole ledger or for one task. A client can resume after its last event id.
 
-Each event is encoded once for all readers. While nothing happens a comment is sent now and then, because proxies close
-silent connections.
+Each event is encoded once for all clients. An idle stream sends a keep-alive comment periodically, because proxies
+close idle connections.
 """
 
 import asyncio
@@ -22,6 +22,7 @@ __all__ = ["EventStreams"]
 PAGE = 512
 KEEP_ALIVE_S = 15.0
 ENCODED = 4_096
+"""The number of encoded events in the cache."""
 _encoder = msgspec.json.Encoder()
 
 
@@ -47,7 +48,7 @@ class EventStreams:
         return self._follower.archive.last_event
 
     async def all(self, after: int) -> AsyncIterator[bytes]:
-        """Every event with a higher id, as it comes."""
+        """Yield every event with an id above `after`, including future events."""
         while not self._closed.is_set():
             fresh = self._stored(after, PAGE)
             for item in fresh:
@@ -57,7 +58,7 @@ class EventStreams:
                 yield b": nothing new\n\n"
 
     async def of_task(self, offer_id: bytes, after: int) -> AsyncIterator[bytes]:
-        """A task's events with a higher id; ends with the task."""
+        """Yield a task's events with an id above `after`, until the task is finished."""
         while not self._closed.is_set():
             task = self._follower.archive.tasks.get(offer_id)
             ids = [] if task is None else sorted({number for number in task.events if number > after})
@@ -71,7 +72,7 @@ class EventStreams:
                 yield b": nothing new\n\n"
 
     async def _more(self) -> bool:
-        """Wait for further blocks. False: only the time for a keep-alive has passed."""
+        """Wait for a new block or for `close`. Return False if KEEP_ALIVE_S passes first."""
         waits = [asyncio.ensure_future(self._follower.moved()), asyncio.ensure_future(self._closed.wait())]
         try:
             done, _ = await asyncio.wait(waits, timeout=KEEP_ALIVE_S, return_when=asyncio.FIRST_COMPLETED)
@@ -81,7 +82,7 @@ class EventStreams:
         return bool(done)
 
     def _stored(self, after: int, limit: int) -> list[StoredEvent]:
-        """The next events of blocks that this half has applied."""
+        """Return up to `limit` events with an id above `after`, from blocks that the follower has applied."""
         return [item for item in self._follower.store.events(after, limit) if item.height <= self._follower.height]
 
     def _frame(self, item: StoredEvent) -> bytes:

@@ -1,7 +1,7 @@
-"""What a UE has a node do for its tasks: order one, cancel or dispute it, tell why it waits.
+"""Handles a UE's requests to submit, cancel or dispute a task, and to explain why a task waits.
 
-Rule 1: everything is checked before it is ordered; a refusal names the field and what to do.
-Rule 2: a task is accepted once its TASK receipt has code 0. The same bytes again get the same answer.
+Rule 1: every request is checked before it is ordered. A refusal names the invalid field and says what to do.
+Rule 2: a task is accepted once its TASK receipt has code 0. Resending the same bytes gives the same answer.
 """
 
 import asyncio
@@ -36,22 +36,22 @@ class ChainWatch(Protocol):
     """The duty that files Head facts for this node."""
 
     async def look(self) -> None:
-        """File a Head now, because a task waits for the chain to be seen (contracts.md 9)."""
+        """File a Head fact now, because a task is waiting for a recent observation of the chain (contracts.md 9)."""
         ...
 
 
 class Submissions:
-    """Tasks on their way to the ledger."""
+    """Submits the transactions of UEs to the ledger."""
 
     def __init__(self, member: Member, gateway: Gateway, watch: ChainWatch, queries: Queries, load: Load) -> None:
         self._member, self._gateway, self._watch = member, gateway, watch
         self._queries, self._load = queries, load
         self._keys_seen = Latest[tuple[str, str], bytes](IDEMPOTENCY_KEYS)
-        self._in_hand: dict[bytes, int] = {}
-        """Tasks that are not ordered yet, and when they came."""
+        self._unordered: dict[bytes, int] = {}
+        """The arrival time in ms of each task that is not ordered yet, by offer id."""
 
     def _remember(self, key: str, body: rest.TaskSubmission) -> None:
-        """Note that an Idempotency-Key stands for this request of a UE. Raises Conflict if it stands for another one."""
+        """Bind a UE's Idempotency-Key to this request. Raises Conflict if the key is bound to a different request."""
         name, digest = (body.offer.ue, key), keccak(msgspec.json.encode(body))
         if self._keys_seen.setdefault(name, digest) != digest:
             raise Conflict(
@@ -61,9 +61,9 @@ class Submissions:
             )
 
     async def why(self, task_id: str) -> rest.Why:
-        """Why a task waits, also before it is ordered."""
+        """Explain why a task waits, even if it is not ordered yet."""
         offer_id, follower = views.unhex(task_id, "id"), self._member.follower
-        since = self._in_hand.get(offer_id)
+        since = self._unordered.get(offer_id)
         if since is None or offer_id in follower.archive.tasks:
             return self._queries.why(follower.archive.task(offer_id))
         status = await self._gateway.consensus.status()
@@ -82,7 +82,7 @@ class Submissions:
     # ---- opening a task
 
     async def open_task(self, body: rest.TaskSubmission, timeout_ms: int, key: str | None = None) -> rest.TaskAccepted:
-        """Order a TASK and answer once its receipt has code 0. key: its Idempotency-Key."""
+        """Order a TASK and return once its receipt has code 0. `key` is the request's Idempotency-Key."""
         with self._load.one_more():
             return await self._open_task(body, timeout_ms, key)
 
@@ -93,7 +93,7 @@ class Submissions:
         voucher = None if body.voucher is None else views.voucher_of(body.voucher)
         signed = _signed(Kind.TASK, offer.ue, body, encode(TaskPayload(offer, stored, voucher)))
         tx_hash, offer_id = self._gateway.check(signed), offer.digest(member.genesis.market_domain())
-        began = self._in_hand[offer_id] = member.clock.now_ms()
+        began = self._unordered[offer_id] = member.clock.now_ms()
         failure: str | None = "given up by the client"
         try:
             if member.follower.receipt(tx_hash) is None:
@@ -101,14 +101,14 @@ class Submissions:
                     self._remember(key, body)
                 self._check_stored(offer, stored)
                 self._gateway.check_window(signed)
-                timeout_ms = await self._chain_in_sight(offer, signed.tx, tx_hash, timeout_ms)
+                timeout_ms = await self._precheck(offer, signed.tx, tx_hash, timeout_ms)
             ordered = await self._gateway.order(signed, tx_hash, "committed", timeout_ms)
             failure = None
         except EdgoraError as error:
             failure = error.detail
             raise
         finally:
-            self._in_hand.pop(offer_id, None)
+            self._unordered.pop(offer_id, None)
             self._member.over(offer_id, Stage.ORDER, began, member.index, error=failure, node=member.index)
         return views.like(
             rest.TaskAccepted,
@@ -135,14 +135,15 @@ class Submissions:
                 fix=f"PUT the sealed input to server {offer.source} and use its answer",
             )
 
-    async def _chain_in_sight(self, offer: Offer, tx: Tx, tx_hash: bytes, timeout_ms: int) -> int:
-        """Refuse now what the ledger would refuse. If only a recent Head is missing, file one and wait for the others.
+    async def _precheck(self, offer: Offer, tx: Tx, tx_hash: bytes, timeout_ms: int) -> int:
+        """Refuse early a task that the ledger would refuse. Return the remaining timeout in ms.
 
-        Returns how much of the time is left.
+        If the task only lacks a recent observation of the chain, file a Head fact and wait for the Heads of the other
+        validators.
         """
         try:
             async with asyncio.timeout(timeout_ms / 1000) as limit:
-                while self._advised(tx, tx_hash, waits=not offer.flags & OfferFlag.BY_LOCK) != LedgerCode.OK:
+                while self._predicted_code(tx, tx_hash, waits=not offer.flags & OfferFlag.BY_LOCK) != LedgerCode.OK:
                     await self._watch.look()
                     await self._member.follower.moved()
         except TimeoutError:
@@ -152,10 +153,8 @@ class Submissions:
             ) from None
         return max(1, int(1000 * ((limit.when() or 0) - asyncio.get_running_loop().time())))
 
-    def _advised(self, tx: Tx, tx_hash: bytes, *, waits: bool = False) -> int:
-        """What the ledger would answer now: 0, or CHAIN_NOT_SEEN if the caller waits. Raises RuleRefused for all
-        others.
-        """
+    def _predicted_code(self, tx: Tx, tx_hash: bytes, *, waits: bool = False) -> int:
+        """Predict the ledger's code for `tx`. Return 0, or CHAIN_NOT_SEEN if `waits`; otherwise raise RuleRefused."""
         outcome = self._member.follower.advise(OrderedTx(tx_hash, tx), self._member.clock.now_ms())
         if outcome.code != LedgerCode.OK and not (waits and outcome.code == Code.CHAIN_NOT_SEEN):
             raise rule_refused(Receipt(tx_hash, 0, 0, outcome.code, bytes(2) + outcome.output))
@@ -164,33 +163,33 @@ class Submissions:
     # ---- cancelling and disputing a task
 
     async def cancel(self, task_id: str, order: rest.CancelOrder, timeout_ms: int) -> rest.Task:
-        """Order a CANCEL and answer once its receipt has code 0."""
-        return await self._wanted(Kind.CANCEL, Cancel, task_id, order, timeout_ms)
+        """Order a CANCEL and return the task once the receipt has code 0."""
+        return await self._cancel_or_dispute(Kind.CANCEL, Cancel, task_id, order, timeout_ms)
 
     async def dispute(self, task_id: str, order: rest.CancelOrder, timeout_ms: int) -> rest.Task:
-        """Order a DISPUTE and answer once its receipt has code 0."""
-        return await self._wanted(Kind.DISPUTE, Dispute, task_id, order, timeout_ms)
+        """Order a DISPUTE and return the task once the receipt has code 0."""
+        return await self._cancel_or_dispute(Kind.DISPUTE, Dispute, task_id, order, timeout_ms)
 
-    async def _wanted(
+    async def _cancel_or_dispute(
         self, kind: Kind, payload: type[Cancel | Dispute], task_id: str, order: rest.CancelOrder, timeout_ms: int
     ) -> rest.Task:
         task = self._member.follower.archive.task(views.unhex(task_id, "id"))
         signed = _signed(kind, task.offer.ue, order, encode(payload(task.offer_id)))
         tx_hash = self._gateway.check(signed)
         if self._member.follower.receipt(tx_hash) is None:
-            self._advised(signed.tx, tx_hash)
+            self._predicted_code(signed.tx, tx_hash)
         _accepted(await self._gateway.order(signed, tx_hash, "committed", timeout_ms))
         return self._queries.task(self._member.follower.archive.task(task.offer_id))
 
 
 def _signed(kind: Kind, ue: bytes, order: rest.TaskSubmission | rest.CancelOrder, payload: bytes) -> SignedTx:
-    """Put the transaction together that a UE has signed."""
+    """Rebuild the transaction that a UE signed."""
     tx = Tx(int(kind), ue, order.lane, order.seq, order.valid_until_height, payload)
     return SignedTx(tx, views.unhex(order.signature, "signature"))
 
 
 def _accepted(ordered: Ordered) -> Receipt:
-    """The receipt of a transaction that was accepted. Raises RuleRefused for others."""
+    """Return the receipt of an accepted transaction. Raises RuleRefused if its code is not 0."""
     assert ordered.receipt is not None
     if ordered.receipt.code != LedgerCode.OK:
         raise rule_refused(ordered.receipt)

@@ -1,8 +1,8 @@
-"""One run of a task, for its executor and its auditors alike: open the input, run the module, seal the output.
+"""Runs a task, as its executor or as an auditor: decrypt the input, run the module and seal the output.
 
-Rule 1: the plaintext exists in memory only, from the opening to the end of the run. Nothing here logs or stores it.
-Rule 2: if a task cannot be run, its result code says why (market.md 5). UNAVAILABLE: this server cannot open it.
-        BAD_INPUT, BAD_MODULE: nobody can.
+Rule 1: the plaintext exists only in memory, and only until the run ends. This module never logs or stores it.
+Rule 2: if a task cannot be run, its result code says why (market.md 5). UNAVAILABLE means that this server cannot
+        decrypt or run the task. BAD_INPUT and BAD_MODULE mean that no server can.
 """
 
 from dataclasses import dataclass, field
@@ -25,22 +25,22 @@ from edgora.wire.units import Fuel, Millis, ModuleDigest, Octets
 __all__ = ["NO_DIGEST", "Ran", "TaskRunner", "Workbench"]
 
 NO_DIGEST = bytes(32)
-"""The result digest that a server files if it could not open the input: a true one needs the input's key."""
+"""The result digest that a server files if it could not run the task. A real digest needs the input's key."""
 
 
 @dataclass(frozen=True, slots=True)
 class Ran:
-    """How a run ended, as it is filed."""
+    """The outcome of a run, as the server files it on the ledger."""
 
     code: ResultCode
     digest: bytes = NO_DIGEST
     fuel_used: int = 0
     sealed: Envelope | None = None
-    """The output, for the task's owner alone. It is empty unless code is OK; None for a run that is not paid."""
+    """The output, sealed to the task's owner. The output is empty unless `code` is OK. None for an unpaid run."""
     detail: str = ""
     log: RunLog = field(default=RunLog())
     key: SigningKey | None = None
-    """Proves that this server ran the task; None for a run that is not paid."""
+    """The key with which this server proves that it ran the task. None for an unpaid run."""
 
 
 class TaskRunner:
@@ -50,11 +50,14 @@ class TaskRunner:
         self._genesis, self._keys, self._runner = genesis, keys, runner
 
     def knows(self, module: bytes) -> bool:
-        """Whether `run` may do without the module's octets."""
+        """Return whether the runner already has the module with this digest, so that `run` accepts `wasm=None`."""
         return self._runner.knows(ModuleDigest(module))
 
     async def run(self, record: InputRecord, wasm: bytes | None, wall_ms: int, speed: int | None = None) -> Ran:
-        """Run within wall_ms, as fast as it goes or paced to a speed in fuel/s. Every end is a result; nothing is raised."""
+        """Run a task within `wall_ms`. `speed` throttles the run, in fuel per second; None runs at full speed.
+
+        A failed run is reported in the result code, not as an exception.
+        """
         offer, context = record.offer, context_of(self._genesis, record.offer)
         try:
             key = await self._keys.of(record)
@@ -79,7 +82,7 @@ class TaskRunner:
         return Ran(outcome.code, named, outcome.fuel_used, sealed, outcome.reason, outcome.log, proves)
 
     def sealed(self, record: InputRecord, key: ContentKey, digest: bytes, output: bytes) -> Envelope:
-        """The output for the task's owner alone. Every server that runs the task makes the same octets."""
+        """Seal the output to the task's owner. Every server that runs the task produces identical bytes."""
         offer, owner = record.offer, public_key(record.result_key)
         offer_id, context = offer.digest(self._genesis.market_domain()), context_of(self._genesis, offer)
         return seal_result(output, digest, result_secret(key), offer_id, owner, context)

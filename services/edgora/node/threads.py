@@ -1,5 +1,7 @@
-"""Small work is done at once, also a small write that the disk has to confirm. Large work goes to a thread, which keeps the
-event loop free, but costs some 100 us, and waits for the interpreter while the loop is busy.
+"""Runs small jobs on the event loop and large jobs in a thread.
+
+Even a small write with fsync runs on the event loop. A thread keeps the loop responsive, but the handoff costs about
+100 microseconds, and the thread must wait for the GIL while the loop is busy.
 """
 
 import asyncio
@@ -11,9 +13,9 @@ __all__ = ["SMALL", "by_size"]
 P = ParamSpec("P")
 R = TypeVar("R")
 SMALL = 64 * 1024
-"""Up to this size, hashing, encrypting, reading or writing is done before a thread would have begun."""
+"""Up to this many bytes, hashing, encrypting, reading or writing takes less time than the handoff to a thread."""
 
 
 async def by_size(octets: int, work: Callable[P, R], *args: P.args, **named: P.kwargs) -> R:
-    """octets: how many the work has to do with."""
+    """Call `work`, which processes `octets` bytes: directly if that is at most SMALL, and otherwise in a thread."""
     return work(*args, **named) if octets <= SMALL else await asyncio.to_thread(work, *args, **named)

@@ -1,7 +1,8 @@
-"""Checks sealed inputs before they are stored.
+"""Validates and stores uploads of sealed inputs.
 
-A node takes the inputs of tasks whose source it is. It also takes one that it runs itself, if the source does not
-forward it. It never sees a plain input: ciphertext comes in, and ciphertext is stored (security.md).
+A node accepts the input of a task if it is the task's source. It also accepts the input of a task that it must run, in
+case the source does not forward it. An upload is never decrypted: the node receives and stores only ciphertext
+(security.md).
 """
 
 from collections.abc import Callable
@@ -28,7 +29,7 @@ __all__ = ["Uploads", "checked_input", "result_key"]
 
 
 def result_key(spki: str, offer: Offer) -> SealingPublicKey:
-    """The key that a task's result is to be sealed to. Raises Refused unless the offer names it."""
+    """Parse the public key that a task's result is sealed to. Raises Refused unless the offer names this key."""
     try:
         key = public_key(views.unhex(spki, "result_key"))
     except EdgoraError as error:
@@ -43,7 +44,7 @@ def result_key(spki: str, offer: Offer) -> SealingPublicKey:
 
 
 def checked_input(member: Member, digest: str, upload: rest.InputUpload) -> InputRecord:
-    """Check an upload to this digest. Returns what we keep of it. Raises Refused."""
+    """Validate an upload to /v1/inputs/{digest} and return the record to store. Raises Refused."""
     offer = views.offer_of(upload.offer)
     _check_offer(member, digest, offer)
     try:
@@ -109,7 +110,7 @@ def _check_envelope(member: Member, offer: Offer, envelope: Envelope) -> None:
 
 
 class Uploads:
-    """Takes inputs from clients."""
+    """Accepts input uploads from clients."""
 
     def __init__(self, member: Member, bulk: Bulk, keys: ContentKeys, load: Load) -> None:
         self._member, self._bulk, self._keys, self._load = member, bulk, keys, load
@@ -117,9 +118,9 @@ class Uploads:
     async def put(
         self, digest: str, upload: rest.InputUpload, owner_of: Callable[[bytes], Owner]
     ) -> tuple[rest.StoredInput, bool]:
-        """Store an input. Returns (our signature that we keep it, whether it is new). Raises Refused.
+        """Store an input. Return this server's signed confirmation, and whether the input is new. Raises Refused.
 
-        owner_of: who uploads the input of an offer.
+        `owner_of` maps the offer id to the uploader whose quota is charged.
         """
         self._load.check_servers()
         with self._load.one_more():
@@ -153,7 +154,7 @@ class Uploads:
         return stored, fresh
 
     async def _check_key(self, record: InputRecord) -> None:
-        """Check that the content key is sealed to us, and that the offer commits to it. The input is not opened here."""
+        """Check that the content key is sealed to this server and matches the offer. The input stays encrypted."""
         try:
             await self._keys.of(record)
         except SealError as error:

@@ -1,4 +1,4 @@
-"""Makes REST resources (wire.rest) from values of the ledger, and back."""
+"""Converts ledger values to REST resources (wire.rest), and request bodies to ledger values."""
 
 from dataclasses import fields
 from enum import Enum
@@ -42,7 +42,7 @@ __all__ = [
 T = TypeVar("T")
 _SAME = frozenset((int, str, bool, type(None)))
 _WIDE = frozenset((12, 16))
-"""Octets of these lengths are integers on the wire: u96 and u128."""
+"""Byte strings of these lengths encode integers on the wire: u96 and u128."""
 
 
 def hex_of(octets: bytes) -> str:
@@ -50,7 +50,7 @@ def hex_of(octets: bytes) -> str:
 
 
 def unhex(text: str, field: str) -> bytes:
-    """Octets of a 0x-hex string. Raises Refused naming the field."""
+    """Parse a lowercase 0x-hex string. Raises Refused, naming `field`."""
     try:
         octets = bytes.fromhex(text[2:])
     except ValueError:
@@ -61,9 +61,9 @@ def unhex(text: str, field: str) -> bytes:
 
 
 def plain(value: object) -> Any:
-    """Any wire value as JSON has it: octets as hex, wide integers as decimal strings, structures by field name.
+    """Convert a wire value for JSON: bytes to hex, wide integers to decimal strings, and structs to dictionaries.
 
-    Here 12 or 16 octets are taken for an integer. For octets of any length use `hex_of`.
+    Every byte string of length 12 or 16 is treated as an integer. Use `hex_of` for byte strings of variable length.
     """
     if type(value) in _SAME:
         return value
@@ -92,7 +92,10 @@ def _names(kind: type[Any]) -> tuple[str, ...]:
 
 
 def like(kind: type[T], value: object = None, /, **others: object) -> T:
-    """A resource. `others` are its fields that differ from the value's. All are made `plain`."""
+    """Build the resource `kind` from the same-named attributes of `value`, converted with `plain`.
+
+    `others` overrides fields, or supplies those that `value` lacks.
+    """
     found = {name: others[name] if name in others else getattr(value, name) for name in _names(cast(Any, kind))}
     return kind(**{name: reason(item) if isinstance(item, Reason) else plain(item) for name, item in found.items()})
 
@@ -101,7 +104,7 @@ def like(kind: type[T], value: object = None, /, **others: object) -> T:
 
 
 def state_name(state: TaskState) -> rest.TaskStateName:
-    return cast(rest.TaskStateName, state.name)  # a test holds both lists to each other
+    return cast(rest.TaskStateName, state.name)  # a test checks that both types list the same names
 
 
 def offer_body(offer: Offer) -> rest.OfferBody:
@@ -178,7 +181,7 @@ def block(stored: StoredBlock, *, certified: bool) -> rest.Block:
 
 
 def reason(found: Reason, words: str | None = None) -> rest.ReasonBody:
-    """words: its sentence, if the market has none for it."""
+    """Convert a reason. `words` replaces the market's sentence, for reasons that the market does not know."""
     return like(rest.ReasonBody, found, sentence=words or sentence(found))
 
 

@@ -1,13 +1,12 @@
-"""The Unix socket between the two halves of a node: what travels on it, and both of its ends (ledger.md 1).
+"""The Unix socket between the two halves of a node: its messages and both of its ends (ledger.md 1).
 
-Either half asks the other. Questions have numbers and are answered in any order. Transactions that come in one turn of
-the loop travel together.
+Either half can send requests to the other. Requests have ids, and answers may come in any order. Transactions that are
+submitted in the same iteration of the event loop are batched.
 
-Only this node's own user may open the socket (mode 0600). So the consensus half does not check again the signatures
-that the API half has checked.
+Only the user who runs the node can open the socket (mode 0600). The consensus half therefore trusts the signature
+checks of the API half.
 
-If the consensus process restarts, the API half connects again. Requests that were under way fail: their outcome is
-unknown.
+If the consensus process restarts, the API half reconnects. Pending requests fail, and their outcome is unknown.
 """
 
 from edgora.node.consensus_link.api_end import SocketConsensus

@@ -1,4 +1,4 @@
-"""The API half's end of the socket. It connects again whenever the consensus process restarts."""
+"""The API half's end of the socket. It reconnects whenever the consensus process restarts."""
 
 import asyncio
 import logging
@@ -19,8 +19,9 @@ __all__ = ["SocketConsensus"]
 _log = logging.getLogger(__name__)
 
 _FRAME_TXS = 256
-"""Most transactions in a frame. Each may have 16 KiB."""
+"""The maximum number of transactions per frame. A transaction has at most 16 KiB."""
 _CONNECT_S = 5.0
+"""How long a request waits for the connection to come up."""
 
 T = TypeVar("T")
 
@@ -29,7 +30,7 @@ _CLOSED = "the link to the consensus process is closed"
 
 
 def _answer_all(submitted: Sequence[_Submitted], admissions: Sequence[Admission], why: str) -> None:
-    """Tell those who submitted how it went. why: for all without an admission."""
+    """Resolve each submission's future with its admission. Futures without one fail with Unavailable(why)."""
     for (_, answer), admission in zip_longest(submitted, admissions):
         if answer.done():
             continue
@@ -40,10 +41,10 @@ def _answer_all(submitted: Sequence[_Submitted], admissions: Sequence[Admission]
 
 
 class SocketConsensus:
-    """`ports.consensus.Consensus`, with the consensus half in another process of this machine."""
+    """Implements `ports.consensus.Consensus` for a consensus half in another process on this machine."""
 
     def __init__(self, path: Path) -> None:
-        """Nothing happens before `open`."""
+        """Create an unconnected instance. Use `open` to create one that connects."""
         self._path = path
         self._connection: Connection | None = None
         self._up = asyncio.Event()
@@ -53,11 +54,11 @@ class SocketConsensus:
         self._background = Background()
         self._closed = False
         self._submitted: list[_Submitted] = []
-        """What this turn of the loop has to submit."""
+        """The transactions queued for the next Submit request."""
 
     @classmethod
     async def open(cls, path: Path) -> "SocketConsensus":
-        """Start to connect to the socket at path. It may not be there yet."""
+        """Return an instance that connects to `path` in the background. The socket need not exist yet."""
         link = cls(path)
         link._background.start(link._keep_connected())
         return link
@@ -70,7 +71,7 @@ class SocketConsensus:
         return await answer
 
     async def _submit(self) -> None:
-        """Hand over what was submitted since the last time, as many transactions with one question as fit a frame."""
+        """Send up to _FRAME_TXS queued transactions in one request, and schedule another request for the rest."""
         submitted, self._submitted = self._submitted[:_FRAME_TXS], self._submitted[_FRAME_TXS:]
         if self._submitted:
             self._background.start(self._submit())
@@ -110,7 +111,7 @@ class SocketConsensus:
         self._closed = True
         self._height_changed.set()
         await self._background.stop()
-        _answer_all(self._submitted, (), _CLOSED)  # their task may have been stopped before it began
+        _answer_all(self._submitted, (), _CLOSED)  # the `_submit` task may have been cancelled before it ran
 
     async def _ask(self, question: Question, kind: type[T]) -> T:
         if not self._up.is_set():

@@ -1,4 +1,4 @@
-"""One end of a connection between the halves of a node: it asks, and answers what the other end asks."""
+"""One end of a connection between the halves of a node. Each end both sends and answers requests."""
 
 import asyncio
 import logging
@@ -18,14 +18,14 @@ __all__ = ["Connection", "socket_address"]
 _log = logging.getLogger(__name__)
 
 _LONG_PATH = 100
-"""Unix sockets take 107 octets on Linux, 103 on macOS."""
+"""Socket paths longer than this many bytes are made relative. The limit is 107 bytes on Linux and 103 on macOS."""
 
 T = TypeVar("T")
 
 
 class Connection:
     def __init__(self, writer: asyncio.StreamWriter, answer: Callable[[Question], Awaitable[object]]) -> None:
-        """answer: answers questions of the other half."""
+        """`answer` handles the requests of the other half."""
         self.writer, self._answer = writer, answer
         self._questions, self._background = Questions[Answer](), Background()
 
@@ -33,7 +33,7 @@ class Connection:
         write_frame(self.writer, message)
 
     async def ask(self, question: Question, kind: type[T]) -> T:
-        """Raises Unavailable if there is no answer."""
+        """Send a request and decode its answer as `kind`. Raises Unavailable on a refusal or a closed connection."""
         if self.writer.is_closing():
             raise Unavailable("the other half of this node is not up")
         said = await self._questions.ask(lambda number: self.send(Asked(number, question)))
@@ -42,7 +42,7 @@ class Connection:
         return msgspec.msgpack.decode(said.answer, type=kind)
 
     async def heard(self, reader: asyncio.StreamReader) -> AsyncIterator[Serve | Stored]:
-        """Answer questions, take answers, and yield all other messages, until the connection ends."""
+        """Read until the connection ends. Handle requests and answers, and yield all other messages."""
         while True:
             message = await read_frame(reader)
             match message:
@@ -54,7 +54,7 @@ class Connection:
                     yield message
 
     async def _reply(self, asked: Asked) -> None:
-        """Answer a question, also if something fails that nobody foresaw."""
+        """Answer a request. Any exception, even an unexpected one, is sent back as a refusal."""
         answer, refusal = None, None
         try:
             answer = await self._answer(asked.question)
@@ -72,5 +72,5 @@ class Connection:
 
 
 def socket_address(path: Path) -> str:
-    """The path as the system takes it: relative to the working folder if it is long."""
+    """Return the address of a socket: its path, made relative to the working directory if it is too long."""
     return str(path) if len(os.fsencode(path)) <= _LONG_PATH else os.path.relpath(path)

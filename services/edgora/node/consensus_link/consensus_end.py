@@ -30,7 +30,7 @@ class ConsensusSocket:
         self._background = Background()
 
     async def start(self) -> None:
-        # Nobody else uses this data directory, so a socket that is there is left over from an earlier start.
+        # This process has locked the data directory, so an existing socket file is left over from an earlier run.
         self._path.unlink(missing_ok=True)
         try:
             self._server = await asyncio.start_unix_server(self._connected, socket_address(self._path))
@@ -50,7 +50,7 @@ class ConsensusSocket:
     async def _connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         connection = Connection(writer, self._answer)
         self._connections.add(connection)
-        heights = self._background.start(self._tell_heights(connection))
+        heights = self._background.start(self._send_heights(connection))
         try:
             async for message in connection.heard(reader):
                 if isinstance(message, Serve):
@@ -64,7 +64,7 @@ class ConsensusSocket:
             self._connections.discard(connection)
             await connection.close("the API half of this node just went away")
 
-    async def _tell_heights(self, connection: Connection) -> None:
+    async def _send_heights(self, connection: Connection) -> None:
         with contextlib.suppress(Unavailable, OSError):
             async for height in self._consensus.heights():
                 connection.send(Stored(height))
@@ -81,7 +81,7 @@ class ConsensusSocket:
 
 
 async def _ask_api(connection: Connection, server: int, request: bytes) -> bytes:
-    """What the API half answers another node."""
+    """Forward another node's request to the API half, and return the answer."""
     try:
         async with asyncio.timeout(_ANSWER_MS / 1000):
             return await connection.ask(Call(server, request, _ANSWER_MS), bytes)

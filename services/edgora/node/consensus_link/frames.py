@@ -1,6 +1,6 @@
-"""What travels between the halves of a node.
+"""The messages between the halves of a node, and their framing.
 
-A frame is a u32 length (big endian) and a tagged MessagePack array.
+A frame is a big-endian u32 length followed by a tagged MessagePack array.
 """
 
 import asyncio
@@ -30,17 +30,21 @@ _MAX_FRAME = 8 * 2**20
 
 
 class Submit(msgspec.Struct, frozen=True, array_like=True, tag=0):
-    """Transactions with their hashes. Answered with an Admission for each."""
+    """Submits transactions, each with its hash. The answer has one Admission per transaction."""
 
     txs: tuple[tuple[SignedTx, B32], ...]
 
 
 class AskStatus(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """Answered with a ConsensusStatus."""
+    """Requests the status of consensus. The answer is a ConsensusStatus."""
 
 
 class Call(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Ask a server's API half. From the consensus half: that server asks ours. Answered with octets."""
+    """A request between the API halves of two nodes. The answer is a byte string.
+
+    When the API half sends a Call, `server` is the destination. When the consensus half sends one, `server` is the
+    caller.
+    """
 
     server: U16
     request: bytes
@@ -51,14 +55,14 @@ Question = Submit | AskStatus | Call
 
 
 class Asked(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """A question and its number."""
+    """A request, with an id that its `Answer` repeats."""
 
     id: U32
     question: Question
 
 
 class Answer(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """refusal: why there is no answer, in one sentence."""
+    """The answer to the request `id`. If the request failed, `refusal` gives the reason in one sentence."""
 
     id: U32
     answer: msgspec.Raw
@@ -66,11 +70,11 @@ class Answer(msgspec.Struct, frozen=True, array_like=True, tag=4):
 
 
 class Serve(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """From now on this connection answers what other nodes ask."""
+    """Tells the consensus half to forward the requests of other nodes to this connection from now on."""
 
 
 class Stored(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """All blocks up to this height can be read from the store."""
+    """Announces that all blocks up to this height can be read from the store."""
 
     height: U64
 
@@ -84,7 +88,10 @@ FROM_API = _decoder  # released name
 
 
 async def read_frame(reader: asyncio.StreamReader) -> Message:
-    """The next frame. Raises EOFError or OSError at the end, WireError for anything but a frame of this version."""
+    """Read the next message.
+
+    Raises EOFError or OSError when the connection ends, and WireError if the frame is too large or cannot be decoded.
+    """
     length = int.from_bytes(await reader.readexactly(4), "big")
     if length > _MAX_FRAME:
         raise WireError(f"a frame of {length} octets between the halves of a node; at most {_MAX_FRAME} are read")
