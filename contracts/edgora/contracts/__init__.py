@@ -1,8 +1,8 @@
-"""The compiled contracts: what to deploy, how to call it, and which code must stand at its address (contracts.md 13).
+"""The compiled contracts: their bytecode, their ABI, and the code expected at a deployed address (contracts.md 13).
 
-The artifacts beside this file are built by `python -m edgora.contracts.build` and committed; its `--check` rebuilds and
-compares octets. Immutables are part of the runtime code, so the code that one deployment must have follows from its
-parameters: `expected_code` fills them in, and a node compares the hash at every start.
+`python -m edgora.contracts.build` builds the artifacts in this package, and they are committed. With `--check` it
+rebuilds them and compares the bytes. Solidity immutables are part of the runtime code, so the code of a deployment
+depends on its parameters. `expected_code` fills in the immutables, and a node checks the code hash at every start.
 """
 
 import json
@@ -31,7 +31,7 @@ __all__ = [
 
 
 class Artifact(NamedTuple):
-    """A compiled contract. `runtime` has zeros where immutables stand; `immutables` says at which octets."""
+    """A compiled contract. `runtime` has zeros in place of the immutables; `immutables` lists their byte offsets."""
 
     name: str
     compiler: str
@@ -41,7 +41,11 @@ class Artifact(NamedTuple):
     runtime_hash: Digest
     immutables: Mapping[str, tuple[int, ...]]
     storage: tuple[Mapping[str, object], ...]
-    """Of each state variable its slot, name and type; of each struct member its name, word, octet and length in octets."""
+    """The storage layout.
+
+    A state variable's row has its slot, name and type. A struct member's row has its name, word, byte offset (`octet`)
+    and size in bytes (`octets`).
+    """
 
     @classmethod
     def from_json(cls, text: str) -> "Artifact":
@@ -64,7 +68,7 @@ def _read(name: str) -> Artifact:
 
 @cache
 def settlement() -> Artifact:
-    """A consortium's own contract. Its ABI is that of a region, too."""
+    """The contract that a single consortium deploys for itself. A region has the same ABI."""
     return _read("Settlement")
 
 
@@ -76,18 +80,18 @@ def regions() -> Artifact:
 
 @cache
 def paper_trading() -> Artifact:
-    """The BaaS paper's two functions written plainly: a yardstick, never deployed by the platform (contracts.md 10)."""
+    """A plain implementation of the BaaS paper's two functions. It is only a gas baseline (contracts.md 10)."""
     return _read("PaperTrading")
 
 
 @cache
 def gas_table() -> Mapping[str, int]:
-    """The reviewed gas table: name of a measurement to gas, exactly (contracts.md 10)."""
+    """The committed gas table: the exact gas of each measurement, by name (contracts.md 10)."""
     return cast("Mapping[str, int]", json.loads(files(__name__).joinpath("gas.json").read_text("utf-8")))
 
 
 def constructor_arguments(parameters: Parameters) -> bytes:
-    """ABI encoding of the arguments of the constructor, and of `begin`: seven words, then the packed validators."""
+    """ABI-encode the arguments of the constructor or of `begin`: seven words, then the packed validators."""
     packed = b"".join(parameters.validators)
     words = (
         7 * 32,
@@ -103,12 +107,12 @@ def constructor_arguments(parameters: Parameters) -> bytes:
 
 
 def initcode(parameters: Parameters, artifact: Artifact | None = None) -> bytes:
-    """What a deployment transaction carries."""
+    """Return the data of a deployment transaction: the bytecode followed by the constructor's arguments."""
     return (artifact or settlement()).bytecode + constructor_arguments(parameters)
 
 
 def expected_code(parameters: Parameters, chain_id: int, deployer: bytes, artifact: Artifact | None = None) -> bytes:
-    """The runtime code that the deployer's first transaction leaves behind on that chain, to the octet."""
+    """Return the exact runtime code that results if `deployer` deploys the contract in its first transaction."""
     artifact = artifact or settlement()
     address = market_address(deployer)
     values: dict[str, int | bytes] = {

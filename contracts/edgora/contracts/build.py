@@ -1,8 +1,8 @@
 """Rebuild the committed artifacts from the Solidity sources: `python -m edgora.contracts.build [--check]`.
 
-py-solc-x is the interface to the compiler; which compiler runs is decided by `find_solc`, in this order: $EDGORA_SOLC,
-an installed solcx version, the shim over npm's wasm module, a download by solcx. All give equal octets. Works in a
-source checkout only.
+The compiler is called through py-solc-x. `find_solc` takes the first of these that is available: $EDGORA_SOLC, a
+version that solcx has installed, the wrapper around npm's WASM build of solc, a download by solcx. All of them produce
+identical bytes. The build works only in a source checkout.
 """
 
 import argparse
@@ -47,7 +47,7 @@ SETTINGS: Mapping[str, object] = {
 
 
 def find_solc() -> Path:
-    """The compiler to call. Raises RuntimeError naming every way to get one if there is none."""
+    """Return the path of solc. If there is none, raise a RuntimeError that lists the ways to get one."""
     try:
         import solcx
     except ModuleNotFoundError:
@@ -68,7 +68,7 @@ def find_solc() -> Path:
 
 
 def read_sources() -> dict[str, str]:
-    """Every source by its name in the compiler: src/*.sol and what they import from libraries."""
+    """Return the text of each source by its solc source name: all of src/ and the library files that it imports."""
     found = {path.relative_to(_ROOT).as_posix(): path.read_text("utf-8") for path in sorted(_ROOT.glob("src/**/*.sol"))}
     if not found:
         raise RuntimeError(f"no sources under {_ROOT}: the artifacts are built in a source checkout")
@@ -84,7 +84,7 @@ def read_sources() -> dict[str, str]:
 
 
 def compile_sources(sources: Mapping[str, str], settings: Mapping[str, object] = SETTINGS) -> dict[str, Any]:
-    """Standard JSON output for these sources. Raises RuntimeError with the compiler's words if it does not compile."""
+    """Compile `sources` and return solc's standard JSON output. Raises RuntimeError with solc's message on failure."""
     import solcx
 
     question = {
@@ -100,7 +100,7 @@ def compile_sources(sources: Mapping[str, str], settings: Mapping[str, object] =
 
 
 def _storage(layout: Mapping[str, Any]) -> list[dict[str, object]]:
-    """The layout without the compiler's node numbers: one row a variable, struct members below their variable."""
+    """Flatten solc's storage layout, without AST ids: one row per variable, followed by rows for its struct members."""
     rows: list[dict[str, object]] = []
     types = layout["types"]
     for variable in layout["storage"]:
@@ -122,7 +122,7 @@ def _storage(layout: Mapping[str, Any]) -> list[dict[str, object]]:
 
 
 def artifact_text(output: Mapping[str, Any], source: str = "src/Settlement.sol", name: str = "Settlement") -> str:
-    """The artifact of one contract as it is committed: JSON, keys in order, one line a field."""
+    """Return one contract's artifact as it is committed: indented JSON with sorted keys."""
     compiled = output["contracts"][source][name]
     runtime = compiled["evm"]["deployedBytecode"]
     names: dict[str, str] = {}
@@ -157,7 +157,7 @@ def artifact_text(output: Mapping[str, Any], source: str = "src/Settlement.sol",
 
 
 def build() -> dict[str, str]:
-    """File name to text of every artifact."""
+    """Compile all contracts, and return the text of each artifact by file name."""
     bench = "bench/PaperTrading.sol"
     plain = compile_sources({bench: (_ROOT / bench).read_text("utf-8")})
     compiled = compile_sources(read_sources())
@@ -169,7 +169,7 @@ def build() -> dict[str, str]:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Write the artifacts, or compare them: exit code 1 names each file that differs."""
+    """Write the artifacts. With `--check`, only name the files that differ, and return 1 if there are any."""
     parser = argparse.ArgumentParser(prog="python -m edgora.contracts.build", description="Build contract artifacts.")
     parser.add_argument("--check", action="store_true", help="write nothing; exit 1 if a committed artifact differs")
     check = parser.parse_args(arguments).check

@@ -1,1 +1,1 @@
-"""What the contract's functions cost: measured on anvil, beside the papers' and other projects' figures."""
+"""Gas costs of the contract's functions, measured on anvil and compared with the papers and with other projects."""

@@ -1,7 +1,7 @@
-"""Certified results without a ledger: what a quorum would have signed, made from its keys.
+"""Builds certified headers and receipts without a ledger, by signing with the validators' keys directly.
 
-Measurements and tests of the contract need headers, receipts and certificates by the hundred. These are real ones, by
-the wire's own structures; only the consensus that would have led to them is missing.
+Gas measurements and contract tests need hundreds of headers, receipts and certificates. The ones built here are valid
+and use the real wire structures. Only the consensus run is skipped.
 """
 
 from collections.abc import Sequence
@@ -17,17 +17,17 @@ __all__ = ["Quorum"]
 
 
 def _filler(label: str, number: int) -> bytes:
-    """32 octets that stand for a hash nobody looks behind."""
+    """Return a 32-byte placeholder for a hash whose preimage is never checked."""
     return keccak(f"edgora lab {label} {number}".encode())
 
 
 @dataclass(frozen=True)
 class Quorum:
-    """The validators of one epoch, all of whose keys we hold."""
+    """The validators of one epoch, with all their signing keys."""
 
     keys: tuple[SigningKey, ...]
     domain: Domain
-    """The ledger's."""
+    """The ledger's EIP-712 domain."""
     epoch: int = 0
 
     @property
@@ -40,7 +40,7 @@ class Quorum:
     def certificate(
         self, header: Header, *, view: int = 0, signers: Sequence[int] | None = None, phase: int = Phase.COMMIT
     ) -> Certificate:
-        """Votes of these validators, in ascending order; by default of the first q."""
+        """Return a certificate of `header` signed by `signers`. By default the first validators sign, just a quorum."""
         chosen = sorted(range(quorum(len(self.keys))) if signers is None else signers)
         vote = self.vote(header, view=view, phase=phase)
         digest = vote.digest(self.domain)
@@ -84,7 +84,11 @@ class Quorum:
         view: int = 0,
         signers: Sequence[int] | None = None,
     ) -> ReceiptProof:
-        """Proof of a receipt with that output: leaf `leaf` of `receipts`, under the first of links + 1 headers."""
+        """Build a proof of a receipt with `output`.
+
+        The receipt is at index `leaf` among `receipts` receipts. The header that covers it is followed by `links` more
+        headers, and the last header is certified.
+        """
         receipt = Receipt(_filler("tx", height), height, leaf, code, output)
         hashes = [_filler("receipt", number) for number in range(receipts)]
         hashes[leaf] = receipt.struct_hash()
@@ -97,12 +101,12 @@ class Quorum:
     def settlement(
         self, batch: Batch, *, height: int = 1_000, receipts: int = 1, leaf: int = 0, links: int = 0, view: int = 0
     ) -> ReceiptProof:
-        """Proof that a SETTLEMENT of this batch was executed with code 0."""
+        """Build a proof that a SETTLEMENT of `batch` was executed with code 0."""
         output = settlement_output(batch.struct_hash())
         return self.receipt_proof(output, height=height, receipts=receipts, leaf=leaf, links=links, view=view)
 
     def hand_over(self, height: int, following: Sequence[bytes], params_hash: bytes) -> tuple[Header, Certificate]:
-        """The last header of this epoch, which names the next validators, and its certificate."""
+        """Return this epoch's last header, which names `following` as the next validators, and its certificate."""
         announced = Epoch(self.epoch + 1, height + 1, validators_hash(tuple(following)), params_hash)
         header = self.header(height, next_epoch=announced.struct_hash())
         return header, self.certificate(header)

@@ -1,4 +1,4 @@
-"""What a paid task costs here, and what others pay for a trade: the rows of `edgora gas --compare`."""
+"""The gas of a paid task in Edgora and of a trade in other systems: the rows of `edgora gas --compare`."""
 
 from collections.abc import Mapping
 from typing import NamedTuple
@@ -9,7 +9,7 @@ __all__ = ["Trade", "compare"]
 
 
 class Trade(NamedTuple):
-    """One way to have a trade paid."""
+    """The gas of one trade in one system, with one payment method."""
 
     system: str
     way: str
@@ -32,9 +32,10 @@ _PEERS = (
 
 
 def compare(table: Mapping[str, int], paper_trading: tuple[int, int]) -> list[Trade]:
-    """All trades, the dearest first. table: as `measure_gas` returns it; paper_trading: as `measure_paper_trading` does.
+    """Return all trades, the most expensive first.
 
-    Deposits are not counted: a UE makes one for many tasks. A lock is made for each task, and is.
+    `table` comes from `measure_gas`, and `paper_trading` from `measure_paper_trading`. Deposits are not counted,
+    because a UE makes one deposit for many tasks. Opening a lock is counted, because each task needs its own lock.
     """
     ours = (
         Trade("Edgora", "voucher, a task alone in its batch", table["settle_1"], "measured"),

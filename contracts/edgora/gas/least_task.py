@@ -1,4 +1,4 @@
-"""The least sensible task, by what gas costs and what a coin is worth: the rows of `edgora gas --least-task`."""
+"""The smallest task that is worth settling, by gas price and coin price: the rows of `edgora gas --least-task`."""
 
 from collections.abc import Iterator
 from typing import NamedTuple
@@ -9,20 +9,20 @@ from edgora.wire.settlement import MIN_VALIDATORS
 __all__ = ["COINS", "LeastTask", "least_tasks"]
 
 COINS = (100, 1_000, 4_000)
-"""Dollars for a coin."""
+"""The coin prices to tabulate, in dollars."""
 _GAS_GWEI = (0.01, 0.1, 1, 10, 100)
 
 
 class LeastTask(NamedTuple):
-    """At one price of gas, with four validators."""
+    """The smallest worthwhile task at one gas price, with four validators."""
 
     gas_gwei: float
     pays_gwei: int
-    """What a task must offer for computing: as much as settling it takes in a full batch."""
+    """The minimum that a task must offer for computing. It equals the task's settlement cost in a full batch."""
     dollars: tuple[float, ...]
-    """The same, for each worth of a coin."""
+    """`pays_gwei` in dollars, for each coin price in COINS."""
     alone_gwei: int
-    """What it pays for gas, beside that, if nobody shares its batch."""
+    """What the task pays for gas, on top of `pays_gwei`, if it is alone in its batch."""
 
 
 def least_tasks() -> Iterator[LeastTask]:

@@ -1,4 +1,4 @@
-"""What calls of the contract may cost, and what a trade costs beside the BaaS paper's contract."""
+"""Gas budgets for the contract's calls, and the gas of a trade relative to the BaaS paper's contract."""
 
 from collections.abc import Mapping
 
@@ -37,7 +37,10 @@ MUST: Mapping[str, int] = {
     "request_move": 60_000,
     "finish_move": 70_000,
 }
-"""A test fails above these. For 4 validators, 4 servers and blocks of 256 receipts, unless the name says otherwise."""
+"""The gas budget of each measurement. A test fails if a measurement exceeds its budget.
+
+Unless its name says otherwise, a measurement uses 4 validators, 4 servers and blocks of 256 receipts.
+"""
 
 GOALS: Mapping[str, int] = {
     "deploy": 2_400_000,
@@ -54,17 +57,21 @@ GOALS: Mapping[str, int] = {
     "check_4": 18_500,
     "check_13": 39_500,
 }
+"""Tighter gas targets for some of the measurements. No test enforces them."""
 
 PAPER_GAS = 170_948 + 3_904_827
-"""CreationTrade + Trading as the BaaS paper prints them, one trade."""
+"""The gas of one trade as the BaaS paper reports it: CreationTrade + Trading."""
 
 
 def ratios(table: Mapping[str, int]) -> dict[str, tuple[float, float]]:
-    """The BaaS paper's gas for a trade, and that of its two functions written plainly, as multiples of ours.
+    """For each payment method, return how many times more gas a BaaS trade costs than one of our tasks.
 
-    A released function: its keys say "lane" for the way of payment, and 251,440 gas for the two functions is a figure of
-    that release. `compare` has the present ones. A trade paid by lock opens its own lock and settles among a hundred. One
-    paid by voucher shares its deposit with others, which is not counted here.
+    The first ratio uses the paper's figure, and the second a plain implementation of the paper's two functions. A task
+    paid by lock opens its own lock and is settled in a batch of 100. A task paid by voucher shares a deposit with other
+    tasks, and the deposit is not counted.
+
+    This function was released, so it stays as it is: its keys say "lane" for the payment method, and the 251,440 gas of
+    the plain implementation is that release's figure. `compare` has the current figures.
     """
     plain = 188_557 + 62_883
     trades = {

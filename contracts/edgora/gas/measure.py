@@ -1,12 +1,13 @@
-"""What each call of the contract costs in gas, measured on anvil (contracts.md 10).
+"""Measures the gas of each contract call on anvil (contracts.md 10).
 
-Inputs are seeded, block times are fixed and keys are derived, so the table is the same every time. It is committed as
-`contracts/edgora/contracts/gas.json`, and a test compares the two exactly.
+Inputs are seeded, block times are fixed and keys are derived, so the table is the same every time. The table is
+committed as `contracts/edgora/contracts/gas.json`, and a test requires a fresh measurement to match it exactly.
 
-Every figure is the gas of a receipt, except `check_*`. Those are metered inside an eth_call: a transaction that does
-nothing but check would pay the least price of its calldata (EIP-7623) instead of what it used.
+Each figure is the gas used by one transaction, with two exceptions. A `more_*` figure is the extra gas over `settle_1`.
+A `check_*` figure is metered inside an eth_call, because a transaction that only checks would pay the calldata floor
+price (EIP-7623) instead of the gas that it used.
 
-The chain must mine each transaction at once. It is left as it was found.
+The chain must mine each transaction at once. Its state is restored afterwards.
 """
 
 import asyncio
@@ -42,8 +43,8 @@ from edgora.wire.settlement import (
 __all__ = ["GOALS", "MUST", "PAPER_GAS", "gas_json", "measure_gas", "measure_on_fresh_anvil", "ratios"]
 
 
-class _Draw:
-    """Seeded integers, equal in every Python."""
+class _SeededRandom:
+    """Seeded random integers that are the same in every Python version."""
 
     def __init__(self, seed: str) -> None:
         self._seed = seed.encode()
@@ -54,7 +55,7 @@ class _Draw:
         return int.from_bytes(keccak(self._seed + self._count.to_bytes(8, "big")), "big") % limit
 
     def line(self, servers: int) -> Line:
-        """A task of 10^7 .. 10^10 fuel at 10^3 .. 10^5 gwei/Mfuel."""
+        """Return a random task of 10^7 to 10^10 fuel, priced at 10^3 to 10^5 gwei/Mfuel."""
         fuel = 10 ** (7 + self.below(3)) * (1 + self.below(9)) + self.below(10**6)
         return Line(self.below(servers), self.below(servers), fuel, 1_000 + self.below(99_000))
 
@@ -63,14 +64,14 @@ class _Draw:
 
 
 class _Case(NamedTuple):
-    """A settle to measure: so many tasks of so many UEs, or from so many locks."""
+    """A settlement to measure: `tasks` tasks that `ues` UEs pay by voucher, or `locks` tasks paid by lock."""
 
     name: str
     tasks: int = 0
     ues: int = 0
     locks: int = 0
     remainder: int = 0
-    """Wei that each lock keeps."""
+    """The wei left in each lock after its task is paid."""
 
 
 _CASES = (
@@ -101,8 +102,8 @@ def _section(bench: Testbed, key: SigningKey, lines: Sequence[Line]) -> Section:
 
 
 async def _case_payload(bench: Testbed, case: _Case) -> Payload:
-    """The batch of a case, with every deposit and lock that it draws on."""
-    draw = _Draw(case.name)
+    """Make the deposits and open the locks that `case` needs, and return the payload of its batch."""
+    draw = _SeededRandom(case.name)
     servers = 1 if case.tasks + case.locks == 1 else 4
     sections = []
     for number in range(case.ues):
@@ -114,7 +115,7 @@ async def _case_payload(bench: Testbed, case: _Case) -> Payload:
         await bench.fund(ue.address)
         line, offer = draw.line(servers), keccak(b"gas offer" + bytes([number]))
         await bench.tick()
-        # Used up exactly, as a task that runs to its limit does: clearing the word earns the EVM's refund.
+        # Without a remainder the lock is emptied, as when a task runs to its limit. Zeroing its word earns a refund.
         await bench.chain.open(ue, offer, TIME_S + 86_400, line_amount(line) + case.remainder)
         locks.append(LockLine(lock_key(ue.address, offer), line))
     return Payload(draw.rows(servers), tuple(sections), tuple(locks))
@@ -132,7 +133,7 @@ async def _measure_settles(bench: Testbed) -> None:
 
 
 async def _measure_market(bench: Testbed) -> None:
-    """Deposits, locks, exits, withdrawals: the calls of UEs and of servers' owners."""
+    """Measure the calls of UEs and of servers' owners: deposits, locks, exits and withdrawals."""
     chain, note = bench.chain, bench.note
     ue = SigningKey.derived("gas market ue")
     await bench.fund(ue.address)
@@ -181,7 +182,7 @@ async def _measure_slash(bench: Testbed) -> None:
 
 
 async def _measure_epoch(bench: Testbed, name: str) -> None:
-    # The same servers in another order: registered, staked, and a new page all the same.
+    # Reverse the same servers: they are registered and staked, yet the contract must store a new validator list.
     following, params = bench.quorum.addresses[::-1], keccak(b"gas params")
     header, certificate = bench.quorum.hand_over(2_047, following, params)
     async with bench.untouched():
@@ -192,7 +193,7 @@ async def _measure_epoch(bench: Testbed, name: str) -> None:
 
 
 async def _measure_region(bench: Testbed) -> None:
-    """What a region costs, and what its calls cost more than those of a consortium's own contract."""
+    """Measure beginning a region, settling in it, and moving a deposit to another region."""
     chain, note = bench.chain, bench.note
     bench.table["begin"] = bench.deploy_gas
     for case in _CASES:
@@ -213,7 +214,9 @@ async def _measure_region(bench: Testbed) -> None:
 
 
 def _meter(market: bytes) -> bytes:
-    """Code that calls the contract with its own calldata and returns the gas that the call took; the address is warm.
+    """Return EVM code that forwards its calldata to `market` and returns the gas of that call.
+
+    The code first touches `market`, so that the call finds the address warm.
 
     PUSH20 market EXTCODESIZE POP | CALLDATASIZE 0 0 CALLDATACOPY | GAS | 0 0 CALLDATASIZE 0 PUSH20 market GAS
     STATICCALL | GAS | SWAP1 PUSH1 ok JUMPI 0 0 REVERT | JUMPDEST SWAP1 SUB 0 MSTORE 32 0 RETURN
@@ -225,7 +228,7 @@ def _meter(market: bytes) -> bytes:
 
 
 async def _measure_check(bench: Testbed) -> int:
-    """Certificate and receipt check of one task's audit: everything but the task's own path, which is empty."""
+    """Measure the certificate and receipt checks of `verifyTask`, for a task whose Merkle path is empty."""
     leaf = keccak(b"gas task")
     batch = Batch(bench.chain_id, bench.chain.market, 1, leaf, keccak(b"gas payload"))
     proof = bench.quorum.settlement(batch, receipts=RECEIPTS, leaf=RECEIPTS - 2)
@@ -238,9 +241,9 @@ async def _measure_check(bench: Testbed) -> int:
 
 
 async def measure_gas(anvil_url: str, profile: dict[str, dict[str, int]] | None = None) -> dict[str, int]:
-    """The whole table, by the names of MUST. The chain's time must lie before 2033.
+    """Measure the whole table, which includes every name in MUST. The chain's time must be before 2033.
 
-    profile: takes the gas of each transaction by cause; anvil must run with --steps-tracing.
+    If `profile` is given, it is filled with each transaction's gas by cause. anvil must then run with --steps-tracing.
     """
     async with deployed(anvil_url, 4) as bench:
         bench.profile = profile
@@ -267,11 +270,11 @@ async def measure_gas(anvil_url: str, profile: dict[str, dict[str, int]] | None 
 
 
 def measure_on_fresh_anvil(profile: dict[str, dict[str, int]] | None = None) -> dict[str, int]:
-    """The table of an anvil started for it. Raises Unavailable if there is none."""
+    """Start anvil and measure the table on it. Raises Unavailable if anvil is not installed."""
     with start_anvil(arguments=() if profile is None else ("--steps-tracing",)) as anvil:
         return asyncio.run(measure_gas(anvil.url, profile))
 
 
 def gas_json(table: Mapping[str, int]) -> str:
-    """The table as it is committed."""
+    """Format the table as it is committed in gas.json."""
     return json.dumps(dict(table), indent=1) + "\n"

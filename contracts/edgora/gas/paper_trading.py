@@ -1,4 +1,4 @@
-"""Gas of the BaaS paper's two functions written plainly, measured on anvil (contracts.md 10, reproductions.md)."""
+"""Measures a plain implementation of the BaaS paper's two functions on anvil (contracts.md 10, reproductions.md)."""
 
 import asyncio
 
@@ -11,13 +11,15 @@ __all__ = ["measure_paper_trading"]
 
 _PRICE_WEI = 10**15
 _DEADLINE_S = 2_000_000_000
-_PATIENCE_S, _POLL_S = 10.0, 0.01
+_RECEIPT_TIMEOUT_S = 10.0
+_POLL_S = 0.01
 
 
 def measure_paper_trading() -> tuple[int, int]:
-    """Gas of CreationTrade and of Trading: the second trade of a user, so no counter is written for the first time.
+    """Return the gas of CreationTrade and of Trading. Raises Unavailable if anvil is not installed.
 
-    The paid server has an account already. Raises Unavailable where there is no anvil.
+    The user's second trade is measured, so that no counter is written for the first time. The paid server's account
+    already exists.
     """
     with start_anvil() as anvil:
         return asyncio.run(_measure(anvil.url))
@@ -27,7 +29,7 @@ async def _measure(url: str) -> tuple[int, int]:
     chain = RpcChain(url, bytes(20))
     try:
         user, server = (await chain.rpc("eth_accounts"))[:2]
-        deployed = await _sent(chain, {"from": user, "data": "0x" + paper_trading().bytecode.hex()})
+        deployed = await _transact(chain, {"from": user, "data": "0x" + paper_trading().bytecode.hex()})
         contract = deployed["contractAddress"]
         words = (int(server, 16), 24_000_000, 26_400_000_000, _PRICE_WEI, _DEADLINE_S)
         creation = {
@@ -37,8 +39,8 @@ async def _measure(url: str) -> tuple[int, int]:
         }
         costs = []
         for trade in (1, 2):
-            created = await _sent(chain, creation)
-            paid = await _sent(
+            created = await _transact(chain, creation)
+            paid = await _transact(
                 chain,
                 {"from": user, "to": contract, "value": hex(_PRICE_WEI), "data": _call("trading(uint256)", trade)},
             )
@@ -48,11 +50,11 @@ async def _measure(url: str) -> tuple[int, int]:
         await chain.close()
 
 
-async def _sent(chain: RpcChain, transaction: dict[str, str]) -> dict[str, str]:
-    """The receipt of a transaction from one of anvil's own accounts. anvil mines it at once, but answers before."""
+async def _transact(chain: RpcChain, transaction: dict[str, str]) -> dict[str, str]:
+    """Send a transaction from one of anvil's accounts and poll for its receipt, because anvil replies before mining."""
     digest = await chain.rpc("eth_sendTransaction", transaction)
     receipt: dict[str, str] | None = None
-    async with asyncio.timeout(_PATIENCE_S):
+    async with asyncio.timeout(_RECEIPT_TIMEOUT_S):
         while receipt is None:
             await asyncio.sleep(_POLL_S)
             receipt = await chain.rpc("eth_getTransactionReceipt", digest)

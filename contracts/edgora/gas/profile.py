@@ -1,7 +1,7 @@
-"""Where the gas of a transaction went, by what the EVM charges for: the rows of `edgora gas --profile`.
+"""Breaks a transaction's gas down by what the EVM charges for: the rows of `edgora gas --profile`.
 
-What a contract can change is `computing`, and little else: the rest is the price of the transaction, of the words of
-storage that it must change, and of the signatures that it must check.
+Optimising the contract can reduce little except `computing`. The rest is the cost of the transaction itself, of the
+storage words that it must change, and of the signatures that it must check.
 """
 
 from collections import Counter
@@ -17,7 +17,7 @@ _BY_OPCODE = {
     "TLOAD": "computing",
     "TSTORE": "computing",
     "KECCAK256": "hashing",
-    "STATICCALL": "signatures",  # the contract calls nothing but the ecrecover precompile in this way
+    "STATICCALL": "signatures",  # the contract uses STATICCALL only for the ecrecover precompile
     "CALL": "payment",
     "EXTCODECOPY": "validators' page",
     "EXTCODESIZE": "validators' page",
@@ -34,12 +34,16 @@ CAUSES = (
     "computing",
     "given back",
 )
-"""`given back`: what the EVM refunds for words that became zero."""
+"""The causes, in display order.
+
+`validators' page` is the contract whose code stores the validators' addresses. `given back` is the EVM's refund for
+storage words that became zero.
+"""
 
 
 def causes(trace: Mapping[str, Any], gas_used: int) -> dict[str, int]:
-    """Gas by cause; the sum is gas_used. trace: of `debug_traceTransaction`, for a call that creates no code of its own."""
-    # The contract's own steps: the next one shows what this one cost with all that it called.
+    """Split `gas_used` by cause. `trace` is the result of `debug_traceTransaction` for a call, not for a deployment."""
+    # Take only the top-level steps. The drop in gas from one to the next includes any nested calls.
     steps = [step for step in trace["structLogs"] if step["depth"] == 1]
     found: Counter[str] = Counter()
     for step, following in pairwise(steps):
@@ -47,7 +51,7 @@ def causes(trace: Mapping[str, Any], gas_used: int) -> dict[str, int]:
         found["event" if name.startswith("LOG") else _BY_OPCODE.get(name, "computing")] += (
             step["gas"] - following["gas"]
         )
-    # EIP-3529: at most a fifth of what was used before, which is a quarter of what is left.
+    # EIP-3529 caps the refund at a fifth of the gas before the refund, which is a quarter of `gas_used`.
     found["given back"] = -min(max(step["refund"] or 0 for step in steps), gas_used // 4)
     found["transaction, calldata"] = gas_used - sum(found.values())
     return {cause: found[cause] for cause in CAUSES if found[cause]}

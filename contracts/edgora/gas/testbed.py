@@ -1,4 +1,4 @@
-"""A contract on anvil for measuring gas: derived keys, registered servers, and block times that we set."""
+"""A contract on anvil for measuring gas, with deterministic keys, registered servers and fixed block times."""
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
@@ -38,14 +38,14 @@ class Testbed:
     relayer: SigningKey
     deploy_gas: int = 0
     register_gas: list[int] = field(default_factory=list)
-    """The first server also opens the counters' word."""
+    """The gas of each server's registration, in order."""
     now_s: int = TIME_S
     table: dict[str, int] = field(default_factory=dict)
     profile: dict[str, dict[str, int]] | None = None
-    """By measurement: gas by cause. None if nobody asked for it."""
+    """For each measurement, its gas by cause. None turns profiling off."""
 
     async def note(self, name: str, mined: Mined) -> None:
-        """Keep what a transaction cost, and why."""
+        """Record a transaction's gas under `name`, and its gas by cause if profiling is on."""
         self.table[name] = mined.gas_used
         if self.profile is not None:
             plain = {"disableStack": True, "disableMemory": True, "disableStorage": True}
@@ -53,12 +53,12 @@ class Testbed:
             self.profile[name] = causes(trace, mined.gas_used)
 
     async def gas_of(self, number: int) -> int:
-        """Of the one transaction in a block."""
+        """Return the gas used by block `number`, which holds a single transaction."""
         block = await self.chain.rpc("eth_getBlockByNumber", hex(number), False)
         return int(block["gasUsed"], 16)
 
     async def tick(self, seconds: int = 10) -> None:
-        """Fix the time of the next block."""
+        """Set the timestamp of the next block to `seconds` after the last one that was set."""
         self.now_s += seconds
         await self.chain.rpc("evm_setNextBlockTimestamp", self.now_s)
 
@@ -69,7 +69,10 @@ class Testbed:
         return Batch(self.chain_id, self.chain.market, batch_id, task_root, payload_hash(payload))
 
     async def settle(self, payload: Payload, *, links: int = 0) -> Mined:
-        """Certify and settle as batch 1; the receipt is the last but one of 256."""
+        """Certify `payload` and settle it as batch 1.
+
+        Its receipt is the second to last of 256. `links` is the number of further headers in the proof.
+        """
         packed, root = encode_payload(payload), keccak(b"edgora gas tasks")
         proof = self.quorum.settlement(
             self.certified(1, root, packed), receipts=RECEIPTS, leaf=RECEIPTS - 2, links=links
@@ -79,7 +82,7 @@ class Testbed:
 
     @asynccontextmanager
     async def untouched(self) -> AsyncIterator[None]:
-        """What happens inside is undone."""
+        """Snapshot the chain, and revert to the snapshot when the context exits."""
         snapshot, now = await self.chain.rpc("evm_snapshot"), self.now_s
         try:
             yield
@@ -95,9 +98,9 @@ def parameters_of(keys: Sequence[SigningKey], genesis: bytes = _GENESIS) -> Para
 
 @asynccontextmanager
 async def deployed(url: str, validators: int, *, region: bool = False) -> AsyncIterator[Testbed]:
-    """A contract with so many validators, each with a stake. It is removed from the chain afterwards.
+    """Deploy a contract with `validators` staked validators. The chain is reverted when the context exits.
 
-    region: of a shared contract, which the deployer brings.
+    With `region`, deploy the shared contract instead, and begin a region in it.
     """
     deployer = SigningKey.derived(f"gas deployer {validators}")
     keys = tuple(SigningKey.derived(f"gas validator {index}") for index in range(validators))

@@ -1,7 +1,13 @@
-"""Runs foreign modules deterministically and counts what they use. The only room that knows the WASM engine.
+"""Runs untrusted WASM modules deterministically and meters them. No other package uses the WASM engine directly.
 
-limits.py says what a run may use and how it ends, wasi.py what a module can see, engine.py and compiler.py make machine
-code, cache.py keeps it, execution.py and sandbox.py run it, watchdog.py stops it, meter.py turns fuel into time.
-kernels/ holds the sources of the modules that we ship. Which modules are taken is in `wire.module`. Import what you
-need from these; nothing is loaded here.
+    limits.py                   the limits and the result of a run
+    wasi.py                     the host functions that a module can call
+    engine.py, compiler.py      compile modules to machine code
+    cache.py                    caches the machine code
+    execution.py, sandbox.py    run a module
+    watchdog.py                 interrupts a run that takes too long
+    meter.py                    converts fuel to time
+    kernels/                    the sources of the bundled modules
+
+`wire.module` defines which modules are accepted. Import from the submodules: this file imports nothing.
 """

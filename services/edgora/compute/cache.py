@@ -1,9 +1,10 @@
-"""Compiled modules by digest: the latest in memory, and more of them in a folder if there is one.
+"""An LRU cache of compiled modules by digest, in memory and optionally in a folder on disk.
 
-If there is no room, the module that was used longest ago is deleted. It is compiled again when somebody needs it.
+An evicted module is compiled again when it is next needed.
 
-The folder holds machine code that will be run, so nobody but the node may write there. A file is a SHA-256 digest and
-the Artifact behind it. A damaged file counts as missing. Each engine has a folder of its own.
+The folder holds machine code that will be executed, so only the node may have write access to it. Each file is a
+SHA-256 checksum followed by the encoded Artifact. A damaged file counts as missing. Each value of `ENGINE` has its own
+subfolder.
 """
 
 import hashlib
@@ -29,14 +30,15 @@ from edgora.wire.units import ModuleDigest
 __all__ = ["Artifact", "ArtifactCache"]
 
 _REFUSALS: Final = 1024
-_HEAD: Final = 32
+"""The number of bad modules whose error is cached."""
+_CHECKSUM_BYTES: Final = 32
 _UNFINISHED: Final = ".part"
 _WRITING_S: Final = 600
-"""Nobody writes a file for so long. An older unfinished one is left from a crash."""
+"""A temporary file that is older than this many seconds is left over from a crash."""
 
 
 class Artifact(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """A compiled module and what its outline said."""
+    """A module's machine code, and the properties from its ModuleInfo that a run needs."""
 
     wasi: bool
     has_start: bool
@@ -48,11 +50,11 @@ class Artifact(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fiel
 
 
 class ArtifactCache:
-    """Artifacts by module digest. Many threads can share one."""
+    """A thread-safe cache of artifacts by module digest."""
 
     def __init__(self, octets: int, folder: Path | None = None, folder_octets: int = 2**30) -> None:
-        """Keep at most so many octets in memory, and so many in the folder."""
-        self._room, self._folder_room = octets, folder_octets
+        """Keep at most `octets` bytes in memory, and at most `folder_octets` bytes in `folder`."""
+        self._memory_limit, self._folder_limit = octets, folder_octets
         self._held: OrderedDict[bytes, Artifact] = OrderedDict()
         self._octets = 0
         self._refused: OrderedDict[bytes, str] = OrderedDict()
@@ -63,7 +65,7 @@ class ArtifactCache:
             self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
 
     def get(self, digest: ModuleDigest) -> Artifact | None:
-        """The artifact, from memory or folder. Raises BadModule if the module is known to be a bad one."""
+        """Return the artifact from memory or disk, or None. Raises BadModule if the module is known to be bad."""
         with self._lock:
             if digest in self._refused:
                 raise BadModule(self._refused[digest])
@@ -77,7 +79,7 @@ class ArtifactCache:
         return artifact
 
     def get_or_make(self, digest: ModuleDigest, make: Callable[[], Artifact]) -> Artifact:
-        """The artifact. The first caller makes it while the others wait. A BadModule is remembered."""
+        """Return the artifact, calling `make` on a miss while concurrent callers wait. A BadModule is cached too."""
         with self._lock:
             turn = self._pending.setdefault(digest, threading.Lock())
         try:
@@ -105,11 +107,11 @@ class ArtifactCache:
 
     def _keep(self, digest: ModuleDigest, artifact: Artifact) -> None:
         with self._lock:
-            if digest in self._held or len(artifact.code) > self._room:
+            if digest in self._held or len(artifact.code) > self._memory_limit:
                 return
             self._held[digest] = artifact
             self._octets += len(artifact.code)
-            while self._octets > self._room:
+            while self._octets > self._memory_limit:
                 _, gone = self._held.popitem(last=False)
                 self._octets -= len(gone.code)
 
@@ -119,34 +121,41 @@ class ArtifactCache:
         try:
             path = self._folder / digest.hex()
             stored = path.read_bytes()
-            artifact = decode(stored[_HEAD:], Artifact) if _sealed(stored[_HEAD:]) == stored else None
+            artifact = (
+                decode(stored[_CHECKSUM_BYTES:], Artifact)
+                if _with_checksum(stored[_CHECKSUM_BYTES:]) == stored
+                else None
+            )
         except (OSError, WireError):
             return None
-        with suppress(OSError):  # a folder that cannot be written still serves
+        with suppress(OSError):  # a read-only folder still works
             os.utime(path)
         return artifact
 
     def _save(self, digest: ModuleDigest, artifact: Artifact) -> None:
-        """Write the file whole or not at all. Without it the module is compiled again next time."""
+        """Write the file atomically. Ignore errors: a missing file only means that the module is compiled again."""
         if self._folder is None:
             return
         try:
             with tempfile.NamedTemporaryFile(dir=self._folder, suffix=_UNFINISHED, delete=False) as file:
-                file.write(_sealed(encode(artifact)))
+                file.write(_with_checksum(encode(artifact)))
             Path(file.name).replace(self._folder / digest.hex())
-            self._make_room(self._folder)
+            self._evict(self._folder)
         except OSError:
             return
 
-    def _make_room(self, folder: Path) -> None:
-        """Other threads and processes write here, too."""
+    def _evict(self, folder: Path) -> None:
+        """Delete the least recently used files until the folder fits its limit.
+
+        Other threads and processes use the folder too, so files may vanish meanwhile.
+        """
         files = []
         for file in folder.iterdir():
             with suppress(FileNotFoundError):
                 status = file.stat()
                 if file.suffix != _UNFINISHED or status.st_mtime < time.time() - _WRITING_S:
                     files.append((file, status))
-        over = sum(status.st_size for _, status in files) - self._folder_room
+        over = sum(status.st_size for _, status in files) - self._folder_limit
         for file, status in sorted(files, key=lambda found: found[1].st_mtime_ns):
             if over <= 0:
                 break
@@ -154,5 +163,5 @@ class ArtifactCache:
             over -= status.st_size
 
 
-def _sealed(octets: bytes) -> bytes:
+def _with_checksum(octets: bytes) -> bytes:
     return hashlib.sha256(octets).digest() + octets

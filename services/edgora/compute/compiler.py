@@ -1,9 +1,9 @@
-"""Compiles foreign modules in a process that can be killed.
+"""Compiles untrusted modules in a child process that can be killed.
 
-A small module can keep a compiler busy for minutes, and a thread cannot be stopped. So a process of its own,
-`python -m edgora.compute.compiler`, reads the module on stdin and writes machine code on stdout. It has a limit on memory
-and one on processor time, and a module that needs more is bad. What else the machine does changes nothing about either.
-At most two such processes run at a time.
+A small module can keep the compiler busy for minutes, and a thread cannot be stopped. The child process, `python -m
+edgora.compute.compiler`, reads the module from stdin and writes machine code to stdout. It has limits on memory and CPU
+time, and a module that exceeds one is a bad module. Neither limit depends on the machine's load. At most two child
+processes run at a time.
 """
 
 import contextlib
@@ -22,15 +22,16 @@ from edgora.wire.units import Millis
 __all__ = ["compile_bounded"]
 
 _INVALID = 3
+"""The child's exit code for an invalid module."""
 _WALL_S = 120.0
-"""Most that a compiler may take on a machine that has no processor for it."""
+"""The wall time limit of a child process. It applies when the machine is too busy to give the child its CPU time."""
 _CHILDREN = threading.BoundedSemaphore(2)
 
 
 def compile_bounded(wasm: bytes, cpu_ms: Millis = COMPILE_MS, memory: int = COMPILE_MEMORY) -> bytes:
-    """Machine code of a foreign module.
+    """Compile an untrusted module to machine code.
 
-    Raises BadModule if it is invalid or does not compile within the bounds, Unavailable if this machine is at fault.
+    Raises BadModule if the module is invalid or exceeds a limit, and Unavailable if the problem lies with this machine.
     """
     command = [sys.executable, "-P", "-m", "edgora.compute.compiler", str(memory), str(-(-cpu_ms // 1000))]
     try:
@@ -44,7 +45,7 @@ def compile_bounded(wasm: bytes, cpu_ms: Millis = COMPILE_MS, memory: int = COMP
         return done.stdout
     if done.returncode == _INVALID:
         raise BadModule(done.stderr.decode(errors="replace").strip())
-    if done.returncode == -signal.SIGKILL:  # by the system, for want of memory; the child's own limit ends it otherwise
+    if done.returncode == -signal.SIGKILL:  # the OOM killer; the child's own memory limit does not cause SIGKILL
         raise Unavailable("the module could not be compiled: this machine has too little free memory")
     if done.returncode == -signal.SIGXCPU:
         raise BadModule(f"the module does not compile within {cpu_ms} ms")
@@ -57,12 +58,12 @@ def _child() -> int:
         import resource
 
         memory, cpu_s = map(int, sys.argv[1:])
-        with contextlib.suppress(ValueError, OSError):  # macOS knows this limit and refuses it
+        with contextlib.suppress(ValueError, OSError):  # macOS defines this limit but refuses to set it
             resource.setrlimit(resource.RLIMIT_AS, (memory, memory))
         resource.setrlimit(resource.RLIMIT_CPU, (cpu_s, cpu_s + 1))
         resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
         os.nice(5)
-    except ImportError:  # no such limits on Windows; the wall time holds there too
+    except ImportError:  # Windows has no resource limits; the wall time limit still applies
         pass
     wasm = sys.stdin.buffer.read()
     try:
@@ -70,7 +71,7 @@ def _child() -> int:
     except BadModule as error:
         sys.stderr.write(error.detail)
         return _INVALID
-    sys.stdout.buffer.write(compile_module(wasm))  # what fails now is the bound on memory
+    sys.stdout.buffer.write(compile_module(wasm))  # the module is valid, so a failure here means the memory limit
     return 0
 
 

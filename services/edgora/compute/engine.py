@@ -1,10 +1,10 @@
-"""The WASM engine in its one configuration, which all servers of a consortium share.
+"""The WASM engine and its configuration, which must be the same on all servers of a consortium.
 
-`ENGINE` names version and configuration. It is part of the genesis document, because other versions may count other
-fuel. Machine code is made for a fixed kind of processor and not for the one at hand. Otherwise a module could run out
-of stack on one server and not on another.
+`ENGINE` identifies the version and the configuration. It is part of the genesis document, because other versions may
+count fuel differently. Machine code targets a fixed CPU baseline instead of the host's CPU. Otherwise a module could
+overflow its stack on one server and not on another.
 
-Each run has an engine of its own, so that stopping one run does not touch the others.
+Each run has its own engine, so that interrupting one run does not affect the others.
 """
 
 import json
@@ -23,7 +23,7 @@ from edgora.wire.module import BadModule
 __all__ = ["ENGINE", "assemble", "compile_module", "new_engine", "validate"]
 
 STACK_OCTETS: Final = 512 * 1024
-"""Far below what Python's threads have."""
+"""The maximum WASM stack size in bytes. It is far below the stack size of a Python thread."""
 
 _SETTINGS: Final[dict[str, bool | int | str]] = {
     "consume_fuel": True,
@@ -53,7 +53,7 @@ _SETTINGS: Final[dict[str, bool | int | str]] = {
     "wasm_component_model": False,
 }
 _TARGETS: Final[dict[tuple[str, str], tuple[str, tuple[str, ...]]]] = {
-    # x86-64-v2, which every server processor has since 2009
+    # x86-64-v2, which all server processors have supported since 2009
     ("Linux", "x86_64"): (
         "x86_64-unknown-linux-gnu",
         ("has_sse3", "has_ssse3", "has_sse41", "has_sse42", "has_popcnt"),
@@ -61,7 +61,7 @@ _TARGETS: Final[dict[tuple[str, str], tuple[str, tuple[str, ...]]]] = {
     ("Linux", "aarch64"): ("aarch64-unknown-linux-gnu", ()),
 }
 _METERING: Final = 1
-"""Goes up when we charge other fuel than before for the same run."""
+"""The version of the fuel accounting. Increase it whenever the same run is charged a different amount of fuel."""
 
 _TARGET: Final = _TARGETS.get((platform.system(), platform.machine()))
 
@@ -73,11 +73,11 @@ def _name() -> str:
 
 
 ENGINE: Final = _name()
-"""Version, processor and digest of the configuration."""
+"""The wasmtime version, the compilation target and a digest of the configuration."""
 
 
 def new_engine() -> wasmtime.Engine:
-    """An engine. Machine code of one runs in any other."""
+    """Create an engine. Machine code that one such engine compiled runs in any other."""
     config = wasmtime.Config()
     for name, value in _SETTINGS.items():
         setattr(config, name, value)
@@ -90,7 +90,7 @@ def new_engine() -> wasmtime.Engine:
 
 
 def assemble(text: str) -> bytes:
-    """Binary of a module in the text format. Raises BadModule or TooLarge."""
+    """Convert a module from the text format (WAT) to a binary. Raises BadModule or TooLarge."""
     if len(text) > 4 * MAX_MODULE:
         raise TooLarge(f"{len(text)} characters of WAT; at most {4 * MAX_MODULE} may be")
     try:
@@ -108,7 +108,7 @@ def validate(wasm: bytes) -> None:
 
 
 def compile_module(wasm: bytes) -> bytes:
-    """Machine code of a module, however long that takes. Raises BadModule."""
+    """Compile a module to machine code, with no limit on time or memory. Raises BadModule."""
     try:
         return bytes(wasmtime.Module(new_engine(), wasm).serialize())
     except wasmtime.WasmtimeError as error:

@@ -1,21 +1,20 @@
 """One run of one compiled module.
 
-How a run ends, and what it is charged:
-  OK            returned (bare), or ended with exit status 0 (wasi)                       fuel counted
-  TRAP          `unreachable`, env.abort, or an exit status other than 0                  fuel counted
-                any other fault: division by zero, access out of bounds, stack overflow   the whole limit
-  OUT_OF_FUEL   the next step would go beyond the limit                                   the whole limit
-  MEMORY        cannot start within the offer's pages, has no room for its input, or
-                stopped at `unreachable` with its memory grown to the ceiling             fuel counted
-  OUTPUT        its output is longer than the offer's limit                               fuel counted
-  WALL          took too long on this machine                                             nothing
+How a run can end, and the fuel that it is charged:
+  OK            it returned (bare module) or exited with status 0 (WASI module)           fuel used
+  TRAP          `unreachable`, env.abort, or an exit status other than 0                  fuel used
+                any other trap: division by zero, access out of bounds, stack overflow    the whole limit
+  OUT_OF_FUEL   the next step would exceed the fuel limit                                 the whole limit
+  MEMORY        it cannot start within the offer's pages, cannot allocate its input, or
+                reached `unreachable` with its memory grown to the limit                  fuel used
+  OUTPUT        its output is longer than the offer's limit                               fuel used
+  WALL          it took too long on this machine                                          nothing
   BAD_INPUT     the plaintext is not a TaskInput                                          nothing
-  BAD_MODULE    does not validate, compile, link or initialise                            nothing
-  UNAVAILABLE   the module is not here, or this host failed                               nothing
+  BAD_MODULE    the module does not validate, compile, link or initialise                 nothing
+  UNAVAILABLE   the module is not on this server, or this host failed                     nothing
 
-A fault costs the whole limit, because the engine then forgets what it has counted (bytecodealliance/wasmtime#13802),
-and work would be free. Compilers end a program with `unreachable` where it panics or aborts, and that is counted
-exactly.
+The other traps cost the whole limit because the engine loses its fuel count on them (bytecodealliance/wasmtime#13802),
+which would make the work free. Compilers emit `unreachable` for a panic or an abort, and there the count is exact.
 """
 
 import threading
@@ -42,19 +41,24 @@ from edgora.wire.units import Fuel, ModuleDigest
 __all__ = ["Ended", "Stop", "Stopped", "execute"]
 
 _LOW: Final = 0xFFFFFFFF
-_PIECE, _PIECES = 4_096, 64
-_TORN: Final = 16
-"""Octets at the end of the memory that no trace covers. A store that faults there may have written some of its octets, and
-processors differ in that."""
+_SAMPLE_BYTES = 4_096
+"""The size in bytes of each memory sample that a trace hashes."""
+_SAMPLES = 64
+"""The approximate number of samples that a trace takes from a large memory."""
+_UNTRACED_TAIL: Final = 16
+"""The number of bytes at the end of memory that a trace leaves out.
+
+A store that crosses the end of memory traps, but some processors write part of it first.
+"""
 _Exports = Mapping[str, AsExtern]
 
 
 class Stopped(Exception):
-    """The run was stopped by its Stop before it ended."""
+    """The run was cancelled through its `Stop` handle."""
 
 
 class Stop:
-    """A handle that ends one run from any thread, before it begins or while it goes on."""
+    """A handle that cancels one run from any thread, before or during the run."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -62,14 +66,14 @@ class Stop:
         self.asked = False
 
     def stop(self) -> None:
-        """End the run, which then raises Stopped."""
+        """Cancel the run. `execute` then raises Stopped."""
         with self._lock:
             self.asked = True
             if self._engine is not None:
                 self._engine.increment_epoch()
 
     def watch(self, engine: wasmtime.Engine | None) -> None:
-        """`execute` says which engine to interrupt; None when the run is over."""
+        """Set the engine that `stop` interrupts. `execute` calls this, and passes None when the run is over."""
         with self._lock:
             self._engine = engine
             if engine is not None and self.asked:
@@ -80,7 +84,7 @@ Ended = RunResult  # released name
 
 
 def execute(artifact: Artifact, digest: ModuleDigest, task: TaskInput, limits: Limits, stop: Stop) -> RunResult:
-    """Run to the end, or to the limit on wall time. The caller fills in `wall_ms`. Raises Stopped and nothing else."""
+    """Run a module until it ends or hits the wall time limit. The caller fills in `wall_ms`. Raises only Stopped."""
     if artifact.memory_pages > limits.memory_pages:
         reason = f"it starts with {artifact.memory_pages} pages, the offer allows {limits.memory_pages}"
         return RunResult(ResultCode.MEMORY, reason=reason)
@@ -101,8 +105,8 @@ def execute(artifact: Artifact, digest: ModuleDigest, task: TaskInput, limits: L
     return replace(ended, memory_pages=run.pages(), log=run.log(ended.reason), trace=run.trace())
 
 
-class _Faulted(Exception):
-    """A run is over, and this is how."""
+class _RunEnded(Exception):
+    """Ends a run early and carries its result."""
 
     def __init__(self, ended: RunResult) -> None:
         super().__init__()
@@ -110,7 +114,7 @@ class _Faulted(Exception):
 
 
 class _Run:
-    """A store with one module in it. Also the Meter and the GuestMemory of its host functions."""
+    """A wasmtime store with one module. It also serves as the Meter and the GuestMemory of the host functions."""
 
     def __init__(self, engine: wasmtime.Engine, artifact: Artifact, limits: Limits) -> None:
         self._engine = engine
@@ -131,18 +135,18 @@ class _Run:
         self._halted_at: Fuel | None = None
         self._world: wasi.World | None = None
         self._exit_status: int | None = None
-        self._aborter: _Exports | None = None
+        self._abort_exports: _Exports | None = None
         if any((i.module, i.name) == ABORT for i in self._module.imports):
             adapter = wasmtime.Module.deserialize(engine, _adapter(wasi.ABORT_ADAPTER))
-            self._aborter = wasmtime.Instance(self._store, adapter, []).exports(self._store)
+            self._abort_exports = wasmtime.Instance(self._store, adapter, []).exports(self._store)
 
-    # ---- the two forms
+    # ---- the two module forms: bare and WASI
 
     def run_bare(self, task: TaskInput) -> RunResult:
         """Write the input, call `run`, read the output."""
         buffer = task.args + task.data
         try:
-            aborts = [] if self._aborter is None else [self._aborter["abort"]] * len(self._module.imports)
+            aborts = [] if self._abort_exports is None else [self._abort_exports["abort"]] * len(self._module.imports)
             exports = self._begin(lambda: wasmtime.Instance(self._store, self._module, aborts))
             at = self._call(exports, "alloc", len(buffer)) & _LOW
             if (at == 0 and buffer) or not self.write(at, buffer):
@@ -152,14 +156,14 @@ class _Run:
             if length > self._limits.output_octets:
                 return self._ended(ResultCode.OUTPUT, f"{length} octets of output")
             output = self.read(at, length)
-        except _Faulted as fault:
+        except _RunEnded as fault:
             return fault.ended
         if output is None:
             return self._ended(ResultCode.TRAP, "its result lies outside its memory")
         return self._ended(ResultCode.OK, "", output)
 
     def run_wasi(self, digest: ModuleDigest, task: TaskInput) -> RunResult:
-        """_start, with arguments, stdin and stdout."""
+        """Call `_start` with the task's arguments, and with its data on stdin. The output is stdout."""
         seed = keccak(b"edgora random" + digest + keccak(task.args) + keccak(task.data))
         world = self._world = wasi.World(task.args, task.data, seed, self._limits.output_octets, self)
         code = _adapter(wasi.ADAPTER)
@@ -168,7 +172,7 @@ class _Run:
             exports = self._begin(lambda: self._linked(world, adapter))
             self._call(exports, "_start")
             status = 0
-        except _Faulted as fault:
+        except _RunEnded as fault:
             exit_code = adapter.exports(self._store)[wasi.EXIT_CODE]
             status = exit_code.value(self._store) if isinstance(exit_code, wasmtime.Global) else wasi.RUNNING
             if status == wasi.RUNNING and self._halted_at is None:
@@ -185,8 +189,8 @@ class _Run:
     def _linked(self, world: wasi.World, adapter: wasmtime.Instance) -> wasmtime.Instance:
         linker = wasmtime.Linker(self._engine)
         linker.define_instance(self._store, wasi.NAMESPACE, adapter)
-        if self._aborter is not None:
-            linker.define(self._store, *ABORT, self._aborter["abort"])
+        if self._abort_exports is not None:
+            linker.define(self._store, *ABORT, self._abort_exports["abort"])
         for name, (shape, function) in world.served().items():
             words = [wasmtime.ValType.i32() if p == "i" else wasmtime.ValType.i64() for p in shape]
             masks = [_LOW if p == "i" else (1 << 64) - 1 for p in shape]
@@ -194,12 +198,12 @@ class _Run:
                 wasi.NAMESPACE,
                 name,
                 wasmtime.FuncType(words, [wasmtime.ValType.i32()]),
-                partial(self._answer, world, function, masks),
+                partial(self._host_call, world, function, masks),
             )
         return linker.instantiate(self._store, self._module)
 
-    def _answer(self, world: wasi.World, function: Callable[..., int], masks: list[int], *arguments: int) -> int:
-        """A host call. Must not raise: the bindings hand an exception to whichever thread traps next."""
+    def _host_call(self, world: wasi.World, function: Callable[..., int], masks: list[int], *arguments: int) -> int:
+        """Perform a host call. It must not raise: wasmtime would re-raise the error in whichever thread traps next."""
         unsigned = tuple(a & m for a, m in zip(arguments, masks, strict=True))
         return world.call(function, self, unsigned)
 
@@ -212,12 +216,12 @@ class _Run:
             ended = self._trapped(trap)
             if not self._artifact.has_start and ended.code is ResultCode.TRAP:
                 ended = RunResult(ResultCode.BAD_MODULE, reason="a segment does not fit its memory or table")
-            raise _Faulted(ended) from None
+            raise _RunEnded(ended) from None
         except wasmtime.WasmtimeError as error:
             reason = str(error).strip().splitlines()[0][:200]
-            raise _Faulted(RunResult(ResultCode.BAD_MODULE, reason=f"it does not link: {reason}")) from None
+            raise _RunEnded(RunResult(ResultCode.BAD_MODULE, reason=f"it does not link: {reason}")) from None
         memory = exports["memory"]
-        assert isinstance(memory, wasmtime.Memory)  # wire.module.inspect saw it
+        assert isinstance(memory, wasmtime.Memory)  # wire.module.inspect has checked this export
         self._memory = memory
         return exports
 
@@ -227,7 +231,7 @@ class _Run:
         try:
             value = function(self._store, *arguments)
         except wasmtime.Trap as trap:
-            raise _Faulted(self._trapped(trap)) from None
+            raise _RunEnded(self._trapped(trap)) from None
         return value if isinstance(value, int) else 0
 
     def _trapped(self, trap: wasmtime.Trap) -> RunResult:
@@ -250,38 +254,38 @@ class _Run:
     def _spent(self) -> Fuel:
         return Fuel(self._limits.fuel - self._store.get_fuel())
 
-    # ---- what is left to tell
+    # ---- reporting after the run
 
     def pages(self) -> int:
-        """Memory at the end; it never shrinks."""
+        """Return the final memory size in pages. WASM memory never shrinks, so this is also the peak."""
         return 0 if self._memory is None else self._memory.size(self._store)
 
     def trace(self) -> bytes:
-        """Digest of its memory. Of a large one it takes pieces at equal distances, so that this takes no time."""
+        """Return a digest of the memory. To stay fast, hash only evenly spaced samples of a large memory."""
         memory, found = self._memory, sha256()
-        if memory is not None and (size := memory.data_len(self._store) - _TORN) > 0:
+        if memory is not None and (size := memory.data_len(self._store) - _UNTRACED_TAIL) > 0:
             octets = memoryview(memory.get_buffer_ptr(self._store, size))
-            for at in range(0, size, max(_PIECE, size // _PIECES)):
-                found.update(octets[at : at + _PIECE])
+            for at in range(0, size, max(_SAMPLE_BYTES, size // _SAMPLES)):
+                found.update(octets[at : at + _SAMPLE_BYTES])
         return found.digest()
 
     def log(self, reason: str) -> RunLog:
-        """What the run's owner gets to read."""
+        """Return the log for the task's owner."""
         errors = b"" if self._world is None else bytes(self._world.errors)
-        return RunLog(reason, self._exit_status, errors + self._aborted().encode())
+        return RunLog(reason, self._exit_status, errors + self._abort_message().encode())
 
-    def _aborted(self) -> str:
-        """What env.abort was told; empty if nobody called it."""
-        if self._aborter is None:
+    def _abort_message(self) -> str:
+        """Format the arguments of env.abort as a line of text. Return "" if the module did not call it."""
+        if self._abort_exports is None:
             return ""
-        told = {name: g.value(self._store) for name, g in self._aborter.items() if isinstance(g, wasmtime.Global)}
+        told = {name: g.value(self._store) for name, g in self._abort_exports.items() if isinstance(g, wasmtime.Global)}
         if not any(told.values()):
             return ""
         message, file = (self._text(int(told[name]) & _LOW) for name in ("message", "file"))
         return f"abort: {message} at {file}:{told['line']}:{told['column']}\n"
 
     def _text(self, at: int) -> str:
-        """A string of AssemblyScript: UTF-16, its length in octets before it."""
+        """Read an AssemblyScript string: UTF-16 at `at`, preceded by its length in bytes."""
         head = self.read(at - 4, 4) if at >= 4 else None
         octets = None if head is None else self.read(at, min(int.from_bytes(head, "little"), wasi.LOG_OCTETS))
         return "" if octets is None else octets.decode("utf-16-le", errors="replace")

@@ -1,6 +1,6 @@
-"""What a run may use, and what it came to (market.md 5 and 8).
+"""The limits of a run, and its result (market.md 5 and 8).
 
-Only the limit on wall time depends on the machine. So a run that it ended is not paid.
+Only the wall time limit depends on the machine. A run that hits this limit is therefore not paid.
 """
 
 from dataclasses import dataclass, field
@@ -33,14 +33,14 @@ PAGE: Final = 65_536
 MAX_MEMORY_PAGES: Final = MAX_PAGES
 MAX_WALL_MS: Final = 3_600_000
 COMPILE_MS: Final = Millis(10_000)
-"""How long a module may take to compile."""
+"""The CPU time limit for compiling one module."""
 COMPILE_MEMORY: Final = 2 * 1024**3
-"""Address space of a compilation."""
+"""The address space limit of a compiler process, in bytes."""
 
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """An offer's limits, and the wall time that its executor gives it. Raises TooLarge or Refused."""
+    """An offer's limits, plus the wall time that the executor allows. Invalid values raise TooLarge or Refused."""
 
     fuel: Fuel
     memory_pages: int
@@ -62,20 +62,20 @@ class Limits:
 
 @dataclass(frozen=True, slots=True)
 class RunResult:
-    """How a run ended. If its code is one of PAID_CODES, each repetition has the same code, output and fuel_used."""
+    """How a run ended. If `code` is in PAID_CODES, repeating the run gives the same code, output and fuel_used."""
 
     code: ResultCode
     output: bytes = field(default=b"", repr=False)
     fuel_used: Fuel = field(default=Fuel(0))
     wall_ms: Millis = field(default=Millis(0))
     reason: str = ""
-    """What ended the run, for people. It contains nothing of the input."""
+    """Why the run ended, in words. It reveals nothing about the input."""
     memory_pages: int = 0
-    """Pages of memory at its end."""
+    """The size of the module's memory at the end of the run, in pages."""
     log: RunLog = field(default=RunLog(), repr=False)
-    """For the task's owner alone."""
+    """The run's log. Only the task's owner may read it."""
     trace: bytes = field(default=b"", repr=False)
-    """Digest of its memory at the end. Each repetition has the same one. Only who runs the module knows it."""
+    """A digest of the final memory. It is deterministic, and can only be learnt by running the module."""
 
 
 Outcome = RunResult  # released name

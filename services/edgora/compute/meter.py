@@ -1,7 +1,7 @@
-"""How fast a server is, in fuel/s, and when a run that is paced to a share of that speed gives its result out.
+"""Measures a server's speed in fuel/s, and computes when a paced run releases its result.
 
-`calibrate` measures the slowest modules that we know, because a user may send one of them. Usual programs run a hundred
-times as fast, and more.
+`calibrate` measures the slowest known modules, because a user may send one of them. Typical programs run at least a
+hundred times faster.
 """
 
 import os
@@ -23,16 +23,16 @@ from edgora.wire.units import Fuel, Millis, Octets
 __all__ = ["SlotSpeed", "calibrate", "release_ms", "speed_here"]
 
 SlotSpeed = int
-"""Fuel per second of one slot; an advert's `speed`."""
+"""The fuel per second of one slot. An advert's `speed` has this unit."""
 
 _MARGIN: Final = 4, 5
-"""4/5 of the measured speed is advertised, because other processes run here too."""
+"""Only 4/5 of the measured speed is advertised, because other processes share the machine."""
 _MEASURING: Final = threading.Lock()
 _LIMITS: Final = Limits(Fuel(MAX_FUEL), MAX_MEMORY_PAGES, Octets(16), Millis(MAX_WALL_MS))
 
 
 def release_ms(fuel_used: Fuel, speed: SlotSpeed, wall_ms: Millis) -> Millis:
-    """How long after its start a run that is paced to this speed gives its result out."""
+    """Return how long after its start a run that is paced to `speed` releases its result."""
     if speed <= 0:
         raise ValueError(f"speed is {speed} fuel/s; it must be positive")
     return Millis(max(wall_ms, -(-1000 * fuel_used // speed)))
@@ -46,23 +46,23 @@ def calibrate(
     clock: Callable[[], float] = time.thread_time,
     cores: int | None = None,
 ) -> SlotSpeed:
-    """The speed that each of so many slots can promise here. Raises Unavailable if the modules do not run.
+    """Return the speed that each of `slots` slots can guarantee here. Raises Unavailable if a test module fails.
 
-    clock: of the thread that asks. It shows processor time, so that whatever else runs in this moment changes nothing.
-    cores: None for those that this process may use. Slots beyond them share them.
+    `clock` returns the CPU time of the calling thread, so other load does not affect the measurement. `cores` defaults
+    to the number of cores that this process may use. If there are more slots than cores, the slots share the cores.
     """
     digests = {wasm: sandbox.prepare(wasm) for wasm in map(slowest.module, slowest.MIXES)}
     speeds: list[float] = []
 
     def run(wasm: bytes, rounds: int) -> tuple[int, float]:
-        """Fuel and seconds of a run; no fuel if it failed."""
+        """Run a module, and return its fuel and CPU seconds. The fuel is 0 if the run failed."""
         begin = clock()
         ended = sandbox.run(wasm, TaskInput(b"", rounds.to_bytes(4, "little")).pack(), _LIMITS, digest=digests[wasm])
         return ended.fuel_used if ended.code is ResultCode.OK else 0, clock() - begin
 
     def measure() -> None:
         for wasm in digests:
-            # What a run does before its first round is in both, so the difference is free of it.
+            # Both the short and the long run include the setup cost, so their difference excludes it.
             short_fuel, first_s = run(wasm, 1)
             long_fuel, long_s = run(wasm, steps // 64 + 2)
             _, last_s = run(wasm, 1)
@@ -81,7 +81,7 @@ def calibrate(
 
 
 def speed_here(slots: int) -> SlotSpeed:
-    """What `calibrate` says of this machine. It takes a second, once a process."""
+    """Return this machine's calibrated speed. The first call for each `slots` takes about a second, and is cached."""
     with _MEASURING:
         return _speed_here(slots)
 

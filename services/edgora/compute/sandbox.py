@@ -1,7 +1,7 @@
-"""Runs modules, counts their fuel and keeps them within limits.
+"""Runs modules, counts their fuel and enforces their limits.
 
-Whatever a module does, `run` returns a RunResult, at the latest at the limit on wall time. `execution` says how a run
-can end, and what it is charged.
+Whatever a module does, `run` returns a RunResult by the wall time limit. `execution` lists how a run can end and what
+it is charged.
 """
 
 import time
@@ -28,7 +28,7 @@ _CACHE_OCTETS: Final = 256 * 1024 * 1024
 
 
 class Sandbox:
-    """Checks, compiles and runs modules. Many threads can share one."""
+    """Checks, compiles and runs modules. It is thread-safe."""
 
     def __init__(
         self,
@@ -39,29 +39,26 @@ class Sandbox:
         compiler: Callable[[bytes], bytes] = compile_bounded,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        """Compiled modules are kept in memory, up to cache_octets.
-
-        cache_folder: keeps them as well, up to folder_octets.
-        """
+        """Cache compiled modules: up to `cache_octets` bytes in memory, and `folder_octets` in `cache_folder`."""
         self._cache = ArtifactCache(cache_octets, cache_folder, folder_octets)
         self._compiler = compiler
         self._clock = clock
         self._shipped = frozenset(kernels.load(name).manifest.digest for name in kernels.names())
 
     def check(self, wasm: bytes) -> ModuleInfo:
-        """Whether a module may be offered. Raises BadModule."""
+        """Validate a module without compiling it, and return its properties. Raises BadModule."""
         info = inspect(wasm)
         validate(wasm)
         return info
 
     def prepare(self, wasm: bytes) -> ModuleDigest:
-        """Check and compile before the first run. Raises BadModule or Unavailable."""
+        """Validate and compile a module ahead of its first run. Raises BadModule or Unavailable."""
         digest = module_digest(wasm)
         self._artifact(digest, wasm)
         return digest
 
     def knows(self, digest: ModuleDigest) -> bool:
-        """Whether this module can be run by its digest alone."""
+        """Whether the module is in the cache, so that `run` needs only its digest."""
         try:
             return self._cache.get(digest) is not None
         except BadModule:
@@ -70,9 +67,9 @@ class Sandbox:
     def run(
         self, wasm: bytes | None, plaintext: bytes, limits: Limits, *, digest: ModuleDigest, stop: Stop | None = None
     ) -> RunResult:
-        """Run a module on a task's plaintext, in this thread. Raises Stopped and nothing else.
+        """Run a module on a task's plaintext, in the calling thread. Raises only Stopped.
 
-        wasm may be None if `knows(digest)`.
+        `wasm` may be None if `knows(digest)`.
         """
         start = self._clock()
         try:

@@ -1,7 +1,7 @@
-"""Modules that take the most time for their fuel, one for each way that we know.
+"""Worst-case modules that take the most time per unit of fuel, one for each known cause of slowness.
 
-The engine counts about one unit for an instruction, however long it takes. So what a server can promise for every
-module is its speed in the slowest of these.
+The engine charges about one unit of fuel per instruction, however long the instruction takes. A server can therefore
+guarantee only the speed that it reaches on the slowest of these modules.
 """
 
 from typing import Final
@@ -23,7 +23,7 @@ _CIRCLE: Final = """
 
 
 def _chain(instruction: str, start: str) -> str:
-    """Each step works on what the one before gave."""
+    """Return WAT that applies `instruction` _STEPS times to the local `start`, each time to the previous result."""
     return f"(local.set {start} {f'({instruction} ' * _STEPS}(local.get {start}){')' * _STEPS})"
 
 
@@ -34,11 +34,11 @@ MIXES: Final = {
     "filling nothing": ("", "(memory.fill (i32.const 0) (i32.const 0) (local.get $x))" * _STEPS),
     "products of tiny numbers": ("(local.set $tiny (f64.const 1e-310))", _chain("f64.mul (f64.const 0.999)", "$tiny")),
 }
-"""What a module does before it begins, and in each round."""
+"""For each mix of instructions, its setup code and its loop body, in WAT."""
 
 
 def module(mix: str) -> bytes:
-    """A module that does this for as many rounds as its data says, a u32."""
+    """Build the module for `mix`. The module's input is a u32: the number of loop iterations."""
     before, round_ = MIXES[mix]
     return assemble(f"""(module
   (memory (export "memory") 1000)

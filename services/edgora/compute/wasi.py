@@ -1,10 +1,11 @@
-"""WASI preview 1 as a task sees it: arguments, stdin, stdout, a clock that stands still, seeded random octets.
+"""WASI preview 1 as a task sees it: arguments, stdin, stdout, a frozen clock and seeded random bytes.
 
-Each answer depends on module and input alone, so all servers give the same. Host functions never raise; they answer an
-errno. Their work is charged, and it is dear, because Python does it: programs should read and write in large pieces.
+Every result depends only on the module and its input, so it is the same on all servers. Host functions never raise;
+they return an errno. They run in Python and cost a lot of fuel, so programs should read and write in large chunks.
 
-Programs find no files, sockets, signals or environment. These functions exist, so that usual toolchains can link, and
-answer with a constant. They are compiled from `ADAPTER`; the others are methods of `World`.
+There are no files, sockets or signals, and the environment is empty. The unsupported functions exist so that common
+toolchains can link, and they return a constant. They are compiled from `ADAPTER`. The supported functions are methods
+of `World`.
 """
 
 import hashlib
@@ -29,15 +30,15 @@ __all__ = [
 ]
 
 HOST_CALL: Final = 10_000
-"""Fuel of one call into the host."""
+"""The fuel charged for each host call."""
 
 HOST_VECTOR: Final = 2_000
-"""Fuel of one more buffer in a call."""
+"""The additional fuel charged for each buffer (iovec) of a read or write."""
 
-_OK, _BADF, _FAULT, _INVAL, _NOTSUP = 0, 8, 21, 28, 58
+_OK, _BADF, _FAULT, _INVAL, _NOTSUP = 0, 8, 21, 28, 58  # WASI errno values
 
 EXIT_CODE: Final = "exit_code"
-"""The adapter's global: RUNNING until proc_exit."""
+"""The name of the adapter's global that holds the exit status. Its value is RUNNING until proc_exit is called."""
 RUNNING: Final = -1
 
 _NAMES: Final = {"i": "i32", "l": "i64"}
@@ -58,7 +59,7 @@ ADAPTER: Final = "\n".join(
         ")",
     )
 )
-"""proc_exit and the functions that answer a constant, as a module beside the task's."""
+"""The text of a helper module that is linked with the task's. It provides proc_exit and the constant functions."""
 
 ABORT_ADAPTER: Final = """(module
   (global $message (export "message") (mut i32) (i32.const 0))
@@ -68,19 +69,19 @@ ABORT_ADAPTER: Final = """(module
   (func (export "abort") (param i32 i32 i32 i32)
     (global.set $message (local.get 0)) (global.set $file (local.get 1))
     (global.set $line (local.get 2)) (global.set $column (local.get 3)) (unreachable)))"""
-"""env.abort(message, file, line, column) of AssemblyScript. It stops the run; its arguments can be read afterwards."""
+"""A helper module for AssemblyScript's env.abort(message, file, line, column). It saves the arguments and traps."""
 
 LOG_OCTETS: Final = 16_384
-"""So much of the end of standard error is kept."""
+"""How many bytes are kept from the end of standard error."""
 
 _IOVECS: Final = 1024
-"""Buffers that one call may name; preview 1 answers INVAL beyond."""
+"""The maximum number of buffers in one call. A call with more returns INVAL, as in preview 1."""
 _STDIN, _STDOUT, _STDERR = 0, 1, 2
 _MONOTONIC = 1
 
 
 class GuestMemory(Protocol):
-    """The module's memory. Outside it read gives None and write False."""
+    """The module's linear memory. Out of bounds, `read` returns None and `write` returns False."""
 
     def read(self, at: int, count: int) -> bytes | None: ...
 
@@ -91,21 +92,21 @@ class Meter(Protocol):
     """The run's fuel, as host functions see it."""
 
     def charge(self, fuel: int) -> bool:
-        """Take fuel; False if there is not enough, and then nothing is left."""
+        """Deduct `fuel`. If there is not enough, set the remaining fuel to zero and return False."""
         ...
 
     def halt(self) -> None:
-        """Let the module stop at its next branch or call."""
+        """Make the module stop at its next branch or call."""
         ...
 
 
 class World:
-    """What one run can see. `overflow` is set once it has written more than it may."""
+    """The WASI state and host functions of one run. `overflow` is set once stdout would exceed the output limit."""
 
     def __init__(self, args: bytes, stdin: bytes, seed: bytes, output_limit: int, meter: Meter) -> None:
-        """Set up a run; args are split at NUL octets."""
+        """`args` holds the program's arguments, separated by NUL bytes."""
         self._args = b"task\0" + (args + b"\0" if args else b"")
-        self._count = self._args.count(b"\0")  # once: they may be millions, and asking for the number costs little fuel
+        self._count = self._args.count(b"\0")  # cached: counting can be slow, and args_sizes_get costs little fuel
         self._stdin = memoryview(stdin)
         self._at = 0
         self._seed = seed
@@ -118,17 +119,19 @@ class World:
         self.overflow = False
 
     def served(self) -> dict[str, tuple[str, Callable[..., int]]]:
-        """The functions to link, by name, with their parameters. Each takes the memory first."""
+        """Map each host function's name to its parameter types and its method. Each method takes the memory first."""
         return {name: (shape, getattr(self, f"_{name}")) for name, shape in SERVED.items()}
 
     def call(self, function: Callable[..., int], memory: GuestMemory, arguments: tuple[int, ...]) -> int:
-        """Answer a call; without fuel for it nothing is done, and the module stops at its next branch or call."""
+        """Charge for a host call and perform it. Without enough fuel, skip the call; the module then stops."""
         return function(memory, *arguments) if self._meter.charge(HOST_CALL) else _NOTSUP
 
     # ---- arguments and environment
 
     def _args_sizes_get(self, memory: GuestMemory, count_at: int, octets_at: int) -> int:
-        return _wrote(memory.write(count_at, _u32(self._count)) and memory.write(octets_at, _u32(len(self._args))))
+        return _write_errno(
+            memory.write(count_at, _u32(self._count)) and memory.write(octets_at, _u32(len(self._args)))
+        )
 
     def _args_get(self, memory: GuestMemory, pointers_at: int, octets_at: int) -> int:
         if not self._meter.charge(len(self._args)):
@@ -137,10 +140,10 @@ class World:
         for argument in self._args.split(b"\0")[:-1]:
             pointers += _u32(at & 0xFFFFFFFF)
             at += len(argument) + 1
-        return _wrote(memory.write(pointers_at, bytes(pointers)) and memory.write(octets_at, self._args))
+        return _write_errno(memory.write(pointers_at, bytes(pointers)) and memory.write(octets_at, self._args))
 
     def _environ_sizes_get(self, memory: GuestMemory, count_at: int, octets_at: int) -> int:
-        return _wrote(memory.write(count_at, _u32(0)) and memory.write(octets_at, _u32(0)))
+        return _write_errno(memory.write(count_at, _u32(0)) and memory.write(octets_at, _u32(0)))
 
     def _environ_get(self, _memory: GuestMemory, _pointers_at: int, _octets_at: int) -> int:
         return _OK
@@ -148,30 +151,32 @@ class World:
     # ---- clock and random
 
     def _clock_res_get(self, memory: GuestMemory, clock: int, at: int) -> int:
-        return _wrote(memory.write(at, (1).to_bytes(8, "little"))) if clock < 4 else _INVAL
+        return _write_errno(memory.write(at, (1).to_bytes(8, "little"))) if clock < 4 else _INVAL
 
     def _clock_time_get(self, memory: GuestMemory, clock: int, precision: int, at: int) -> int:
-        """Zero, but 1 for the monotonic clock with precision 0: Go's runtime asks so, and does not start at zero."""
+        """Report time 0, but 1 for the monotonic clock with precision 0: Go's runtime uses it and fails on 0."""
         now = 1 if clock == _MONOTONIC and precision == 0 else 0
-        return _wrote(memory.write(at, now.to_bytes(8, "little"))) if clock < 4 else _INVAL
+        return _write_errno(memory.write(at, now.to_bytes(8, "little"))) if clock < 4 else _INVAL
 
     def _random_get(self, memory: GuestMemory, at: int, count: int) -> int:
-        """Octets of SHAKE-256(seed || number of the call)."""
+        """Fill the buffer with SHAKE-256(seed || call number)."""
         if not self._meter.charge(count):
             return _NOTSUP
         if memory.read(at, 0) is None or memory.read(at + count, 0) is None:
             return _FAULT
         self._draws += 1
-        return _wrote(memory.write(at, hashlib.shake_256(self._seed + self._draws.to_bytes(8, "big")).digest(count)))
+        return _write_errno(
+            memory.write(at, hashlib.shake_256(self._seed + self._draws.to_bytes(8, "big")).digest(count))
+        )
 
     # ---- stdin, stdout, stderr
 
     def _fd_fdstat_get(self, memory: GuestMemory, fd: int, at: int) -> int:
-        """A stream of unknown kind: no terminal, so that programs buffer their output."""
+        """Report an unknown file type instead of a terminal, so that programs buffer their output."""
         if fd > _STDERR:
             return _BADF
         rights = 1 << 1 if fd == _STDIN else 1 << 6  # fd_read, fd_write
-        return _wrote(memory.write(at, bytes(8) + rights.to_bytes(8, "little") + bytes(8)))
+        return _write_errno(memory.write(at, bytes(8) + rights.to_bytes(8, "little") + bytes(8)))
 
     def _fd_read(self, memory: GuestMemory, fd: int, vectors_at: int, count: int, read_at: int) -> int:
         if fd != _STDIN:
@@ -192,7 +197,7 @@ class World:
                 return _FAULT
             self._at += len(chunk)
             taken += len(chunk)
-        return _wrote(memory.write(read_at, _u32(taken)))
+        return _write_errno(memory.write(read_at, _u32(taken)))
 
     def _fd_write(self, memory: GuestMemory, fd: int, vectors_at: int, count: int, written_at: int) -> int:
         if fd not in {_STDOUT, _STDERR}:
@@ -221,19 +226,19 @@ class World:
             else:
                 self.errors += chunk
                 del self.errors[:-LOG_OCTETS]
-        return _wrote(memory.write(written_at, _u32(total & 0xFFFFFFFF)))
+        return _write_errno(memory.write(written_at, _u32(total & 0xFFFFFFFF)))
 
 
 def _u32(value: int) -> bytes:
     return value.to_bytes(4, "little")
 
 
-def _wrote(done: bool) -> int:
+def _write_errno(done: bool) -> int:
     return _OK if done else _FAULT
 
 
 def _vectors(memory: GuestMemory, at: int, count: int) -> list[tuple[int, int]] | None:
-    """The (pointer, length) pairs of an iovec array; None if it lies outside the memory."""
+    """Return the (pointer, length) pairs of an iovec array, or None if the array is out of bounds."""
     table = memory.read(at, 8 * count)
     if table is None:
         return None

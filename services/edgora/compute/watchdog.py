@@ -1,6 +1,6 @@
-"""Stops engines that run for too long.
+"""Interrupts WASM engines that run past their time limit.
 
-One thread does it for all runs, because starting a thread takes longer than a small run.
+One thread serves all runs, because starting a thread takes longer than a small run.
 """
 
 import heapq
@@ -16,7 +16,7 @@ __all__ = ["Watch", "watch"]
 
 
 class Watch:
-    """One engine with its time limit. Until `end`, it may be stopped."""
+    """A pending timeout for one engine. `end` cancels it."""
 
     def __init__(self, engine: wasmtime.Engine) -> None:
         self.engine: wasmtime.Engine | None = engine
@@ -53,16 +53,16 @@ class _Watchdog:
 
 
 @cache
-def _of_process() -> _Watchdog:
+def _process_watchdog() -> _Watchdog:
     return _Watchdog()
 
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_of_process.cache_clear)  # a forked process lacks the thread
+    os.register_at_fork(after_in_child=_process_watchdog.cache_clear)  # a forked process lacks the thread
 
 
 def watch(engine: wasmtime.Engine, seconds: float) -> Watch:
-    """Interrupt what this engine runs after so many seconds, unless the watch ends before."""
+    """Interrupt `engine` after `seconds`, unless `end` is called on the returned Watch first."""
     found = Watch(engine)
-    _of_process().add(found, seconds)
+    _process_watchdog().add(found, seconds)
     return found

@@ -1,11 +1,11 @@
-"""Sources of the modules that ship with Edgora, and the recipe that makes their binaries.
+"""The sources of the kernels that ship with Edgora, and the recipe that builds their binaries.
 
-The recipe needs nothing but the WASM engine: `;; include FILE` lines are replaced by that file, the text goes through
-wat2wasm, and the binary is written beside its manifest in wire/kernels/ with its digest entered there.
+The build needs only the WASM engine. It replaces each `;; include FILE` line with that file and runs wat2wasm. Then it
+writes the binary next to its manifest in wire/kernels/, and records the digest in the manifest.
 
     python -m edgora.compute.kernels build     write binaries and digests
     python -m edgora.compute.kernels check     rebuild and compare bytes; exit 1 on a difference (CI)
-    python -m edgora.compute.kernels measure   fuel and speed of each kernel on this machine
+    python -m edgora.compute.kernels measure   print the fuel and speed of each kernel on this machine
 """
 
 from edgora.compute.kernels.recipe import check, source, write

@@ -1,4 +1,4 @@
-"""`python -m edgora.compute.kernels build|check|measure`: the recipe of the shipped kernels."""
+"""`python -m edgora.compute.kernels build|check|measure`: build, check or benchmark the bundled kernels."""
 
 import sys
 
@@ -6,7 +6,7 @@ from edgora.compute.kernels.recipe import check, write
 
 
 def main(arguments: list[str]) -> int:
-    """0 done, 1 stale binaries, 2 bad usage."""
+    """Run one command. Return the exit code: 0 for success, 1 for stale binaries, 2 for bad usage."""
     if arguments == ["build"]:
         write()
         return 0

@@ -33,7 +33,7 @@ _CALLS: Final[tuple[tuple[str, dict[str, Value], int], ...]] = (
 
 
 def table() -> str:
-    """One line a kernel: fuel used, its bound, wall time, fuel/s, time to compile; best of three runs."""
+    """Return one row per kernel: fuel used, fuel bound, wall time (best of three runs), fuel/s and compile time."""
     sandbox = Sandbox()
     limits = Limits(Fuel(MAX_FUEL), MAX_MEMORY_PAGES, Octets(MAX_OUTPUT), Millis(120_000))
     lines = [ENGINE, f"{'kernel':<12}{'fuel':>16}{'bound':>16}{'ms':>9}{'fuel/s':>10}{'compile ms':>12}"]

@@ -1,4 +1,4 @@
-"""From WAT to the committed binaries."""
+"""Builds the committed kernel binaries from their WAT sources."""
 
 import re
 from importlib.resources import files
@@ -20,7 +20,7 @@ _TARGET: Final = Path(str(files(kernels.__name__)))
 
 
 def source(name: str) -> str:
-    """A kernel's text with its includes in place."""
+    """Return a kernel's WAT source with its includes expanded."""
     text = (_SOURCES / f"{name}.wat").read_text(encoding="utf-8")
     return _INCLUDE.sub(lambda found: (_SOURCES / found[1]).read_text(encoding="utf-8"), text)
 
@@ -30,7 +30,7 @@ def binary(name: str) -> bytes:
 
 
 def check() -> list[str]:
-    """Names of kernels whose committed binary or digest is not what the source gives."""
+    """Return the names of the kernels whose committed binary or digest differs from a fresh build."""
     stale = []
     for name in kernels.names():
         kernel, wasm = kernels.load(name), binary(name)
@@ -40,7 +40,7 @@ def check() -> list[str]:
 
 
 def write() -> None:
-    """Write every binary and enter its digest into its manifest."""
+    """Write every binary and record its digest in its manifest."""
     for name in kernels.names():
         wasm, place = binary(name), _TARGET / f"{name}.json"
         document = msgspec.json.decode(place.read_bytes(), type=dict[str, object])

@@ -1,4 +1,4 @@
-"""The ASGI application of a node: routers, edge, problem documents, and the OpenAPI document."""
+"""The ASGI application of a node: routers, middleware, error handlers and the OpenAPI document."""
 
 import re
 from collections.abc import Sequence
@@ -39,7 +39,7 @@ _WITH_BODY = (408,)
 
 @cache
 def prepare_schemas() -> None:
-    """Make the pydantic schema of each resource once. Otherwise every route that names a resource makes it again."""
+    """Cache the pydantic schema of each REST resource on its class. Otherwise every route would rebuild it."""
     for resource in vars(rest).values():
         if isinstance(resource, type) and is_dataclass(resource):
             setattr(resource, "__pydantic_core_schema__", TypeAdapter(resource).core_schema)  # noqa: B010 - where it looks
@@ -56,10 +56,10 @@ def build_app(
     folder: Path,
     client_header: str = "",
 ) -> FastAPI:
-    """A node's API.
+    """Build a node's API.
 
-    origins: whose pages may read it. folder: where uploads wait until they are complete. client_header: the header in
-    which a trusted proxy names the client.
+    `origins` are the web origins that CORS allows. `folder` holds large uploads until they are complete.
+    `client_header` is the header in which a trusted proxy passes the client's address.
     """
     app = FastAPI(
         title="Edgora node",
@@ -67,7 +67,7 @@ def build_app(
         docs_url=None,
         redoc_url=None,
         redirect_slashes=False,
-        description="Edge servers trade compute and nobody has to be trusted. Errors are problem documents (RFC 9457).",
+        description="Edge servers trade compute without trusting each other. Errors are problem documents (RFC 9457).",
         responses=errors(*_EVERYWHERE),
         separate_input_output_schemas=False,
     )
@@ -90,7 +90,7 @@ def build_app(
 
 
 def _openapi(app: FastAPI) -> dict[str, Any]:
-    """FastAPI's document without its own validation error, which is never sent."""
+    """Return FastAPI's OpenAPI document without FastAPI's validation error schemas, which this API never sends."""
     if app.openapi_schema is None:
         document = get_openapi(title=app.title, version=app.version, description=app.description, routes=app.routes)
         for path, operations_ in document["paths"].items():
@@ -103,10 +103,10 @@ def _openapi(app: FastAPI) -> dict[str, Any]:
 
 
 def _tidy(path: str, method: str, operation: dict[str, Any]) -> None:
-    """List the statuses that can occur, and no others."""
+    """Edit `operation` so that it lists exactly the statuses that can occur."""
     responses = operation["responses"]
     content = responses.get("422", {}).get("content", {})
-    if "application/json" in content:  # the framework's own, which we answer as 400
+    if "application/json" in content:  # FastAPI's validation error; this API sends 400 instead
         del responses["422"]
     if method in {"post", "put"}:
         for status, answer in errors(*_WITH_BODY).items():

@@ -1,4 +1,4 @@
-"""Routes for what is large: sealed inputs, modules, sealed results and logs."""
+"""Routes for bulk data: sealed inputs, modules, sealed results and logs."""
 
 from typing import Any
 
@@ -42,24 +42,27 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
     async def put_input(
         digest: Hash, upload: rest.InputUpload, request: Request, response: Response
     ) -> rest.StoredInput:
-        """Give the source a sealed input; it answers with its signed Stored once the ciphertext is on disk."""
+        """Upload a sealed input to its source server, which returns a signed `Stored` once the input is on disk."""
         stored, fresh = await uploads.put(digest, upload, uploader_of(request.scope).owner_of)
         response.status_code = 201 if fresh else 200
         return stored
 
     @routes.get("/tasks/{id}/result", responses=errors(404, 409))
     async def get_result(id: Hash) -> rest.SealedResult:
-        """The sealed result, from this node's store or a holder's. Compare its digest with the certified receipt."""
+        """The sealed result, from this node or another holder. Check its digest against the certified receipt."""
         return await deliveries.result(member.follower.archive.task(views.unhex(id, "id")))
 
     @routes.get("/tasks/{id}/delivery", responses=errors(404))
     async def get_delivery(id: Hash, timeout_ms: TimeoutMs = DEFAULT_TIMEOUT_MS) -> rest.TaskDelivery:
-        """Task, proofs and sealed result, once the result is certified, the task ended without one, or the time is over."""
+        """The task, its proofs and its sealed result in one response.
+
+        The request waits until the result is certified, the task ends without a result, or the timeout expires.
+        """
         return await deliveries.of_task(views.unhex(id, "id"), timeout_ms)
 
     @routes.get("/tasks/{id}/log", responses=errors(404))
     async def get_log(id: Hash) -> rest.JweEnvelope:
-        """Reason, exit status and standard error of a run on this server, sealed to the task's owner."""
+        """The log of the task's run on this server, sealed to the task's owner: end reason, exit status and stderr."""
         log = await bulk.log(views.unhex(id, "id"))
         if log is None:
             raise NotFound("no run of this task left a log on this server", field="id", fix="ask its executor")
@@ -73,7 +76,7 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
         responses=also(200, rest.Module, "It was stored already") | errors(413, 422),
     )
     async def put_module(digest: Hash, request: Request, response: Response) -> rest.Module:
-        """Give this node a WASM module. It is checked before it is stored, and a known account's is compiled, too."""
+        """Upload a WASM module. The node validates and stores it, and compiles it if a known account signed."""
         wasm, name = await request.body(), views.unhex(digest, "digest")
         owner = uploader_of(request.scope).owner_of(name)
         if (found := keccak(wasm)) != name:
@@ -92,7 +95,7 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
 
     @routes.get("/modules/{digest}", responses=_WASM_ANSWER | errors(404), response_class=Response)
     async def get_module(digest: Hash, request: Request) -> Response:
-        """A module's octets. They never change, so a client that names them in If-None-Match gets a 304."""
+        """Download a module. Modules never change, so a request with the digest in If-None-Match gets a 304."""
         if digest in request.headers.get("if-none-match", ""):
             return Response(status_code=304, headers={"ETag": f'"{digest}"'})
         wasm = await bulk.get(Room.MODULES, views.unhex(digest, "digest"))

@@ -1,4 +1,4 @@
-"""What happens to a request before its route: it is counted for a client, and its body is read (ledger.md 16)."""
+"""Middleware that rate-limits each request and reads its body before the request reaches a route (ledger.md 16)."""
 
 import asyncio
 from collections.abc import Callable
@@ -17,11 +17,11 @@ from edgora.wire.errors import EdgoraError
 __all__ = ["BodyRule", "Buckets", "Edge", "RateLimits", "source_of"]
 
 LINGER_S = 10.0
-"""How long a refused client may go on sending."""
+"""Seconds for which the body of a refused request is still read and discarded."""
 
 
 class RateLimits:
-    """How often a client may send requests, and a client or a sender transactions."""
+    """Token buckets: `requests` for each client address, `txs` for each client address and each transaction sender."""
 
     def __init__(self, limits: LimitSettings, clock_s: Callable[[], float]) -> None:
         self.requests = Buckets(limits.requests_per_s, limits.request_burst, clock_s, "requests")
@@ -29,15 +29,15 @@ class RateLimits:
 
 
 def source_of(scope: Scope) -> str:
-    """The client that a request is counted for. It has proven nothing yet."""
+    """Return the rate-limit key of a request: the client's network address. The client is not authenticated."""
     client = scope.get("client")
     return network_of(client[0]) if client else "local"
 
 
 def _named_client(scope: Scope, header: bytes) -> str | None:
-    """The client's address as our proxy names it; some proxies name its port, too.
+    """Return the client address that the trusted proxy put in `header`, without a port. None if there is none.
 
-    The proxy adds it at the end. The client may have written all that stands before.
+    Only the last entry counts, because the proxy appends it. The client may have forged the earlier entries.
     """
     named = [value for name, value in scope["headers"] if name == header]
     if not named:
@@ -51,15 +51,16 @@ def _named_client(scope: Scope, header: bytes) -> str | None:
 
 
 class Edge:
-    """ASGI middleware: limits requests by address, then reads the whole body and hands it on in one piece.
+    """ASGI middleware that rate-limits by client address, reads the whole body, and passes it on in one message.
 
-    A client may read its answer slowly. So the answer to a body is sent when the body is gone from memory.
+    The response to a request with a body is sent only after the body is freed. Otherwise a client that reads slowly
+    would keep the body in memory.
     """
 
     def __init__(
         self, app: ASGIApp, *, traffic: Traffic, requests: Buckets, uploaders: Uploaders, client_header: str = ""
     ) -> None:
-        """client_header: where a trusted proxy names the client; "" if there is none."""
+        """`client_header` is the header in which a trusted proxy passes the client's address; "" without a proxy."""
         self._app, self._traffic, self._requests, self._uploaders = app, traffic, requests, uploaders
         self._client_header = client_header.lower().encode()
 
@@ -80,7 +81,7 @@ class Edge:
                     async with self._traffic.body(scope, receive, uploader) as body:
                         whole = _replayed(body, receive)
                         del body
-                        app = await _answered(app, scope, whole)
+                        app = await _buffer_response(app, scope, whole)
             except EdgoraError as error:
                 await _refuse(error, receive, send)
                 return
@@ -88,7 +89,10 @@ class Edge:
 
 
 async def _refuse(error: EdgoraError, receive: Receive, send: Send) -> None:
-    """Answer, and then read on for a while. If we closed at once, a client that still sends would not see the answer."""
+    """Send an error response, then discard the request body for up to LINGER_S.
+
+    If the connection closed at once, a client that is still sending would not see the response.
+    """
     answer = problem_response(problem(error), {"Connection": "close"})
     await send({"type": "http.response.start", "status": answer.status_code, "headers": answer.raw_headers})
     await send({"type": "http.response.body", "body": answer.body, "more_body": True})
@@ -99,8 +103,8 @@ async def _refuse(error: EdgoraError, receive: Receive, send: Send) -> None:
     await send({"type": "http.response.body"})
 
 
-async def _answered(app: ASGIApp, scope: Scope, receive: Receive) -> ASGIApp:
-    """Have the application answer now. Returns an application that sends this answer."""
+async def _buffer_response(app: ASGIApp, scope: Scope, receive: Receive) -> ASGIApp:
+    """Run `app` and buffer its response. Return an ASGI application that sends the buffered response."""
     answer: list[Message] = []
 
     async def keep(message: Message) -> None:
@@ -112,7 +116,7 @@ async def _answered(app: ASGIApp, scope: Scope, receive: Receive) -> ASGIApp:
 
     try:
         await app(scope, receive, keep)
-    except Exception:  # after its answer, Starlette raises for the server's log what `problems` has logged
+    except Exception:  # Starlette re-raises an error after responding to it; `problems` has already logged it
         if not answer:
             raise
     return tell

@@ -1,4 +1,4 @@
-"""Server-sent events (WHATWG HTML 9.2). Their ids are the ledger's, so a reader can resume at any node."""
+"""Server-sent events (WHATWG HTML 9.2). Event ids come from the ledger, so a client can resume at any node."""
 
 from collections.abc import AsyncIterator
 from typing import Annotated, Any
@@ -23,7 +23,7 @@ EVENT_STREAM: dict[int | str, dict[str, Any]] = {
 
 
 def resume_from(last_event_id: str | None, after: int | None) -> int | None:
-    """The id after which a reader goes on. The header, which browsers send, is stronger than the query."""
+    """Return the event id after which to resume. The Last-Event-ID header, which browsers send, overrides `after`."""
     if last_event_id is None:
         return after
     if not (last_event_id.isascii() and last_event_id.isdigit() and len(last_event_id) < 20):
@@ -36,7 +36,7 @@ def resume_from(last_event_id: str | None, after: int | None) -> int | None:
 
 
 class _Counted(StreamingResponse):
-    """A stream that counts as its client's until the client has left."""
+    """An event stream that counts against its client's limit of open streams until it ends."""
 
     def __init__(self, streams: EventStreams, frames: AsyncIterator[bytes]) -> None:
         headers = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}
@@ -49,12 +49,12 @@ class _Counted(StreamingResponse):
 
 
 def event_stream(streams: EventStreams, frames: AsyncIterator[bytes]) -> Response:
-    """Sending it raises TooMany if the client has its share of streams."""
+    """Return a response that streams `frames`. Sending it raises TooMany if the client has too many open streams."""
     return _Counted(streams, frames)
 
 
 def router(streams: EventStreams) -> APIRouter:
-    """The stream of all events."""
+    """Build the route that streams all events."""
     routes = APIRouter(prefix="/v1", tags=["events"])
 
     @routes.get("/events", responses=EVENT_STREAM, response_class=Response)
@@ -62,7 +62,7 @@ def router(streams: EventStreams) -> APIRouter:
         last_event_id: Annotated[str | None, Header()] = None,
         after: Annotated[int | None, Query(ge=0, le=2**62)] = None,
     ) -> Response:
-        """Every event of the ledger, from the given id on, else from now on."""
+        """Stream all ledger events after the given event id. Without an id, stream only new events."""
         start = resume_from(last_event_id, after)
         return event_stream(streams, streams.all(streams.newest() if start is None else start))
 

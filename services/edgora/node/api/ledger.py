@@ -1,4 +1,4 @@
-"""Blocks, headers, transactions, proofs, state, and what this node's replica remembers (ledger.md 8, 9, 10, 14, 18)."""
+"""Routes for blocks, headers, transactions, proofs, state and the replica's history (ledger.md 8, 9, 10, 14, 18)."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -32,7 +32,7 @@ StateKey = Annotated[str, Path(pattern="^0x([0-9a-f]{2}){1,256}$", description="
 
 
 def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: Proofs, clock: Clock) -> APIRouter:
-    """Routes over the stored ledger, and over the consensus half's status."""
+    """Build the routes that read the stored ledger and the status of the consensus half."""
     routes = APIRouter(prefix="/v1", tags=["ledger"])
     store = follower.store
 
@@ -40,7 +40,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
 
     @routes.get("/tx/{hash}")
     async def get_tx(hash: Hash) -> rest.TxStatus:
-        """How far a transaction has come; UNKNOWN if it is in no block here."""
+        """The status of a transaction. Its level is UNKNOWN if no block on this node contains it."""
         found = follower.executed(views.unhex(hash, "hash"))
         if found is None:
             return rest.TxStatus(tx_hash=hash, level="UNKNOWN", height=None, index=None, tx=None, receipt=None)
@@ -56,12 +56,12 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
 
     @routes.get("/tx/{hash}/proof", responses=errors(404, 503))
     async def get_tx_proof(hash: Hash) -> rest.Proof:
-        """That a transaction stands in a certified block."""
+        """A proof that a transaction is in a certified block."""
         return proofs.tx(hash)
 
     @routes.get("/receipt/{hash}/proof", responses=errors(404, 503))
     async def get_receipt_proof(hash: Hash) -> rest.Proof:
-        """That a transaction's receipt stands under a certified header."""
+        """A proof that a certified header covers a transaction's receipt."""
         return proofs.receipt(hash)
 
     # ---- blocks
@@ -74,7 +74,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
         items, certified = [], False
         for height in heights:
             if (stored := store.block(height)) is not None:
-                certified = certified or store.certificate_from(height) is not None  # so are all blocks below
+                certified = certified or store.certificate_from(height) is not None  # implies all lower blocks
                 head, certificate = stored.block.header, stored.certificate
                 validators = follower.executor.members.of_epoch(head.epoch)
                 kinds = Counter(views.kind_name(signed.tx.kind) for signed in stored.block.txs)
@@ -107,7 +107,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
     async def list_headers(
         from_: Annotated[int, Query(alias="from", ge=0, le=2**53)], to: Annotated[int, Query(ge=0, le=2**53)]
     ) -> rest.HeaderList:
-        """Headers of heights from..to, both included, at most 256."""
+        """The headers of heights `from` to `to`, both included. At most 256 per request."""
         if not 0 <= to - from_ < MAX_HEADERS:
             raise Refused(
                 f"{from_}..{to} is not a range of at most {MAX_HEADERS} headers",
@@ -139,7 +139,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
     async def get_state(
         key: StateKey, read: Annotated[Literal["local", "certified", "linear"], Query()] = "local"
     ) -> rest.StateValue:
-        """A value of the replicated state; certified reads carry a proof."""
+        """A value of the replicated state. With `read=certified` the value has a proof."""
         name, proof = views.unhex(key, "key"), None
         if read == "certified":
             found = follower.certified_state()
@@ -162,7 +162,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
         )
 
     async def catch_up_with_quorum() -> None:
-        """Execute what a quorum has committed by now, so that a linear read shows every finished write."""
+        """Wait until this node has executed all that a quorum has committed. A linear read then sees every write."""
         status = await consensus.status()
         heard = [voter.committed_height for voter in status.voters if voter.last_heard_ms is not None]
         if len(heard) < status.quorum:
@@ -172,11 +172,11 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
             )
         await follower.reach(max(heard), LINEAR_TIMEOUT_MS)
 
-    # ---- what the replica remembers
+    # ---- the replica's history
 
     @routes.get("/evidence")
     async def list_evidence() -> rest.EvidenceList:
-        """Evidence of misbehaviour: on the ledger, and held by this node's replica."""
+        """Evidence of misbehaviour. `items` are on the ledger; `held` is what this node's replica has collected."""
         try:
             held = (await consensus.status()).evidence
         except Unavailable:
@@ -189,14 +189,14 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
 
     @routes.get("/views", responses=errors(503))
     async def list_views() -> rest.ViewHistory:
-        """Which views this validator left, why, and which it entered; newest first."""
+        """The views that this validator entered or left, with the reasons for leaving, newest first."""
         status = await consensus.status()
         steps = [_step(step) for step in reversed(status.steps)]
         return views.like(rest.ViewHistory, status, server=status.own_index, items=steps)
 
     @routes.get("/checkpoints", responses=errors(503))
     async def list_checkpoints() -> rest.CheckpointList:
-        """States that a quorum signed, as they became stable here; newest first."""
+        """The checkpoints (states that a quorum signed) that became stable on this node, newest first."""
         status, every = await consensus.status(), genesis.consensus.checkpoint_every
         return rest.CheckpointList(
             server=status.own_index,

@@ -1,4 +1,4 @@
-"""Servers, rounds, batches, and what the platform is. An answer names the height that it speaks of."""
+"""Routes for platform information, node status, servers, allocation rounds and settlement batches."""
 
 from collections.abc import Mapping, Sequence
 from typing import Annotated, Literal
@@ -48,15 +48,17 @@ def router(
     *,
     development: bool,
 ) -> APIRouter:
-    """skipped: by round, which of this node's allocators made no proposal. gas_used: by batch, the gas of our
-    settlements.
+    """Build the market routes.
+
+    `skipped` maps a round to this node's allocators that made no proposal in it. `gas_used` maps a batch to the gas of
+    its settlement, if this node sent the settlement.
     """
     routes = APIRouter(prefix="/v1", tags=["market"])
     genesis, follower, archive = member.genesis, member.follower, member.follower.archive
 
     @routes.get("/info")
     async def get_info() -> rest.Info:
-        """What a client needs before its first offer."""
+        """The platform's parameters, validators and limits. A client needs them before its first offer."""
         now, executor = member.clock.now_ms(), follower.executor
         validators = executor.members.addresses
         return views.like(
@@ -97,7 +99,7 @@ def router(
 
     @routes.get("/status", responses=errors(503))
     async def get_status() -> rest.Status:
-        """Why consensus waits, in words and numbers."""
+        """This node's status: what consensus waits for, whether the chain is seen, and what each duty is doing."""
         return await health.status()
 
     # ---- servers
@@ -105,7 +107,7 @@ def router(
     def server_of(server: Server) -> rest.Server:
         advert, document, position = server.advert, directory.get(server.id), directory.position_mm(server.id)
         if document is not None and document.hash != server.meta_hash:
-            document = None  # it changes just now
+            document = None  # the server is replacing its key document
         score = server.desired_ms / server.actual_ms if server.actual_ms else None
         keys = document and views.like(
             rest.KeyDocument,
@@ -130,7 +132,7 @@ def router(
 
     @routes.get("/servers", responses=errors(503))
     async def list_servers(read: Annotated[Literal["local", "certified"], Query()] = "local") -> rest.ServerList:
-        """All servers with keys, adverts, load and reputation; certified reads carry a proof."""
+        """All servers with their keys, adverts, load and reputation. With `read=certified` the list has a proof."""
         servers = list(member.market.servers())
         height, time_ms, proof = follower.height, follower.header_time_ms, None
         if read == "certified":
@@ -179,7 +181,7 @@ def router(
 
     @routes.get("/allocations")
     async def list_allocations(cursor: Cursor = None, limit: Limit = DEFAULT_LIMIT) -> rest.AllocationPage:
-        """Rounds of allocation, newest first."""
+        """Allocation rounds, newest first."""
         found, more = page(archive.listed(archive.rounds, cursor), cursor, limit)
         return rest.AllocationPage(items=[allocation_of(record, whole=False) for record in found], cursor=more)
 
@@ -228,7 +230,7 @@ def router(
 
 
 def _rules(upgrades: Upgrades, height: int, members: Electorate) -> rest.Rules:
-    """The rules of a height, and what was decided or is only approved for later ones."""
+    """Return the rule version at `height`, the next decided upgrade, and the validators' approvals of upgrades."""
     decided = [found for found in upgrades.decided if found.height > height]
     server_of = dict(zip(members.addresses, members.servers, strict=True))
     return rest.Rules(

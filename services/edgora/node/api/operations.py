@@ -1,4 +1,4 @@
-"""Health, readiness and metrics; for development chains also the faucet and what fleets tell."""
+"""Routes for health, readiness, metrics and UE positions, and the faucet of development chains."""
 
 from collections.abc import Awaitable, Callable
 
@@ -17,7 +17,7 @@ METRICS = "text/plain; version=0.0.4; charset=utf-8"
 def router(
     ready: Callable[[], Awaitable[rest.Health]], metrics: Callable[[], Awaitable[bytes]], faucet: Faucet | None
 ) -> APIRouter:
-    """faucet: None unless the chain is for development."""
+    """Build the operations routes. `faucet` is None except on a development chain."""
     routes, positions = APIRouter(tags=["operations"]), Positions()
 
     @routes.get("/healthz")
@@ -27,7 +27,7 @@ def router(
 
     @routes.get("/readyz", responses={503: {"model": rest.Health, "description": "not ready"}})
     async def readyz(response: Response) -> rest.Health:
-        """Whether this node has an active view and is at most a window of blocks behind."""
+        """Whether this node is ready: it has an active view and no alarm, and lags by at most a window of blocks."""
         health = await ready()
         response.status_code = 200 if health.ok else 503
         return health
@@ -39,17 +39,17 @@ def router(
         name="metrics",
     )
     async def get_metrics() -> Response:
-        """Prometheus text format."""
+        """This node's metrics in the Prometheus text format."""
         return Response(await metrics(), headers={"Content-Type": METRICS})
 
     @routes.get("/v1/positions")
     async def list_positions() -> rest.PositionList:
-        """Where UEs stand and which papers they follow, as a fleet told this node; the ledger does not know."""
+        """The UEs' positions and the papers that they follow, as a fleet reported them. They are not on the ledger."""
         return positions.list()
 
     @routes.put("/v1/dev/positions", responses=errors(404, 413))
     async def tell_positions(report: rest.PositionReport) -> rest.PositionList:
-        """Tell where UEs stand and which papers they follow, for the web page. On development chains only."""
+        """Report the UEs' positions and the papers that they follow, for the board. On development chains only."""
         if faucet is None:
             raise NotFound("this is no development chain", fix="nothing needs positions of UEs: leave them out")
         return positions.tell(report)

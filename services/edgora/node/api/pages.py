@@ -1,7 +1,7 @@
-"""Which pages of other origins may use this API (WHATWG Fetch, CORS): the board's, and those that the operator names.
+"""CORS (WHATWG Fetch) for the board's origin and for the origins that the operator configures.
 
-They may read all of /v1, and write what a UE writes (`wire.rest.pages`). Pages of other origins get no CORS header, so
-their browser keeps the answer from them.
+Web pages from these origins may read all of /v1, and may write to the paths that a UE writes to (`wire.rest.pages`).
+Other origins get no CORS headers, so browsers hide the response from their pages.
 """
 
 from collections.abc import Sequence
@@ -13,12 +13,12 @@ from edgora.wire.rest.pages import written_by_ues
 
 __all__ = ["Pages"]
 
-_KEEP_S = 600
-"""How long a browser remembers what a page may send."""
+_PREFLIGHT_MAX_AGE_S = 600
+"""Seconds for which a browser may cache a preflight response."""
 
 
 class Pages:
-    """ASGI middleware: answers for /v1 carry the CORS headers of the origins that may read it."""
+    """ASGI middleware that adds CORS headers to responses under /v1 for the allowed `origins`."""
 
     def __init__(self, app: ASGIApp, *, origins: Sequence[str]) -> None:
         self._app = app
@@ -40,5 +40,5 @@ def _cors(app: ASGIApp, origins: Sequence[str], methods: Sequence[str], headers:
         allow_methods=methods,
         allow_headers=headers,
         expose_headers=["Retry-After"],
-        max_age=_KEEP_S,
+        max_age=_PREFLIGHT_MAX_AGE_S,
     )

@@ -1,4 +1,7 @@
-"""HEAD for every path that takes GET, and all methods of a path in `Allow`: FastAPI answers no HEAD and names one method."""
+"""Middleware that answers HEAD on every GET path, and lists all methods of a path in the `Allow` header of a 405.
+
+FastAPI alone does not answer HEAD, and its `Allow` header names only one method.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -10,7 +13,7 @@ __all__ = ["Paths"]
 
 
 class Paths:
-    """ASGI middleware, right before the routes."""
+    """The innermost ASGI middleware, directly in front of the routes."""
 
     def __init__(self, app: ASGIApp, *, routes: Sequence[BaseRoute]) -> None:
         self._app = app
@@ -21,14 +24,14 @@ class Paths:
             await self._app(scope, receive, send)
             return
         if scope["method"] == "HEAD":
-            taken = self._taken(scope["path"])
+            taken = self._methods(scope["path"])
             if "GET" in taken and "HEAD" not in taken:
                 await self._head(scope, send)
                 return
 
         async def send_allowed(message: Message) -> None:
             if message["type"] == "http.response.start" and message["status"] == 405:
-                taken = self._taken(scope["path"])
+                taken = self._methods(scope["path"])
                 allowed = ", ".join(sorted(taken | {"HEAD"} if "GET" in taken else taken)).encode()
                 others = [(name, value) for name, value in message["headers"] if name != b"allow"]
                 message = {**message, "headers": [*others, (b"allow", allowed)]}
@@ -36,12 +39,12 @@ class Paths:
 
         await self._app(scope, receive, send_allowed)
 
-    def _taken(self, path: str) -> set[str]:
-        """The methods that a path takes."""
+    def _methods(self, path: str) -> set[str]:
+        """Return the HTTP methods that the routes accept for `path`."""
         return {method for route in self._routes if route.path_regex.match(path) for method in route.methods or ()}
 
     async def _head(self, scope: Scope, send: Send) -> None:
-        """Answer as to a GET, without the body. So an event stream ends at once."""
+        """Run the GET route and send only its headers. Then simulate a disconnect, which ends an event stream."""
         told = asyncio.Event()
 
         async def receive() -> Message:

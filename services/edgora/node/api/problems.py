@@ -1,7 +1,7 @@
-"""Every error of the API is a problem document (RFC 9457) with a stable code, the field at fault and what to do.
+"""Error responses. Each is a problem document (RFC 9457) with a stable code, the offending field and a suggested fix.
 
-It is made from an error of `wire.errors`. An error of FastAPI itself is first made one of these. No request may end in
-500.
+Documents are built from the errors in `wire.errors`. FastAPI's own errors are converted to those first. No request
+should end in status 500.
 """
 
 import json
@@ -49,11 +49,11 @@ _BY_CODE = {
     "bad_module": "export one memory named memory, and either alloc and run, or _start",
     "unavailable": "try again in a moment, or use another node",
 }
-"""What to do, for errors that do not say it themselves."""
+"""The default `fix` by error code, for errors that have no fix of their own."""
 
 
 def problem(error: EdgoraError) -> Problem:
-    """The document for an error."""
+    """Return the problem document for an error."""
     return replace(problem_of(error), fix=error.fix or _BY_CODE.get(error.code))
 
 
@@ -69,12 +69,12 @@ class _WrongMethod(Refused):
     status = 405
 
 
-async def _answer(_: Request, error: Exception) -> Response:
+async def _handle_error(_: Request, error: Exception) -> Response:
     return answer_to(error)
 
 
 def answer_to(error: Exception) -> Response:
-    """The answer to a request that ended in this error."""
+    """Return the response for a request that raised `error`."""
     match error:
         case EdgoraError():
             if error.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
@@ -95,19 +95,19 @@ def answer_to(error: Exception) -> Response:
 
 
 def _path_of(location: Sequence[Any]) -> str:
-    """`offer.fuel_limit` for a body's field, `query.limit` for a parameter."""
+    """Format a pydantic error location: `offer.fuel_limit` for a body field, `query.limit` for a parameter."""
     names = [str(part) for part in location] or ["body"]
     return ".".join(names[1:]) if names[0] == "body" and len(names) > 1 else ".".join(names)
 
 
 def from_validation(found: Sequence[Any]) -> Problem:
-    """The document for the first of pydantic's errors."""
+    """Return the problem document for the first of pydantic's validation errors."""
     first = found[0]
     kind, message, given = str(first["type"]), str(first["msg"]), first.get("input")
     field = "body" if kind == "json_invalid" else _path_of(first["loc"])
     if kind == "json_invalid":
         return problem(Refused("the body is not JSON", field=field, fix=_JSON))
-    if field == "body" and isinstance(given, bytes):  # FastAPI did not read it
+    if field == "body" and isinstance(given, bytes):  # FastAPI did not parse the body as JSON
         fix = "send the header Content-Type: application/json"
         return problem(Refused("the body does not say that it is JSON", field="header.Content-Type", fix=fix))
     if field == "body" and kind == "missing":
@@ -128,17 +128,17 @@ def _fix_of(field: str, kind: str, context: Mapping[str, Any]) -> str:
 
 
 def errors(*statuses: int) -> dict[int | str, dict[str, Any]]:
-    """`responses=` of a route that may answer these, each a problem document."""
+    """Return the `responses=` entries that declare a problem document for each of `statuses`."""
     content = {PROBLEM_JSON: {"schema": {"$ref": "#/components/schemas/Problem"}}}
     return {status: {"description": HTTPStatus(status).phrase, "content": content} for status in statuses}
 
 
 def also(status: int, model: type, description: str) -> dict[int | str, dict[str, Any]]:
-    """`responses=` of a route that may also answer with this status and body."""
+    """Return the `responses=` entry that declares an additional status with `model` as its body."""
     return {status: {"model": model, "description": description}}
 
 
 def install(app: FastAPI) -> None:
-    """Make every error of the application a problem document."""
+    """Register the exception handlers that turn every error into a problem document."""
     for kind in (EdgoraError, RequestValidationError, HTTPException, Exception):
-        app.add_exception_handler(kind, _answer)
+        app.add_exception_handler(kind, _handle_error)

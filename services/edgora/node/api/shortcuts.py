@@ -1,7 +1,7 @@
-"""Short ways for the requests of a usual task: input, task, delivery. FastAPI would take longer than the work itself.
+"""A fast path for the three requests of a typical task: upload the input, submit the task, fetch the delivery.
 
-All other requests go on to FastAPI, which also says in detail what is wrong with one. Both ways call the same
-functions.
+FastAPI's overhead would exceed the work itself. All other requests go to FastAPI. So do invalid ones, because FastAPI
+reports in detail what is wrong. Both paths call the same functions.
 """
 
 import asyncio
@@ -32,7 +32,7 @@ __all__ = ["Shortcuts", "UsualTask"]
 _INPUT = re.compile("/v1/inputs/(0x[0-9a-f]{64})")
 _DELIVERY = re.compile("/v1/tasks/(0x[0-9a-f]{64})/delivery")
 _TIMEOUT = re.compile(b"timeout_ms=([1-9][0-9]{0,4})")
-_KEY = re.compile(b"[ -~]{1,128}")
+_IDEMPOTENCY_KEY = re.compile(b"[ -~]{1,128}")
 _encoder = msgspec.json.Encoder()
 
 
@@ -46,7 +46,7 @@ def _json(answer: object, status: int, headers: dict[str, str] | None = None) ->
 
 
 def _timeout_ms(query: bytes) -> int | None:
-    """The timeout in a query that has nothing else; None for any other query."""
+    """Return `timeout_ms`, or the default if the query is empty. Return None for any other or invalid query."""
     if not query:
         return DEFAULT_TIMEOUT_MS
     found = _TIMEOUT.fullmatch(query)
@@ -54,14 +54,17 @@ def _timeout_ms(query: bytes) -> int | None:
 
 
 class UsualTask:
-    """What a node does for the requests of a usual task."""
+    """The request handlers of the fast path."""
 
     def __init__(self, uploads: Uploads, submissions: Submissions, deliveries: Deliveries, txs: Buckets) -> None:
-        """txs: how many transactions an address may send."""
+        """`txs` is the rate limit on transactions per client address."""
         self._uploads, self._submissions, self._deliveries, self._txs = uploads, submissions, deliveries, txs
 
     def answer(self, scope: Scope, body: bytes) -> Coroutine[Any, Any, Response] | None:
-        """The coroutine that answers; None for any other request. Raises ValidationError for a body that does not fit."""
+        """Return the coroutine that computes the response, or None if the request is not for the fast path.
+
+        Raises ValidationError if the body is invalid.
+        """
         path, query, headers = scope["path"], scope["query_string"], dict(scope["headers"])
         is_json = headers.get(b"content-type") == b"application/json"
         match scope["method"]:
@@ -69,7 +72,7 @@ class UsualTask:
                 return self._put(found[1], _reader(rest.InputUpload).validate_json(body), uploader_of(scope))
             case "POST" if is_json and path == "/v1/tasks" and (timeout_ms := _timeout_ms(query)):
                 key = headers.get(b"idempotency-key")
-                if key is None or _KEY.fullmatch(key):
+                if key is None or _IDEMPOTENCY_KEY.fullmatch(key):
                     submission = _reader(rest.TaskSubmission).validate_json(body)
                     return self._post(source_of(scope), submission, None if key is None else key.decode(), timeout_ms)
             case "GET" if (found := _DELIVERY.fullmatch(path)) and (timeout_ms := _timeout_ms(query)):
@@ -89,7 +92,7 @@ class UsualTask:
 
 
 class Shortcuts:
-    """ASGI middleware, behind `Edge`, which hands on a body in one piece."""
+    """ASGI middleware for the fast path. It must run behind `Edge`, which delivers each body in one message."""
 
     def __init__(self, app: ASGIApp, *, usual: UsualTask) -> None:
         self._app, self._usual = app, usual
@@ -111,15 +114,18 @@ class Shortcuts:
             await self._app(scope, again, send)
             return
         try:
-            response = await (answer if read else _while_wanted(answer, receive))
+            response = await (answer if read else _unless_disconnected(answer, receive))
         except EdgoraError as error:
             response = answer_to(error)
         if response is not None:
             await response(scope, receive, send)
 
 
-async def _while_wanted(answer: Coroutine[Any, Any, Response], receive: Receive) -> Response | None:
-    """The answer; None if the client leaves before. It may have one from another node."""
+async def _unless_disconnected(answer: Coroutine[Any, Any, Response], receive: Receive) -> Response | None:
+    """Await `answer`. If the client disconnects first, cancel it and return None.
+
+    A client may disconnect because another node has already responded.
+    """
 
     async def left() -> None:
         while (await receive())["type"] != "http.disconnect":

@@ -1,4 +1,4 @@
-"""Tasks and accounts: a task's life as its UE sees it."""
+"""Routes with which a UE submits and follows its tasks and manages its account."""
 
 from typing import Annotated
 
@@ -25,7 +25,7 @@ __all__ = ["open_task_of", "router"]
 async def open_task_of(
     submissions: Submissions, txs: Buckets, source: str, body: rest.TaskSubmission, key: str | None, timeout_ms: int
 ) -> rest.TaskAccepted:
-    """What POST /v1/tasks does. source: the client's address. key: its Idempotency-Key."""
+    """Handle POST /v1/tasks. `source` is the client's network address, and `key` is the request's Idempotency-Key."""
     txs.take(source)
     return await submissions.open_task(body, timeout_ms, key)
 
@@ -39,7 +39,7 @@ def router(
     txs: Buckets,
     exits: Exits,
 ) -> APIRouter:
-    """txs: how many transactions an address may send."""
+    """Build the task and account routes. `txs` is the rate limit on transactions per client address."""
     routes = APIRouter(prefix="/v1", tags=["tasks"])
     follower, archive = member.follower, member.follower.archive
 
@@ -51,7 +51,11 @@ def router(
         timeout_ms: TimeoutMs = DEFAULT_TIMEOUT_MS,
         idempotency_key: Annotated[str | None, Header(max_length=128, pattern="^[ -~]+$")] = None,
     ) -> rest.TaskAccepted:
-        """Put a signed offer on the ledger. 202 once its receipt has code 0; the same bytes again get the same answer."""
+        """Submit a signed offer to the ledger.
+
+        The response is 202 once the ledger has accepted the offer (receipt code 0). Repeating the identical request
+        returns the same response.
+        """
         accepted = await open_task_of(submissions, txs, source_of(request.scope), body, idempotency_key, timeout_ms)
         response.headers["Location"] = accepted.location
         return accepted
@@ -73,9 +77,9 @@ def router(
             labels["kernel"] = views.unhex(kernel, "query.kernel")
         if server is not None:
             labels["server"] = server
-        if state is not None:  # a record of a certified task is FINAL: there is no event for each
+        if state is not None:  # the archive keeps CERTIFIED tasks as FINAL: certification has no event per task
             labels["state"] = TaskState.FINAL if state == "CERTIFIED" else TaskState[state]
-        nobody = server is not None and member.market.server(server) is None  # all tasks would be looked through
+        nobody = server is not None and member.market.server(server) is None  # avoids a scan of all tasks
         newest = iter(()) if nobody else archive.listed(archive.tasks, cursor, labels)
         fitting = ((number, task) for number, task in newest if state is None or queries.state(task).name == state)
         found, more = page(fitting, cursor, limit)
@@ -88,7 +92,7 @@ def router(
 
     @routes.get("/tasks/{id}/why", responses=errors(404))
     async def get_why(id: Hash) -> rest.Why:
-        """Why the task waits, or ended so, and why it went to this server."""
+        """Why the task is waiting or how it ended, and why it was assigned to its server."""
         return await submissions.why(id)
 
     @routes.get("/tasks/{id}/events", responses=EVENT_STREAM | errors(404), response_class=Response)
@@ -97,7 +101,7 @@ def router(
         last_event_id: Annotated[str | None, Header()] = None,
         after: Annotated[int | None, Query(ge=0, le=2**62)] = None,
     ) -> Response:
-        """The task's events, from its first or from the given id on; the stream ends with the task."""
+        """Stream the task's events from the start, or after the given event id. The stream ends when the task ends."""
         offer_id = views.unhex(id, "id")
         archive.task(offer_id)
         start = resume_from(last_event_id, after)
@@ -105,14 +109,14 @@ def router(
 
     @routes.get("/tasks/{id}/proof", responses=errors(404))
     async def get_proof(id: Hash) -> rest.TaskProofs:
-        """Receipts of the task's life that stand under certified headers."""
+        """Proofs for those of the task's receipts that a certified header covers."""
         return proofs.of_task(id)
 
     @routes.post("/tasks/{id}/cancel", responses=errors(401, 404, 409, 413, 422, 504))
     async def cancel_task(
         id: Hash, order: rest.CancelOrder, request: Request, timeout_ms: TimeoutMs = DEFAULT_TIMEOUT_MS
     ) -> rest.Task:
-        """Take back a task that is still OPEN."""
+        """Cancel a task that is still OPEN."""
         txs.take(source_of(request.scope))
         return await submissions.cancel(id, order, timeout_ms)
 
@@ -120,33 +124,36 @@ def router(
     async def dispute_task(
         id: Hash, order: rest.CancelOrder, request: Request, timeout_ms: TimeoutMs = DEFAULT_TIMEOUT_MS
     ) -> rest.Task:
-        """Have a result audited that does not open, or that its UE doubts. Who was wrong pays the auditors."""
+        """Request an audit of a result that the UE doubts or cannot decrypt. The losing side pays the auditors."""
         txs.take(source_of(request.scope))
         return await submissions.dispute(id, order, timeout_ms)
 
     @routes.get("/accounts/{address}")
     async def get_account(address: Address) -> rest.Account:
-        """Deposit, reservations, kept voucher and lanes of an address; strangers have zeroes."""
+        """An account's deposit, reservations, stored voucher and lanes. An unknown address has zero amounts."""
         return account_of(member, views.unhex(address, "address"))
 
     @routes.get("/accounts/{address}/exit", responses=errors(503))
     async def get_exit(address: Address) -> rest.Exit:
-        """How an address stands on the chain, and whether its deposit is being taken out."""
+        """An account's deposit on the chain, and whether an exit (a withdrawal of the deposit) is pending."""
         return await exits.look(address)
 
     @routes.post("/accounts/{address}/exit", responses=errors(400, 422, 503))
     async def open_exit(address: Address, order: rest.ExitOrder) -> rest.Exit:
-        """Announce that an address takes its whole deposit out. It signs, this node pays the gas."""
+        """Request the withdrawal of an account's whole deposit. The account signs, and this node pays the gas."""
         return await exits.carry(address, order)
 
     @routes.post("/accounts/{address}/move", responses=errors(400, 422, 503))
     async def open_move(address: Address, order: rest.MoveOrder) -> rest.Exit:
-        """Announce that an address takes its whole deposit into another region of the same contract. This node pays the gas."""
+        """Request to move an account's whole deposit to another region of the same contract. This node pays the gas."""
         return await exits.carry(address, order)
 
     @routes.post("/accounts/{address}/withdraw", responses=errors(400, 409, 422, 503))
     async def withdraw(address: Address) -> rest.Exit:
-        """Pay the deposit to its address, or into the other region, once the exit's delay is over. This node pays the gas."""
+        """Complete an exit or a move after its delay. This node pays the gas.
+
+        The deposit is paid to the account's address or, for a move, into the other region.
+        """
         return await exits.finish(address)
 
     return routes

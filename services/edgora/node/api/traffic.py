@@ -1,7 +1,7 @@
-"""Limits for what is on its way between clients and a node: for each client, and for all of them together.
+"""Limits on the request and response bytes in flight, for each client and for all clients together.
 
-A large upload waits on disk until it is complete, and then for its turn in memory. A large answer counts until its
-client has read it.
+A large upload is buffered on disk until it is complete, and then queues to be loaded into memory. A large response
+counts against the limits until the client has read it.
 """
 
 import asyncio
@@ -23,10 +23,12 @@ from edgora.wire.errors import Refused, TooLarge, TooMany
 
 __all__ = ["BodyRule", "Traffic"]
 
-PATIENCE_S, SLOWEST = 30.0, 64 * 1024
-"""A body may take PATIENCE_S, and one second more for each SLOWEST octets. So may a large answer."""
+PATIENCE_S = 30.0
+"""The base timeout for receiving a request body or sending a large response."""
+SLOWEST = 64 * 1024
+"""The minimum transfer rate in bytes/s. The timeout grows by one second for every SLOWEST bytes."""
 REQUEST = 16 * 1024
-"""Memory that a request takes while it waits for its answer, without its body."""
+"""Bytes of memory that each pending request is charged, not counting its body."""
 _LENGTH = b"content-length"
 
 
@@ -36,17 +38,19 @@ class SlowBody(Refused):
 
 
 class BodyRule(NamedTuple):
-    """How large the bodies of matching paths may be."""
+    """The maximum body size for the paths that match a pattern."""
 
     path: re.Pattern[str]
     octets: int
     at_once: int = 0
-    """If above 0, large bodies wait on disk, and so many are in memory at a time: of strangers, and as many of
-    accounts."""
+    """How many large bodies may be in memory at a time; the others wait on disk. 0 disables buffering on disk.
+
+    Strangers and known accounts each have this many places.
+    """
 
 
 class _Uploads:
-    """Large bodies of strangers, or of accounts."""
+    """The limits on large uploads for one group of clients: strangers or known accounts."""
 
     def __init__(self, octets: int, rules: Sequence[BodyRule]) -> None:
         self.coming = Shares(octets, "octets on their way in")
@@ -55,19 +59,25 @@ class _Uploads:
 
 class Traffic:
     def __init__(self, rules: Sequence[BodyRule], default: int, octets: int, folder: Path | None = None) -> None:
-        """default: most octets of a body that no rule fits. octets: of everything together. folder: where uploads wait."""
+        """Split the total budget of `octets` bytes among small requests, large uploads and large responses.
+
+        `default` is the maximum body size for paths that match no rule. `folder` holds the buffered uploads.
+        """
         self._rules, self._default, self._folder = rules, BodyRule(re.compile(""), default), folder
         self._small = Shares(octets // 8, "octets on their way in")
         self._accounts, self._strangers = _Uploads(octets // 2, rules), _Uploads(octets // 8, rules)
         self._answers = Shares(octets // 4, "octets of answers")
 
     def request(self, who: str) -> AbstractContextManager[None]:
-        """Count a request while this is open. Raises TooMany."""
+        """Charge one pending request to client `who` until the context exits. Raises TooMany."""
         return self._small.hold(who, REQUEST)
 
     @asynccontextmanager
     async def body(self, scope: Scope, receive: Receive, uploader: Uploader) -> AsyncIterator[bytes]:
-        """Read a whole body, and count it while this is open. Raises TooLarge, TooMany, SlowBody, Refused."""
+        """Yield the whole request body, and charge its size to the client until the context exits.
+
+        Raises TooLarge, TooMany, SlowBody or Refused.
+        """
         rule = next((rule for rule in self._rules if rule.path.fullmatch(scope["path"])), self._default)
         declared = dict(scope["headers"]).get(_LENGTH, str(rule.octets).encode())
         if not declared.isdigit() or int(declared) > rule.octets:
@@ -78,14 +88,14 @@ class Traffic:
         coming, who = (uploads.coming, uploader.owner) if waits else (self._small, uploader.address)
         with coming.hold(who, octets), TemporaryFile(dir=self._folder) if waits else BytesIO() as file:
             try:
-                async with asyncio.timeout(_seconds(octets)):
-                    async for part in _parts(receive):
+                async with asyncio.timeout(_timeout_s(octets)):
+                    async for part in _body_chunks(receive):
                         if file.tell() + len(part) > octets:
                             raise _too_large(rule)
                         file.write(part)
             except TimeoutError:
                 raise SlowBody(
-                    f"the body was not complete after {_seconds(octets):.0f} s",
+                    f"the body was not complete after {_timeout_s(octets):.0f} s",
                     field="body",
                     fix=f"send at least {SLOWEST // 1024} KiB a second",
                 ) from None
@@ -97,7 +107,7 @@ class Traffic:
                 yield file.read()
 
     async def answer(self, app: ASGIApp, scope: Scope, receive: Receive, send: Send, who: str) -> None:
-        """Have the application answer. A large answer is refused while the client has not read earlier ones."""
+        """Run `app` and send its response. A large response becomes a 429 if too many response bytes are unread."""
         over = False
         with ExitStack() as held:
 
@@ -117,21 +127,21 @@ class Traffic:
                     await send(message)
                     return
                 try:
-                    async with asyncio.timeout(_seconds(len(message["body"]))):
-                        for piece in _pieces(message):
+                    async with asyncio.timeout(_timeout_s(len(message["body"]))):
+                        for piece in _split(message):
                             await send(piece)
                 except TimeoutError:
-                    over = True  # the server closes a connection whose answer is not complete
+                    over = True  # the HTTP server closes the connection, because the response is incomplete
 
             await app(scope, receive, counted)
 
 
-def _seconds(octets: int) -> float:
+def _timeout_s(octets: int) -> float:
     return PATIENCE_S + octets / SLOWEST
 
 
-def _pieces(message: Message) -> list[Message]:
-    """The parts of a large message. The server waits for the client to read one before it takes the next."""
+def _split(message: Message) -> list[Message]:
+    """Split a large message into chunks. The HTTP server accepts the next chunk only as the client reads."""
     body, more = message["body"], message.get("more_body", False)
     return [
         {**message, "body": body[at : at + SMALL], "more_body": more or at + SMALL < len(body)}
@@ -139,7 +149,7 @@ def _pieces(message: Message) -> list[Message]:
     ]
 
 
-async def _parts(receive: Receive) -> AsyncIterator[bytes]:
+async def _body_chunks(receive: Receive) -> AsyncIterator[bytes]:
     more = True
     while more:
         message = await receive()

@@ -1,6 +1,6 @@
-"""POST /v1/tx and /v1/txs as plain ASGI applications (ledger.md 18). With FastAPI they would take twice as much CPU.
+"""POST /v1/tx and /v1/txs as plain ASGI applications (ledger.md 18). FastAPI routes would need twice the CPU time.
 
-A body is JSON, or canonical MessagePack of SignedTx (application/msgpack, x-msgpack or octet-stream).
+A request body is JSON, or the canonical MessagePack of SignedTx (application/msgpack, x-msgpack or octet-stream).
 """
 
 import asyncio
@@ -28,14 +28,14 @@ from edgora.wire.ledger import SignedTx
 __all__ = ["MAX_TXS", "PostTx", "PostTxs", "router"]
 
 MAX_TXS = 256
-"""In one request."""
+"""The maximum number of transactions in one request."""
 _BINARY = frozenset(("application/msgpack", "application/x-msgpack", "application/octet-stream"))
 _one, _many = TypeAdapter(rest.TxOrder), TypeAdapter(rest.TxOrders)
 _encoder = msgspec.json.Encoder()
 
 
 class Wait(BaseModel, extra="forbid"):
-    """What the query string may say."""
+    """Query parameters: which level to wait for, and for how long."""
 
     wait: Level = "committed"
     timeout_ms: Annotated[int, Field(ge=1, le=60_000)] = 10_000
@@ -45,7 +45,7 @@ _query = TypeAdapter(dict[str, Wait])
 
 
 def _wait(query: bytes) -> Wait:
-    """Raises ValidationError."""
+    """Parse the query string. Raises ValidationError."""
     given = parse_qs(query.decode("latin-1"), keep_blank_values=True)
     return _query.validate_python({"query": {name: values[-1] for name, values in given.items()}})["query"]
 
@@ -68,7 +68,7 @@ class _Handler:
     """An ASGI application for one path."""
 
     def __init__(self, gateway: Gateway, txs: Buckets) -> None:
-        """txs: how many transactions an address may send."""
+        """`txs` is the rate limit on transactions per client address."""
         self._gateway, self._txs = gateway, txs
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -88,7 +88,7 @@ class _Handler:
 
 
 class PostTx(_Handler):
-    """One transaction; answers once the wait's level is reached."""
+    """Submit one transaction, and respond once it has reached the level that `wait` asks for."""
 
     async def _answer(self, request: Request) -> Response:
         wait, body = _wait(request.scope["query_string"]), await request.body()
@@ -101,7 +101,7 @@ class PostTx(_Handler):
 
 
 class PostTxs(_Handler):
-    """Up to 256 transactions, each with a result of its own; a refused one does not stop the others."""
+    """Submit up to MAX_TXS transactions. Each gets its own result, and a refused one does not stop the others."""
 
     async def _answer(self, request: Request) -> Response:
         wait, body = _wait(request.scope["query_string"]), await request.body()
@@ -138,7 +138,7 @@ _ADMITTED = also(202, rest.TxOutcome, "admitted to one pool: no promise")
 
 
 def router(gateway: Gateway, txs: Buckets) -> APIRouter:
-    """The routes of both applications. FastAPI describes them by the functions below, which are never called."""
+    """Build the routes of PostTx and PostTxs. The functions below are never called: they exist for OpenAPI."""
     routes = APIRouter(tags=["ledger"])
     routes.routes += [
         Route("/v1/tx", PostTx(gateway, txs), methods=["POST"]),
@@ -153,12 +153,12 @@ def router(gateway: Gateway, txs: Buckets) -> APIRouter:
         responses=_REACHED | _ADMITTED | errors(401, 409, 413, 422, 503, 504),
     )
     async def post_tx(order: rest.TxOrder, wait: Annotated[Wait, Query()]) -> rest.TxOutcome:
-        """Order one signed transaction."""
+        """Submit one signed transaction to the ledger."""
         raise NotImplementedError
 
     @routes.post("/v1/txs", operation_id="post_txs", openapi_extra=binary, responses=_REACHED | errors(413, 503))
     async def post_txs(order: rest.TxOrders, wait: Annotated[Wait, Query()]) -> rest.TxOutcomes:
-        """Order signed transactions."""
+        """Submit several signed transactions to the ledger. Each gets its own result."""
         raise NotImplementedError
 
     return routes

@@ -1,9 +1,9 @@
-"""Who uploads an input or a module. The request line says it, so it is known before the body is read.
+"""Identifies the uploader of an input or a module from the URL, before the body is read.
 
-    PUT /v1/modules/{digest}?signature=...            signed: Upload(the module's digest)
-    PUT /v1/inputs/{digest}?offer=...&signature=...   signed: Upload(the id of the offer that the body has)
+    PUT /v1/modules/{digest}?signature=...            the signature covers Upload(module digest)
+    PUT /v1/inputs/{digest}?offer=...&signature=...   the signature covers Upload(id of the offer in the body)
 
-Clients of earlier releases sign nothing. They count as strangers until their task is on the ledger.
+Clients of earlier releases do not sign uploads. They count as strangers until their task is on the ledger.
 """
 
 import re
@@ -22,11 +22,15 @@ __all__ = ["PROOF", "Uploader", "Uploaders", "uploader_of"]
 
 _UPLOAD = re.compile("/v1/(?:inputs|modules)/0x([0-9a-f]{64})")
 _HASH, _SIGNATURE = re.compile("0x[0-9a-f]{64}"), re.compile("0x[0-9a-f]{130}")
-_KEY = "edgora.uploader"
+_SCOPE_KEY = "edgora.uploader"
 
 
 class Uploader(NamedTuple):
-    """An address, and the account that signed for a digest, if the ledger knows it."""
+    """The sender of a request.
+
+    `address` is the client's network address. If an account that the ledger knows signed the upload, `account` is that
+    account and `signed` is the digest that it signed.
+    """
 
     address: str
     account: bytes | None = None
@@ -34,11 +38,11 @@ class Uploader(NamedTuple):
 
     @property
     def owner(self) -> Owner:
-        """Who is counted while the body comes."""
+        """The account or network address that is charged while the body arrives."""
         return self.address if self.account is None else self.account
 
     def owner_of(self, digest: bytes) -> Owner:
-        """Who is counted for this input or module."""
+        """Return the owner to charge for storing `digest`: the account if it signed that digest, else the address."""
         return self.owner if digest == self.signed else self.address
 
 
@@ -47,11 +51,11 @@ class Uploaders:
         self._domain, self._follower = domain, follower
 
     def tell(self, scope: Scope, address: str) -> Uploader:
-        """Who sends this request. The scope keeps it for `uploader_of`."""
-        uploader = scope[_KEY] = self._found(scope, address)
+        """Identify the sender of a request, and store the result in `scope` for `uploader_of`."""
+        uploader = scope[_SCOPE_KEY] = self._identify(scope, address)
         return uploader
 
-    def _found(self, scope: Scope, address: str) -> Uploader:
+    def _identify(self, scope: Scope, address: str) -> Uploader:
         path = _UPLOAD.fullmatch(scope["path"]) if scope["method"] == "PUT" and scope["query_string"] else None
         if path is None:
             return Uploader(address)
@@ -65,7 +69,7 @@ class Uploaders:
 
 
 def uploader_of(scope: Scope) -> Uploader:
-    found: Uploader = scope[_KEY]
+    found: Uploader = scope[_SCOPE_KEY]
     return found
 
 
@@ -82,4 +86,4 @@ PROOF = {
     ),
     "offer": _parameter("offer", "^0x[0-9a-f]{64}$", "the offer's id, which is the digest that the signature is for"),
 }
-"""For /openapi.json."""
+"""The OpenAPI definitions of the query parameters that identify an uploader."""

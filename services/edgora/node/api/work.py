@@ -1,4 +1,4 @@
-"""Work rounds: who was granted hash power, who won, and why a server's reputation is what it is."""
+"""The route for work rounds: grants of hash power, winners, and the reasons for each server's reputation."""
 
 from fastapi import APIRouter
 
@@ -47,7 +47,7 @@ def router(member: Member) -> APIRouter:
 
     @routes.get("/work")
     async def list_work(cursor: Cursor = None, limit: Limit = DEFAULT_LIMIT) -> rest.WorkPage:
-        """Work rounds, newest first, and every server's part in them."""
+        """Work rounds, newest first, and each server's hash power, reputation and rewards."""
         found, more = page(archive.listed(archive.work, cursor), cursor, limit)
         return rest.WorkPage(miners=miners(), items=[_round(record) for record in found], cursor=more)
 

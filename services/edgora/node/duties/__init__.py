@@ -1,1 +1,1 @@
-"""What a server owes the market: one file for each duty."""
+"""Duties: the background jobs that a server performs for the market, one module per duty."""

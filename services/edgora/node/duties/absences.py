@@ -1,6 +1,7 @@
-"""ABSENT: tell the ledger that a server which has tasks went away, so that others get them at once (market.md 3).
+"""Files ABSENT for an unreachable server that has tasks, so that the ledger reassigns them at once (market.md 3).
 
-Only a validator's links tell whether it is there. A slow one keeps its connections, and so its tasks.
+A server counts as absent only if its validator link is down. A server that is merely slow stays connected and keeps its
+tasks.
 """
 
 import asyncio
@@ -15,12 +16,13 @@ __all__ = ["SILENT_MS", "Absences"]
 
 _log = logging.getLogger("edgora.duty.absences")
 LOOK_S = 1.0
+"""The polling interval."""
 SILENT_MS = 5_000
-"""A node that is only started anew is back before that, as a rule."""
+"""How long a disconnected validator must be silent to count as absent. A restart usually takes less time."""
 
 
 class Absences:
-    """This validator's part in it."""
+    """Reports the absent servers that this validator notices."""
 
     name = "absences"
 
@@ -29,7 +31,7 @@ class Absences:
         self.says = "nobody who has tasks is away"
 
     async def run(self) -> None:
-        """Look and report, until cancelled."""
+        """Poll the state of the links and report absent servers, until cancelled."""
         while True:
             member = self._member
             if member.market.version >= 2 and any(member.market.core.state.assigned):
@@ -41,7 +43,7 @@ class Absences:
 
     async def _report(self, absent: Absent) -> None:
         if self._member.advised(Kind.ABSENT, absent).code:
-            return  # it has no task that others could take, or we have said so
+            return  # the server has no task to reassign, or we have already reported it
         receipt = await self._member.file(Kind.ABSENT, absent)
         self.says = f"server {absent.server} was reported away"
         _log.warning("server is away", extra={"server": absent.server, "rule": code_name(receipt.code)})

@@ -1,7 +1,10 @@
-"""ADVERT: say what this server sells, before the last advert ends and after every fault (market.md 2, 3, 5).
+"""Files ADVERT transactions, which say what this server sells (market.md 2, 3, 5).
 
-An advert also commits the tip of this server's audit chain. When the chain is nearly used up, or its seed is lost, a
-new advert commits another one. The ledger takes that only while no result waits for our draw.
+A new advert is filed before the current one expires, when the settings differ from it, and whenever the ledger has
+marked this server as unfit for work.
+
+An advert also commits to the tip of this server's audit chain. When the chain is nearly used up, or its seed is lost, a
+new advert commits to a new chain. The ledger accepts a new chain only while no result waits for our DRAW.
 """
 
 import asyncio
@@ -22,21 +25,24 @@ __all__ = ["Adverts"]
 
 _log = logging.getLogger("edgora.duty.adverts")
 LOOK_S = 1.0
-REST_S, MOST_REST_S = 0.2, 60.0
-"""After a refusal: the ledger takes one advert per server and 100 ms. After more in a row the rests grow, because each
-refused advert takes room in a block."""
+"""The polling interval."""
+REST_S = 0.2
+"""The first backoff after a refused advert. The ledger accepts one advert per server every 100 ms."""
+MOST_REST_S = 60.0
+"""The cap of that backoff. The backoff grows because every refused advert takes up space in a block."""
 FEW_DRAWS = 64
+"""The audit chain is renewed when it has fewer values left than this."""
 
 
 class Adverts:
-    """Keeps this server live."""
+    """Keeps this server live by renewing its advert."""
 
     name = "adverts"
 
     def __init__(
         self, member: Member, chains: AuditChains, offered: AdvertSettings, measure: Callable[[], int]
     ) -> None:
-        """measure: finds the speed that holds for every module. No more is sold."""
+        """`measure` returns the fuel/s that this server reaches for any module. It caps the advertised speed."""
         self._member, self._chains, self._offered, self._measure = member, chains, offered, measure
         self.says = "not started"
         self._rest_s = REST_S
@@ -57,7 +63,7 @@ class Adverts:
             self._offered = self._offered.model_copy(update={"speed": speed})
 
     def _concerns(self, event: Event) -> bool:
-        """Whether we are registered now, or get no new work."""
+        """Whether the event marks this server as not live, or applies a chain fact, which may be our registration."""
         if isinstance(event, ServerNotLive):
             return event.server == self._member.index
         return isinstance(event, FactApplied)
@@ -88,7 +94,7 @@ class Adverts:
         return True
 
     def _tip(self, own: Server) -> bytes | None:
-        """The tip that the next advert must commit; None if the committed one still serves or cannot be replaced now."""
+        """Return the audit chain tip for the next advert. None if the chain need not or cannot be replaced now."""
         if own.tip is None:
             return self._chains.tip
         if self._chains.left(own.tip) >= FEW_DRAWS or waiting_for(self._member.market.core, own.id):

@@ -1,11 +1,11 @@
-"""DRAW and audit: how results are checked by computing them again (market.md 5).
+"""Drawing auditors and auditing: how results are checked by computing them again (market.md 5).
 
-As a witness this server opens the next value of its audit chain for the results that wait for its draw. As an auditor
-it gets the input's key from the executor, runs the task again and files what it found, whatever the executor filed.
-Without a fitting key it files NO_KEY.
+As a witness, this server files a DRAW for the results that wait for it. The DRAW reveals the next value of the server's
+audit chain. As an auditor, this server gets the input's key from the executor, runs the task again and files its own
+result, whatever the executor filed. If it gets no key that opens the input, it files NO_KEY.
 
-WALL and UNAVAILABLE only say that this machine could not run the task. They are not filed. A missed audit costs this
-server a new advert; a wrong finding would cost its stake.
+The codes WALL and UNAVAILABLE only mean that this machine could not run the task, so they are not filed. After a missed
+audit this server only has to file a new advert, but a wrong result would cost its stake.
 """
 
 import asyncio
@@ -31,13 +31,13 @@ __all__ = ["Audits", "Draws"]
 _log = logging.getLogger("edgora.duty.audits")
 RETRY_S = 0.5
 KEY_LEAD_MS = 1_000
-"""NO_KEY is filed this long before the audit's time is over."""
+"""If the input is still unavailable this long before the audit's deadline, the auditor files NO_KEY."""
 GATHER_MS = 250
-"""A result waits at most so long for others, which the same DRAW is for."""
+"""The maximum delay of a DRAW, so that one DRAW can cover several results."""
 
 
 class Draws:
-    """The witness's part."""
+    """Files a DRAW for the results of which this server is the witness."""
 
     name = "draws"
 
@@ -47,7 +47,7 @@ class Draws:
         self._alarm = member.follower.alarm(ResultFiled, AdvertFiled, concerns=self._concerns)
 
     async def run(self) -> None:
-        """File one DRAW for all results that wait. The first of them waits for others, but most of the draw's time is left."""
+        """File one DRAW for all waiting results. First wait up to an eighth of `draw_ms` for more results to arrive."""
         member = self._member
         while True:
             if draw_due(member.market, member.index):
@@ -66,14 +66,14 @@ class Draws:
             self.says = f"drew for {len(waiting)} results: {code_name(receipt.code)}"
 
     def _concerns(self, event: Event) -> bool:
-        """Whether a result waits for our draw, or we have a new audit chain."""
+        """Whether the event is a result that needs our DRAW, or our own advert, which may commit a new audit chain."""
         if isinstance(event, ResultFiled):
             return event.witness == self._member.index
         return isinstance(event, AdvertFiled) and event.server == self._member.index
 
 
 class Audits:
-    """The auditor's part."""
+    """Runs the audits for which this server was drawn, and files their results."""
 
     name = "audits"
 
@@ -85,7 +85,7 @@ class Audits:
         self._ended: set[AuditDuty] = set()
 
     async def run(self) -> None:
-        """Start the audits that we are drawn for, cancel those that are over."""
+        """Start the audits for which this server was drawn, and cancel those that are no longer needed."""
         member = self._member
         try:
             while True:
@@ -102,7 +102,7 @@ class Audits:
             await self._workers.stop()
 
     def _concerns(self, event: Event) -> bool:
-        """Whether we were drawn, or something happened to a result that we check."""
+        """Whether the event draws this server as an auditor, or concerns a task that this server is auditing."""
         if isinstance(event, AuditDrawn):
             return any(auditor.server == self._member.index for auditor in event.auditors)
         return isinstance(event, (AuditMissed, Verdict, TaskEnded)) and event.offer_id in self._workers
@@ -112,7 +112,7 @@ class Audits:
         try:
             ran = await self._run_again(duty)
         except Exception:
-            await asyncio.sleep(RETRY_S)  # `run` begins it again as soon as this worker has ended
+            await asyncio.sleep(RETRY_S)  # delay the retry: `run` restarts the audit as soon as this worker ends
             raise
         code, fuel, index = ran.code.name, ran.fuel_used, self._member.index
         self._member.over(offer_id, Stage.AUDIT, began, index, code=code, fuel_used=fuel, executor=duty.executor)

@@ -1,14 +1,16 @@
-"""CHAIN_FACT: tell the ledger what happened on the chain, and that this validator still sees the chain (contracts.md 9).
+"""Files CHAIN_FACT transactions, which attest chain events and that this validator sees the chain (contracts.md 9).
 
-Rule 1: facts are attested in chain order and in one lane. A block must be deep enough: `confirmations` blocks are on top
-        of it. Without that setting it must be final, or 12 deep where the chain does not say what is. On a development chain
-        it must have been seen for two seconds and still be canonical.
-Rule 2: the cursor moves on once the receipts are there. Facts that the ledger has from us are not attested again.
-Rule 3: a Head says that we see the chain. It is filed at intervals while something is under way, and at once when a task
-        waits for it. It is also filed when another validator's Head is much newer than ours; a small difference is
-        ignored, or validators would answer each other for ever.
-Rule 4: nothing is attested from another chain than the one that the ledger knows (`node.chain_memory`).
-Rule 5: what a rollback of the chain has undone is taken back, once the blocks that came instead are deep enough.
+Rule 1: facts are attested in chain order and in one lane, once their block is deep enough. Deep enough means that
+        `confirmations` blocks follow it. Without that setting the block must be final, or 12 blocks deep if the chain
+        does not report finality. On a development chain the block must have been seen two seconds ago and still be
+        canonical.
+Rule 2: the read cursor advances only after the attestations have their receipts. A fact that the ledger already has
+        from us is not attested again.
+Rule 3: a Head is a heartbeat that says that we see the chain. We file one periodically while the market is busy, and at
+        once when a task waits for one. We also file one when another validator's Head is much newer than ours. A small
+        difference is ignored, or validators would answer each other forever.
+Rule 4: nothing is attested if the chain is not the one that the ledger knows (`node.chain_memory`).
+Rule 5: facts that a chain rollback has undone are retracted once the replacing blocks are deep enough.
 """
 
 import asyncio
@@ -29,21 +31,23 @@ __all__ = ["ChainFacts"]
 
 _log = logging.getLogger("edgora.duty.chain")
 DEV_CHAINS = frozenset((31337, 131277322940537))
-"""Anvil's and eth-tester's chain ids: blocks come at once and there is one producer."""
+"""The chain ids of anvil and eth-tester. These chains have one block producer, which mines at once."""
 SETTLED_MS = 2_000
+"""On a development chain, how long after we first see a block its facts are attested."""
 DEEP = 12
+"""The default number of confirmations on a chain that does not report finality."""
 BLOCK_S = 2.0
-"""How often we look at the chain: a development chain makes an empty block in this time. On a slower one, twice a block."""
+"""The polling interval, equal to a development chain's block interval. A slower chain is polled twice per block."""
 MOST_REST_S = 60.0
-"""While the chain does not answer we look more and more seldom, down to this."""
+"""The cap of the exponential backoff while the chain is unreachable."""
 TASK_WAITS_MS = 15_000
-"""For about so long a task waits for Heads. Several of ours may be needed."""
+"""Roughly how long a task waits for Heads. We may have to file several Heads in that time."""
 ASKED_REST_MS = 1_000
-"""The pause between two Heads that tasks ask for, in which the other validators answer the first."""
+"""The minimum interval between Heads filed for waiting tasks. It gives the other validators time to answer."""
 SPAN = 1_000
-"""Blocks asked for at a time."""
+"""The maximum number of blocks in one query for events."""
 IN_FLIGHT = 32
-"""Attestations under way: below the ledger's lane gap."""
+"""The maximum number of attestations in flight. It is smaller than the gap that the ledger allows in a lane."""
 
 
 class ChainFacts:
@@ -54,53 +58,53 @@ class ChainFacts:
     def __init__(
         self, member: Member, chain: Chain, journal: Journal, confirmations: int | None, first_block: int = 0
     ) -> None:
-        """confirmations: None for the chain's usual number. first_block: of the deployment."""
+        """`confirmations=None` selects the default of rule 1. The contract was deployed in `first_block`."""
         self._member, self._chain = member, chain
         self.says = "the chain was not looked at yet"
         self.latest: ChainBlock | None = None
         self._first_seen: dict[int, tuple[bytes, int]] = {}
-        """On a development chain, by block number: hash and when we saw it."""
+        """For each block number, the block's hash and when we first saw it. Used on development chains only."""
         self._posted_ms = 0
         """When a task last asked for a Head."""
         self._asked = asyncio.Event()
         self._by_age = confirmations is None and member.genesis.chain_id in DEV_CHAINS
-        """Whether a block's age decides, as on a development chain, and not its depth."""
+        """Whether a block is attested by its age, as on a development chain, instead of by its depth."""
         self.memory = ChainMemory(journal, first_block, forgives=self._by_age)
         self._depth = confirmations
         self.lag_s = SETTLED_MS // 1000
         """How long a fact is on the chain before it is attested."""
 
     async def look(self) -> None:
-        """A task waits for the chain to be seen: file a Head now."""
+        """Wake the duty to file a Head now, because a task is waiting until the validators see the chain."""
         self._posted_ms = self._member.clock.now_ms()
         self._asked.set()
 
     async def run(self) -> None:
-        """Look, attest, wait; until cancelled."""
+        """Poll the chain and attest new facts, until cancelled."""
         rest_s = BLOCK_S
         while True:
             self._asked.clear()
             try:
                 await self.once()
-                rest_s = self._rest_s()
+                rest_s = self._poll_delay_s()
             except EdgoraError as error:
                 self.says = f"the chain is not reached: {error.detail}"
                 rest_s = min(2 * rest_s, MOST_REST_S)
             await within(rest_s, self._asked.wait())
 
     async def once(self) -> None:
-        """Look at the chain and attest what is new. Raises Unavailable if it is not reached."""
+        """Poll the chain once and attest new facts. Raises Unavailable if the chain is unreachable."""
         latest = await self._chain.latest()
         await self.memory.compare(self._chain, latest)
         if self.memory.rolled_back_to:
-            await self._take_back(latest)
+            await self._retract(latest)
         if self.memory.trouble:
             self.latest = None
             self.says = f"{self.memory.trouble}; {self.memory.fix}"
             return
         self.latest = latest
-        await self._heads(latest)
-        await self._facts(latest)
+        await self._file_head_if_due(latest)
+        await self._attest_new_facts(latest)
         self.says = f"attested up to chain block {self.memory.read} of {latest.number}"
         age_s = self._member.clock.now_ms() // 1000 - latest.time_s
         if age_s > MOST_REST_S + 10 * self._chain.block_ms // 1000:
@@ -108,8 +112,8 @@ class ChainFacts:
         if missing := self.memory.log.missing:
             self.says += f"; {missing}"
 
-    def _rest_s(self) -> float:
-        """Until the chain's next block, or until one that we have seen is old enough."""
+    def _poll_delay_s(self) -> float:
+        """Return the seconds until the next poll: the usual interval, or less if a block gets old enough sooner."""
         now = self._member.clock.now_ms()
         waits = [seen + SETTLED_MS - now for _, seen in self._first_seen.values()]
         usual = min(max(BLOCK_S, self._chain.block_ms / 2000), MOST_REST_S / 4)
@@ -117,7 +121,7 @@ class ChainFacts:
 
     # ---- Head
 
-    async def _heads(self, latest: ChainBlock) -> None:
+    async def _file_head_if_due(self, latest: ChainBlock) -> None:
         member, now = self._member, self._member.ledger_ms()
         asked = self._member.clock.now_ms() - self._posted_ms < TASK_WAITS_MS
         heads = member.market.heads()
@@ -134,8 +138,12 @@ class ChainFacts:
 
     # ---- facts
 
-    async def _take_back(self, latest: ChainBlock) -> None:
-        """Tell the ledger what a rollback has undone. Changes nothing if the contract could pay nobody any more."""
+    async def _retract(self, latest: ChainBlock) -> None:
+        """Retract the facts that a chain rollback has undone.
+
+        If the rollback goes beyond this node's log, or lost state that the contract needs to make payments, only set
+        `memory.trouble`. Development chains are exempt from this check.
+        """
         memory = self.memory
         if not self._by_age and await self._deep_enough(latest) < memory.rolled_back_to:
             return
@@ -153,8 +161,8 @@ class ChainFacts:
         memory.go_back(rollback)
         _log.warning("the chain was rolled back", extra={"lost": len(lost), "missing": memory.log.missing})
 
-    async def _facts(self, latest: ChainBlock) -> None:
-        """Attest whatever stands in blocks that are deep enough now."""
+    async def _attest_new_facts(self, latest: ChainBlock) -> None:
+        """Attest the facts of all unread blocks that are now deep enough."""
         upto = await self._deep_enough(latest)
         if not self._by_age:
             self.lag_s = max(0, latest.number - upto) * self._chain.block_ms // 1000
@@ -177,7 +185,7 @@ class ChainFacts:
             _log.warning("fact refused", extra=extra)
 
     async def _deep_enough(self, latest: ChainBlock) -> int:
-        """The highest block whose facts may be attested now."""
+        """Return the number of the highest block whose facts may be attested now."""
         if self._by_age:
             return await self._old_enough(latest)
         if self._depth is not None:
@@ -186,7 +194,7 @@ class ChainFacts:
         return latest.number - DEEP if final is None else final
 
     async def _old_enough(self, latest: ChainBlock) -> int:
-        """The highest block that we saw SETTLED_MS ago and that is still there."""
+        """Return the number of the highest block that we saw at least SETTLED_MS ago and that is still canonical."""
         now = self._member.clock.now_ms()
         self._first_seen = {n: seen for n, seen in self._first_seen.items() if n > self.memory.read}
         known = self._first_seen.get(latest.number)
@@ -194,7 +202,7 @@ class ChainFacts:
             self._first_seen[latest.number] = (latest.hash, now)
         old = sorted(number for number, (_, seen) in self._first_seen.items() if now - seen >= SETTLED_MS)
         upto = self.memory.read
-        near = {latest.number: latest.hash, latest.number - 1: latest.parent}  # no need to ask for these
+        near = {latest.number: latest.hash, latest.number - 1: latest.parent}  # known without a query
         for number in reversed(old):
             seen = self._first_seen[number][0]
             if seen == near.get(number) or ((block := await self._chain.block(number)) and seen == block.hash):

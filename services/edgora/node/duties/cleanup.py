@@ -1,7 +1,7 @@
 """Deletes inputs, results and logs `keep_ms` after the end of their task.
 
-An input may never become a task. It is deleted as if its task had ended an hour after the upload, because no offer's
-deadline is farther away than that.
+Some uploaded inputs never get a task. Such an input is treated as if its task had ended one hour after the upload,
+because an offer's deadline is at most one hour away.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ _log = logging.getLogger("edgora.duty.cleanup")
 
 
 class Cleanup:
-    """Deletes what nobody may ask for any more."""
+    """Deletes stored files whose retention time has passed."""
 
     name = "cleanup"
 
@@ -28,17 +28,17 @@ class Cleanup:
         self.says = "nothing deleted yet"
 
     async def run(self) -> None:
-        """Look at everything ten times within `keep_ms`."""
+        """Sweep ten times per `keep_ms`, until cancelled."""
         while True:
             await asyncio.sleep(self._member.genesis.market.keep_ms / 10_000)
             await self.sweep()
 
     async def sweep(self) -> int:
-        """Delete what need not be kept any more. Returns how many files."""
+        """Delete the expired files, and return their number."""
         gone = 0
         for room in (Room.INPUTS, Room.RESULTS, Room.LOGS):
             for stored in await asyncio.to_thread(self._list, room):
-                if self._over(stored):
+                if self._expired(stored):
                     await self._storage.delete(room, stored.key)
                     gone += 1
         if gone:
@@ -49,7 +49,7 @@ class Cleanup:
     def _list(self, room: Room) -> list[Stored]:
         return list(self._storage.blobs.all(room))
 
-    def _over(self, stored: Stored) -> bool:
+    def _expired(self, stored: Stored) -> bool:
         member, now = self._member, self._member.ledger_ms()
         task, record = member.market.task(stored.key), member.follower.archive.tasks.peek(stored.key)
         keep_ms = member.genesis.market.keep_ms

@@ -1,7 +1,7 @@
-"""What a duty is, and how a node keeps its duties going.
+"""The Duty protocol, and the loops that restart a duty and feed it bus messages.
 
-A duty reads what it owes from the followed ledger state, so after a restart it owes the same as before. A duty that
-fails is started again after a pause.
+A duty derives its pending work from the ledger state, so a node restart loses no work. A duty that fails is restarted
+with exponential backoff.
 """
 
 import asyncio
@@ -16,15 +16,25 @@ from edgora.wire.errors import Broken, EdgoraError, Unavailable
 __all__ = ["Duty", "Post", "hear", "keep"]
 
 _log = logging.getLogger("edgora.duty")
-FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.2, 10.0
-BUS_GROUP, BUS_WAIT_MS, BUS_TAKE, BUS_RETRY_S = "node", 5_000, 16, 1.0
+FIRST_PAUSE_S = 0.2
+"""The base of the backoff before a failed duty is restarted."""
+LONGEST_PAUSE_S = 10.0
+"""The cap of that backoff. A duty that ran for longer than this resets the backoff."""
+BUS_GROUP = "node"
+"""The consumer group in which duties read the bus."""
+BUS_WAIT_MS = 5_000
+"""How long one read of the bus waits for messages."""
+BUS_TAKE = 16
+"""The maximum number of messages per read."""
+BUS_RETRY_S = 1.0
+"""The delay before a retry when the bus is unreachable."""
 Post = Member  # released name
 
 
 class Duty(Protocol):
     name: str
     says: str
-    """What it last did or waits for; shown by /v1/status."""
+    """A status line for /v1/status: what the duty last did or is waiting for."""
 
     async def run(self) -> None:
         """Serve until cancelled."""
@@ -32,7 +42,7 @@ class Duty(Protocol):
 
 
 async def keep(duty: Duty) -> None:
-    """Run a duty for ever, and start it again when it fails. Raises Broken: then the node must stop."""
+    """Run a duty forever, restarting it when it fails. Only Broken propagates, and then the node must stop."""
     pause = FIRST_PAUSE_S
     loop = asyncio.get_running_loop()
     while True:
@@ -52,7 +62,7 @@ async def keep(duty: Duty) -> None:
 
 
 async def hear(duty: Duty, bus: Bus, topic: str, node: int, heard: Callable[[bytes], None]) -> None:
-    """Give a duty every message of a topic, until cancelled. While the bus is away, the duty says so."""
+    """Call `heard` with every message of `topic`, until cancelled. Report an unreachable bus in `duty.says`."""
     while True:
         try:
             taken = await bus.take(topic, BUS_GROUP, str(node), limit=BUS_TAKE, wait_ms=BUS_WAIT_MS)

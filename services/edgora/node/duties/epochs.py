@@ -1,7 +1,7 @@
-"""The contract's validators follow those of the ledger (contracts.md 7).
+"""Keeps the contract's validator set in step with the ledger's (contracts.md 7).
 
-Anybody may send the proof, so all validators take turns, as with settlements. While the ledger's validators are those
-of the contract, nothing is asked of the chain.
+Anyone may send a handover to the contract, so the validators take turns, as with settlements. While the contract is in
+the ledger's epoch, this duty makes no calls to the chain.
 """
 
 import logging
@@ -15,12 +15,13 @@ __all__ = ["Epochs"]
 
 _log = logging.getLogger("edgora.duty.epochs")
 STEP_MS = 4_000
-"""How long each validator has before the next one's turn."""
+"""The minimum length of each validator's turn."""
 LOOK_S = 1.0
+"""The polling interval while the ledger makes no blocks."""
 
 
 class Epochs:
-    """This validator's part in it."""
+    """Sends handovers to the contract when it is this validator's turn."""
 
     name = "epochs"
 
@@ -30,13 +31,13 @@ class Epochs:
         self._turns = Turns(member, STEP_MS)
 
     async def run(self) -> None:
-        """Look whether the contract is behind; until cancelled."""
+        """Check whether the contract is behind the ledger, until cancelled."""
         while True:
             await self.look()
             await self._member.moved_or(LOOK_S)
 
     async def look(self) -> None:
-        """Take the contract one epoch further, if it is behind and our turn has come."""
+        """Advance the contract by one epoch, if it is behind and our turn has come."""
         member, epoch = self._member, self._member.market.meta.chain_epoch
         if member.follower.executor.members.epoch <= epoch:
             self._turns.clear()

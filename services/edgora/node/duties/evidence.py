@@ -1,7 +1,7 @@
-"""EVIDENCE: tell the ledger of a validator that contradicted itself, and have its stake burnt (ledger.md 14).
+"""Files EVIDENCE against a validator that contradicted itself, and has its stake slashed (ledger.md 14).
 
-The replicas find evidence and tell each other, so every node holds it. They take turns, as for payment: usually one
-files it, and the others find it done. The contract takes a stake for two votes in one place, and for no other offence.
+Replicas detect evidence and share it, so every node has it. The validators take turns, as with settlements: usually one
+files the evidence, and the others see that it is filed. The contract slashes a stake only for a double vote.
 """
 
 import asyncio
@@ -24,14 +24,15 @@ __all__ = ["EvidenceDuty"]
 
 _log = logging.getLogger("edgora.duty.evidence")
 LOOK_S = 2.0
+"""The polling interval."""
 STEP_MS = 4_000
-"""How long each validator has before the next one's turn; at least two chain blocks."""
-_REMEMBERED = 64
-"""Pieces of evidence whose signatures are not checked again; a replica keeps no more."""
+"""The length of each validator's turn. A turn to slash lasts at least two chain blocks."""
+_CACHE_SIZE = 64
+"""The size of the cache of verified evidence. A replica holds no more evidence than this."""
 
 
 class EvidenceDuty:
-    """This validator's part in it."""
+    """Files evidence and slashes stakes when it is this validator's turn."""
 
     name = "evidence"
 
@@ -40,10 +41,10 @@ class EvidenceDuty:
         self.says = "no evidence is known"
         self._turns = Turns(member, STEP_MS)
         self._fined: set[bytes] = set()
-        self._accused = lru_cache(_REMEMBERED)(self._proven)
+        self._accused = lru_cache(_CACHE_SIZE)(self._convicted_by)
 
     async def run(self) -> None:
-        """Look, file, fine; until cancelled."""
+        """Poll the replica for evidence, file it and slash the offender, until cancelled."""
         while True:
             for held in (await self._consensus.status()).evidence:
                 accused = self._accused(held.proof)
@@ -51,8 +52,8 @@ class EvidenceDuty:
                     await self._pursue(decode(held.proof, Evidence), accused)
             await asyncio.sleep(LOOK_S)
 
-    def _proven(self, proof: bytes) -> bytes | None:
-        """Whom this evidence convicts."""
+    def _convicted_by(self, proof: bytes) -> bytes | None:
+        """Return the address of the validator that the evidence convicts, or None if the evidence is invalid."""
         return guilty(decode(proof, Evidence), self._member.genesis.ledger_domain(), recover)
 
     async def _pursue(self, item: Evidence, accused: bytes) -> None:
@@ -63,15 +64,15 @@ class EvidenceDuty:
                 _log.warning("evidence filed", extra={"accused": who, "rule": code_name(receipt.code)})
         elif isinstance(item.first, SignedVote) and isinstance(item.second, SignedVote) and accused not in self._fined:
             self.says = f"validator {who} stands convicted"
-            fines = item.offence == Offence.DOUBLE_VOTE and not self._changing
+            fines = item.offence == Offence.DOUBLE_VOTE and not self._validator_change_pending
             if fines and self._turns.ours((accused, "fine"), accused[-1], self._chain.block_ms):
                 await self._fine(accused, item.first, item.second)
 
     @property
-    def _changing(self) -> bool:
-        """Whether the contract has yet to take validators that are decided.
+    def _validator_change_pending(self) -> bool:
+        """Whether a change of validators is decided but has not reached the contract yet.
 
-        The contract of release 398c6e2 takes no validator without a stake, so a fine waits.
+        Slashing waits during that time, because the contract of release 398c6e2 rejects a validator without a stake.
         """
         members = self._member.follower.executor.members
         return members.upcoming is not None or members.epoch > self._member.market.meta.chain_epoch
@@ -80,7 +81,7 @@ class EvidenceDuty:
         server = await self._chain.server_of(accused)
         found = None if server is None else await self._chain.server(server)
         if found is None:
-            return  # it may still register
+            return  # the accused may register later
         if found.stake:
             try:
                 await self._chain.slash(self._member.signer, first, second)

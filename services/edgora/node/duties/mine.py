@@ -1,7 +1,7 @@
 """Work rounds: this server mines within its grant, and its allocators propose the next grants (market.md 11).
 
-Tries are as fast as the ledger counts them, for all servers alike, so a node hashes no more than that. It does so in a
-thread, in short pieces, and only while a round is open.
+The ledger allows all servers the same number of hash attempts per second, so a node never hashes faster than that.
+Hashing runs in a thread, in short bursts, and only while a work round is open.
 """
 
 import asyncio
@@ -34,17 +34,19 @@ __all__ = ["Mine", "search"]
 T = TypeVar("T")
 _log = logging.getLogger("edgora.duty.mine")
 STEP_S = 0.1
+"""The pause between two bursts of hashing."""
 IDLE_S = 5.0
+"""The polling interval while there is nothing to mine."""
 
 
 def search(stem: bytes, first: int, count: int, target: int) -> int | None:
-    """The first of these tries that is below the target."""
+    """Try `count` nonces from `first` on. Return the first nonce whose digest is below `target`, or None."""
     limit = target.to_bytes(32, "big")
     return next((nonce for nonce in range(first, first + count) if work_digest(stem, nonce) < limit), None)
 
 
 class Mine:
-    """This validator's part in work rounds."""
+    """Mines in work rounds, and files the grants that this node's allocators propose."""
 
     name = "mine"
 
@@ -54,22 +56,22 @@ class Mine:
         self._alarm = member.follower.alarm(WorkRoundOpened, WorkWon)
         self._opened: asyncio.Queue[WorkRoundOpened] = asyncio.Queue(maxsize=4)
         self._proposals: asyncio.Queue[GrantsPayload] = asyncio.Queue(maxsize=4)
-        member.follower.listen(self._noticed)
+        member.follower.listen(self._on_step)
 
-    def _noticed(self, step: Step) -> None:
-        """Take the round that opens now."""
+    def _on_step(self, step: Step) -> None:
+        """Queue the work rounds that `step` opens."""
         for item in step.events:
             if isinstance(item.event, WorkRoundOpened):
                 _put(self._opened, item.event)
 
     async def run(self) -> None:
-        """Mine, and have hash power granted, until cancelled."""
+        """Mine, request grants from the allocators and file them, until cancelled."""
         index = self._member.index
         async with asyncio.TaskGroup() as group:
             group.create_task(self._mine())
-            group.create_task(self._ask())
+            group.create_task(self._request_grants())
             group.create_task(self._propose())
-            group.create_task(hear(self, self._bus, grants_topic(index), index, self._answer))
+            group.create_task(hear(self, self._bus, grants_topic(index), index, self._on_answer))
 
     # ---- mining
 
@@ -103,7 +105,11 @@ class Mine:
         return WorkPayload(round_.number, round_.previous, round_.batch, self._member.index, nonce)
 
     async def _file(self, round_: WorkRound, nonce: int) -> None:
-        """Order a proof, unless the ledger has a winner already. If our clock is ahead, wait for the ledger's."""
+        """File a proof of work, unless the ledger would refuse it, for example because the round has a winner.
+
+        If our clock is ahead of the ledger's, the nonce counts as too many hashes. Then retry until the ledger's time
+        has caught up.
+        """
         proof = self._proof(round_, nonce)
         while (code := self._member.advised(Kind.WORK, proof).code) in {0, Code.TOO_MANY_HASHES}:
             if not code:
@@ -119,8 +125,8 @@ class Mine:
 
     # ---- grants
 
-    async def _ask(self) -> None:
-        """Have the allocators grant hash power for the round after the one that opened."""
+    async def _request_grants(self) -> None:
+        """Whenever a work round opens, ask the allocators to propose the grants for the next one."""
         while True:
             opened = await self._opened.get()
             instance = GrantsInstance(opened.round + 1, self._params, opened.trusted)
@@ -130,14 +136,14 @@ class Mine:
             except Unavailable as error:
                 _log.info("no grants are proposed", extra={"detail": error.detail})
 
-    def _answer(self, data: bytes) -> None:
+    def _on_answer(self, data: bytes) -> None:
         try:
             _put(self._proposals, decode(data, GrantsAnswer).grants)
         except WireError:
             _log.warning("an allocator's grants do not decode", extra={"octets": len(data)})
 
     async def _propose(self) -> None:
-        """Order grants that the ledger would take."""
+        """File each proposal of grants that the ledger would accept."""
         while True:
             proposal = await self._proposals.get()
             code = self._member.advised(Kind.GRANTS, proposal).code
@@ -147,7 +153,7 @@ class Mine:
 
 
 def _put(queue: "asyncio.Queue[T]", item: T) -> None:
-    """The newest ones count."""
+    """Add `item` to the queue, dropping the oldest item if the queue is full."""
     if queue.full():
         queue.get_nowait()
     queue.put_nowait(item)

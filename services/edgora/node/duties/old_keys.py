@@ -1,7 +1,7 @@
-"""Deletes sealing keys that were replaced, once no input needs them.
+"""Deletes retired sealing keys once no input needs them.
 
-Clients seal to the old key until the ledger has certified the new one, and some do a little longer. So an old key stays
-until it has opened nothing for an hour, and as long as an input from before that is stored here.
+Clients seal to the old key until the ledger has certified the new one, and some clients for a little longer. An old key
+is therefore kept until it has been unused for an hour, and until no input stored before its last use is left.
 """
 
 import asyncio
@@ -20,19 +20,19 @@ _log = logging.getLogger("edgora.duty.old_keys")
 
 
 class OldKeys:
-    """Looks after the files beside the present sealing key."""
+    """Deletes the files of retired keys, which are stored next to the current sealing key."""
 
     name = "old keys"
 
     def __init__(self, member: Member, keys: ContentKeys, blobs: Blobs, file: Path, meta_hash: bytes) -> None:
-        """file: of the present sealing key. meta_hash: of the key document that names it."""
+        """`file` holds the current sealing key. `meta_hash` is the hash of the key document that names this key."""
         self._member, self._keys, self._blobs, self._file, self._meta_hash = member, keys, blobs, file, meta_hash
         self._used_ms = dict.fromkeys(keys.retired, member.clock.now_ms())
-        """When each old key was last used. Before our start it may have been in use."""
+        """When each retired key was last used. The node's start counts as a use, because earlier uses are unknown."""
         self.says = f"{len(keys.retired)} old sealing keys are kept"
 
     async def run(self) -> None:
-        """Look now and then, until cancelled."""
+        """Check the retired keys ten times per `keep_ms`, until cancelled."""
         while True:
             await asyncio.sleep(self._member.genesis.market.keep_ms / 10_000)
             await self.look()

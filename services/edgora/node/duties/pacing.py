@@ -1,13 +1,13 @@
-"""How fast a task runs on this server (market.md 4).
+"""Pacing: how fast a task runs on this server (market.md 4).
 
-A task runs as fast as this server can. But its UE may have a share of the server, in fuel/s. Whoever plans for the UEs
-(tcr, dpe) tells the shares over the bus. They are advice. A share is used only between these limits:
+By default a task runs at full speed. An allocator (tcr, dpe) may give a UE a share of the server, in fuel/s, and send
+the shares over the bus. Shares are only advice, and a share is clamped to these limits:
 
-    above the advertised speed            the advertised speed: a slot gives no more
-    too slow to end in time               the slowest speed at which the task is still filed in time (market.md 5)
+    upper limit   the advertised speed, because one slot provides no more
+    lower limit   the slowest speed at which the result is still filed in time (market.md 5)
 
-So a wrong, old or forged share may slow a task down, but never makes it late. `why` shows what a running task is paced
-to, and the reason.
+A wrong, stale or forged share can therefore slow a task down, but cannot make it late. `why` shows the speed of a
+running task and the reason for that speed.
 """
 
 import logging
@@ -28,23 +28,23 @@ _log = logging.getLogger("edgora.duty.pacing")
 FILE_LEAD_MS = 1_000
 """A run is stopped this long before its result must be filed."""
 FINISH_MS = 2_000
-"""A run with a share ends this much earlier still, to leave time to seal, spread and file its result."""
+"""A paced run aims to end this much earlier still, to leave time to seal, replicate and file its result."""
 PACES = 1_024
-"""We remember the paces of this many tasks."""
+"""The number of recent tasks whose pace is kept."""
 
 
 @dataclass(frozen=True, slots=True)
 class Pace:
-    """What a run is paced to."""
+    """The speed limit of one run, and the reason for it."""
 
     speed: int | None
-    """fuel/s; None without a share: as fast as it goes."""
+    """The speed in fuel/s. None means full speed: the UE has no share."""
     reason: Reason | None
-    """Why it is paced to this speed; None without a share."""
+    """Why this speed was chosen. None if the UE has no share."""
 
 
 def pace(offer_id: bytes, share: int | None, advertised: int, fuel_limit: int, left_ms: int) -> Pace:
-    """The speed of a task that may use so much fuel and must be computed within left_ms."""
+    """Clamp `share` to at most `advertised`, and to at least the speed that computes `fuel_limit` in `left_ms`."""
     if share is None:
         return Pace(None, None)
     subject = offer_id.hex()
@@ -57,32 +57,32 @@ def pace(offer_id: bytes, share: int | None, advertised: int, fuel_limit: int, l
 
 
 class Pacing:
-    """Keeps the shares that this server was told last, and chooses speeds by them."""
+    """Keeps the latest shares from the bus, and chooses the speed of each run from them."""
 
     name = "pacing"
 
     def __init__(self, member: Member, bus: Bus, default_speed: int) -> None:
-        """default_speed: for a server without an advert on the ledger."""
+        """`default_speed` is used while this server has no advert on the ledger."""
         self._member, self._bus, self._default_speed = member, bus, default_speed
         self.says = "no shares told: every task runs as fast as it can"
         self.paces = Latest[bytes, Pace](PACES)
-        """By offer id: what each of the last tasks was paced to, and why."""
-        self._told = Shares(member.index, 0, 0, ())
+        """The pace of each recent task, by offer id."""
+        self._shares = Shares(member.index, 0, 0, ())
         self._speeds: dict[bytes, int] = {}
 
     def advertised(self) -> int:
-        """fuel/s of each slot."""
+        """Return the advertised speed of one slot, in fuel/s."""
         own = self._member.own
         return self._default_speed if own is None or own.advert is None else own.advert.speed
 
     def share(self, ue: bytes) -> int | None:
-        """fuel/s of this UE now; None: it has no share here."""
-        if self._member.clock.now_ms() > self._told.until_ms:
+        """Return the UE's share in fuel/s, or None if the UE has none or the shares have expired."""
+        if self._member.clock.now_ms() > self._shares.until_ms:
             return None
         return self._speeds.get(ue)
 
     def choose(self, duty: RunDuty) -> Pace:
-        """The pace of a task that starts now."""
+        """Choose and record the pace of a task that starts now."""
         offer = duty.offer
         end_ms = min(duty.file_by_ms - FILE_LEAD_MS, offer.deadline_ms) - FINISH_MS
         left_ms = end_ms - self._member.ledger_ms()
@@ -91,19 +91,19 @@ class Pacing:
         return chosen
 
     async def run(self) -> None:
-        """Hear of shares until cancelled."""
-        await hear(self, self._bus, shares_topic(self._member.index), self._member.index, self._hear)
+        """Receive shares from the bus, until cancelled."""
+        await hear(self, self._bus, shares_topic(self._member.index), self._member.index, self._on_shares)
 
-    def _hear(self, data: bytes) -> None:
-        """The newest shares replace all others; a repetition changes nothing."""
+    def _on_shares(self, data: bytes) -> None:
+        """Replace all shares with those in the message, unless the message is older. Duplicates are harmless."""
         try:
             told = decode(data, Shares)
         except WireError as error:
             _log.warning("shares do not decode", extra={"octets": len(data), "detail": error.detail})
             return
-        if told.node != self._member.index or told.issued_ms < self._told.issued_ms:
+        if told.node != self._member.index or told.issued_ms < self._shares.issued_ms:
             return
-        self._told = told
+        self._shares = told
         self._speeds = {share.ue: share.speed for share in told.shares if share.speed}
         self.says = (
             f"{len(self._speeds)} UEs share this server: {sum(self._speeds.values()):,} fuel/s until {told.until_ms}"

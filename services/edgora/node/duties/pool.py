@@ -1,6 +1,6 @@
-"""On a development chain, node 0 fills the pool that rewards publishers, as it gives deposits away (market.md 11).
+"""On a development chain, node 0 funds the reward pool for batch publishers with play money (market.md 11).
 
-Where money is real, the consortium does it: `edgora consortium reward`.
+With real money, the consortium funds the pool with `edgora consortium reward`.
 """
 
 import asyncio
@@ -19,14 +19,18 @@ from edgora.wire.work import WorkParams
 __all__ = ["Pool", "pool_voucher"]
 
 _log = logging.getLogger("edgora.duty.pool")
-BATCHES, TASKS = 1_000, 100
-"""A filling lasts for so many batches of so many tasks."""
+BATCHES = 1_000
+"""The number of batches whose rewards one refill covers."""
+TASKS = 100
+"""The number of tasks per batch that the size of a refill assumes."""
 LOOK_S = 2.0
+"""The polling interval."""
 VALID_S = 10 * 365 * 86_400
+"""The lifetime of the pool's voucher."""
 
 
 def pool_voucher(member: Member, key: SigningKey, cap: int) -> VoucherPart:
-    """Lets rewards take so much, in all."""
+    """Sign a voucher that allows rewards of up to `cap` wei in total from the deposit of `key`."""
     until = member.ledger_ms() // 1_000 + VALID_S
     signature = key.sign(Voucher(cap, until).digest(member.genesis.market_domain()))
     return VoucherPart(to_u96(cap), until, signature)
@@ -36,13 +40,13 @@ class Pool:
     name = "pool"
 
     def __init__(self, member: Member, chain: Chain, outbox: Outbox, params: WorkParams) -> None:
-        """outbox: of the deployer's key."""
+        """`outbox` sends transactions that are signed with the deployer's key."""
         self._member, self._chain, self._outbox = member, chain, outbox
-        self._filling = BATCHES * (params.fixed_gwei + TASKS * params.line_gwei) * 10**9
+        self._refill_wei = BATCHES * (params.fixed_gwei + TASKS * params.line_gwei) * 10**9
         self.says = "the pool is not filled yet"
 
     async def run(self) -> None:
-        """Fill it whenever less than half a filling is left, until cancelled."""
+        """Refill the pool whenever less than half a refill is left, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._outbox.run())
             group.create_task(self._fill())
@@ -52,8 +56,8 @@ class Pool:
         while True:
             account = self._member.market.account(address)
             left = 0 if account is None else account.balance
-            if 2 * left < self._filling:
-                await self._chain.deposit_for(key, address, self._filling)
+            if 2 * left < self._refill_wei:
+                await self._chain.deposit_for(key, address, self._refill_wei)
                 while (account := self._member.market.account(address)) is None or account.balance <= left:
                     await self._member.moved_or(LOOK_S)
             if account is not None and account.cap < account.spent + account.balance:

@@ -1,10 +1,11 @@
 """Registers this server on the contract, and checks that the contract is ours (ledger.md 22, contracts.md 7, 13).
 
-The contract keeps id i for validator i of the genesis document. One of the first release gives ids in the order of
-registration, so there we wait for our turn. If the contract has other code, or another id for our signer, it is not our
-deployment: the node stops. A server that the genesis document does not name gets the next free id.
+The contract reserves id i for validator i of the genesis document. Any other server gets the next free id. A contract
+of the first release assigns ids in the order of registration, so with that contract a server waits for its turn. If the
+contract has unexpected code, or another id for our signer, it belongs to another deployment and the node stops.
 
-If the server has a new key document, it tells the contract. The validators attest that, and then the new one counts.
+If the server has a new key document, this duty sends its hash to the contract. The new document takes effect once the
+validators have attested the change.
 """
 
 import asyncio
@@ -18,8 +19,9 @@ __all__ = ["Registration"]
 
 _log = logging.getLogger("edgora.duty.registration")
 LOOK_S = 0.5
+"""The polling interval."""
 MOST_REST_S = 60.0
-"""After failures the waits grow up to this."""
+"""The cap of the exponential backoff after failures."""
 GWEI = 10**9
 
 
@@ -35,14 +37,14 @@ class Registration:
     name = "registration"
 
     def __init__(self, member: Member, chain: Chain, meta_hash: bytes, code_hash: bytes | None) -> None:
-        """meta_hash: of our key document. code_hash: of the contract's code; None to take any."""
+        """`meta_hash` is the hash of our key document. The contract's code must hash to `code_hash`, if given."""
         self._member, self._chain, self._meta_hash, self._code_hash = member, chain, meta_hash, code_hash
         self.says = "not started"
         self._doing = ""
         self._failed = False
 
     async def run(self) -> None:
-        """Wait for the contract, register when it is our turn, then rest."""
+        """Wait for the contract, register when it is our turn, then idle until cancelled."""
         rest_s = LOOK_S
         while not await self._try():
             await asyncio.sleep(rest_s)
@@ -64,7 +66,7 @@ class Registration:
         return False
 
     async def check(self) -> bool:
-        """Whether the contract stands there with the expected code. Raises Broken for other code or another chain."""
+        """Return whether the contract is deployed. Raises Broken if its code or the chain id is not as expected."""
         genesis = self._member.genesis
         chain_id = await self._chain.chain_id()
         if chain_id != genesis.chain_id:
@@ -102,7 +104,7 @@ class Registration:
         known_to_ledger = self._member.market.server(index)
         if known_to_ledger is not None and known_to_ledger.registered:
             self.says = "the ledger knows our registration and the chain does not: it was reset, rolled back or swapped"
-            return False  # a second stake would help nobody
+            return False  # do not pay a second stake
         self._doing = "our registration is refused"
         stake = self._member.genesis.min_stake_gwei * GWEI
         offered = await chain.id_for(signer.address, stake)

@@ -1,8 +1,9 @@
-"""Rounds of allocation: each round goes to this node's allocators, and their proposals go to the ledger (market.md 4).
+"""Sends each allocation round to this node's allocators, and files their proposals on the ledger (market.md 4).
 
-Rule 1: an allocator is not trusted. A proposal is checked here as the ledger will check it, so a wrong one costs nothing.
-Rule 2: messages may come late, twice or never. A round without a proposal of ours is won by another validator's plan or
-        by the built-in greedy.
+Rule 1: allocators are not trusted. Each proposal is first checked here with the ledger's rules, so an invalid one costs
+        nothing.
+Rule 2: bus messages may arrive late, twice or never. If this node makes no proposal, another validator's plan or the
+        built-in greedy plan wins the round.
 """
 
 import asyncio
@@ -25,14 +26,16 @@ from edgora.wire.market_events import RoundClosed, RoundOpened
 __all__ = ["Rounds"]
 
 _log = logging.getLogger("edgora.duty.rounds")
-ROUNDS, POLICIES = 1_024, 16
-"""We remember why no proposal came: for this many rounds, and this many policies of each."""
+ROUNDS = 1_024
+"""The number of recent rounds that `Rounds.skipped` keeps."""
+POLICIES = 16
+"""The maximum number of policies per round in `Rounds.skipped`."""
 EVERY_POLICY = "*"
 _answers: msgspec.msgpack.Decoder[Answer] = msgspec.msgpack.Decoder(Answer)
 
 
 class Rounds:
-    """Between the ledger's rounds and the bus."""
+    """Publishes the ledger's rounds on the bus, and files the proposals that come back."""
 
     name = "rounds"
 
@@ -42,20 +45,20 @@ class Rounds:
         self._opened: asyncio.Queue[RoundInstance] = asyncio.Queue(maxsize=8)
         self._sending: set[asyncio.Task[None]] = set()
         self._proposed: tuple[int, set[bytes]] = (0, set())
-        """The newest round that we proposed for, and what."""
+        """The latest round for which we had proposals, and their payloads. Used to drop duplicates."""
         self.skipped = Latest[int, list[Skipped]](ROUNDS)
-        """By round: which of our allocators made no proposal, and why."""
-        member.follower.listen(self._noticed)
+        """For each round, the policies of this node that made no proposal, and why."""
+        member.follower.listen(self._on_step)
 
-    def _noticed(self, step: Step) -> None:
-        """Take the rounds that open now. While we catch up with old blocks, their rounds are over already."""
+    def _on_step(self, step: Step) -> None:
+        """Queue the rounds that `step` opens. Skip rounds that are already over, as they are while catching up."""
         now = self._member.clock.now_ms()
         closed = {item.event.round for item in step.events if isinstance(item.event, RoundClosed)}
         for item in step.events:
             if not isinstance(item.event, RoundOpened) or (number := item.event.instance.round) in closed:
                 continue
             if now > item.event.closes_ms:
-                self._pass_over(
+                self._record_skip(
                     EVERY_POLICY, number, Reason("SEEN_LATE", EVERY_POLICY, (number, now - item.event.closes_ms))
                 )
                 continue
@@ -64,11 +67,11 @@ class Rounds:
             self._opened.put_nowait(item.event.instance)
 
     async def run(self) -> None:
-        """Publish and collect until cancelled."""
+        """Publish rounds and collect the allocators' answers, until cancelled."""
         index = self._member.index
         async with asyncio.TaskGroup() as group:
             group.create_task(self._publish())
-            group.create_task(hear(self, self._bus, answers_topic(index), index, self._answer))
+            group.create_task(hear(self, self._bus, answers_topic(index), index, self._on_answer))
 
     async def _publish(self) -> None:
         member = self._member
@@ -82,7 +85,7 @@ class Rounds:
             else:
                 self.says = f"round {instance.round} was given to the allocators"
 
-    def _answer(self, data: bytes) -> None:
+    def _on_answer(self, data: bytes) -> None:
         try:
             answer = _answers.decode(data)
         except (msgspec.DecodeError, UnicodeDecodeError):
@@ -94,30 +97,30 @@ class Rounds:
             self._propose(answer.allocation)
         else:
             self.says = f"policy {answer.policy} skipped round {answer.round}: {skipped_sentence(answer.reason)}"
-            self._pass_over(answer.policy, answer.round, answer.reason)
+            self._record_skip(answer.policy, answer.round, answer.reason)
 
-    def _pass_over(self, policy: str, number: int, reason: Reason) -> None:
-        """Remember why a policy has no proposal in a round."""
+    def _record_skip(self, policy: str, number: int, reason: Reason) -> None:
+        """Record why `policy` made no proposal in round `number`."""
         noted = self.skipped.setdefault(number, [])
         if len(noted) < POLICIES and policy not in {known.policy for known in noted}:
             noted.append(Skipped(self._member.index, policy, number, reason))
 
     def _propose(self, allocation: Allocation) -> None:
-        """Order a proposal for the open round, once, if the ledger would take it."""
+        """File a proposal, unless it is a duplicate, its round is over, or the ledger would refuse it."""
         member, payload, policy, number = self._member, encode(allocation), allocation.policy, allocation.round
         proposed = self._proposed[1] if self._proposed[0] == number else set()
         if payload in proposed:
             return
         view = member.market.round_state()
         if view is None or view.instance.round != number:
-            self._pass_over(policy, number, Reason("ROUND_OVER", policy, (number,)))
+            self._record_skip(policy, number, Reason("ROUND_OVER", policy, (number,)))
             return
         self._proposed = (number, proposed | {payload})
         outcome = member.advised(Kind.ALLOCATION, allocation)
         if outcome.code:
             words = refusal_sentence(outcome.code, refusal_numbers(outcome.output))
             self.says = f"a proposal of policy {policy} would be refused: {words}"
-            self._pass_over(policy, number, Reason("NOT_SENT", words, (number,)))
+            self._record_skip(policy, number, Reason("NOT_SENT", words, (number,)))
             _log.warning("proposal not sent", extra={"policy": policy, "rule": code_name(outcome.code)})
             return
         task = asyncio.ensure_future(self._order(allocation))

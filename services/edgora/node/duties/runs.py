@@ -1,9 +1,10 @@
 """The executor's duty: run the tasks that the ledger assigns to this server (market.md 5).
 
-    assigned -> module and input fetched -> run -> result sealed to the UE -> f+1 other servers keep it -> RESULT_HASH
+    fetch module and input -> run -> seal the result to the UE -> copy it to f+1 other servers -> file RESULT_HASH
 
-The ledger may take a task away again: its worker is then cancelled, wherever it is. A task whose module or input cannot
-be fetched is filed as UNAVAILABLE. That costs nobody's reputation, and another server gets the task.
+If the ledger takes a task away again, the task's worker is cancelled at whatever step it has reached. If the module or
+the input cannot be fetched, the result is filed as UNAVAILABLE. No server loses reputation for that, and another server
+gets the task.
 """
 
 import asyncio
@@ -29,15 +30,20 @@ from edgora.wire.market_events import Event, TaskAssigned, TaskEnded, TaskReopen
 __all__ = ["Runs"]
 
 _log = logging.getLogger("edgora.duty.runs")
-FETCHES, BETWEEN_FETCHES_S = 4, 0.5
+FETCHES = 4
+"""The number of attempts to fetch a task's input and module."""
+BETWEEN_FETCHES_S = 0.5
 FETCHES_OF_WITHHELD = 24
-"""So often we try while the source withholds an input. The UE has time to notice, and to bring it to us."""
+"""The number of attempts if the source withheld the input from an earlier executor.
+
+The extra attempts give the UE time to notice and to upload the input to this server.
+"""
 BEGINNINGS = 3
-"""So often we begin a task that fails for unknown reasons. Then it is left to the next server."""
+"""How many times a task is started if its worker keeps failing. After that the task is left to the next server."""
 
 
 class Runs:
-    """One worker for each task. They may be many: the runner bounds how many compute at a time."""
+    """Starts one worker per assigned task. Workers are not limited here: the runner limits how many compute at once."""
 
     name = "runs"
 
@@ -45,21 +51,24 @@ class Runs:
         self._member, self._bulk, self._runner, self._pacing = member, bulk, runner, pacing
         self.says = "nothing assigned"
         self.progress: dict[bytes, Reason] = {}
-        """What each task in hand waits for; `why` shows it."""
+        """What each current task is waiting for, by offer id. `why` shows it."""
         self._alarm = member.follower.alarm(TaskAssigned, TaskReopened, TaskEnded, concerns=self._concerns)
         self._workers = Workers(_log, "task not served", self._alarm.set)
         self._filing: set[bytes] = set()
-        """Tasks whose RESULT_HASH is on its way. Once it is executed the ledger expects nothing more of us, but its
-        receipt is still to come: these workers are not cancelled."""
+        """The tasks whose RESULT_HASH is being filed. Their workers must not be cancelled.
+
+        Once the ledger has executed the RESULT_HASH, the task is no longer ours to run, but its worker still waits for
+        the receipt.
+        """
         self._begun: dict[bytes, tuple[int, int]] = {}
-        """By offer id: when the task was assigned, and how often we have begun it since."""
+        """For each offer id, when the task was assigned and how many times we have started it since."""
 
     @property
     def running(self) -> int:
         return len(self._workers)
 
     async def run(self) -> None:
-        """Start what is assigned, cancel what is taken away."""
+        """Start a worker for each assigned task, and cancel the workers of tasks that were taken away."""
         member = self._member
         try:
             while True:
@@ -76,7 +85,7 @@ class Runs:
             await self._workers.stop()
 
     def _concerns(self, event: Event) -> bool:
-        """Whether a task was assigned to us, or something happened to one that we have."""
+        """Whether the event assigns a task to this server, or reopens or ends a task that this server is running."""
         if isinstance(event, TaskAssigned):
             return event.executor == self._member.index
         return isinstance(event, (TaskReopened, TaskEnded)) and event.offer_id in self._workers
@@ -99,27 +108,27 @@ class Runs:
             failure = type(error).__name__
             raise
         finally:
-            self._over(duty, Stage.EXECUTE, began, error=failure)
+            self._record_span(duty, Stage.EXECUTE, began, error=failure)
             self.progress.pop(duty.offer_id, None)
             self._filing.discard(duty.offer_id)
 
-    def _over(
+    def _record_span(
         self, duty: RunDuty, stage: Stage, began_ms: int, *, error: str | None = None, **attributes: str | int
     ) -> None:
         self._member.over(duty.offer_id, stage, began_ms, self._member.index, error=error, **attributes)
 
     async def _serve(self, duty: RunDuty) -> str | None:
-        """From fetching to filing. Returns why the run is not paid; None if it is."""
+        """Fetch, run, replicate and file one task. Return why the run is not paid, or None if it is paid."""
         now_ms, began = self._member.clock.now_ms, self._member.clock.now_ms()
         try:
-            record, wasm = await self._fetched(duty)
+            record, wasm = await self._fetch_with_retries(duty)
         except Unavailable as error:
-            self._over(duty, Stage.FETCH, began, error=error.detail)
+            self._record_span(duty, Stage.FETCH, began, error=error.detail)
             await self._file(duty, Ran(ResultCode.UNAVAILABLE, detail=error.detail))
             return error.detail
         fetched = now_ms()
         self._member.work("transfer", fetched - began)
-        self._over(duty, Stage.FETCH, began, source=duty.offer.source)
+        self._record_span(duty, Stage.FETCH, began, source=duty.offer.source)
 
         ran = await self._paced_run(duty, record, wasm)
         done = now_ms()
@@ -131,20 +140,20 @@ class Runs:
         if ran.code is not ResultCode.OK or ran.log.stderr:
             await self._bulk.keep_log(duty.offer_id, self._sealed_log(record, ran))
         result = ResultRecord(duty.offer_id, int(ran.code), ran.digest, ran.sealed)
-        held = await self._bulk.spread(result, lambda have, need: self._note(duty, "RESULT_HELD", have, need))
+        held = await self._bulk.spread(result, lambda have, need: self._set_progress(duty, "RESULT_HELD", have, need))
         self._member.work("hold", now_ms() - done)
-        self._over(duty, Stage.HOLD, done, holders=len(held))
+        self._record_span(duty, Stage.HOLD, done, holders=len(held))
         await self._file(duty, ran, ran.sealed.cipher_digest, held)
         return None
 
-    def _note(self, duty: RunDuty, code: str, *numbers: int) -> None:
+    def _set_progress(self, duty: RunDuty, code: str, *numbers: int) -> None:
         self.progress[duty.offer_id] = Reason(code, duty.offer_id.hex(), numbers)
 
-    async def _fetched(self, duty: RunDuty) -> tuple[InputRecord, bytes | None]:
-        """The sealed input, and the module unless it is compiled already. Raises Unavailable after a few tries."""
+    async def _fetch_with_retries(self, duty: RunDuty) -> tuple[InputRecord, bytes | None]:
+        """Return the sealed input and the module (None if already compiled). Raises Unavailable if all retries fail."""
         offer = duty.offer
         servers = [offer.source, *(s.id for s in self._member.market.servers() if s.id != offer.source)]
-        self._note(duty, "INPUT_NOT_FETCHED", 0, offer.input_octets)
+        self._set_progress(duty, "INPUT_NOT_FETCHED", 0, offer.input_octets)
         for _ in range((FETCHES_OF_WITHHELD if duty.withheld else FETCHES) - 1):
             try:
                 return await self._fetch(duty, servers)
@@ -167,11 +176,13 @@ class Runs:
         ran = await self._runner.run(record, wasm, wall_ms, pace.speed)
         self.progress.pop(duty.offer_id, None)
         code, fuel, error = ran.code.name, ran.fuel_used, _failure(ran)
-        self._over(duty, Stage.RUN, began, error=error, code=code, fuel_used=fuel, paced_to=pace.speed or "nothing")
+        self._record_span(
+            duty, Stage.RUN, began, error=error, code=code, fuel_used=fuel, paced_to=pace.speed or "nothing"
+        )
         return ran
 
     def _sealed_log(self, record: InputRecord, ran: Ran) -> Envelope:
-        """Seal a log for the task's owner alone."""
+        """Seal the run's log so that only the task's owner can read it."""
         key, context = public_key(record.result_key), context_of(self._member.genesis, record.offer)
         return seal(ran.log.pack(), [key], context, secrets.token_bytes)[0]
 
@@ -187,7 +198,7 @@ class Runs:
         filing = ResultHash(duty.offer_id, int(ran.code), ran.digest, ran.fuel_used, cipher_digest, held)
         receipt = await member.file(Kind.RESULT_HASH, filing, offer_id=duty.offer_id)
         rule = code_name(receipt.code)
-        self._over(duty, Stage.FILE, began, rule=rule)
+        self._record_span(duty, Stage.FILE, began, rule=rule)
         detail = "" if ran.code in PAID_CODES else ran.detail
         extra = {"task": duty.offer_id, "result": ran.code.name, "fuel": ran.fuel_used, "rule": rule, "detail": detail}
         _log.info("result filed", extra=extra)

@@ -1,11 +1,11 @@
-"""Payment: SETTLEMENT on the ledger, then `settle` and `refund` on the chain (market.md 6).
+"""Pays batches: files SETTLEMENT on the ledger, then calls `settle` and `refund` on the chain (market.md 6).
 
-Validators take turns. The batch's number names the first one; each next one follows two chain blocks later, so a dead
-validator delays payment and does no other harm. If another one was faster, the chain answers SettlementOutOfOrder: the
-batch is settled then.
+Validators take turns. The batch number determines the first validator, and each further one follows two chain blocks
+later. A dead validator therefore only delays the payment. If another validator was faster, the contract reverts with
+SettlementOutOfOrder, which means that the batch is settled.
 
-Where users pay for gas, they pay the validator whose turn is first. While gas costs more than they pay, the batch
-waits, but for half a margin at most: after that the servers' money would be at risk.
+If users pay for gas, their payment goes to the validator whose turn is first. While gas costs more than users pay, the
+batch waits. It waits at most half of `margin_ms`, because a longer wait would put the servers' money at risk.
 """
 
 import logging
@@ -32,16 +32,17 @@ __all__ = ["Settle"]
 
 _log = logging.getLogger("edgora.duty.settle")
 STEP_MS = 2_000
-"""How long each validator has at least before the next one's turn."""
+"""The minimum length of each validator's turn."""
 LOOK_S = 0.5
+"""The polling interval."""
 ASK_MS = STEP_MS // 2
-"""How often the chain is asked what gas costs: whoever is first knows before the next one's turn."""
+"""The interval between gas price queries. The first validator sees a lower price before the second one's turn."""
 AGAIN_MS = 10_000
-"""How long until a chain transaction that had no effect is sent again."""
+"""The delay before a chain transaction that had no effect is sent again."""
 
 
 class Settle:
-    """This validator's part in paying."""
+    """Settles batches and refunds locks when it is this validator's turn."""
 
     name = "settle"
 
@@ -50,18 +51,21 @@ class Settle:
         self.says = "no batch waits"
         self._alarm = member.follower.alarm(BatchFrozen, BatchCertified, BatchClosed)
         self.gas_used = Latest[int, int](BATCHES)
-        """By batch: gas of the settlements that we sent, by their chain receipts; the last ones."""
+        """The gas used by each recent settlement that this node sent, by batch id."""
         self._turns = Turns(member, STEP_MS)
-        self._on_chain = 0
-        """The last batch that the contract has paid, as far as we know. It is offered again until the ledger knows, too: its
-        block may go, and a second payment is refused before it costs gas."""
+        self._last_paid = 0
+        """The id of the last batch that we know the contract has paid.
+
+        The settlement is still resent until the ledger has learnt of the payment, because the chain may drop the block.
+        A duplicate is refused before it costs gas.
+        """
         self._sent: dict[bytes | int, int] = {}
-        """What was sent to the chain last, and when."""
+        """When each batch (by id) and each refund (by lock key) was last sent to the chain."""
         self._gas, self._asked_ms = 0, 0
-        """Wei that a unit of gas cost, and when the chain said so."""
+        """The last known gas price in wei, and when it was queried."""
 
     async def run(self) -> None:
-        """Certify, settle, refund; until cancelled."""
+        """File settlements, pay batches and refund locks, until cancelled."""
         while True:
             self._alarm.clear()
             duty = settlement_duty(self._member.market)
@@ -89,11 +93,11 @@ class Settle:
             self.says = f"batch {record.id} is not paid: {self._facts.memory.trouble}"
             return
         self.says = f"batch {record.id} is certified and waits for the chain"
-        if self._on_chain == record.id:
+        if self._last_paid == record.id:
             self.says = f"batch {record.id} is paid, which the ledger learns when that block is deep enough"
         now = member.clock.now_ms()
-        if await self._too_dear(record, now):
-            self._turns.clear()  # they begin when gas is cheaper, so that still one validator settles
+        if await self._gas_too_expensive(record, now):
+            self._turns.clear()  # restart the turns once gas is cheaper, or all validators would settle at once
             return
         ours = self._turns.ours((record.id, "certified"), duty.first, self._chain.block_ms)
         if not ours or now - self._sent.get(record.id, 0) < AGAIN_MS:
@@ -105,18 +109,18 @@ class Settle:
         try:
             proof = self._proofs.receipt_proof(archived.settlement_tx)
         except (NotFound, Unavailable):
-            return  # its header is not certified yet
+            return  # the header that covers the receipt is not certified yet
         await self._send(record, archived.tasks, proof, now)
 
     async def _send(self, record: BatchRecord, tasks: Sequence[bytes], proof: ReceiptProof, now: int) -> None:
-        """Have the contract pay a batch."""
+        """Call `settle` on the contract to pay a batch."""
         member = self._member
         self._sent[record.id] = now
         try:
             mined = await self._chain.settle(member.signer, record.id, record.task_root, record.payload, proof)
         except RuleRefused as error:
             if error.rule == "SettlementOutOfOrder":
-                self._on_chain = record.id  # another validator was faster
+                self._last_paid = record.id  # another validator was faster
             else:
                 _log.warning("settle reverted", extra={"batch": record.id, "rule": error.rule})
         except Unknown as error:
@@ -125,21 +129,21 @@ class Settle:
             del self._sent[record.id]
             self.says = f"the chain is not reached: {error.detail}"
         else:
-            self._on_chain = record.id
+            self._last_paid = record.id
             self.gas_used[record.id] = mined.gas_used
             which, gas, lines = (record.id, member.index), mined.gas_used, len(tasks)
             for task in tasks:
                 member.over(task, Stage.CHAIN, now, *which, batch=record.id, gas=gas, lines=lines)
             _log.info("batch settled", extra={"batch": record.id, "gas": mined.gas_used, "chain_tx": mined.tx_hash})
 
-    async def _too_dear(self, batch: BatchRecord, now: int) -> bool:
-        """Whether settling now would cost more than users pay for it."""
+    async def _gas_too_expensive(self, batch: BatchRecord, now: int) -> bool:
+        """Whether the batch should wait because gas costs more than users pay for it."""
         params = self._member.genesis.market
         paid = 1_000 * params.gas_price
-        if not paid or self._on_chain == batch.id or now - batch.frozen_ms > params.margin_ms // 2:
+        if not paid or self._last_paid == batch.id or now - batch.frozen_ms > params.margin_ms // 2:
             return False
         if now - self._asked_ms >= ASK_MS:
-            with suppress(Unavailable):  # settling will say why
+            with suppress(Unavailable):  # `_send` reports an unreachable chain
                 self._gas = await self._chain.gas_price()
             self._asked_ms = now
         if self._gas > paid:
@@ -149,7 +153,7 @@ class Settle:
     # ---- refunds
 
     async def _refund(self) -> None:
-        """Give UEs back the money of locks that no task can be paid from any more. Where users pay for gas, they do it."""
+        """Refund expired locks that can no longer pay for a task. Users who pay for gas must do this themselves."""
         latest = self._facts.latest
         if latest is None or self._member.genesis.market.gas_price:
             return
@@ -169,7 +173,7 @@ class Settle:
             await self._chain.refund(self._member.signer, lock.ue, lock.offer)
             _log.info("lock refunded", extra={"task": lock.offer})
         except RuleRefused as error:
-            # Another validator was faster, or the UE is a contract that takes its money at its own expense only.
+            # Another validator was faster, or the UE is a contract that must claim the refund with its own gas.
             _log.info("refund reverted", extra={"task": lock.offer, "rule": error.rule})
         except EdgoraError as error:
             self.says = f"a refund could not be sent: {error.detail}"

@@ -1,4 +1,4 @@
-"""Validators take turns at what any of them may do. So it is done once, and a dead validator only delays it."""
+"""Staggers jobs that any validator may do. Usually only one validator does a job, and a dead one only delays it."""
 
 from collections.abc import Hashable
 
@@ -7,20 +7,23 @@ from edgora.node.member import Member
 __all__ = ["Turns"]
 
 MOST_STEP_MS = 60_000
+"""The maximum length of a turn."""
 
 
 class Turns:
-    """When this validator's turn has come, for each thing to do."""
+    """Tracks, for each pending job, whether this validator's turn has come."""
 
     def __init__(self, member: Member, step_ms: int) -> None:
-        """step_ms: how long each validator has before the next one's turn."""
+        """`step_ms` is the time from the start of one validator's turn to the start of the next one's."""
         self._member, self._step_ms = member, step_ms
         self._since: dict[Hashable, int] = {}
 
     def ours(self, what: Hashable, first: int = 0, block_ms: int = 0) -> bool:
-        """Whether we may do it now. It is always False for a server that is no validator.
+        """Return whether our turn for the job `what` has come. The first call for a job starts its turns.
 
-        first: who begins. block_ms: for what is done on the chain, the time between its blocks; each validator has two.
+        `first` is the position of the validator that goes first. For a job on the chain, pass the chain's block
+        interval as `block_ms`: a turn then lasts at least two blocks. A server that is not a validator never gets a
+        turn.
         """
         step_ms = min(max(self._step_ms, 2 * block_ms), MOST_STEP_MS)
         core, now = self._member.market.core, self._member.clock.now_ms()
@@ -28,9 +31,12 @@ class Turns:
         return place is not None and now - begun >= (place - first) % core.validators * step_ms
 
     def pause(self, what: Hashable) -> None:
-        """Begin anew after everybody's turn: we have done it, and the ledger may not show it yet."""
+        """Restart the turns for `what` after a delay of `step_ms` per validator.
+
+        Call this after doing the job, because the ledger may not show the effect yet.
+        """
         self._since[what] = self._member.clock.now_ms() + self._member.market.core.validators * self._step_ms
 
     def clear(self) -> None:
-        """Nothing is to be done."""
+        """Forget all jobs, so that their turns start again from the beginning."""
         self._since.clear()

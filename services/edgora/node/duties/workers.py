@@ -1,4 +1,4 @@
-"""One asyncio task for each ledger task that a duty has in hand."""
+"""Workers: one asyncio task for each ledger task that a duty is working on."""
 
 import asyncio
 import logging
@@ -11,10 +11,10 @@ __all__ = ["Workers"]
 
 
 class Workers:
-    """Logs a worker that fails, and forgets it. The duty decides whether to try again."""
+    """A duty's workers by offer id. A failed worker is logged and removed; the duty decides whether to retry."""
 
     def __init__(self, log: logging.Logger, failure: str, ended: Callable[[], None]) -> None:
-        """failure: the message under which a failed worker is logged. ended: called when any worker has ended."""
+        """`failure` is the log message for a failed worker. `ended` is called whenever a worker ends."""
         self._log, self._failure, self._ended = log, failure, ended
         self._tasks: dict[bytes, asyncio.Task[None]] = {}
 
@@ -38,7 +38,7 @@ class Workers:
             self._log.error(self._failure, extra={"task": offer_id}, exc_info=error)
 
     def keep_only(self, wanted: Container[bytes]) -> None:
-        """Cancel the workers of all other tasks."""
+        """Cancel every worker whose offer id is not in `wanted`."""
         for offer_id, task in self._tasks.items():
             if offer_id not in wanted:
                 task.cancel()
