@@ -1,6 +1,6 @@
-"""A UE's own processor: the same sandbox as on servers, slowed down to the UE's clock.
+"""A UE's own processor: the same sandbox as on servers, slowed down to the UE's speed.
 
-It runs one task at a time. All UEs of a process share the sandbox, so each kernel is compiled once.
+A device runs one task at a time. All UEs of a process share the sandbox, so each kernel is compiled once.
 """
 
 import time
@@ -23,7 +23,7 @@ class LocalRun(NamedTuple):
     output: bytes
     fuel_used: int
     ms: float
-    """From the call to the result; that includes waiting for earlier tasks."""
+    """The time from the call to the result, including the wait for earlier tasks."""
 
 
 class Device:
@@ -33,7 +33,7 @@ class Device:
         self._runner = PoolRunner(sandbox, 1)
 
     async def run(self, kernel: str, plaintext: bytes, speed: int) -> LocalRun:
-        """Run a shipped kernel at so many fuel/s. Raises Unavailable if it gives no result."""
+        """Run a bundled kernel at `speed` fuel/s. Raises Unavailable if the run fails."""
         begun = time.monotonic()
         order, loaded = order_for_input(kernel, plaintext), load(kernel)
         limits = Limits(Fuel(order.fuel_limit), order.memory_pages, Octets(order.output_octets), Millis(MAX_WALL_MS))

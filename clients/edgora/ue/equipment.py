@@ -1,10 +1,10 @@
 """One simulated UE: an SDK client behind its own radio link.
 
-Each task that it sends is meant to end in one way: to be paid, to be cancelled, or to expire. A task to be paid offers a
-price that every server takes. The others offer so little that only the cheapest server would take them.
+Each task has an intended fate: it is paid, cancelled, or left to expire. A task that is to be paid offers a price that
+every server accepts. The others offer a price that only the cheapest server would accept.
 
-Some refusals pass by themselves: nodes are busy or away, or the chain is behind. The UE then tries again. Any other
-refusal ends the task, and its record says why.
+The UE retries after a transient refusal, for example when nodes are busy or down, or the chain is behind. Any other
+refusal ends the task, and the task's record holds the reason.
 """
 
 import asyncio
@@ -40,8 +40,9 @@ __all__ = ["Equipment"]
 
 T = TypeVar("T")
 _EXPIRES_AFTER_MS = 4_000
-_AGAIN_S = 0.5
-_PASSING = frozenset(
+"""The time from offer to deadline for a task that is meant to expire."""
+_RETRY_S = 0.5
+_TRANSIENT_RULES = frozenset(
     (
         "CHAIN_NOT_SEEN",
         "DEADLINE_TOO_SOON",
@@ -52,35 +53,35 @@ _PASSING = frozenset(
         "UE_TASKS_FULL",
     )
 )
-"""Rules that refuse an order because of what the consortium is doing now. Later they may accept the same order."""
+"""Ledger rules whose refusals are transient: the same order may be accepted later."""
 
 
 @dataclass(slots=True)
-class _Playing:
-    """A task that its UE is busy with."""
+class _ActiveTask:
+    """The state of a task in progress."""
 
     record: TaskRecord
     deadline: float
-    """On the monotonic clock: from then on the UE gives up."""
+    """The monotonic time after which the UE stops retrying."""
     changed: Callable[[TaskRecord], None]
     start: float = field(default_factory=time.monotonic)
 
     def see(self, stage: str, state: str | None = None) -> None:
-        """Note when the task reached a stage first."""
+        """Record when the task first reached `stage`, update its state, and call `changed`."""
         self.record.seen_ms.setdefault(stage, int(1000 * (time.monotonic() - self.start)))
         if state is not None:
             self.record.state = state
         self.changed(self.record)
 
 
-_playing: ContextVar[_Playing] = ContextVar("playing")
-"""A UE plays several tasks at a time, each in an asyncio task of its own. This tells the client's callbacks which."""
+_active_task: ContextVar[_ActiveTask] = ContextVar("playing")
+"""The current task, for the client's callbacks. A UE runs each of its tasks in a separate asyncio task."""
 
 
 class Equipment:
-    """One UE: its keys, its radio, its client and, where the fleet splits tasks or mines, its processor.
+    """One UE: its keys, radio and client, and a processor if the fleet splits tasks or mines.
 
-    It is also what a UE mines with (`miner.Site`).
+    This class also implements `miner.Site`.
     """
 
     def __init__(
@@ -97,10 +98,10 @@ class Equipment:
         inside: bool,
         on_done: Callable[[Done], None] | None,
     ) -> None:
-        """servers: id to URL, the nearest first."""
+        """`servers` maps server ids to URLs, nearest server first."""
         self._fleet, self._index, self._near = fleet, index, list(servers)
         self._works, self._device = works, device
-        self.radio = RadioTransport(httpx2.AsyncHTTPTransport(retries=0), rate_bits_s, aired=self._aired)
+        self.radio = RadioTransport(httpx2.AsyncHTTPTransport(retries=0), rate_bits_s, aired=self._on_transmission)
         self._http = httpx2.AsyncClient(transport=self.radio)
         self.client = AsyncClient(
             list(servers.values()),
@@ -108,7 +109,7 @@ class Equipment:
             genesis_id=genesis_id,
             http=self._http,
             inside=inside,
-            on_progress=self._told,
+            on_progress=self._on_progress,
             on_done=on_done,
         )
 
@@ -118,22 +119,22 @@ class Equipment:
             await self._device.close()
 
     def tune(self, share: UeShare) -> None:
-        """Take the radio rates of a new plan."""
+        """Set the radio rates from a new plan."""
         self.radio.tune(share.rate_up, share.rate_down)
 
-    def _aired(self, request: httpx2.Request, up: bool, seconds: float) -> None:
-        """Note how long a planned task's input and result were on the air."""
-        playing = _playing.get(None)
+    def _on_transmission(self, request: httpx2.Request, up: bool, seconds: float) -> None:
+        """Record the transmission time of a planned task's input and result."""
+        playing = _active_task.get(None)
         if playing is None or playing.record.followed is None:
             return
         met, path = playing.record.followed.met_ms, request.url.path
         if up and path.startswith("/v1/inputs/"):
             met["upload"] = met.get("upload", 0.0) + 1000.0 * seconds
         elif not up and path.endswith("/delivery"):
-            met["download"] = 1000.0 * seconds  # the last of these answers has the result
+            met["download"] = 1000.0 * seconds  # the last delivery response carries the result
 
-    def _told(self, tell: Tell) -> None:
-        playing = _playing.get(None)
+    def _on_progress(self, tell: Tell) -> None:
+        playing = _active_task.get(None)
         if playing is None:
             return
         if tell.stage == "stored":
@@ -149,9 +150,10 @@ class Equipment:
         planned: tuple[int, UeShare] | None,
         changed: Callable[[TaskRecord], None],
     ) -> None:
-        """Send one task and see it to its end. Whatever happens is written into the record; nothing is raised.
+        """Send one task and follow it to its end. An EdgoraError is written into `record` instead of being raised.
 
-        planned: the number of the plan that is valid now, and this UE's share of it.
+        `planned` is the number of the current plan and this UE's share in that plan, or None without a plan. `changed`
+        is called whenever the record changes.
         """
         playing = self._begin(record, changed)
         parts: Parts | None = None
@@ -162,7 +164,7 @@ class Equipment:
                 parts = follow(work, record, *planned, self._device)
                 order = parts.order
             playing.see("sealing", "SEALING")
-            ticket = await self._admitted(arrival, order)
+            ticket = await self._submit(arrival, order)
             record.source = ticket.offer.source
             record.task = hex0x(ticket.task)
             genesis = self.client.session.known()[0].genesis
@@ -170,10 +172,10 @@ class Equipment:
             record.maximum = most + most_share(genesis.market, len(genesis.validators))
             playing.see("ordered", "OPEN")
             if arrival.fate == "cancel":
-                await self._insist(partial(self.client.cancel, ticket.task))
+                await self._retry(partial(self.client.cancel, ticket.task))
                 playing.see("cancelled", "CANCELLED")
             if arrival.fate == "settle":
-                delivery = await self._insist(partial(self.client.deliver, ticket))
+                delivery = await self._retry(partial(self.client.deliver, ticket))
                 record.executor, record.fuel_used = delivery.executor, delivery.fuel_used
                 record.code, output = delivery.code.name, delivery.output
                 if parts is not None and delivery.code is ResultCode.OK:
@@ -197,34 +199,35 @@ class Equipment:
             record.done = True
             changed(record)
 
-    def _begin(self, record: TaskRecord, changed: Callable[[TaskRecord], None] = lambda _: None) -> _Playing:
-        playing = _Playing(record, time.monotonic() + 3 * self._fleet.patience_ms / 1000, changed)
-        _playing.set(playing)
+    def _begin(self, record: TaskRecord, changed: Callable[[TaskRecord], None] = lambda _: None) -> _ActiveTask:
+        playing = _ActiveTask(record, time.monotonic() + 3 * self._fleet.patience_ms / 1000, changed)
+        _active_task.set(playing)
         return playing
 
-    async def _finish(self, playing: _Playing, task: bytes) -> None:
-        ended = await self._insist(partial(self.client.finish, task))
+    async def _finish(self, playing: _ActiveTask, task: bytes) -> None:
+        ended = await self._retry(partial(self.client.finish, task))
         record = playing.record
         record.state, record.amount, record.reason = ended.state, int(ended.amount), ended.why
 
-    async def _admitted(self, arrival: Arrival, order: Order) -> Ticket:
-        """Submit an order at the servers' prices of the moment, again where the refusal is one that passes."""
+    async def _submit(self, arrival: Arrival, order: Order) -> Ticket:
+        """Submit an order, priced from the servers' current asks. Retry transient refusals until the deadline."""
         while True:
             try:
-                bid = self._bid(arrival, order, await self._insist(self.client.servers))
-                return await self._insist(partial(self.client.submit, bid))
+                bid = self._bid(arrival, order, await self._retry(self.client.servers))
+                return await self._retry(partial(self.client.submit, bid))
             except EdgoraError as error:
-                if not _passes(error) or time.monotonic() > _playing.get().deadline:
+                if not _is_transient(error) or time.monotonic() > _active_task.get().deadline:
                     raise
-            await asyncio.sleep(_AGAIN_S)
+            await asyncio.sleep(_RETRY_S)
 
     def _bid(self, arrival: Arrival, order: Order, listed: Sequence[rest.Server]) -> Order:
+        """Return the order with a source, price and deadline that lead to the arrival's intended fate."""
         fleet = self._fleet
         live = {s.id: s.advert.ask for s in listed if s.live and s.advert is not None and s.keys is not None}
         if not live:
             raise Unavailable("no server is live", field="servers")
         near = [s for s in self._near if s in live]
-        followed = _playing.get().record.followed
+        followed = _active_task.get().record.followed
         if followed is not None and followed.server in live:
             near.insert(0, followed.server)
         if arrival.fate == "settle":
@@ -232,8 +235,8 @@ class Equipment:
             return replace(
                 order, source=near[0], price=price, desired_ms=fleet.desired_ms, patience_ms=fleet.patience_ms
             )
-        # Only the cheapest server would take this price. The input goes to another one: forwarding it costs more than
-        # the task brings in, so nobody computes it.
+        # Only the cheapest server would accept this price, but the input goes to another server. Forwarding the input
+        # costs more than the task earns, so no server computes the task.
         cheapest = min(live.values())
         sources = [s for s in near if live[s] > cheapest]
         if not sources:
@@ -241,15 +244,15 @@ class Equipment:
         patience = _EXPIRES_AFTER_MS if arrival.fate == "expire" else fleet.patience_ms
         return replace(order, source=sources[0], price=cheapest, desired_ms=fleet.desired_ms, patience_ms=patience)
 
-    async def _insist(self, verb: Callable[[], Awaitable[T]]) -> T:
-        """Repeat a client's method while no node answers. The client sends the same bytes again: nothing runs twice."""
+    async def _retry(self, verb: Callable[[], Awaitable[T]]) -> T:
+        """Retry a client call on Unavailable until the deadline. This is safe: the client resends the same bytes."""
         while True:
             try:
                 return await verb()
             except Unavailable:
-                if time.monotonic() > _playing.get().deadline:
+                if time.monotonic() > _active_task.get().deadline:
                     raise
-                await asyncio.sleep(_AGAIN_S)
+                await asyncio.sleep(_RETRY_S)
 
     # ---- mining
 
@@ -257,7 +260,7 @@ class Equipment:
         self.radio.fading = share
 
     async def load(self) -> float:
-        """How busy the nearest server is, 0 to 1. One that does not answer counts as fully busy."""
+        """Return the load of the nearest live server, from 0 to 1. Return 1 if the load cannot be read."""
         with contextlib.suppress(EdgoraError):
             live = {s.id: s for s in await self.client.servers() if s.live and s.advert is not None}
             nearest = next((live[server] for server in self._near if server in live), None)
@@ -268,9 +271,9 @@ class Equipment:
     async def send(self, puzzle: Puzzle) -> Sent:
         self._begin(TaskRecord(number=-1, ue=self._index, kernel=KERNEL, fate="settle", at_ms=0))
         bids = Arrival(0, self._index, KERNEL, 0, self._fleet.margin[0], "settle")
-        ticket = await self._admitted(bids, puzzle.order)
-        delivery = await self._insist(partial(self.client.deliver, ticket))
-        ended = await self._insist(partial(self.client.finish, ticket.task))
+        ticket = await self._submit(bids, puzzle.order)
+        delivery = await self._retry(partial(self.client.deliver, ticket))
+        ended = await self._retry(partial(self.client.finish, ticket.task))
         if delivery.code is not ResultCode.OK:
             raise Unavailable(f"the puzzle ended {delivery.code.name}: {ended.why}", field="mining")
         return Sent(hex0x(ticket.task), int(ended.amount), delivery.output)
@@ -280,9 +283,9 @@ class Equipment:
         return (await self._device.run(KERNEL, puzzle.plaintext, self._fleet.mining.clock)).output
 
 
-def _passes(error: EdgoraError) -> bool:
-    """Whether the same order may be accepted in a moment."""
+def _is_transient(error: EdgoraError) -> bool:
+    """Return whether an error is transient, so that the same order may be accepted soon."""
     if isinstance(error, RuleRefused):
-        return error.rule in _PASSING
-    # Conflict: an earlier order, whose answer was lost, still waits for its turn.
+        return error.rule in _TRANSIENT_RULES
+    # Conflict means that an earlier order, whose response was lost, is still pending.
     return isinstance(error, Unavailable | TooMany | Conflict) or error.field == "source"

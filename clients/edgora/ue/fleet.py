@@ -1,10 +1,10 @@
 """Run simulated UEs against a live platform.
 
-The fleet places its UEs on a map, gives each a radio link and a deposit, and starts every task at its time. It returns a
-record of each task. What one UE does with one task is in `equipment`.
+The fleet places its UEs on a map, gives each UE a radio link and a deposit, and starts every task at its arrival time.
+It returns a record of each task. `equipment` handles the individual task.
 
-Beside the tasks a fleet may plan which server each UE sends to (`waves`), let some UEs mine (`miner`), and tell nodes
-where the UEs are, for the map on the web page (`positions`).
+A fleet can also plan which server each UE sends to (`waves`), let some UEs mine (`miner`), and report the UEs'
+positions to the nodes, for the map on the web page (`positions`).
 """
 
 import asyncio
@@ -54,14 +54,14 @@ async def run_fleet(
     enough: asyncio.Event | None = None,
     on_done: Callable[[Done], None] | None = None,
 ) -> FleetRun:
-    """Send a task for each arrival. Returns when every task has ended.
+    """Send a task for each arrival, and return when every task has ended.
 
-    urls, places: where each server answers, and where it stands in metres, by its id.
-    on_change: called with a task's record whenever that changes.
-    wallets: keys of the first UEs; the others get new ones.
-    planner: makes the plans that `fleet.allocation` asks for. Without one such a fleet is refused.
-    enough: set it to send no more tasks. Those under way are seen to their end.
-    on_done: called after each submission and each delivery, with its times.
+    `urls` and `places` give each server's URL and position in metres, by server id. `wallets` are the keys of the first
+    UEs; the other UEs get new keys. `planner` makes the plans; it is required if `fleet.allocation` is set. Once
+    `enough` is set, no new tasks are sent, but tasks in progress still finish.
+
+    `on_change` is called with a task's record whenever the record changes. `on_done` is called with the timings of each
+    submission and each delivery.
     """
     if fleet.allocation and planner is None:
         raise Refused(f"the fleet has the policy {fleet.allocation} and no allocator to ask", field="fleet.allocation")
@@ -128,7 +128,7 @@ async def run_fleet(
                 records.append(record)
                 group.create_task(ues[arrival.ue].play(arrival, record, share, on_change or (lambda _: None)))
         if waves is not None or decided:
-            await tell(once=True)  # what it all came to
+            await tell(once=True)  # report the final totals
     finally:
         telling.cancel()
         await asyncio.gather(telling, return_exceptions=True)
@@ -148,7 +148,7 @@ async def run_fleet(
 
 
 async def _set_before(event: asyncio.Event, moment: float) -> bool:
-    """Wait for this moment of the monotonic clock, or for the event. Returns whether the event is set."""
+    """Wait until the event is set or the monotonic clock reaches `moment`. Return whether the event is set."""
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(max(0.0, moment - time.monotonic())):
             await event.wait()
@@ -156,7 +156,7 @@ async def _set_before(event: asyncio.Event, moment: float) -> bool:
 
 
 def until_interrupted(say: Callable[[str], None]) -> asyncio.Event:
-    """An event that the first SIGINT or SIGTERM sets. The second one ends the process as usual."""
+    """Return an event that the first SIGINT or SIGTERM sets. A second signal ends the process as usual."""
     enough, loop = asyncio.Event(), asyncio.get_running_loop()
 
     def interrupt() -> None:
@@ -171,7 +171,7 @@ def until_interrupted(say: Callable[[str], None]) -> asyncio.Event:
 
 
 def _devices(fleet: Fleet) -> "list[Device]":
-    """The UEs' own processors. Only UEs that split tasks, or mine, compute anything themselves."""
+    """Return a processor for each UE, or an empty list if the fleet neither splits tasks nor mines."""
     if not (fleet.allocation or fleet.mining.policy):
         return []
     from edgora.compute.sandbox import Sandbox
@@ -182,7 +182,7 @@ def _devices(fleet: Fleet) -> "list[Device]":
 
 
 def _mining(fleet: Fleet) -> Miner | None:
-    """The policy of UEs that mine. Without its paper nobody mines, and tasks go on."""
+    """Return the mining policy, or None if none is set or its paper is unusable. Tasks run in either case."""
     try:
         return prepared(fleet.mining) if fleet.mining.policy else None
     except Unusable as error:
@@ -191,6 +191,6 @@ def _mining(fleet: Fleet) -> Miner | None:
 
 
 def _miners(fleet: Fleet, arrivals: Sequence[Arrival]) -> list[int]:
-    """The UEs that mine: the first ones that send a hash puzzle."""
+    """Return the UEs that mine: the first `fleet.mining.ues` that send a hash puzzle."""
     puzzlers = dict.fromkeys(arrival.ue for arrival in arrivals if arrival.kernel == KERNEL)
     return list(puzzlers)[: fleet.mining.ues]

@@ -1,7 +1,7 @@
-"""How a task follows an allocation plan: part of it goes to a server, and the UE computes the rest.
+"""Splits a task according to an allocation plan: a server computes one part, and the UE computes the rest.
 
-The plan says which share the server gets. Some kernels cannot be split, and some plans give the server everything: then
-the whole task is sent, and the record says why.
+The plan sets the server's share. If the kernel cannot be split, or the plan gives the server everything, the whole task
+is sent and the task's record holds the reason.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ class Parts:
     _followed: Followed
 
     async def whole(self, remote: bytes) -> bytes:
-        """The output of the whole task, from the server's output and the UE's."""
+        """Wait for the UE's part, merge its output with the server's output `remote`, and return the result."""
         if self._halves is None or self._local is None:
             return remote
         own = await self._local
@@ -40,14 +40,14 @@ class Parts:
         return self._halves.merge(remote, own.output)
 
     async def give_up(self) -> None:
-        """Stop the UE's part."""
+        """Cancel the UE's part if it is still running."""
         if self._local is not None and not self._local.done():
             self._local.cancel()
             await asyncio.gather(self._local, return_exceptions=True)
 
 
 def follow(work: DrawnTask, record: TaskRecord, wave: int, share: UeShare, device: "Device | None") -> Parts:
-    """Split the task as the plan says, and begin the UE's part."""
+    """Split the task as the plan says, start the UE's part, and write the planned times into `record`."""
     followed = record.followed = Followed(
         wave=wave, server=share.server, speed=share.speed, local_speed=share.local_speed, phi=share.phi, met_ms={}
     )
@@ -73,7 +73,7 @@ def follow(work: DrawnTask, record: TaskRecord, wave: int, share: UeShare, devic
 
 
 def measure(record: TaskRecord) -> None:
-    """Write the measured times beside the planned ones."""
+    """Add the measured run time and total time to a planned task's record."""
     followed, ledger = record.followed, record.ledger_ms
     if followed is None:
         return

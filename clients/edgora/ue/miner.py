@@ -1,13 +1,13 @@
-"""A UE that mines: slot after slot a policy decides which puzzles go to a server and which stay (privacy.md).
+"""A mining UE. In each time slot, a policy decides whether to offload a puzzle or solve it locally (privacy.md).
 
-In each slot new data come in, and the policy sees them beside what waits, the state of the radio and the load that
-the server advertises. Then real puzzles are solved over those data:
+New data arrives in each slot. The policy observes the new data, the queued data, the radio's state and the server's
+advertised load. Then a real puzzle over the data is solved in one of two ways:
 
-    sent    everything, as one `hashpuzzle` task on the platform: sealed, ordered, run, audited and paid like any other
-    kept    as much as a slot clears, in the UE's own sandbox at its own clock; the rest waits
+    sent    all data goes to the platform as one `hashpuzzle` task, which is sealed, run, audited and paid as usual
+    kept    the UE's own sandbox processes as much data as fits into one slot; the rest stays queued
 
-Privacy, cost, energy and latency of a slot are figures of the paper's model (`allocator.mining`): joules and what an
-observer guesses cannot be measured here. How long the puzzle really took stands beside them.
+A slot's privacy, cost, energy and latency come from the paper's model (`allocator.mining`), because energy and an
+observer's guesses cannot be measured here. The measured time of the puzzle is recorded too.
 """
 
 import asyncio
@@ -31,27 +31,27 @@ __all__ = ["KERNEL", "Means", "MinedSlot", "Prepared", "Puzzle", "Sent", "Site",
 
 KERNEL = "hashpuzzle"
 _OCTETS_PER_KB = 125
-"""kb are 10^3 bits, as in the paper."""
-_UNPREFIXED = "privacy"
-"""The paper whose policies are named without it."""
+"""A kb is 10^3 bits, as in the paper."""
+_DEFAULT_PAPER = "privacy"
+"""The paper that is assumed when a policy's name has no `PAPER:` prefix."""
 
 Prepared = Miner  # released name
 
 
 class MinedSlot(msgspec.Struct, kw_only=True):
-    """One slot of one UE. kb, mJ, ms; privacy, cost and reward as privacy.md 1 defines them."""
+    """The record of one time slot of one UE. privacy.md 1 defines privacy, cost and reward."""
 
     ue: int
     number: int
     at_ms: int
-    """Since its UE began to mine."""
+    """The time since the UE began to mine."""
     new_kb: float
     waiting_kb: float
-    """Before the slot."""
+    """The data that was queued before this slot."""
     good: bool
     """Whether the radio had its full rate."""
     level: int
-    """Of the server's load, 0..2."""
+    """The server's load level, from 0 to 2."""
     sent: bool
     privacy: float
     cost: float
@@ -59,9 +59,9 @@ class MinedSlot(msgspec.Struct, kw_only=True):
     energy_mj: float
     latency_ms: float
     puzzle_kb: float = 0.0
-    """What was sent, or run here."""
+    """The amount of data in the puzzle, whether it was sent or solved locally."""
     met_ms: float | None = None
-    """From the decision to the solved puzzle; null where nothing was run, or it failed."""
+    """The measured time from the decision to the solved puzzle; null if no puzzle ran or it failed."""
     task: str | None = None
     amount: int = 0
     """Wei paid."""
@@ -70,12 +70,12 @@ class MinedSlot(msgspec.Struct, kw_only=True):
 
 
 class Means(msgspec.Struct, kw_only=True):
-    """A policy over all slots of all UEs that mined: means a slot."""
+    """The means per slot of one policy, over all slots of all mining UEs."""
 
     policy: str
     slots: int
     sent: float
-    """Share of slots."""
+    """The share of slots in which the data was sent to a server."""
     reward: float
     privacy: float
     cost: float
@@ -95,35 +95,35 @@ class Sent(NamedTuple):
 
 
 class Site(Protocol):
-    """What a UE has: a radio, servers, a processor."""
+    """What `mine` needs from a UE: its radio, its servers and its processor."""
 
     def fade(self, share: float) -> None:
-        """The radio has this share of its rate from now on."""
+        """Scale the radio's rate by `share` from now on."""
         ...
 
     async def load(self) -> float:
-        """How busy the nearest live server says it is, 0..1."""
+        """Return the load that the nearest live server reports, from 0 to 1."""
         ...
 
     async def send(self, puzzle: Puzzle) -> Sent:
-        """Have it done by the platform. Raises EdgoraError."""
+        """Solve the puzzle as a task on the platform. Raises EdgoraError."""
         ...
 
     async def compute(self, puzzle: Puzzle) -> bytes:
-        """Do it here. Raises EdgoraError."""
+        """Solve the puzzle on the UE's own processor. Raises EdgoraError."""
         ...
 
 
 def puzzle(kb: float, bits: int, seed: int) -> Puzzle:
-    """A puzzle over so much data that repeats for a seed."""
+    """Return a puzzle over `kb` of random data that needs `bits` leading zero bits. `seed` determines the data."""
     header = np.random.default_rng([seed, 7]).bytes(max(1, round(kb * _OCTETS_PER_KB)))
     order = order_for_kernel(KERNEL, header, {"bits": bits})
     return Puzzle(order.plaintext, order)
 
 
 def _miners(policy: str) -> tuple[Miners, str]:
-    """The paper that a mining policy belongs to, and its name there. Raises Unusable, Refused."""
-    paper, name = papers.split(policy, _UNPREFIXED)
+    """Return the mining part of the policy's paper, and the policy's name in it. Raises Unusable or Refused."""
+    paper, name = papers.split(policy, _DEFAULT_PAPER)
     if paper not in papers.names():
         raise papers.Unusable(f"{paper} is not installed", field="fleet.mining.policy")
     found: Miners = papers.part(paper, "mining", "fleet.mining.policy")
@@ -131,7 +131,10 @@ def _miners(policy: str) -> tuple[Miners, str]:
 
 
 def prepared(mining: Mining) -> Miner:
-    """What every miner of a fleet shares. Raises Unusable if the policy's paper is not there, NotFound, Refused."""
+    """Load the model and the policy that all mining UEs of a fleet share.
+
+    Raises Unusable if the policy's paper is not installed. May also raise NotFound or Refused.
+    """
     miners, name = _miners(mining.policy)
     return miners.miner(name, mining.beta)
 
@@ -145,9 +148,10 @@ async def mine(
     enough: asyncio.Event,
     on_slot: Callable[[MinedSlot], None] = lambda _: None,
 ) -> list[MinedSlot]:
-    """Play the slots; returns when every puzzle has ended. A failure is its slot's error.
+    """Run one UE's slots and return their records once every puzzle has ended.
 
-    on_slot: hears of each slot when it is decided.
+    A puzzle's failure is stored in its slot's `error`. `on_slot` is called with each slot as soon as the policy has
+    decided. Once `enough` is set, no further slot begins.
     """
     rng = np.random.default_rng([seed, ue, 11])
     good, waiting = bool(rng.integers(0, 2)), 0.0
@@ -171,7 +175,7 @@ async def mine(
         on_slot(slot)
         if slot.puzzle_kb > 0.0:
             work = puzzle(slot.puzzle_kb, mining.bits, seed * 1_000_003 + ue * 1_009 + number)
-            running.append(asyncio.create_task(_done(slot, site, work)))
+            running.append(asyncio.create_task(_solve(slot, site, work)))
         waiting = left
         good ^= miner.turns(rng)
     try:
@@ -183,7 +187,7 @@ async def mine(
     return slots
 
 
-async def _done(slot: MinedSlot, site: Site, work: Puzzle) -> None:
+async def _solve(slot: MinedSlot, site: Site, work: Puzzle) -> None:
     begun = time.monotonic()
     try:
         if slot.sent:
@@ -198,7 +202,7 @@ async def _done(slot: MinedSlot, site: Site, work: Puzzle) -> None:
 
 
 def _slot(miner: Miner, seen: Seen, *, sent: bool) -> tuple[MinedSlot, float]:
-    """The model's figures for a decision, and what waits afterwards."""
+    """Return a slot record with the model's figures for a decision, and the kb that stay queued."""
     outcome = miner.outcome(seen, sent=sent)
     slot = MinedSlot(
         ue=0,
@@ -216,9 +220,10 @@ def _slot(miner: Miner, seen: Seen, *, sent: bool) -> tuple[MinedSlot, float]:
 
 
 def beside(mining: Mining, slots: Sequence[MinedSlot]) -> list[Means]:
-    """The run's policy, and those that its paper compares with, on the same data, channel and levels.
+    """Return the means of the run's policy, followed by those of its paper's baseline policies.
 
-    Each has the queue that follows from its own decisions.
+    Each baseline is replayed on the same data, channel states and load levels, with a queue that follows from its own
+    decisions.
     """
     if not slots:
         return []

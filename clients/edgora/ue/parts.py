@@ -1,6 +1,7 @@
-"""What the papers that UEs follow have done in a fleet so far: planners (tcr, dpe) and the policy of UEs that mine.
+"""Summarises what each paper's policy has done in a fleet so far: the planners (tcr, dpe) and the mining policy.
 
-The report of a run has it at the end. Development nodes are told it meanwhile, for the web page (`positions`).
+The final summary goes into the run's report. During the run, `positions` sends the summary to development nodes for the
+web page.
 """
 
 from collections.abc import Sequence
@@ -17,7 +18,7 @@ __all__ = ["fleet_parts"]
 def fleet_parts(
     waves: Sequence[Wave], records: Sequence[TaskRecord], mined: Sequence[MinedSlot], mining: str
 ) -> list[rest.PaperPart]:
-    """One part for each paper that has one. mining: the policy of UEs that mine."""
+    """Return one summary for each paper whose policy was used. `mining` is the name of the mining policy."""
     parts = []
     for paper in dict.fromkeys(_paper(wave) for wave in waves):
         plans = {wave.number for wave in waves if _paper(wave) == paper and not wave.plan.fallback}

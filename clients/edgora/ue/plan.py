@@ -1,4 +1,4 @@
-"""Who asks for what, and when: drawn once from a seed, before anything runs."""
+"""A fleet's settings, and its task arrivals and UE positions, which are drawn from a seed before the run."""
 
 import math
 import random
@@ -32,90 +32,96 @@ Fate = Literal["settle", "cancel", "expire"]
 _POLICY = "[^:,]{1,100}:[^,]{1,190}"
 MOST_PER_MINUTE = 600
 MOST_MINUTES = 1_440
-"""A day: a fleet ends by itself."""
+"""The longest run is one day, so that a fleet always ends by itself."""
 MOST_SLOTS = 100_000
 _MIX = {"sobel": 2.0, "blur": 1.0, "hashpuzzle": 2.0, "matmul": 2.0, "nftcheck": 1.0}
 
 
 class Planning(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
-    """How a fleet with an allocation policy plans (`fleet.allocation`)."""
+    """Settings for the plans of a fleet that has an allocation policy (`fleet.allocation`)."""
 
     tasks: Positive = 16
-    """Arrivals that one plan looks ahead, and after which the next one is made."""
+    """Number of upcoming tasks that one plan covers. After that many tasks, a new plan is made."""
     every_s: Annotated[float, msgspec.Meta(gt=0, le=3600)] = 20.0
-    """A plan older than this is made anew at the next arrival."""
+    """Maximum age of a plan, in seconds. An older plan is replaced when the next task arrives."""
     offload: tuple[Part, Part] = (0.5, 1.0)
-    """Least and greatest share of a task that a server may get."""
+    """Smallest and largest share of a task that a server may get."""
     clock: Positive = 1_000_000
-    """fuel/s of a UE."""
+    """Computing speed of a UE, in fuel/s."""
     compute_w: Above0 = 0.1
-    """Of a UE at full clock."""
+    """Power that a UE draws when it computes at full speed, in watts."""
     server_compute_w: Above0 = 40.0
-    """Of a server with all slots at full speed."""
+    """Power that a server draws with all slots at full speed, in watts."""
     server_power_w: Above0 = 10.0
-    """Transmit power that a server's UEs share."""
+    """Transmit power of a server, in watts. The server's UEs share it."""
     w_t: Above0 = 0.5
-    """Weight of delay, 1/s."""
+    """Weight of delay in a plan's cost, in 1/s."""
     w_e: Above0 = 0.5
-    """Weight of energy, 1/J."""
+    """Weight of energy in a plan's cost, in 1/J."""
     budget_s: Annotated[float, msgspec.Meta(gt=0, le=60)] = 5.0
-    """Wall time of the solver for one plan."""
+    """Time limit of the solver for one plan, in seconds."""
     settings: dict[str, bool | int | float | str] = {}
-    """The solver's own, as `edgora solve --set`."""
+    """Settings of the solver, as for `edgora solve --set`."""
 
 
 class Mining(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
-    """UEs that mine beside their tasks, under a privacy policy (privacy.md; `ue.miner`)."""
+    """Settings for UEs that mine in addition to sending tasks, under a privacy policy (privacy.md; `ue.miner`)."""
 
     policy: Annotated[str, msgspec.Meta(max_length=190)] = ""
-    """A solver of privacy, `PAPER:SOLVER` or `module:object`; empty: nobody mines."""
+    """The mining policy: a solver of the privacy paper, `PAPER:SOLVER` or `module:object`. If empty, no UE mines."""
     ues: Positive = 1
-    """How many: the first ones that come with a hash puzzle."""
+    """Number of UEs that mine. They are the first UEs that send a hash puzzle."""
     slots: Annotated[int, msgspec.Meta(ge=1, le=MOST_SLOTS)] = 10
     slot_ms: Annotated[int, msgspec.Meta(ge=10, le=3_600_000)] = 1_000
     beta: Part = 0.5
     """Weight of energy against latency."""
     bits: Annotated[int, msgspec.Meta(ge=0, le=20)] = 4
-    """Leading zero bits of a puzzle."""
+    """Difficulty of a puzzle, in leading zero bits."""
     clock: Positive = 10_000_000
-    """fuel/s of a UE's own processor."""
+    """Computing speed of a UE's own processor, in fuel/s."""
 
 
 class Fleet(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
-    """The user equipments of a scenario."""
+    """The simulated UEs of a scenario."""
 
     ues: Positive = 8
     tasks: Positive = 24
     rate_per_s: Above0 = 2.0
     """Mean arrivals per second of the whole fleet (Poisson)."""
     arrivals: Annotated[str, msgspec.Meta(max_length=4096)] = ""
-    """File with a public trace, as published (experiments.md): tasks come in its rhythm, stretched to `rate_per_s`."""
+    """File with a public arrival trace, in its published format (experiments.md).
+
+    Tasks then arrive at the trace's intervals, scaled to a mean of `rate_per_s`.
+    """
     area_m: Above0 = 400.0
-    """Side of the square in which UEs and servers stand."""
+    """Side length of the square that contains the UEs and servers, in metres."""
     kernels: dict[str, Share] = msgspec.field(default_factory=lambda: dict(_MIX))
-    """Relative shares of the arrivals; each kernel with a share comes at least once if there are tasks enough."""
+    """Relative share of the tasks for each kernel. Given enough tasks, each kernel with a share runs at least once."""
     margin: tuple[Positive, Positive] = (2, 40)
-    """gwei/Mfuel that a UE bids above the dearest live ask, drawn uniformly."""
+    """Range of the margin that a UE bids above the highest ask of a live server, in gwei/Mfuel. Drawn uniformly."""
     desired_ms: Positive = 8_000
     patience_ms: Positive = 90_000
-    """From the offer to its deadline."""
+    """Time from an offer to its deadline, in milliseconds."""
     deposit_gwei: Positive = 300_000_000
     bandwidth_hz: Above0 = 20e6
     power_w: Above0 = 0.2
     fading: Literal["none", "rayleigh"] = "none"
-    """What a link's power varies by, beside the loss over its distance: drawn once for each UE and server."""
+    """Random variation of a link's received power, on top of path loss. It is drawn once for each UE and server."""
     allocation: Annotated[str, msgspec.Meta(pattern=f"^({_POLICY}(, *{_POLICY})*)?$")] = ""
-    """`PAPER:SOLVER`, as `tcr:priced`: who serves each UE, with which split, band, powers and clocks. Several, separated by
-    commas, take turns. Empty: the nearest server, the band shared evenly, everything offloaded, at the servers' advertised
-    speeds."""
+    """The allocation policy, as `PAPER:SOLVER`, for example `tcr:priced`.
+
+    The policy chooses each UE's server, task split, bandwidth, transmit powers and computing speeds. Several policies,
+    separated by commas, take turns. If empty, each UE sends whole tasks to its nearest server, bandwidth is shared
+    evenly, and servers run at their advertised speeds.
+    """
     planning: Planning = Planning()
     mining: Mining = Mining()
 
 
 def lasting(fleet: Fleet, per_minute: float, minutes: float | None) -> Fleet:
-    """The same UEs with tasks for so long, at this mean rate. None: for as long as the fleet's tasks last.
+    """Return a copy of `fleet` that sends `per_minute` tasks a minute on average, for `minutes`.
 
-    Those that mine do so for as long.
+    If `minutes` is None, the number of tasks stays the same. Mining UEs mine for the same duration.
     """
     if not (math.isfinite(per_minute) and 0 < per_minute <= MOST_PER_MINUTE):
         raise Refused(f"{per_minute} tasks a minute is not within (0, {MOST_PER_MINUTE}]", field="rate")
@@ -130,27 +136,35 @@ def lasting(fleet: Fleet, per_minute: float, minutes: float | None) -> Fleet:
 
 
 class Refunds(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
-    """Refunds that belong to the plan. They are paid by voucher, because a lock's deadline is farther than a demo."""
+    """Tasks that are meant to end in a refund. They pay by voucher, because a lock would outlast a demo."""
 
     cancelled: Annotated[int, msgspec.Meta(ge=0)] = 1
-    """Tasks offered at a price that only pays for a server that is not worth forwarding to: they wait, their UE cancels."""
+    """Number of tasks that their UE cancels.
+
+    Their price suits only the cheapest server and does not cover forwarding the input to it, so no server takes them.
+    """
     expired: Annotated[int, msgspec.Meta(ge=0)] = 1
-    """The same, not cancelled: they end when no server can meet the deadline any more."""
+    """Number of tasks that are priced the same way but not cancelled. They expire once no server can meet the deadline.
+    """
 
 
 class Arrival(NamedTuple):
     at_ms: int
-    """After the start of the run."""
+    """The time since the start of the run."""
     ue: int
     kernel: str
     seed: int
-    """Of the task's input."""
+    """The seed of the task's input."""
     margin: int
     fate: Fate
 
 
 def draw_arrivals(fleet: Fleet, refunds: Refunds, seed: int) -> list[Arrival]:
-    """The run's arrivals in order of time: Poisson or a trace's, UEs in turn, kernels by share, planned refunds among the early ones."""
+    """Draw the run's arrivals, in order of time.
+
+    The times follow a Poisson process or a trace. UEs take turns, and kernels are drawn by their shares. The tasks that
+    are meant to be refunded come early in the run.
+    """
     names = sorted(name for name, share in fleet.kernels.items() if share > 0)
     if not names:
         raise Refused("fleet.kernels: at least one kernel needs a share above 0", field="fleet.kernels")
@@ -178,7 +192,7 @@ def draw_arrivals(fleet: Fleet, refunds: Refunds, seed: int) -> list[Arrival]:
 
 
 def _waits(fleet: Fleet, draw: random.Random) -> Iterator[float]:
-    """Seconds from one arrival to the next. A trace begins at an arrival that is drawn, and anew where it ends."""
+    """Yield the seconds between arrivals. A trace starts at a random arrival and wraps around at its end."""
     if not fleet.arrivals:
         while True:
             yield draw.expovariate(fleet.rate_per_s)
@@ -197,11 +211,11 @@ def _waits(fleet: Fleet, draw: random.Random) -> Iterator[float]:
 
 
 def draw_positions(fleet: Fleet, seed: int) -> list[tuple[float, float]]:
-    """Where each UE stands, metres."""
+    """Draw each UE's position, in metres."""
     draw = random.Random(f"positions {seed}")  # noqa: S311 - a scenario must repeat
     return [(draw.uniform(0, fleet.area_m), draw.uniform(0, fleet.area_m)) for _ in range(fleet.ues)]
 
 
 def nearest(place: tuple[float, float], servers: Mapping[int, tuple[float, float]]) -> list[int]:
-    """Server ids by distance; ties by id."""
+    """Return the server ids, nearest to `place` first. Ties go to the lower id."""
     return sorted(servers, key=lambda s: (math.dist(place, servers[s]), s))

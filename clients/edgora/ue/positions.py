@@ -1,6 +1,7 @@
-"""Tell development nodes where the fleet's UEs are and which papers they follow, for the web page.
+"""Reports the UEs' positions and each paper's activity to development nodes, for the web page.
 
-Nodes keep this in memory only, so they are told again and again. A node that is away, or wants none, is no problem.
+Nodes keep this data only in memory, so the report is repeated. A node that is down, or does not accept reports, causes
+no error.
 """
 
 import asyncio
@@ -15,8 +16,8 @@ __all__ = ["AGAIN_S", "tell_positions"]
 
 AGAIN_S = 20.0
 _TIMEOUT_S = 5.0
-_REPORT = 256
-"""Most positions in one report (wire.rest.development)."""
+_POSITIONS_PER_REPORT = 256
+"""The limit on positions in one report (wire.rest.development)."""
 
 
 async def tell_positions(
@@ -28,9 +29,9 @@ async def tell_positions(
     *,
     once: bool = False,
 ) -> None:
-    """Tell every node each AGAIN_S seconds, or once. Returns if no node wants to know.
+    """Report to every node every AGAIN_S seconds, or only once. Return early if no node accepts reports.
 
-    parts: what each paper has done so far.
+    `parts` returns a summary of what each paper's policy has done so far.
     """
     known = [rest.Position(ue=ue, x_m=x, y_m=y) for ue, (x, y) in zip(addresses, places_m, strict=True)]
     open_to = set(urls.values())
@@ -38,8 +39,8 @@ async def tell_positions(
         while True:
             told_parts = parts()
             reports = [
-                msgspec.json.encode(rest.PositionReport(items=known[at : at + _REPORT], parts=told_parts))
-                for at in range(0, len(known), _REPORT)
+                msgspec.json.encode(rest.PositionReport(items=known[at : at + _POSITIONS_PER_REPORT], parts=told_parts))
+                for at in range(0, len(known), _POSITIONS_PER_REPORT)
             ]
             told = await asyncio.gather(*(_tell(http, url, reports) for url in sorted(open_to)))
             open_to -= {url for url, wanted in zip(sorted(open_to), told, strict=True) if not wanted}
@@ -49,7 +50,7 @@ async def tell_positions(
 
 
 async def _tell(http: httpx2.AsyncClient, url: str, reports: Sequence[bytes]) -> bool:
-    """Whether to tell this node again. A node that is not for development answers 404."""
+    """Send the reports to one node. Return False on a 404, which means that it is not a development node."""
     for report in reports:
         try:
             answer = await http.put(

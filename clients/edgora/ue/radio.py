@@ -1,6 +1,6 @@
-"""A UE's radio link, as an HTTP transport: requests and answers take as long as the radio model says.
+"""A UE's radio link as an HTTP transport: requests and responses take as long as the radio model says.
 
-Event streams are not delayed: they carry little, and what counts is when an event happens.
+Event streams are not delayed, because they carry little data and the times of their events matter.
 """
 
 import asyncio
@@ -16,11 +16,11 @@ from edgora.ue.plan import Fleet, nearest
 __all__ = ["Aired", "RadioTransport", "fades", "rates"]
 
 Aired = Callable[[httpx2.Request, bool, float], None]
-"""Called after each transmission: with the request, whether it went up, and its seconds on the air."""
+"""A callback after each transmission. It gets the request, True for the uplink, and the air time in seconds."""
 
 
 def fades(fleet: Fleet, seed: int, servers: Iterable[int]) -> list[dict[int, float]]:
-    """By UE and server: the factor on the power of their link. Empty for a fleet without fading."""
+    """Draw the fading factor on each link's power, by UE and server id. Empty for a fleet without fading."""
     if fleet.fading == "none":
         return []
     ids = sorted(servers)
@@ -35,7 +35,7 @@ def rates(
     servers: Mapping[int, tuple[float, float]],
     fading: Sequence[Mapping[int, float]] = (),
 ) -> list[float]:
-    """Bits per second of each UE to its nearest server. UEs of one server share its band evenly."""
+    """Return each UE's rate to its nearest server, in bits/s. The UEs of one server share its bandwidth evenly."""
     homes = [nearest(place, servers)[0] for place in ues]
     shares = [1.0 / homes.count(home) for home in homes]
     gains = [
@@ -47,7 +47,7 @@ def rates(
 
 
 class RadioTransport(httpx2.AsyncBaseTransport):
-    """Delays each request and answer by its length over the rate. In each direction one is sent after the other."""
+    """Delays each request and response by its size divided by the rate. Each direction sends one body at a time."""
 
     def __init__(
         self,
@@ -56,13 +56,13 @@ class RadioTransport(httpx2.AsyncBaseTransport):
         down_bits_s: float | None = None,
         aired: Aired | None = None,
     ) -> None:
-        """down_bits_s: as up if None."""
+        """If `down_bits_s` is None, the downlink has the same rate as the uplink."""
         self._inner = inner
         self._aired = aired
         self.up_bits_s = up_bits_s
         self.down_bits_s = up_bits_s if down_bits_s is None else down_bits_s
         self.fading = 1.0
-        """Factor on both rates, for a channel that is worse at times."""
+        """A factor on both rates, which simulates a temporarily bad channel."""
         self._up = asyncio.Lock()
         self._down = asyncio.Lock()
         self.sent = 0

@@ -1,4 +1,4 @@
-"""What is kept of a fleet's run: a record for each task, and the plans that the UEs followed."""
+"""The records of a fleet's run: one for each task, and the plans that the UEs followed."""
 
 import msgspec
 
@@ -9,30 +9,37 @@ __all__ = ["FleetRun", "Followed", "TaskRecord"]
 
 
 class Followed(msgspec.Struct, kw_only=True):
-    """What a task's plan said, and what happened. Times are in ms: upload, run, download, local (the UE's part), total."""
+    """What the plan said about a task, and what was measured.
+
+    The keys of `planned_ms` and `met_ms` are upload, run, download, local (the UE's part) and total.
+    """
 
     wave: int
     server: int
     """Server that the plan sent the task to."""
     speed: int
-    """fuel/s that the server was told to run it at."""
+    """The speed at which the plan has the server run the task, in fuel/s."""
     local_speed: int
     phi: float
     """Share of the work that the plan gives the server."""
     phi_met: float = 1.0
-    """The share that was sent. It differs from phi because rows are not divided; 1 if the task was not split."""
+    """The share that was actually sent. It differs from `phi` because rows are indivisible; 1 without a split."""
     split: str = ""
-    """How it was split, or why not."""
+    """A sentence on how the task was split, or why it was not."""
     planned_ms: dict[str, float] = {}
-    """By the plan's formulas, for this task's input and fuel limit."""
+    """The times that the plan's formulas predict for this task's input and fuel limit."""
     met_ms: dict[str, float] = {}
-    """Measured: upload and download on the air; run from assignment to result, by ledger time; total until the result."""
+    """The measured times.
+
+    Upload and download are air times. Run is the ledger time from assignment to result. Total is the time from the
+    task's arrival until the UE has the result.
+    """
     local_fuel: int = 0
     """Fuel that the UE's own part used."""
 
 
 class TaskRecord(msgspec.Struct, kw_only=True):
-    """One task of the run. Times are milliseconds since its arrival, as its UE saw them."""
+    """One task of the run. `at_ms` is its arrival, counted from the start of the run."""
 
     number: int
     ue: int
@@ -45,23 +52,23 @@ class TaskRecord(msgspec.Struct, kw_only=True):
     executor: int | None = None
     code: str | None = None
     verified: bool | None = None
-    """Whether the output is right, by a computation without the sandbox; null if there was no output."""
+    """Whether the output matches a computation outside the sandbox; null if there was no output."""
     fuel_used: int = 0
     maximum: int = 0
     amount: int = 0
     reason: str = ""
     error: str | None = None
     seen_ms: dict[str, int] = {}
-    """Stage or event -> when it was first seen."""
+    """When the UE first saw each stage or event, in milliseconds since the task's arrival."""
     ledger_ms: dict[str, int] = {}
-    """Event -> ledger time at which it happened first."""
+    """The ledger time at which each event first happened."""
     followed: Followed | None = None
-    """The plan of an allocation policy, where the fleet has one."""
+    """The task's plan and measured times, if the fleet has an allocation policy."""
     done: bool = False
 
 
 class FleetRun(msgspec.Struct, kw_only=True):
-    """A whole run."""
+    """The result of a fleet's run."""
 
     records: list[TaskRecord]
     addresses: list[str]

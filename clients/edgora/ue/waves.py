@@ -1,12 +1,13 @@
-"""When a fleet with an allocation policy plans, and with what.
+"""Schedules the plans of a fleet that has an allocation policy, and builds the requests for them.
 
-A plan is made before the first task, again after `planning.tasks` arrivals, and when it has become old. Each one is a
-wave. It looks `planning.tasks` arrivals ahead: a UE takes part with the mean of its next tasks, a server with what it
-advertises now. While a plan is made, tasks go on with the one before. Where a fleet has several policies, they take
-turns, wave by wave: each plan shares out the whole radio and all servers, so only one can hold.
+Each plan is called a wave. A wave is made before the first task, and again after `planning.tasks` arrivals or
+`planning.every_s` seconds. It looks `planning.tasks` arrivals ahead: each UE is represented by the mean of its next
+tasks, and each server by its current advert. While a wave is being planned, tasks follow the previous one. Several
+policies take turns, wave by wave, because each plan allocates the whole radio band and all servers.
 
-If the allocator is away or busy, the wave is the nearest server and equal shares, and says why. A request that is
-wrong in itself ends the run, since every later one would be refused too.
+If the allocator is down or busy, the wave falls back to the nearest server and equal shares, and records the reason. If
+the allocator rejects the first request as invalid, the run ends, because it would reject later ones too. If a later
+wave fails, a warning is logged and the previous plan stays in force.
 """
 
 import asyncio
@@ -32,22 +33,22 @@ __all__ = ["PlanService", "Planner", "Wave", "Waves", "Works"]
 _log = logging.getLogger("edgora.ue.waves")
 
 Places = Mapping[int, tuple[float, float]]
-_PATIENCE_S = 30.0
-"""Beyond the solver's budget, until the service is taken for lost."""
+_TIMEOUT_MARGIN_S = 30.0
+"""Added to the solver's budget to give the timeout of a request to the allocator service."""
 HISTORY = 0.5
-"""History score of a server whose tasks took as long as desired (tcr.md 1: q up to 0.5)."""
+"""The history score of a server whose tasks met their desired time (tcr.md 1: q is at most 0.5)."""
 
 
 class Planner(Protocol):
-    """Who makes plans: the allocator's planner in this process, or its service."""
+    """A source of plans: the allocator's planner in this process, or the allocator service."""
 
     async def plan(self, request: PlanRequest) -> RadioPlan:
-        """Raises Refused for a request that is wrong in itself, TooMany or Unavailable where another try may help."""
+        """Return a plan. Raises Refused for an invalid request, and TooMany or Unavailable if a retry may help."""
         ...
 
 
 class PlanService:
-    """The allocator service's `POST /plan`."""
+    """A `Planner` that calls the allocator service's `POST /plan`."""
 
     def __init__(self, url: str, transport: httpx2.AsyncBaseTransport | None = None) -> None:
         self._url = url.rstrip("/") + "/plan"
@@ -55,7 +56,9 @@ class PlanService:
 
     async def plan(self, request: PlanRequest) -> RadioPlan:
         try:
-            async with httpx2.AsyncClient(transport=self._transport, timeout=request.budget_s + _PATIENCE_S) as http:
+            async with httpx2.AsyncClient(
+                transport=self._transport, timeout=request.budget_s + _TIMEOUT_MARGIN_S
+            ) as http:
                 reply = await http.post(self._url, content=msgspec.json.encode(request))
             if reply.status_code == 200:
                 return msgspec.json.decode(reply.content, type=RadioPlan)
@@ -73,87 +76,87 @@ class Wave(msgspec.Struct, kw_only=True, frozen=True):
 
     number: int
     at_ms: int
-    """When it was asked for, after the start of the run."""
+    """When the plan was requested, counted from the start of the run."""
     first: int
-    """Number of the first arrival that it looked at."""
+    """The number of the first arrival that the plan covers."""
     plan: RadioPlan
     request: PlanRequest | None = None
-    """What it was asked from."""
+    """The request that the plan answers."""
 
 
 class Works:
-    """The arrivals' tasks, drawn once, whether a plan or a UE asks first."""
+    """A cache of the arrivals' tasks. Each task is drawn once, when a plan or a UE first needs it."""
 
     def __init__(self, arrivals: Sequence[Arrival]) -> None:
         self._arrivals = arrivals
         self._drawn: dict[int, asyncio.Future[DrawnTask]] = {}
 
     async def of(self, number: int) -> DrawnTask:
-        """The task of this arrival."""
+        """Return the task of the arrival with this number."""
         if number not in self._drawn:
             arrival = self._arrivals[number]
             self._drawn[number] = asyncio.ensure_future(asyncio.to_thread(draw_work, arrival.kernel, arrival.seed))
         return await asyncio.shield(self._drawn[number])
 
     def forget(self, number: int) -> None:
-        """It was played."""
+        """Drop a finished task from the cache."""
         self._drawn.pop(number, None)
 
 
 @dataclass
 class Waves:
-    """When to plan, with what, and what the newest plan says."""
+    """Requests a new plan whenever one is due, and holds the plans made so far."""
 
     fleet: Fleet
     seed: int
     arrivals: Sequence[Arrival]
     works: Works
     ues: Sequence[str]
-    """Addresses, 0x-hex."""
+    """The UEs' addresses, as 0x-prefixed hex."""
     positions: Sequence[tuple[float, float]]
     places: Places
     planner: Planner
     servers: Callable[[], Awaitable[Sequence[rest.Server]]]
-    """What they advertise now."""
+    """Returns the servers with their current adverts."""
     tuned: Callable[[int, UeShare], None]
-    """Hears each UE's new share."""
+    """Called with each UE's index and its share in a new plan."""
     fading: Sequence[Mapping[int, float]] = ()
-    """By UE and server: the factor on the power of their link; empty: there is none."""
+    """The fading factor on each link's power, by UE and server id. Empty without fading."""
     made: list[Wave] = field(default_factory=list)
     _start: float = field(default_factory=time.monotonic)
     _asked_s: float = 0.0
     _first: int = 0
     _asked: int = 0
-    """Waves begun: policies take turns by it, so that one that is refused does not hold up the others."""
+    """The number of waves attempted. It selects the next policy, so a refused policy does not block the others."""
     _making: asyncio.Task[None] | None = None
 
     async def begin(self) -> None:
-        """The first wave. Raises Refused if no plan can ever be made this way."""
+        """Plan the first wave. Raises Refused if the request is invalid."""
         self._start = time.monotonic()
         await self._make(0)
 
     def arrived(self, number: int) -> None:
-        """Begin another wave with this arrival if it is due; the tasks before it keep what they have."""
+        """Start planning a new wave from this arrival if one is due. Earlier tasks keep their plan."""
         planning = self.fleet.planning
         old = time.monotonic() - self._asked_s >= planning.every_s
         if (number - self._first >= planning.tasks or (old and number > self._first)) and self._making is None:
-            self._making = asyncio.ensure_future(self._again(number))
+            self._making = asyncio.ensure_future(self._replan(number))
 
     async def end(self) -> None:
-        """Nothing is planned any more."""
+        """Cancel any planning in progress."""
         if self._making is not None:
             self._making.cancel()
             await asyncio.gather(self._making, return_exceptions=True)
 
     def share(self, ue: int) -> tuple[int, UeShare] | None:
-        """The newest wave that says something of this UE, and what."""
+        """Return the number of the newest wave that includes this UE, and the UE's share in it; None if none does."""
         for wave in reversed(self.made):
             found = wave.plan.of(self.ues[ue])
             if found is not None:
                 return wave.number, found
         return None
 
-    async def _again(self, number: int) -> None:
+    async def _replan(self, number: int) -> None:
         try:
             await self._make(number)
         except EdgoraError as error:
@@ -179,7 +182,7 @@ class Waves:
                 self.tuned(ue, share)
 
     async def request(self, number: int) -> PlanRequest | None:
-        """What a plan from this arrival on is asked from; None if no UE has anything to come."""
+        """Build the request for a plan from arrival `number` on. Return None if no task that is to be paid remains."""
         fleet, planning = self.fleet, self.fleet.planning
         servers = tuple(
             PlanServer(
@@ -191,13 +194,13 @@ class Waves:
                 bandwidth_hz=fleet.bandwidth_hz,
                 power_w=planning.server_power_w,
                 compute_w=planning.server_compute_w,
-                score=HISTORY * min(1.0, _punctual(s)),
+                score=HISTORY * min(1.0, _punctuality(s)),
             )
             for s in await self.servers()
             if s.live and s.advert is not None and s.id in self.places
         )
         ids = [server.id for server in servers]
-        users = [await self._user(ue, tasks, ids) for ue, tasks in sorted(self._next(number).items())]
+        users = [await self._user(ue, tasks, ids) for ue, tasks in sorted(self._upcoming(number).items())]
         if not users:
             return None
         if not servers:
@@ -216,8 +219,11 @@ class Waves:
             settings=planning.settings,
         )
 
-    def _next(self, number: int) -> dict[int, list[int]]:
-        """By UE: its arrivals among the next ones that will be served, or else its first later one."""
+    def _upcoming(self, number: int) -> dict[int, list[int]]:
+        """Return each UE's arrivals that are to be paid, within the look-ahead from `number`.
+
+        A UE with no such arrival in the look-ahead gets its first later one.
+        """
         found: dict[int, list[int]] = {}
         for i in range(number, len(self.arrivals)):
             arrival = self.arrivals[i]
@@ -242,7 +248,7 @@ class Waves:
         )
 
 
-def _punctual(server: rest.Server) -> float:
-    """Desired over actual time of all its tasks; half before the first one."""
+def _punctuality(server: rest.Server) -> float:
+    """Return the ratio of desired to actual time over the server's tasks, or 0.5 before its first task."""
     score = server.reputation.score
     return 0.5 if score is None else score

@@ -1,4 +1,4 @@
-"""What the fleet asks for: a shipped kernel on an input drawn from a seed, and how its result is checked."""
+"""A fleet's tasks: a bundled kernel, an input drawn from a seed, and a check of the result."""
 
 from collections.abc import Callable
 from typing import NamedTuple
@@ -9,24 +9,24 @@ from edgora.client.kernels import demo_input, order_for_input
 
 __all__ = ["DrawnTask", "Work", "air_bits", "draw_work"]
 
-_WRAPPING = 2_048
-"""Octets that travel with a sealed input or result: keys, offer, header."""
+_OVERHEAD_OCTETS = 2_048
+"""The bytes of overhead on a sealed input or result: keys, offer and header."""
 
 
 class DrawnTask(NamedTuple):
     kernel: str
     order: Order
     check: Callable[[bytes], bool]
-    """Whether an output is right, recomputed without the sandbox."""
+    """Returns whether an output is correct, by recomputing it outside the sandbox."""
 
 
 def air_bits(octets: int) -> float:
-    """What an input or a result of this length is on the air: sealed, in base64, within JSON (protocol.md 2)."""
-    return 8.0 * (_WRAPPING + 4.0 * octets / 3.0)
+    """Return the bits sent for an input or result of `octets` bytes: sealed, in base64, within JSON (protocol.md 2)."""
+    return 8.0 * (_OVERHEAD_OCTETS + 4.0 * octets / 3.0)
 
 
 def draw_work(kernel: str, seed: int) -> DrawnTask:
-    """A task of this kernel that repeats for a seed."""
+    """Draw a task for this kernel. The same seed gives the same task."""
     plaintext = demo_input(kernel, seed)
 
     def check(output: bytes) -> bool:

@@ -1,1 +1,1 @@
-"""The real things behind the ports, one file for each. Imported by composition roots only."""
+"""Implementations of the ports, one per file. Only composition roots import them."""

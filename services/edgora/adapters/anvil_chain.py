@@ -1,4 +1,4 @@
-"""How to find and start anvil, a development chain."""
+"""Finds and starts anvil, a development chain."""
 
 import os
 import shutil
@@ -20,14 +20,17 @@ __all__ = ["GET_ANVIL", "Anvil", "AnvilChain", "find_anvil", "start_anvil"]
 AnvilChain = RpcChain  # released name
 
 GET_ANVIL = "npm install --no-save @foundry-rs/anvil@1.7.1"
-"""Puts anvil where `find_anvil` looks, from the folder in which Edgora is used."""
-_KEEP = Path(__file__).with_name("keep_anvil.sh")
+"""The command that installs anvil where `find_anvil` looks. Run it in the folder in which Edgora is used."""
+_KEEP_STATE_SCRIPT = Path(__file__).with_name("keep_anvil.sh")
+"""A wrapper script that runs anvil and keeps a complete copy of its state file, even if anvil is killed."""
 
 
 def find_anvil() -> Path | None:
-    """The anvil binary: $EDGORA_ANVIL, PATH, npm's native package at or above the working folder. None if nowhere.
+    """Return the path of the anvil binary, or None if there is none.
 
-    npm's launcher script leaves its child alive when it is killed, so the binary that it would start is taken.
+    The search order is $EDGORA_ANVIL, PATH, and npm's native package at or above the working folder or this file. npm's
+    launcher script leaves its child running when it is killed. If PATH leads to that script, this function looks for
+    the native binary instead.
     """
     if named := os.environ.get("EDGORA_ANVIL"):
         return Path(named)
@@ -47,10 +50,10 @@ class Anvil(Program):
     """A running anvil."""
 
     def stop(self) -> None:
-        """End it, and wait until its last state is kept."""
+        """Stop anvil and wait until its last state is saved."""
         super().stop()
         if self._process.stdout is not None:
-            self._process.stdout.read()  # its end is that of whatever copies the state
+            self._process.stdout.read()  # returns when the process that copies the state has exited
 
 
 def _answers(url: str) -> bool:
@@ -74,15 +77,17 @@ def start_anvil(
 ) -> Anvil:
     """Start anvil and wait until it answers.
 
-    block_time_s: also mine an empty block that often, so that chain time passes while nobody sends; transactions are
-    mined at once either way. timestamp_s: time of the genesis block. state: kept in this file over restarts.
-    group: what it ends with; None for this process.
-    Raises Unavailable with anvil's own words if it does not come up, or if something else has the port.
+    Transactions are always mined at once. With `block_time_s`, anvil also mines an empty block at that interval, so
+    that chain time advances while the chain is idle. `timestamp_s` is the time of the genesis block. `state` is a file
+    that preserves the chain across restarts. anvil joins the process group `group`; by default it ends with this
+    process.
+
+    Raises Unavailable if the port is taken, or with anvil's error output if anvil does not start.
     """
     found = binary or find_anvil()
     if found is None:
         raise Unavailable("no anvil is found", fix=GET_ANVIL)
-    if port is not None and not is_free(port):  # or that process would answer in anvil's place
+    if port is not None and not is_free(port):  # otherwise the other process would answer instead of anvil
         raise Unavailable(f"127.0.0.1:{port} is taken by {listener(port)}", field="port", fix="give another port")
     for attempt in range(3):
         listen = port or free_port()
@@ -92,7 +97,7 @@ def start_anvil(
         if timestamp_s is not None:
             command += ["--timestamp", str(timestamp_s)]
         if state is not None:
-            command = ["/bin/sh", str(_KEEP), str(state), *command]
+            command = ["/bin/sh", str(_KEEP_STATE_SCRIPT), str(state), *command]
         options = (group or own_group()).options
         out = subprocess.DEVNULL if state is None else subprocess.PIPE
         try:
@@ -107,7 +112,7 @@ def start_anvil(
             time.sleep(0.02)
         anvil.stop()
         words = process.stderr.read().decode(errors="replace").strip() if process.stderr else ""
-        # Another process may have taken the free port between our look and anvil's.
+        # Retry: another process may have taken the free port before anvil bound it.
         if port is not None or attempt == 2:
             break
     raise Unavailable(f"{found} did not come up: {words or 'no answer'}")

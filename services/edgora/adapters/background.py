@@ -1,4 +1,4 @@
-"""Tasks that nobody awaits, and answers that arrive in any order."""
+"""Helpers for asyncio: background tasks, and matching of responses to requests."""
 
 import asyncio
 import itertools
@@ -11,7 +11,7 @@ T = TypeVar("T")
 
 
 class Background:
-    """Tasks that run on their own until they end or all are stopped."""
+    """A set of asyncio tasks that run until they finish or `stop` cancels them."""
 
     def __init__(self) -> None:
         self._tasks: set[asyncio.Task[object]] = set()
@@ -23,7 +23,7 @@ class Background:
         return task
 
     async def stop(self) -> None:
-        """Cancel them and wait until they have ended."""
+        """Cancel all tasks and wait until they have ended."""
         tasks = list(self._tasks)
         for task in tasks:
             task.cancel()
@@ -31,14 +31,14 @@ class Background:
 
 
 class Questions(Generic[T]):
-    """Questions of one connection that have no answer yet, by number."""
+    """The pending requests of one connection, by request number. Responses may arrive in any order."""
 
     def __init__(self) -> None:
         self._numbers = itertools.count(1)
         self._waiting: dict[int, asyncio.Future[T]] = {}
 
     async def ask(self, send: Callable[[int], None]) -> T:
-        """Send a question with its number and wait for the answer."""
+        """Call `send` with a new request number and wait for the response with that number."""
         number = next(self._numbers) % 2**32
         answer: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         self._waiting[number] = answer
@@ -49,7 +49,7 @@ class Questions(Generic[T]):
             del self._waiting[number]
 
     def answered(self, number: int, answer: T | Exception) -> None:
-        """An answer arrived. One that nobody waits for any more is dropped."""
+        """Pass a response or an exception to the waiting caller. Drop it if the caller no longer waits."""
         waiting = self._waiting.get(number)
         if waiting is None or waiting.done():
             return
@@ -59,6 +59,6 @@ class Questions(Generic[T]):
             waiting.set_result(answer)
 
     def fail(self, error: Exception) -> None:
-        """The connection is gone: no answer will come."""
+        """Fail all pending requests with `error`, for example because the connection is lost."""
         for number in self._waiting:
             self.answered(number, error)

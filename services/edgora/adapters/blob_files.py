@@ -1,7 +1,7 @@
-"""Bulk on the disk: what is small as rows of one SQLite file, the rest as files, a folder for each room.
+"""Blob storage on disk. Small blobs are rows of one SQLite file; larger ones are files, in one folder per `Room`.
 
-To make a file durable takes two syncs and a millisecond of processor time, a row one sync and a third of that. A crash
-leaves a whole thing or none.
+A durable file costs two fsyncs and a millisecond of CPU time. A durable row costs one fsync and a third of that time.
+After a crash, a blob is either complete or absent.
 """
 
 import sqlite3
@@ -19,18 +19,18 @@ __all__ = ["DEFAULT_QUOTA", "BlobFiles"]
 
 GIB = 1024**3
 DEFAULT_QUOTA: Mapping[Room, int] = {Room.MODULES: GIB, Room.INPUTS: 4 * GIB, Room.RESULTS: 4 * GIB, Room.LOGS: GIB}
-"""How a node divides its disk, in octets."""
+"""The disk quota for each kind of blob, in bytes."""
 SMALL = 64 * 1024
-"""What has at most so many octets is kept as a row. Earlier releases kept everything as files."""
+"""Blobs of up to this many bytes are stored as rows. Stores from earlier releases hold them as files."""
 
 
 class _Rows:
-    """One connection to the file of small things."""
+    """One connection to the SQLite file that holds the small blobs."""
 
     def __init__(self, path: Path) -> None:
         self._lock = threading.Lock()
         self._durable: bool | None = None
-        """Whether the last write was to be durable."""
+        """The `durable` mode that the connection is set to; None before the first write."""
         path.touch(0o600)
         self._db = sqlite3.connect(path, check_same_thread=False, isolation_level=None)
         self._db.execute("PRAGMA journal_mode = WAL")
@@ -42,9 +42,9 @@ class _Rows:
             return self._db.execute(query, values).fetchall()
 
     def write(self, query: str, *values: object, durable: bool = False) -> None:
-        """Change rows. A change that need not be durable waits for the disk only when SQLite empties its log."""
+        """Execute a write. Unless `durable` is set, it waits for the disk only when SQLite checkpoints its WAL."""
         with self._lock:
-            if durable is not self._durable:  # to say it each time would take a third of a write
+            if durable is not self._durable:  # setting the pragmas every time would cost a third of a write
                 self._db.execute(f"PRAGMA synchronous = {'FULL' if durable else 'NORMAL'}")
                 self._db.execute(f"PRAGMA wal_autocheckpoint = {1_000 if durable else 16_000}")
                 self._durable = durable
@@ -56,16 +56,17 @@ class _Rows:
 
 
 class BlobFiles:
-    """ports.blobs.Blobs over a folder. Any thread may read while one writes."""
+    """`ports.blobs.Blobs` in a folder. Any thread may read while one thread writes."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         for room in Room:
             place = folder / room
             place.mkdir(parents=True, exist_ok=True)
-            for torn in place.glob("*.*"):  # only files that were not finished have a suffix
+            for torn in place.glob("*.*"):  # only unfinished files have a suffix
                 torn.unlink()
-        self._writer, self._reader = (_Rows(folder / "small.sqlite") for _ in range(2))  # so a reader waits for no sync
+        # With two connections, a read never waits for a write's fsync.
+        self._writer, self._reader = (_Rows(folder / "small.sqlite") for _ in range(2))
 
     def _path(self, room: Room, key: bytes) -> Path:
         return self._folder / room / key.hex()

@@ -1,7 +1,8 @@
 """Deploys the contract once, and recognises it later (contracts.md 13, ledger.md 22).
 
-The contract's address follows from the deployer's, and its code from the parameters. So the hash of its code tells
-whether it is ours. The deploy command compares it when it runs again, and every node at every start.
+The deployer's address determines the contract's address, and the parameters determine its code. The code hash therefore
+tells whether the contract at that address is ours. The deploy command checks the hash when it runs again, and every
+node checks it at every start.
 """
 
 from collections.abc import Sequence
@@ -28,12 +29,12 @@ __all__ = [
 
 
 class Deployment(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The deployment file: JSON, addresses and hashes as 0x-prefixed hex, so that other tools read it too."""
+    """The JSON deployment file. Addresses and hashes are 0x-prefixed hex, so that other tools can read them."""
 
     address: str
     chain_id: int
     block: int
-    """The block that created the contract: no fact is older. 0 if the contract was there already."""
+    """The block that created the contract, so no event is older. 0 if the contract already existed."""
     code_hash: str
     validators: tuple[str, ...]
     consortium_id: int
@@ -41,7 +42,7 @@ class Deployment(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     lambda_bps: int
     exit_delay_s: int
     min_stake: str
-    """wei, decimal: JSON readers keep 53 bits of a number"""
+    """In wei, as a decimal string, because many JSON readers keep only 53 bits of a number."""
     unbond_delay_s: int
 
     @property
@@ -50,7 +51,7 @@ class Deployment(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def described(parameters: Parameters, chain_id: int, address: bytes, code_hash: bytes) -> Deployment:
-    """A contract with these parameters that is there already."""
+    """Return the `Deployment` of an existing contract with these parameters. Its `block` is 0."""
     return Deployment(
         address="0x" + address.hex(),
         chain_id=chain_id,
@@ -77,10 +78,10 @@ async def deploy_settlement(
     min_stake: int,
     unbond_delay_s: int,
 ) -> Deployment:
-    """Deploy the contract as the deployer's first transaction. Does nothing if it is there with these parameters.
+    """Deploy the contract as the deployer's first transaction, unless it already exists with these parameters.
 
-    Raises Refused if the chain's rules are too old, Conflict if other code is there or the deployer has sent another
-    transaction before, RuleRefused if the constructor refuses the parameters.
+    Raises Refused if the chain's EVM version is too old. Raises Conflict if the address holds other code, or if the
+    deployer has sent a transaction before. Raises RuleRefused if the constructor rejects the parameters.
     """
     parameters = Parameters(
         tuple(validators), consortium_id, genesis_id, lambda_bps, exit_delay_s, min_stake, unbond_delay_s
@@ -91,7 +92,8 @@ async def deploy_settlement(
     deployment = described(parameters, chain_id, address, code_hash)
     if await chain.code_hash(address) is None:
         await check_chain(chain)
-        await chain.quiet(deployer_key.address)  # an interrupted run may have sent it: a second one would cost as much
+        # An interrupted run may have left a deployment pending; a second one would cost the gas again.
+        await chain.quiet(deployer_key.address)
     if await chain.code_hash(address) is None:
         mined = await chain.deploy(deployer_key, initcode(parameters))
         if mined.contract == address:
@@ -108,7 +110,7 @@ async def deploy_settlement(
 
 
 async def check_chain(chain: Chain) -> None:
-    """Raises Refused if the chain's rules are too old for the contract."""
+    """Raise Refused if the chain's EVM version is too old for the contract."""
     if not await chain.has_transient_storage():
         raise Refused(
             "the chain follows rules older than Cancun: it lacks transient storage, which the contract needs",
@@ -118,7 +120,10 @@ async def check_chain(chain: Chain) -> None:
 
 
 async def check_deployment(chain: Chain, deployment: Deployment) -> None:
-    """Refuse to go on with another chain (Conflict), without the contract (NotFound), or with other code (Conflict)."""
+    """Check that the chain holds this deployment.
+
+    Raises Conflict if the chain id or the code differs, and NotFound if the contract is missing.
+    """
     chain_id = await chain.chain_id()
     if chain_id != deployment.chain_id:
         raise Conflict(
@@ -136,7 +141,7 @@ async def check_deployment(chain: Chain, deployment: Deployment) -> None:
 
 
 def write_deployment(path: Path, deployment: Deployment) -> None:
-    """Replace the file in one step, so that a reader never sees half of it."""
+    """Write the deployment file atomically, so that a reader never sees a partial file."""
     text = msgspec.json.format(msgspec.json.encode(deployment), indent=2)
     fresh = path.with_name(path.name + ".new")
     fresh.write_bytes(text + b"\n")
@@ -144,7 +149,7 @@ def write_deployment(path: Path, deployment: Deployment) -> None:
 
 
 def read_deployment(path: Path) -> Deployment:
-    """The deployment in a file. Raises NotFound or WireError, which name the file."""
+    """Read a deployment file. Raises NotFound or WireError, with the path in the message."""
     try:
         data = path.read_bytes()
     except FileNotFoundError:

@@ -1,6 +1,7 @@
-"""Begins a consortium as a region of a shared contract (contracts.md 15). The first one also deploys that contract.
+"""Creates a consortium as a region of a shared contract (contracts.md 15).
 
-Anybody may begin a region, with any key: its address binds all parameters, so it is the same one whoever did.
+The first consortium also deploys the shared contract. Any key may create a region: the region's address is derived from
+all of its parameters, so the result does not depend on the sender.
 """
 
 import msgspec
@@ -18,32 +19,32 @@ __all__ = ["begin_region"]
 
 
 async def begin_region(chain: Chain, key: SigningKey, shared: bytes, parameters: Parameters) -> Deployment:
-    """Begin a region of the shared contract at this address. Does nothing if the region is there.
+    """Create a region of the shared contract at the address `shared`, unless the region already exists.
 
-    The shared contract is deployed first if it is missing and `shared` is the address that the key's first transaction
-    gives it. Raises NotFound if it is missing otherwise, Conflict if other code is there, RuleRefused if it refuses the
-    parameters.
+    If the shared contract is missing and the first transaction of `key` would create it at `shared`, it is deployed
+    first. Raises NotFound if it is missing otherwise, Conflict if the address holds other code, and RuleRefused if the
+    contract rejects the parameters.
     """
     address = region_address(shared, parameters)
     code_hash = keccak(region_code(shared, parameters) + regions().runtime)
     deployment = described(parameters, await chain.chain_id(), address, code_hash)
     if await chain.code_hash(address) is None:
-        await chain.quiet(key.address)  # an interrupted run has sent it already
-        await _share(chain, key, shared)
+        await chain.quiet(key.address)  # an interrupted run may have left its transaction pending
+        await _ensure_shared_contract(chain, key, shared)
         try:
             mined = await chain.begin(key, shared, parameters)
         except RuleRefused:
             if await chain.code_hash(address) is None:
                 raise
-            # Somebody else began it a moment ago. It is the same one.
+            # Another sender has just created the same region.
         else:
             deployment = msgspec.structs.replace(deployment, block=mined.block_number)
     await check_deployment(chain, deployment)
     return deployment
 
 
-async def _share(chain: Chain, key: SigningKey, shared: bytes) -> None:
-    """Make sure that the shared contract is there."""
+async def _ensure_shared_contract(chain: Chain, key: SigningKey, shared: bytes) -> None:
+    """Deploy the shared contract if it is missing and `key` can create it at `shared`. Then check its code hash."""
     found = await chain.code_hash(shared)
     if found is None and shared == market_address(key.address):
         await check_chain(chain)

@@ -1,8 +1,8 @@
-"""Processes that end with this one, however it ends.
+"""Child processes that end when this process ends, even if it is killed.
 
-They share a process group with a shell that reads from us. When we are gone, killed or not, its read ends, and it stops
-the group. Any system with a POSIX shell can do that. Ctrl-C at a terminal does not reach the group: we stop its members
-in order.
+The children share a process group with a guard shell that reads a pipe from this process. When this process dies, the
+shell reads EOF and kills the group. This works on any system with a POSIX shell. Ctrl-C at a terminal does not reach
+the group, so this process can stop the children in order.
 """
 
 import atexit
@@ -15,14 +15,14 @@ from typing import Any, Self
 __all__ = ["ChildGroup", "Program", "own_group"]
 
 _GUARD = 'trap "" TERM INT HUP; read -r _ || { kill -TERM 0; sleep 40; kill -KILL 0; }'
-"""A line means that all is in order. After an end of file, members have 40 s to end by themselves."""
+"""The guard's script. A line on stdin means a clean exit. On EOF the group gets SIGTERM, and SIGKILL 40 s later."""
 
 
 class ChildGroup:
-    """Give `options` to whatever starts a process."""
+    """A guarded process group. Pass `options` when starting a process to put it into the group."""
 
     def __init__(self, *held: int) -> None:
-        """held: open files that each process of the group keeps open."""
+        """`held` are file descriptors that every process of the group inherits and keeps open."""
         self._guard = subprocess.Popen(
             ["/bin/sh", "-c", _GUARD],
             stdin=subprocess.PIPE,
@@ -32,24 +32,24 @@ class ChildGroup:
         )
         self.id = self._guard.pid
         self.options: dict[str, Any] = {"process_group": self.id, "pass_fds": held, "stdin": subprocess.DEVNULL}
-        """Arguments of `subprocess.Popen`, and of asyncio's functions that take the same."""
+        """Keyword arguments for `subprocess.Popen` and for asyncio's subprocess functions."""
 
     def close(self) -> None:
-        """To be called when the members have ended."""
+        """Let the guard exit without killing anything. Call this after the group's processes have ended."""
         with contextlib.suppress(OSError, ValueError):
             self._guard.communicate(b"\n")
 
 
 @cache
 def own_group() -> ChildGroup:
-    """The group of whatever this process starts, unless that has a group of its own."""
+    """Return this process's default group, for children that have no group of their own."""
     group = ChildGroup()
     atexit.register(group.close)
     return group
 
 
 class Program:
-    """A running program that serves on 127.0.0.1. Leaving the `with` block ends it, by its own process id."""
+    """A running program that serves on 127.0.0.1. Leaving the `with` block stops that one process."""
 
     def __init__(self, process: "subprocess.Popen[bytes]", url: str) -> None:
         self._process = process
@@ -60,11 +60,11 @@ class Program:
         return self._process.pid
 
     def status(self) -> int | None:
-        """How it ended; None while it runs."""
+        """Return the exit status, or None while the program runs."""
         return self._process.poll()
 
     def stop(self) -> None:
-        """End it and wait until it is gone."""
+        """Terminate the program and wait for it to exit. Kill it after 10 s."""
         if self._process.poll() is None:
             self._process.terminate()
             try:

@@ -1,4 +1,4 @@
-"""The contract's calls, errors and events in ABI encoding, and the facts that its logs tell."""
+"""ABI encoding of the contract's calls, errors and events, and conversion of its logs to ledger facts."""
 
 from collections.abc import Sequence
 from functools import cache
@@ -19,7 +19,7 @@ __all__ = ["Interface", "Log", "facts", "interface"]
 
 
 class Log(NamedTuple):
-    """A log of the contract as the chain keeps it."""
+    """An event log of the contract, still ABI-encoded."""
 
     block_number: int
     block_hash: bytes
@@ -30,25 +30,25 @@ class Log(NamedTuple):
 
 
 class Interface:
-    """A contract's ABI, ready to encode calls and to read answers, errors and logs."""
+    """A contract's ABI. It encodes calls and decodes return values, errors and logs."""
 
     def __init__(self, abi: Sequence[Any]) -> None:
         self._functions = {entry["name"]: entry for entry in filter_abi_by_type("function", abi)}
-        self._errors = {_name_hash(entry)[:4]: entry for entry in filter_abi_by_type("error", abi)}
-        self._events = {_name_hash(entry): entry for entry in filter_abi_by_type("event", abi)}
+        self._errors = {_signature_hash(entry)[:4]: entry for entry in filter_abi_by_type("error", abi)}
+        self._events = {_signature_hash(entry): entry for entry in filter_abi_by_type("event", abi)}
 
     def call(self, name: str, *arguments: object) -> bytes:
-        """Calldata of a call."""
+        """Return the calldata for a call of the function `name`."""
         entry = self._functions[name]
-        return _name_hash(entry)[:4] + abi_encode(get_abi_input_types(entry), arguments)
+        return _signature_hash(entry)[:4] + abi_encode(get_abi_input_types(entry), arguments)
 
     def result(self, name: str, data: bytes) -> tuple[Any, ...]:
-        """What a call returned; addresses as 20 octets."""
+        """Decode the return values of the function `name`. Addresses become 20 bytes."""
         outputs = get_abi_output_types(self._functions[name])
         return tuple(map(_plain, outputs, abi_decode(outputs, data)))
 
     def refusal(self, data: bytes) -> RuleRefused:
-        """The error of a revert: its Solidity name as `rule`, its arguments in the sentence."""
+        """Convert revert data to an exception: `rule` is the Solidity error's name, the message has its arguments."""
         entry = self._errors.get(data[:4])
         if entry is None:
             rule = "OutOfGas" if not data else "Reverted"
@@ -58,7 +58,7 @@ class Interface:
         return RuleRefused(f"the contract refused: {entry['name']}({told})", rule=entry["name"])
 
     def event(self, log: Log) -> tuple[str, tuple[Any, ...]] | None:
-        """Name and arguments of a log, in the order of the declaration; None for a foreign one."""
+        """Return a log's event name and arguments, in declaration order. Return None if the ABI lacks the event."""
         entry = self._events.get(log.topics[0]) if log.topics else None
         if entry is None:
             return None
@@ -72,10 +72,10 @@ class Interface:
         return entry["name"], tuple(map(_plain, types, values))
 
 
-def _name_hash(entry: Any) -> bytes:
-    """The topic of an event; its first four octets select a function or an error.
+def _signature_hash(entry: Any) -> bytes:
+    """Return the hash of an ABI entry's signature: an event's topic, or in its first four bytes a selector.
 
-    By our own hash: eth_utils needs another library for it, which node images lack.
+    This uses our own keccak, because that of eth_utils needs a library that node images lack.
     """
     return keccak(abi_to_signature(entry).encode())
 
@@ -86,17 +86,17 @@ def _plain(kind: str, value: Any) -> Any:
 
 @cache
 def interface() -> Interface:
-    """Of the shared contract: it has every function of a consortium's own one, and those of regions."""
+    """Return the shared contract's ABI. It covers all functions of a standalone contract, and those of regions."""
     return Interface(regions().abi)
 
 
 _FACTS: dict[str, type[Any]] = {kind.__name__: kind for kind in get_args(Fact)}
 _WEI = frozenset(("stake", "wei", "paid"))
-"""Fields of facts that are a uint256 of the contract and a u96 of the ledger."""
+"""The fields of facts that are uint256 in the contract and u96 in the ledger."""
 
 
 def _fact(name: str, values: Sequence[Any]) -> Fact | None:
-    """The fact that has an event's name and its first arguments; None for an event that the ledger does not need."""
+    """Build the fact named like the event from its leading arguments. Return None if the ledger ignores the event."""
     kind = _FACTS.get(name)
     if kind is None:
         return None
@@ -106,9 +106,10 @@ def _fact(name: str, values: Sequence[Any]) -> Fact | None:
 
 
 def facts(logs: Sequence[Log]) -> list[FoundFact]:
-    """Facts in these logs, which must hold whole transactions in chain order.
+    """Return the facts in `logs`, which must cover whole transactions in chain order.
 
-    The contract emits what a batch could not pay before the batch's own event. The ledger is told both in one fact.
+    The contract emits an event for each section or lock that a batch could not pay, and then BatchSettled. These events
+    are merged into one fact.
     """
     found = []
     ues: list[bytes] = []
@@ -124,7 +125,7 @@ def facts(logs: Sequence[Log]) -> list[FoundFact]:
                 values = (*values, tuple(ues), tuple(locks))
                 ues, locks = [], []
             case "ServerSlashed":
-                values = (values[0], values[2])  # the ledger does not ask who reported it
+                values = (values[0], values[2])  # the ledger does not need the reporter
         if (fact := _fact(name, values)) is not None:
             found.append(FoundFact(log.block_number, ChainFact(log.block_hash, log.tx_index, log.log_index, fact)))
     return found

@@ -1,6 +1,6 @@
-"""The contract on any EVM chain, for `ports.chain`: each call as a method, and signed transactions.
+"""The part of `ports.chain` that all EVM chains share: a method per contract call, and transaction signing.
 
-`RpcChain` and `EvmChain` build on it. They know how to run a read, how to send a transaction, and where logs are.
+The subclasses `RpcChain` and `EvmChain` supply the primitives: run a read-only call, send a transaction, fetch logs.
 """
 
 import asyncio
@@ -37,15 +37,18 @@ __all__ = [
 
 
 REFUND_GAS = 100_000
-"""Most gas for a call that pays an address. If the address has code, that code runs at the cost of whoever sent the call.
-A user's own address can have code, too (EIP-7702). A plain address needs 35,000, a wallet some more."""
+"""The gas limit of a call that pays an address.
+
+If the address has code, that code runs at the sender's expense. Even a user's own address can have code (EIP-7702).
+Paying a plain address needs 35,000 gas, and paying a contract wallet somewhat more.
+"""
 
 
 Reverted = RuleRefused  # released name
 
 
 def signed_transaction(key: SigningKey, fields: Mapping[str, Any]) -> bytes:
-    """A raw transaction of type 2 (EIP-1559), without an access list. Without `to`, None, it creates a contract."""
+    """Return a raw EIP-1559 transaction without an access list. If `to` is missing or None, it creates a contract."""
     names = "chainId", "nonce", "maxPriorityFeePerGas", "maxFeePerGas", "gas"
     body = [*(fields[name] for name in names), fields.get("to") or b"", fields["value"], fields["data"], []]
     signature = key.sign(keccak(b"\2" + rlp.encode(body)))
@@ -54,7 +57,7 @@ def signed_transaction(key: SigningKey, fields: Mapping[str, Any]) -> bytes:
 
 
 def signed_fields(raw: bytes) -> dict[str, Any]:
-    """The fields of a transaction that `signed_transaction` made."""
+    """Decode the fields of a transaction that `signed_transaction` made."""
     chain_id, nonce, tip, fee, gas, to, value, data, *_ = rlp.decode(raw[1:])
     numbers = {
         "chainId": chain_id,
@@ -68,7 +71,7 @@ def signed_fields(raw: bytes) -> dict[str, Any]:
 
 
 class ContractChain(ABC):
-    """`ports.chain.Chain` over the primitives of a concrete chain."""
+    """Implements `ports.chain.Chain` on top of a few abstract primitives."""
 
     def __init__(self, market: bytes) -> None:
         self.market = market
@@ -81,31 +84,35 @@ class ContractChain(ABC):
 
     @abstractmethod
     async def _call(self, data: bytes, sender: bytes = NOBODY, wei: int = 0) -> bytes:
-        """What a call against the latest block would return; it changes nothing. Raises RuleRefused."""
+        """Run a read-only call against the latest block and return its output. Raises RuleRefused on a revert."""
 
     @abstractmethod
     async def _submit(
         self, key: SigningKey, to: bytes | None, data: bytes, wei: int, most_gas: int | None
     ) -> "asyncio.Future[Mined]":
-        """Sign with the next nonce and send. The future is the mined transaction. Both may raise RuleRefused."""
+        """Sign with the next nonce and send. Return a future that resolves when the transaction is mined.
+
+        This call and the future may both raise RuleRefused.
+        """
 
     @abstractmethod
     async def _logs(self, from_block: int, to_block: int) -> Sequence[Log]:
-        """Logs of the contract in these blocks, in chain order."""
+        """Return the contract's logs in this inclusive range of blocks, in chain order."""
 
     @abstractmethod
     async def _code(self, address: bytes) -> bytes:
-        """Runtime code at an address; empty where no contract is."""
+        """Return the runtime code at an address; empty if there is no contract."""
 
     @abstractmethod
     async def latest(self) -> ChainBlock: ...
 
     @property
     def block_ms(self) -> int:
-        """The shortest of the last gaps: a chain that stood still has one long gap."""
+        """The shortest recent block interval. The minimum ignores the one long interval that a stall causes."""
         return min(self._gaps_ms) if len(self._gaps_ms) > 1 else 0
 
     def _saw(self, latest: ChainBlock) -> ChainBlock:
+        """Record the block interval since the last call, for `block_ms`. Return `latest`."""
         before, self._looked = self._looked, latest
         if before is not None and latest.number > before.number:
             self._gaps_ms.append(1000 * max(0, latest.time_s - before.time_s) // (latest.number - before.number))
@@ -125,7 +132,7 @@ class ContractChain(ABC):
     async def _send(
         self, key: SigningKey, to: bytes | None, data: bytes, wei: int = 0, most_gas: int | None = None
     ) -> Mined:
-        # One nonce at a time for each sender. The lock is free again while the transaction waits for its block.
+        # The lock serialises each sender's nonces. It is released before the wait for the block.
         async with self._senders.setdefault(key.address, asyncio.Lock()):
             mined = await self._submit(key, to, data, wei, most_gas)
         return await mined
@@ -150,7 +157,7 @@ class ContractChain(ABC):
     # ---- sends
 
     async def quiet(self, sender: bytes) -> None:
-        del sender  # nothing waits on a chain that mines at once
+        del sender  # no transaction stays pending on a chain that mines at once
 
     async def deploy(self, key: SigningKey, initcode: bytes) -> Mined:
         return await self._send(key, None, initcode)
@@ -220,7 +227,8 @@ class ContractChain(ABC):
     async def validators(self) -> tuple[bytes, ...]:
         page = (await self.head()).page
         if page != self._page[0]:
-            # A page's code is 0x00 and the addresses; it never changes, a new set is a new page.
+            # A page is a contract whose code is 0x00 followed by the validators' addresses. It never changes: a new
+            # validator set gets a new page.
             code = await self._code(page)
             self._page = (page, tuple(code[at : at + 20] for at in range(1, len(code), 20)))
         return self._page[1]

@@ -1,17 +1,17 @@
-"""`ports.faults.Faults` on the containers of one compose project, over the engine's HTTP API.
+"""`ports.faults.Faults` on the containers of one compose project, through Docker's HTTP API.
 
-Rule 1: only containers of this project whose service is named node<i> are touched. Their ids come from the engine's
-        list, never from a caller.
-Rule 2: the engine knows each node's state: running, paused, exited, on the network or not. Only the lie is asked of the
-        node itself, and once.
+Rule 1: only containers of this project whose service is named node<i> are touched. Their ids come from the Docker
+        engine's list, never from a caller.
+Rule 2: a node's state (running, paused, exited, on the network or not) is read from the engine. Only its lie, the
+        Byzantine behaviour that it was told to show, is read from the node itself, once.
 
     kill    POST /containers/{id}/kill         heal   POST /containers/{id}/start
     pause   POST /containers/{id}/pause               POST /containers/{id}/unpause
     cut     POST /networks/{id}/disconnect            POST /networks/{id}/connect, under the service's name again
-    lie     `edgora node lie WORD` in the container: it writes a file in the node's home (node.lies), and refuses if the
-            scenario does not allow faults
+    lie     `edgora node lie WORD` in the container: the command writes a file in the node's home (node.lies). It
+            refuses if the scenario does not allow faults
 
-A container that is off the network publishes no port, so its REST cannot be reached from the host.
+A container that is off the network publishes no port, so the host cannot reach its REST API.
 """
 
 import asyncio
@@ -36,11 +36,12 @@ _PROJECT, _NAME, _ONE_OFF, _NETWORK = (
     f"com.docker.compose.{label}" for label in ("project", "service", "oneoff", "network")
 )
 _TIMEOUT_S = 30.0
-_LIE, _LIE_NOW = ("edgora", "node", "lie"), ("cat", "/node/lie")
-"""Commands that choose a node's lie and read it. Every first look at a node reads it, so that must be quick."""
+_SET_LIE = ("edgora", "node", "lie")
+_READ_LIE = ("cat", "/node/lie")
+"""The command that reads a node's lie. It runs when a node is first listed, so it must be fast."""
 
 
-class _Attached(msgspec.Struct, rename="pascal"):
+class _NetworkSettings(msgspec.Struct, rename="pascal"):
     networks: dict[str, Any] = {}
 
 
@@ -48,7 +49,7 @@ class _Container(msgspec.Struct, rename="pascal"):
     id: str
     state: str
     labels: dict[str, str]
-    network_settings: _Attached
+    network_settings: _NetworkSettings
 
 
 class _Network(msgspec.Struct, rename="pascal"):
@@ -56,21 +57,21 @@ class _Network(msgspec.Struct, rename="pascal"):
     name: str
 
 
-class _Made(msgspec.Struct, rename="pascal"):
+class _ExecCreated(msgspec.Struct, rename="pascal"):
     id: str
 
 
-class _Ended(msgspec.Struct, rename="pascal"):
+class _ExecStatus(msgspec.Struct, rename="pascal"):
     exit_code: int | None = None
 
 
 class DockerFaults:
-    """One act at a time."""
+    """Injects faults into the nodes' containers, one order at a time."""
 
     def __init__(
         self, socket: Path, project: str, clock: Clock, transport: httpx2.AsyncBaseTransport | None = None
     ) -> None:
-        """project: the compose project that the nodes are in. transport: instead of the socket, for tests."""
+        """`project` is the nodes' compose project. Tests pass `transport` to replace the Docker socket."""
         self._project, self._clock = project, clock
         self._http = httpx2.AsyncClient(
             transport=transport or httpx2.AsyncHTTPTransport(uds=str(socket)),
@@ -88,16 +89,16 @@ class DockerFaults:
     # ---- the port
 
     async def nodes(self) -> Sequence[NodeFault]:
-        return [fault for fault, _ in (await self._look()).values()]
+        return [fault for fault, _ in (await self._list_nodes()).values()]
 
     async def act(self, order: FaultOrder) -> NodeFault:
         async with self._lock:
-            seen = await self._look()
+            seen = await self._list_nodes()
             found = allowed_order(order, [fault for fault, _ in seen.values()])
             container = seen[order.node][1]
             match order.act:
                 case Act.KILL if found.state is not State.KILLED:
-                    if found.state is State.PAUSED:  # a frozen process takes no signal
+                    if found.state is State.PAUSED:  # a paused process does not receive signals
                         await self._post(f"/containers/{container.id}/unpause")
                     await self._post(f"/containers/{container.id}/kill?signal=KILL")
                 case Act.PAUSE if found.state is State.UP:
@@ -106,12 +107,12 @@ class DockerFaults:
                     network = await self._network()
                     await self._post(f"/networks/{network.id}/disconnect", {"Container": container.id, "Force": True})
                 case Act.LIE:
-                    await self._tell(order.node, container, order.lie)
+                    await self._set_lie(order.node, container, order.lie)
                 case Act.HEAL:
                     await self._heal(order.node, found, container)
                 case _:
-                    pass  # it is so already
-            return (await self._look())[order.node][0]
+                    pass  # the order does not apply in the node's current state
+            return (await self._list_nodes())[order.node][0]
 
     async def _heal(self, index: int, found: NodeFault, container: _Container) -> None:
         network = await self._network()
@@ -123,12 +124,12 @@ class DockerFaults:
         elif found.state is State.KILLED:
             await self._post(f"/containers/{container.id}/start")
         if found.lie is not None:
-            await self._tell(index, container, None)
+            await self._set_lie(index, container, None)
 
-    # ---- what the engine says
+    # ---- reading the engine's state
 
-    async def _look(self) -> dict[int, tuple[NodeFault, _Container]]:
-        """Every node of the project, by index."""
+    async def _list_nodes(self) -> dict[int, tuple[NodeFault, _Container]]:
+        """Return the fault state and the container of every node of the project, by node index."""
         wanted = [f"{_PROJECT}={self._project}", f"{_ONE_OFF}=False"]
         listed = await self._get("/containers/json", list[_Container], all="1", filters=_filters(wanted))
         network = await self._network()
@@ -140,12 +141,12 @@ class DockerFaults:
             index = int(name[1])
             state = _state(container, network)
             if container.state == "running":
-                await self._learn(index, container)
-            found[index] = self._noted(index, state), container
+                await self._load_lie(index, container)
+            found[index] = self._fault_of(index, state), container
         return dict(sorted(found.items()))
 
-    def _noted(self, index: int, state: State) -> NodeFault:
-        """A node's fault, with the time since when we see it so."""
+    def _fault_of(self, index: int, state: State) -> NodeFault:
+        """Return a node's fault state. `since_ms` is the time at which this object first saw that state."""
         lie, known = self._lies.get(index), self._seen.get(index)
         if known is None or (known.state, known.lie) != (state, lie):
             known = NodeFault(index=index, state=state, lie=lie, since_ms=self._clock.now_ms())
@@ -153,7 +154,7 @@ class DockerFaults:
         return known
 
     async def _network(self) -> _Network:
-        """The one that the nodes share."""
+        """Return the project's default network, which the nodes share."""
         wanted = [f"{_PROJECT}={self._project}", f"{_NETWORK}=default"]
         listed = await self._get("/networks", list[_Network], filters=_filters(wanted))
         if not listed:
@@ -162,25 +163,25 @@ class DockerFaults:
 
     # ---- lies
 
-    async def _tell(self, index: int, container: _Container, lie: Lie | None) -> None:
-        status, said = await self._run(container, (*_LIE, lie or "none"))
+    async def _set_lie(self, index: int, container: _Container, lie: Lie | None) -> None:
+        status, said = await self._run(container, (*_SET_LIE, lie or "none"))
         if status:
             raise Unavailable(f"node {index} could not be told what to say: {said}")
         self._lies[index] = lie
 
-    async def _learn(self, index: int, container: _Container) -> None:
-        """Ask a node once for the lie that it was told before we were started."""
+    async def _load_lie(self, index: int, container: _Container) -> None:
+        """Read a node's lie once, because it may have been set before this process started."""
         async with self._learning:
             if index not in self._lies:
-                status, said = await self._run(container, _LIE_NOW)
+                status, said = await self._run(container, _READ_LIE)
                 self._lies[index] = Lie(said) if status == 0 and said in set(Lie) else None
 
     async def _run(self, container: _Container, command: Sequence[str]) -> tuple[int, str]:
-        """Status and last line of a command in a container."""
+        """Run a command in a container. Return its exit status and its last line of output."""
         order = {"AttachStdout": True, "AttachStderr": True, "Tty": True, "Cmd": list(command)}
-        made = _decoded(await self._post(f"/containers/{container.id}/exec", order), _Made)
+        made = _decoded(await self._post(f"/containers/{container.id}/exec", order), _ExecCreated)
         said = await self._post(f"/exec/{made.id}/start", {"Detach": False, "Tty": True})
-        ended = await self._get(f"/exec/{made.id}/json", _Ended)
+        ended = await self._get(f"/exec/{made.id}/json", _ExecStatus)
         lines = said.decode(errors="replace").split("\n")
         last = next((line.strip() for line in reversed(lines) if line.strip()), "")
         return (1 if ended.exit_code is None else ended.exit_code), last
@@ -199,7 +200,7 @@ class DockerFaults:
         except httpx2.HTTPError as error:
             raise Unavailable(f"the container engine does not answer: {type(error).__name__}") from None
         if reply.is_error:
-            raise Unavailable(f"the container engine refuses: {_told(reply.content)}")
+            raise Unavailable(f"the container engine refuses: {_error_message(reply.content)}")
         return bytes(reply.content)
 
 
@@ -222,7 +223,7 @@ def _decoded(data: bytes, kind: type[T]) -> T:
         raise Unavailable(f"the container engine's answer does not fit: {error}") from None
 
 
-def _told(data: bytes) -> str:
+def _error_message(data: bytes) -> str:
     try:
         return str(msgspec.json.decode(data, type=dict[str, Any]).get("message", ""))
     except msgspec.DecodeError:

@@ -1,6 +1,6 @@
-"""Making files durable with what the system has.
+"""Durable file writes, with the best sync call that the operating system offers.
 
-Linux: fdatasync. macOS has none, and its fsync leaves data in the drive's cache; F_FULLFSYNC empties that too.
+Linux has fdatasync. macOS lacks it, and its fsync leaves data in the drive's cache; F_FULLFSYNC flushes that cache too.
 """
 
 import errno
@@ -14,7 +14,7 @@ _UNSUPPORTED = frozenset((errno.EINVAL, errno.ENOTSUP, errno.EOPNOTSUPP, errno.E
 
 
 def sync(descriptor: int, *, only_data: bool = False) -> None:
-    """Returns when a file or folder is on the disk. only_data: a file whose size is as it was."""
+    """Flush a file or folder to the disk. `only_data` allows fdatasync; use it if the file's size is unchanged."""
     full = getattr(fcntl, "F_FULLFSYNC", None)
     if full is not None:
         try:
@@ -31,7 +31,7 @@ def sync(descriptor: int, *, only_data: bool = False) -> None:
 
 
 def sync_directory(path: Path) -> None:
-    """Returns when the names in a folder are on the disk."""
+    """Flush a folder's entries to the disk."""
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
         sync(descriptor)
@@ -40,7 +40,7 @@ def sync_directory(path: Path) -> None:
 
 
 def write_file(path: Path, content: bytes) -> None:
-    """Write a file of mode 0600, or replace it. It is durable when this returns, and never there by half."""
+    """Atomically create or replace a file with mode 0600. The file is durable when this returns."""
     fresh = path.with_name(path.name + ".new")
     with os.fdopen(os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
         file.write(content)
@@ -51,7 +51,7 @@ def write_file(path: Path, content: bytes) -> None:
 
 
 def reserve(descriptor: int, octets: int) -> None:
-    """Give a new file its size, and its room on the disk where the system can."""
+    """Set the size of a new file, and preallocate its disk space if the system supports that."""
     if hasattr(os, "posix_fallocate"):
         try:
             os.posix_fallocate(descriptor, 0, octets)
@@ -64,7 +64,7 @@ def reserve(descriptor: int, octets: int) -> None:
 
 
 def durability() -> str:
-    """What a sync on this system withstands, in words."""
+    """Describe for the user which sync call this system uses and which failures the data survives."""
     if hasattr(fcntl, "F_FULLFSYNC"):
         return "by F_FULLFSYNC, which outlasts a power cut"
     if hasattr(os, "fdatasync"):

@@ -1,8 +1,8 @@
-"""An EVM inside this process (py-evm by eth-tester): the chain of the demo where no anvil is found.
+"""An in-process EVM (py-evm through eth-tester). The demo uses it when anvil is not installed.
 
-Transactions that wait are mined together, at most one block a second. A block's time is wall time, never ahead of it.
-While nobody sends, `latest` mines an empty block when the newest one is `_IDLE_S` old, so that chain time passes.
-The EVM runs in a thread.
+Pending transactions are mined together, at most one block per second. Block timestamps follow the wall clock and are
+never ahead of it. While no transaction is pending, `latest` mines an empty block once the newest block is `_IDLE_S`
+old, so that chain time advances. The EVM runs in a worker thread.
 """
 
 import asyncio
@@ -30,9 +30,9 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 _BLOCK_GAS = 2**40
-"""So that any number of waiting transactions, each with its full limit, fits one block."""
+"""The block gas limit. It is so high that all pending transactions fit into one block, each at its full limit."""
 _TX_GAS = 2**24
-"""EIP-7825's cap; what is not used is not paid."""
+"""The default gas limit of a transaction: the cap of EIP-7825. Unused gas costs nothing."""
 _FEE_WEI = 2 * 10**9
 _IDLE_S = 2
 
@@ -44,7 +44,7 @@ class _Waiting(NamedTuple):
 
 
 class EvmChain(ContractChain):
-    """`ports.chain.Chain` on py-evm. `funded`: wei of addresses at genesis."""
+    """`ports.chain.Chain` on py-evm. `funded` maps addresses to their balance at genesis, in wei."""
 
     def __init__(
         self,
@@ -62,7 +62,7 @@ class EvmChain(ContractChain):
         self._backend = PyEVMBackend(genesis_parameters=genesis, genesis_state=state)
         self._chain_id: int = self._backend.chain.chain_id
         self._evm = asyncio.Lock()
-        """Whoever holds it may touch the backend, which is not made for two at a time."""
+        """Guards the backend, which is not thread-safe."""
         self._waiting: list[_Waiting] = []
         self._nonces: dict[bytes, int] = {}
         self._miner: asyncio.Task[None] | None = None
@@ -137,20 +137,21 @@ class EvmChain(ContractChain):
                 continue
             batch = list(self._waiting)
             outcomes = await self._run(self._mine_batch, batch)
-            del self._waiting[: len(batch)]  # not before: `close` tells whoever is in the list
+            del self._waiting[: len(batch)]  # only after mining, so that `close` can still cancel these futures
             for waiting, outcome in zip(batch, outcomes, strict=True):
                 if isinstance(outcome, Refused) and not isinstance(outcome, RuleRefused):
-                    # It was never in a block, so its nonce is free and later ones of this sender cannot be mined.
+                    # The transaction is not in a block, so its nonce is unused and the sender's later transactions
+                    # cannot be mined. Read the nonce from the chain next time.
                     self._nonces.pop(waiting.sender, None)
                 if waiting.done.done():
-                    continue  # whoever waited gave up
+                    continue  # the caller cancelled its wait
                 if isinstance(outcome, Mined):
                     waiting.done.set_result(outcome)
                 else:
                     waiting.done.set_exception(outcome)
 
     def _mine_batch(self, batch: Sequence[_Waiting]) -> list[Mined | Refused]:
-        """Mine one block of these. RuleRefused stands for a transaction that reverted, Refused for one in no block."""
+        """Mine `batch` as one block. A reverted transaction yields RuleRefused; one left out yields Refused."""
         chain = self._backend.chain
         builder = chain.get_transaction_builder()
         applied: list[tuple[Any, int] | Refused] = []
@@ -180,7 +181,7 @@ class EvmChain(ContractChain):
         return outcomes
 
     def _newest_or_empty(self) -> ChainBlock:
-        """The newest block; a new empty one if nobody sends and the newest is old."""
+        """Return the newest block. First mine an empty one if nothing is pending and the newest is `_IDLE_S` old."""
         newest = self._newest()
         if self._waiting or int(self._clock()) - newest.time_s < _IDLE_S:
             return newest
@@ -230,6 +231,6 @@ class EvmChain(ContractChain):
 
 
 def _refusal(computation: Any) -> RuleRefused:
-    """What the contract says. An error of the EVM itself, such as out of gas, returns no octets."""
+    """Convert a failed computation to an exception. An EVM error, such as out of gas, has no revert data."""
     said = computation.output if isinstance(computation.error, EvmRevert) else b""
     return interface().refusal(bytes(said))

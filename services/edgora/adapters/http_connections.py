@@ -1,7 +1,7 @@
-"""uvicorn's HTTP connections with limits.
+"""uvicorn's HTTP protocol with size limits, timeouts and a connection limit per client.
 
-uvicorn itself takes headers of any length. It waits for ever for a first request, and for a client that does not read
-its answer.
+Plain uvicorn accepts headers of any length. It also waits for ever for a connection's first request, and for a client
+that does not read its response.
 """
 
 import asyncio
@@ -14,15 +14,15 @@ from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 __all__ = ["HttpConnection", "network_of"]
 
 HEAD_SECONDS = 15.0
-"""How long a connection may be open, or a request begun, until the request's headers are complete."""
+"""The timeout for a request's headers, counted from the connection's opening or the request's first byte."""
 HEAD_OCTETS = 64 * 1024
-"""Most octets in a row that are not part of a body: path, headers, trailers."""
+"""The limit on consecutive bytes outside a body: path, headers and trailers."""
 TAKE_SECONDS = 30.0
-"""How long a client may read nothing while an answer waits for it."""
+"""How long a client may leave a pending response unread before its connection is aborted."""
 
 
 def network_of(host: str) -> str:
-    """Who counts as one client: an address; of IPv6 the /64 network, because a client has all of it."""
+    """Return the key that identifies a client: its IPv4 address, or its IPv6 /64 network, which one client controls."""
     if ":" not in host:
         return host
     try:
@@ -35,7 +35,7 @@ def network_of(host: str) -> str:
 
 
 def _most_of_one() -> int:
-    """Half of the connections that this process can have open."""
+    """Return the connection limit per client: half of this process's limit on open files."""
     try:
         files = os.sysconf("SC_OPEN_MAX")
     except (AttributeError, ValueError):  # Windows has no such limit
@@ -44,16 +44,17 @@ def _most_of_one() -> int:
 
 
 class HttpConnection(HttpToolsProtocol):
-    """For uvicorn.Config(http=...).
+    """The protocol class for `uvicorn.Config(http=...)`.
 
-    A client gets at most half of all connections. This machine gets any number, because it may be a proxy.
+    One client may hold at most half of all possible connections. Loopback clients have no limit, because they may be a
+    proxy.
     """
 
     held = Counter[str]()
-    """Connections of each client."""
+    """The number of open connections per client, shared by all instances."""
     _octets = 0
-    _awaiting_head: asyncio.TimerHandle | None = None
-    _awaiting_reader: asyncio.TimerHandle | None = None
+    _header_timer: asyncio.TimerHandle | None = None
+    _write_timer: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
@@ -62,15 +63,15 @@ class HttpConnection(HttpToolsProtocol):
         if self.held[self._client] > _most_of_one() and not self._client.startswith(("127.", "::1")):
             transport.abort()
         else:
-            self._await_head()
+            self._start_header_timer()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._head_is_here()
+        self._stop_header_timer()
         self.held[self._client] -= 1
         if not self.held[self._client]:
             del self.held[self._client]
         super().connection_lost(exc)
-        self._reader_is_back()
+        self._stop_write_timer()
 
     def data_received(self, data: bytes) -> None:
         self._octets += len(data)
@@ -79,11 +80,11 @@ class HttpConnection(HttpToolsProtocol):
             self.transport.abort()
 
     def on_message_begin(self) -> None:
-        self._await_head()
+        self._start_header_timer()
         super().on_message_begin()
 
     def on_headers_complete(self) -> None:
-        self._head_is_here()
+        self._stop_header_timer()
         super().on_headers_complete()
 
     def on_body(self, body: bytes) -> None:
@@ -96,37 +97,37 @@ class HttpConnection(HttpToolsProtocol):
 
     def pause_writing(self) -> None:
         super().pause_writing()
-        self._await_reader()
+        self._start_write_timer()
 
     def resume_writing(self) -> None:
         super().resume_writing()
         if not self.transport.is_closing():
-            self._reader_is_back()
+            self._stop_write_timer()
 
     def on_response_complete(self) -> None:
         super().on_response_complete()
-        if self.transport.is_closing():  # it does not close before the client has read everything
-            self._await_reader()
+        if self.transport.is_closing():  # the transport stays open until the client has read everything
+            self._start_write_timer()
 
     def timeout_keep_alive_handler(self) -> None:
         super().timeout_keep_alive_handler()
-        self._await_reader()
+        self._start_write_timer()
 
-    def _await_head(self) -> None:
-        if self._awaiting_head is None:
-            self._awaiting_head = self.loop.call_later(HEAD_SECONDS, self.transport.abort)
+    def _start_header_timer(self) -> None:
+        if self._header_timer is None:
+            self._header_timer = self.loop.call_later(HEAD_SECONDS, self.transport.abort)
 
-    def _head_is_here(self) -> None:
+    def _stop_header_timer(self) -> None:
         self._octets = 0
-        if self._awaiting_head is not None:
-            self._awaiting_head.cancel()
-            self._awaiting_head = None
+        if self._header_timer is not None:
+            self._header_timer.cancel()
+            self._header_timer = None
 
-    def _await_reader(self) -> None:
-        if self._awaiting_reader is None:
-            self._awaiting_reader = self.loop.call_later(TAKE_SECONDS, self.transport.abort)
+    def _start_write_timer(self) -> None:
+        if self._write_timer is None:
+            self._write_timer = self.loop.call_later(TAKE_SECONDS, self.transport.abort)
 
-    def _reader_is_back(self) -> None:
-        if self._awaiting_reader is not None:
-            self._awaiting_reader.cancel()
-            self._awaiting_reader = None
+    def _stop_write_timer(self) -> None:
+        if self._write_timer is not None:
+            self._write_timer.cancel()
+            self._write_timer = None

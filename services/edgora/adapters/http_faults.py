@@ -1,4 +1,4 @@
-"""`ports.faults.Faults` over HTTP: through a board, or through the sidecar that acts for it."""
+"""`ports.faults.Faults` over HTTP. The server is a board, or the sidecar that injects faults for a board."""
 
 from typing import TypeVar
 
@@ -16,14 +16,14 @@ __all__ = ["HttpFaults"]
 T = TypeVar("T")
 
 _TIMEOUT_S = 30.0
-"""A container that is killed or started takes seconds on a busy machine."""
+"""The request timeout. Killing or starting a container takes seconds on a busy machine."""
 
 
 class HttpFaults:
-    """A board or a sidecar at a base URL."""
+    """A client for the `/faults` route of a board or a sidecar."""
 
     def __init__(self, url: str, transport: httpx2.AsyncBaseTransport | None = None) -> None:
-        """transport: how it is reached; None for TCP. Raises Refused if the URL is none."""
+        """`url` is the server's base URL; Refused is raised if it is invalid. A `transport` of None means TCP."""
         if not server_of(url):
             raise Refused(f"board {url!r} is no URL", field="board", fix="give it as http://127.0.0.1:8080")
         self._url = f"{url.rstrip('/')}/faults"
@@ -36,7 +36,7 @@ class HttpFaults:
         return await self._ask("POST", msgspec.json.encode(order), NodeFault)
 
     async def _ask(self, method: str, body: bytes | None, kind: type[T]) -> T:
-        # A connection for each call: they are rare, and a kept one may be dead after a restart of the sidecar.
+        # Use a new connection for each call: calls are rare, and a restart of the sidecar would break a pooled one.
         async with httpx2.AsyncClient(transport=self._transport, timeout=_TIMEOUT_S, trust_env=False) as http:
             try:
                 reply = await http.request(method, self._url, content=body, headers={"X-Edgora-Board": "1"})

@@ -1,6 +1,6 @@
-"""Passes a request on to another HTTP server, and its answer back.
+"""A reverse proxy: forwards a request to another HTTP server and returns the response.
 
-Each piece of the answer is passed on as it comes, because it may be an event stream.
+The response is forwarded chunk by chunk, because it may be an event stream.
 """
 
 from collections.abc import AsyncIterator, Mapping
@@ -13,24 +13,25 @@ from edgora.wire.errors import Unavailable
 
 __all__ = ["HttpRelay", "Relayed"]
 
-_ASKED = ("content-type", "content-length", "idempotency-key", "last-event-id", "if-none-match", "x-real-ip")
-_ANSWERED = ("content-type", "content-length", "cache-control", "etag", "retry-after")
-"""Headers that are passed on. The others are about one connection, or would tell the other side too much."""
+_REQUEST_HEADERS = ("content-type", "content-length", "idempotency-key", "last-event-id", "if-none-match", "x-real-ip")
+"""The request headers that are forwarded. Others apply to one connection only, or would reveal too much."""
+_RESPONSE_HEADERS = ("content-type", "content-length", "cache-control", "etag", "retry-after")
+"""The response headers that are forwarded."""
 _TIMEOUT_S = 60.0
-"""How long a server may be silent. Event streams send something every 15 s."""
+"""How long the upstream server may be silent. Event streams send something every 15 s."""
 _IDLE_S = 2.0
-"""We close an unused connection after this time. Else the other server might close it just as we send a request."""
+"""Idle connections are closed after this time. Otherwise the server might close one just as a request goes out."""
 
 
 class NoAnswer(Unavailable):
-    """The server behind the relay is silent."""
+    """The upstream server did not respond."""
 
     status = 502
 
 
 @dataclass(frozen=True, slots=True)
 class Relayed:
-    """An answer whose body is still to come."""
+    """An upstream response whose body has not been read yet."""
 
     status: int
     headers: Mapping[str, str]
@@ -39,7 +40,7 @@ class Relayed:
 
 class HttpRelay:
     def __init__(self, transport: httpx2.AsyncBaseTransport | None = None) -> None:
-        """transport: how servers are reached; None for TCP."""
+        """`transport` replaces the default TCP transport."""
         limits = httpx2.Limits(max_connections=None, keepalive_expiry=_IDLE_S)
         self._http = httpx2.AsyncClient(transport=transport, timeout=_TIMEOUT_S, limits=limits, trust_env=False)
 
@@ -47,16 +48,16 @@ class HttpRelay:
     async def ask(
         self, method: str, url: str, headers: Mapping[str, str], body: AsyncIterator[bytes] | None
     ) -> AsyncIterator[Relayed]:
-        """Raises NoAnswer if the server gives none."""
-        passed = {name: headers[name] for name in _ASKED if name in headers} | {"accept-encoding": "identity"}
+        """Forward a request and yield the response. Raises NoAnswer if the server does not respond."""
+        passed = {name: headers[name] for name in _REQUEST_HEADERS if name in headers} | {"accept-encoding": "identity"}
         request = self._http.build_request(method, url, headers=passed, content=body)
         try:
             answer = await self._http.send(request, stream=True)
         except httpx2.HTTPError as error:
             raise NoAnswer(f"{request.url.host}:{request.url.port} does not answer: {type(error).__name__}") from None
         try:
-            kept = {name: answer.headers[name] for name in _ANSWERED if name in answer.headers}
-            yield Relayed(answer.status_code, kept, _octets(answer))
+            kept = {name: answer.headers[name] for name in _RESPONSE_HEADERS if name in answer.headers}
+            yield Relayed(answer.status_code, kept, _body_chunks(answer))
         finally:
             await answer.aclose()
 
@@ -64,7 +65,7 @@ class HttpRelay:
         await self._http.aclose()
 
 
-async def _octets(answer: httpx2.Response) -> AsyncIterator[bytes]:
-    with suppress(httpx2.HTTPError):  # a server that ends breaks event streams off; their readers resume
+async def _body_chunks(answer: httpx2.Response) -> AsyncIterator[bytes]:
+    with suppress(httpx2.HTTPError):  # a server that shuts down breaks its event streams; clients resume them
         async for piece in answer.aiter_raw():
             yield piece

@@ -1,9 +1,9 @@
-"""JSON-RPC to an Ethereum node: one POST a call, errors told apart, and longer waits after each failure.
+"""A JSON-RPC client for an Ethereum node: one POST per call, typed errors, and retries with exponential backoff.
 
-Clients have no common numbers for errors, so their words decide. They are from the sources of geth
-(core/txpool/errors.go, internal/ethapi/errors.go, eth/filters), Besu (RpcErrorType.java), Nethermind
-(AcceptTxResult.cs), Erigon (txpoolcfg.go) and EDR, and from what Infura and Alchemy answer.
-tests/chain/test_json_rpc.py plays the replies.
+Ethereum clients share no error codes, so errors are classified by their message. The patterns come from the sources of
+geth (core/txpool/errors.go, internal/ethapi/errors.go, eth/filters), Besu (RpcErrorType.java), Nethermind
+(AcceptTxResult.cs), Erigon (txpoolcfg.go) and EDR, and from responses of Infura and Alchemy.
+tests/chain/test_json_rpc.py replays these responses.
 """
 
 import asyncio
@@ -19,37 +19,39 @@ from edgora.wire.errors import EdgoraError, Refused, Unavailable
 
 __all__ = ["Behind", "Busy", "JsonRpc", "NonceTaken", "Underpriced", "failure"]
 
-_FIRST_S, _MOST_S, _TRIES = 0.5, 30.0, 6
-"""The first wait, the longest, and how often a call is made in all."""
+_FIRST_BACKOFF_S = 0.5
+_MAX_BACKOFF_S = 30.0
+_TRIES = 6
+"""The default number of attempts per call, including the first."""
 
 
 class Busy(Unavailable):
-    """The provider limits how often we may ask. It may have said how long to wait."""
+    """The provider's rate limit was hit. `after_s` is the wait that the provider asked for, or 0."""
 
     after_s = 0.0
 
 
 class Behind(Unavailable):
-    """This node has not seen that block or transaction yet, or not indexed it."""
+    """The Ethereum node has not yet seen or indexed the requested block or transaction."""
 
 
 class NonceTaken(Unavailable):
-    """Another transaction of the sender has this nonce. It is in a block, or waits and offers as much as ours."""
+    """Another transaction of the sender has this nonce. It is mined, or pending with a fee that ours does not beat."""
 
 
 class Underpriced(Refused):
-    """The transaction offers less than the node takes."""
+    """The transaction's fee is below the Ethereum node's minimum."""
 
 
-def _words(*parts: str) -> re.Pattern[str]:
+def _any_of(*parts: str) -> re.Pattern[str]:
     return re.compile("|".join(parts), re.IGNORECASE)
 
 
-_BUSY = _words(r"\brate\b", "request count", "request limit", "too many requests", "units per second", "quota")
-_KNOWN = _words("already known", "alreadyknown", "known transaction", "same hash", "already imported")
+_BUSY = _any_of(r"\brate\b", "request count", "request limit", "too many requests", "units per second", "quota")
+_KNOWN = _any_of("already known", "alreadyknown", "known transaction", "same hash", "already imported")
 _KINDS: tuple[tuple[re.Pattern[str], type[EdgoraError]], ...] = (
     (
-        _words(
+        _any_of(
             "indexing is in progress",
             "beyond current head",
             "header not found",
@@ -62,19 +64,19 @@ _KINDS: tuple[tuple[re.Pattern[str], type[EdgoraError]], ...] = (
         ),
         Behind,
     ),
-    (_words("nonce too low", "oldnonce", "replacement", "could not replace"), NonceTaken),
+    (_any_of("nonce too low", "oldnonce", "replacement", "could not replace"), NonceTaken),
     (
-        _words("underpriced", "fee ?too ?low", "price below", "less than block base fee", "too low for the next"),
+        _any_of("underpriced", "fee ?too ?low", "price below", "less than block base fee", "too low for the next"),
         Underpriced,
     ),
 )
-_FUNDS = _words("insufficient ?funds", "upfront cost", "enough funds")
+_FUNDS = _any_of("insufficient ?funds", "upfront cost", "enough funds")
 
 
 def _revert(code: object, message: str, data: object) -> bytes | None:
-    """What a contract returned as it reverted; None if this is another error.
+    """Return the revert data of a JSON-RPC error, or None if the error is not a revert.
 
-    Nethermind writes "Reverted 0x…"; EDR and Ganache put the octets into an object.
+    Nethermind writes "Reverted 0x…". EDR and Ganache wrap the data in an object.
     """
     if isinstance(data, Mapping):
         data = data.get("data", data.get("result"))
@@ -85,7 +87,7 @@ def _revert(code: object, message: str, data: object) -> bytes | None:
 
 
 def failure(method: str, error: Mapping[str, Any], status: int = 200) -> EdgoraError:
-    """The error that a reply means. status: of the HTTP reply."""
+    """Convert the `error` object of a JSON-RPC response to an exception. `status` is the HTTP status."""
     code, message, data = error.get("code"), str(error.get("message", "")), error.get("data")
     if 429 in {status, code} or (code in {-32005, -32007} and _BUSY.search(message)):
         busy = Busy(f"the chain's provider limits requests: {message}")
@@ -100,46 +102,48 @@ def failure(method: str, error: Mapping[str, Any], status: int = 200) -> EdgoraE
 
 
 class JsonRpc:
-    """An Ethereum node behind a URL."""
+    """A client for the Ethereum node at one URL."""
 
     def __init__(
         self, url: str, *, timeout_s: float = 10, sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
     ) -> None:
         self.url, self._sleep = url, sleep
         self.name = server_of(url)
-        """What errors tell of the URL. Everybody reads them in /v1/status, and the rest can be the user's key with the
-        provider."""
+        """The URL's scheme, host and port, for error messages.
+
+        Those messages are public in /v1/status, and the rest of the URL may contain the user's API key.
+        """
         self._http = httpx2.AsyncClient(timeout=timeout_s, trust_env=False)
         self._pause = asyncio.Lock()
-        """Held by a call that waits because the provider is busy: the others wait with it."""
+        """Held by a call that backs off from a rate limit, so that all other calls wait too."""
 
     async def close(self) -> None:
         await self._http.aclose()
 
     async def call(self, method: str, *params: object, tries: int = _TRIES) -> Any:
-        """The result. Calls again, later each time, while the node is busy or behind.
+        """Call a method and return its result. Retry with backoff while the node is rate-limited or behind.
 
-        Raises Unavailable, RuleRefused for a revert, or Refused with the node's words.
+        Raises Unavailable, RuleRefused for a revert, or Refused with the node's message.
         """
         if not self.name:
             raise Refused("the chain's URL is no HTTP URL", field="rpc", fix="give it as http://127.0.0.1:8545")
-        wait_s = _FIRST_S
+        wait_s = _FIRST_BACKOFF_S
         while True:
-            async with self._pause:  # wait while another call waits for the provider
+            async with self._pause:  # wait while another call backs off from a rate limit
                 pass
             try:
                 return await self._post(method, params)
             except (Busy, Behind) as error:
                 tries -= 1
                 after_s = error.after_s if isinstance(error, Busy) else 0.0
-                if tries <= 0 or after_s > _MOST_S:
+                if tries <= 0 or after_s > _MAX_BACKOFF_S:
                     raise
                 if isinstance(error, Busy):
                     async with self._pause:
                         await self._sleep(max(wait_s, after_s))
                 else:
                     await self._sleep(wait_s)
-                wait_s = min(2 * wait_s, _MOST_S)
+                wait_s = min(2 * wait_s, _MAX_BACKOFF_S)
 
     async def _post(self, method: str, params: tuple[object, ...]) -> Any:
         call = {"jsonrpc": "2.0", "id": 1, "method": method, "params": params}
@@ -161,5 +165,5 @@ class JsonRpc:
         if refusal is None:
             return answer["result"]
         if method == "eth_sendRawTransaction" and _KNOWN.search(str(refusal.get("message", ""))):
-            return None  # it arrived before
+            return None  # the node already has this transaction
         raise failure(method, refusal, reply.status_code)

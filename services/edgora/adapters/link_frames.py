@@ -1,8 +1,11 @@
-"""Frames on a link, and how much of them may wait or arrive (ledger.md 16, 17).
+"""The frame format of links, the send queue and the receive rate limits (ledger.md 16, 17).
 
-A frame is u32 length (big endian) | u8 kind | content. The length is checked before the content is read, so a false one
-allocates nothing. A connection carries one traffic class. Besides its frames there are HELLO, once and first; PING,
-after a second without anything else; and in the sync class REQUEST and ANSWER, between API halves.
+A frame is u32 length (big endian) | u8 kind | content. The length is checked before the content is read, so an
+excessive length allocates no memory. A connection carries the frames of one traffic class, and these control frames:
+
+- HELLO, once, as the first frame;
+- PING, after a second in which nothing else was sent;
+- REQUEST and ANSWER, between API halves, in the sync class only.
 """
 
 import struct
@@ -20,26 +23,26 @@ from edgora.wire.pbft import MAX_FRAME, TrafficClass
 __all__ = ["EGRESS_OCTETS", "HEADER", "EgressQueue", "Hello", "Kind", "LinkLimits", "Pacer", "frame", "parse_header"]
 
 EGRESS_OCTETS = 16 * 2**20
-"""What may wait for one peer, all traffic classes together."""
+"""The size limit of one peer's send queue, in bytes, for all traffic classes together."""
 
 HEADER = struct.Struct(">IB")
 
 
 class Kind(IntEnum):
-    """Kinds of frames besides those of the three traffic classes, which have the number of their class."""
+    """The kinds of control frames. A data frame's kind is the number of its traffic class."""
 
     HELLO = 16
     REFUSED = 17
-    """Instead of a HELLO: why, in one sentence; then the connection is closed."""
+    """Sent instead of a HELLO, with the reason in one sentence. The connection is then closed."""
     PING = 18
     REQUEST = 19
     """u64 id | request."""
     ANSWER = 20
-    """u64 id | u8 0 | answer, or u64 id | u8 1 | why not."""
+    """u64 id | u8 0 | answer, or u64 id | u8 1 | error message."""
 
 
 class Hello(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """First frame in each direction. If anything in it does not fit, the connection ends."""
+    """The first frame in each direction. The connection is closed if any field fails its check."""
 
     version: U8
     genesis_id: B32
@@ -50,16 +53,16 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=
 
 
 def frame(kind: int, content: bytes) -> bytes:
-    """Raises WireError for content over 4 MiB: the other side would cut the link."""
+    """Return `content` with a frame header. Raises WireError above 4 MiB, because the peer would cut the link."""
     if len(content) > MAX_FRAME:
         raise WireError(f"a frame of {len(content)} octets; at most {MAX_FRAME} may be sent")
     return HEADER.pack(len(content), kind) + content
 
 
 def parse_header(data: bytes, traffic: TrafficClass | None) -> tuple[int, int]:
-    """(length, kind) of the frame that follows. traffic: None while the HELLO is awaited.
+    """Return the length and the kind from a frame header. `traffic` is None until the HELLO has arrived.
 
-    Raises WireError for a frame that is too long or out of place here.
+    Raises WireError if the frame is too long, or if its kind is not allowed here.
     """
     length, kind = HEADER.unpack(data)
     if length > MAX_FRAME:
@@ -74,9 +77,9 @@ def parse_header(data: bytes, traffic: TrafficClass | None) -> tuple[int, int]:
 
 
 class EgressQueue:
-    """Frames that wait for one peer, by traffic class.
+    """The send queue of one peer, with one FIFO per traffic class.
 
-    Over the limit the oldest gossip is dropped first, then the oldest sync.
+    Above the size limit, the oldest gossip frames are dropped first, then the oldest sync frames.
     """
 
     def __init__(self, limit: int = EGRESS_OCTETS) -> None:
@@ -90,7 +93,7 @@ class EgressQueue:
         return sum(self._sizes.values())
 
     def push(self, traffic: TrafficClass, data: bytes) -> bool:
-        """Queue a frame. False if consensus alone is over the limit: the peer does not read at all."""
+        """Queue a frame. Return False if consensus frames alone exceed the limit: the peer has stopped reading."""
         self._queues[traffic].append(data)
         self._sizes[traffic] += len(data)
         for victim in (TrafficClass.GOSSIP, TrafficClass.SYNC):
@@ -99,7 +102,7 @@ class EgressQueue:
         return self.octets <= self._limit
 
     def take(self, traffic: TrafficClass, octets: int) -> bytes:
-        """The next frames of a traffic class, joined: as many as fit so many octets, but at least one if any waits."""
+        """Remove and join the next frames of a class: as many as fit in `octets`, but at least one if any is queued."""
         waiting, batch, size = self._queues[traffic], list[bytes](), 0
         while waiting and (not batch or size + len(waiting[0]) <= octets):
             batch.append(waiting.popleft())
@@ -108,9 +111,9 @@ class EgressQueue:
         return b"".join(batch)
 
     def clear(self, keep: int = 0) -> None:
-        """Drop all but the newest `keep` octets of consensus and of gossip.
+        """Drop all frames except the newest `keep` bytes of consensus and the newest `keep` bytes of gossip.
 
-        Sync is dropped whole, because whoever asked for it has given up.
+        All sync frames are dropped, because the peer that requested them has given up.
         """
         for traffic, waiting in self._queues.items():
             while waiting and self._sizes[traffic] > (0 if traffic is TrafficClass.SYNC else keep):
@@ -122,9 +125,9 @@ class EgressQueue:
 
 
 class LinkLimits(msgspec.Struct, frozen=True):
-    """[param]s of ledger.md 16: octets a second that are read from a peer, by traffic class.
+    """Receive rate limits per peer and traffic class, in bytes per second (the [param]s of ledger.md 16).
 
-    Consensus has room for a full window of full blocks each round trip, and for far more than 2,000 votes a second.
+    The consensus limit allows a full window of full blocks per round trip, and far more than 2,000 votes per second.
     """
 
     consensus: int = 32 * 2**20
@@ -135,7 +138,7 @@ class LinkLimits(msgspec.Struct, frozen=True):
 
 
 class Pacer:
-    """A token bucket over octets with a burst of one second. now is in seconds, from any steady clock."""
+    """A token bucket for bytes, with a burst of one second. `now` is a monotonic clock in seconds."""
 
     def __init__(self, per_second: int, now: Callable[[], float]) -> None:
         self._rate = per_second
@@ -144,7 +147,7 @@ class Pacer:
         self._at = now()
 
     def take(self, octets: int) -> float:
-        """Count so many octets. Returns how many seconds to pause before reading on."""
+        """Charge `octets` to the bucket. Return how many seconds to pause before reading on."""
         now = self._now()
         self._tokens = min(float(self._rate), self._tokens + (now - self._at) * self._rate) - octets
         self._at = now

@@ -1,7 +1,7 @@
-"""HELLO: how two validators prove to each other who they are (ledger.md 17).
+"""The HELLO handshake, in which two validators authenticate each other (ledger.md 17).
 
-The stream, TLS or memory, proves that the other side holds a link key. The genesis document must name that key for a
-validator, and the HELLO must carry that validator's signed statement for it.
+The stream (TLS or memory) proves that the peer holds a link key. That key must be a validator's link key, and the HELLO
+must carry that validator's signed statement for the key.
 """
 
 from typing import NoReturn, Protocol
@@ -25,30 +25,30 @@ _HELLO_OCTETS = 4_096
 
 
 class HandshakeError(Refused):
-    """The other side is not who it must be, or does not want us."""
+    """The peer failed authentication, or refused the connection."""
 
 
 class Identity(msgspec.Struct, frozen=True):
-    """A validator: its consortium, its place there, and its keys."""
+    """A validator's consortium, server id and keys."""
 
     genesis: Genesis
     index: int
-    """Its server id. That of a founder is its index in the genesis document."""
+    """The server id. For a founding member, this is the index in the genesis document."""
     signing_key: SigningKey
     link_key: LinkKey
     epoch: int = 0
 
 
 class Stream(Protocol):
-    """An ordered, authenticated stream of octets."""
+    """An ordered, authenticated byte stream."""
 
     @property
     def peer_key(self) -> bytes:
-        """SPKI DER of the link key that the other side has proved to hold."""
+        """The link key that the peer has proved to hold, as SPKI DER."""
         ...
 
     async def readexactly(self, count: int, /) -> bytes:
-        """Raises EOFError or OSError when the stream ends first."""
+        """Read `count` bytes. Raises EOFError or OSError if the stream ends first."""
         ...
 
     def write(self, data: bytes, /) -> None: ...
@@ -59,14 +59,14 @@ class Stream(Protocol):
 
 
 class Handshake:
-    """What one start of a validator says in its HELLOs, and what it asks of those of others."""
+    """Builds this validator's HELLOs and checks those of its peers. Each start of the node makes a new instance."""
 
     def __init__(self, identity: Identity, clock: Clock, boot_nonce: int) -> None:
         self._me, self._clock, self._nonce = identity, clock, boot_nonce
         self._domain, self._genesis_id = identity.genesis.ledger_domain(), identity.genesis.id
 
     def hello(self, traffic: TrafficClass) -> bytes:
-        """Our HELLO for a connection of this class."""
+        """Return the HELLO frame for a connection of this traffic class."""
         expires_ms = self._clock.now_ms() + _STATEMENT_LIFE_MS
         key, epoch = self._me.signing_key, self._me.epoch
         statement = SignedStatement.make(
@@ -75,7 +75,7 @@ class Handshake:
         return frame(Kind.HELLO, encode(Hello(_VERSION, self._genesis_id, epoch, traffic, self._nonce, statement)))
 
     def objection(self, validator: bytes, key: bytes, hello: Hello, traffic: TrafficClass) -> str | None:
-        """Why this HELLO is not what the validator of this address and link key should say here; None if it is."""
+        """Check a HELLO from the validator with this address and link key. Return why it is invalid, or None."""
         if hello.version != _VERSION:
             return f"speaks link version {hello.version}, we speak {_VERSION}"
         if hello.genesis_id != self._genesis_id:
@@ -95,7 +95,7 @@ class Handshake:
 
 
 async def read_hello(stream: Stream) -> Hello:
-    """Raises HandshakeError if the other side refuses us."""
+    """Read the peer's HELLO. Raises HandshakeError if it is too long, or if the peer refuses the connection."""
     length, kind = parse_header(await stream.readexactly(HEADER.size), None)
     if length > _HELLO_OCTETS:
         raise HandshakeError("its HELLO is too long")
@@ -106,7 +106,7 @@ async def read_hello(stream: Stream) -> Hello:
 
 
 async def refuse(stream: Stream, why: str) -> NoReturn:
-    """Say why instead of a HELLO."""
+    """Send a REFUSED frame with the reason instead of a HELLO, then raise HandshakeError."""
     stream.write(frame(Kind.REFUSED, why.encode()))
     await stream.drain()
     raise HandshakeError(why)

@@ -1,7 +1,7 @@
-"""A relay between two validators, which can hold back or delay what goes through, as a bad network does.
+"""A TCP relay between two validators that simulates a bad network by holding back or delaying data.
 
-It passes octets on and reads none of them: links are encrypted. What is held back arrives when the way is open again,
-as TCP sends it again after a partition. So a cut connection stays open until one of its ends loses patience.
+The relay does not inspect the data, which is encrypted. Data that is held back arrives when the cut ends, just as TCP
+retransmits after a partition. A cut connection therefore stays open until one of its ends times out.
 """
 
 import asyncio
@@ -12,8 +12,9 @@ from edgora.adapters.loopback import free_port
 
 __all__ = ["LinkRelay", "Way"]
 
-_OCTETS, _PIECES = 64 * 1024, 64
-"""Octets read at a time; pieces kept for each direction of a connection."""
+_CHUNK_OCTETS = 64 * 1024
+_BUFFERED_CHUNKS = 64
+"""The number of chunks that are buffered for each direction of a connection."""
 
 
 class Way:
@@ -29,18 +30,18 @@ class Way:
         (self._open.clear if cut else self._open.set)()
 
     async def open(self) -> None:
-        """Wait until it is not cut."""
+        """Wait until this direction is not cut."""
         await self._open.wait()
 
 
 class LinkRelay:
-    """A port of 127.0.0.1 whose connections go on to another address."""
+    """Listens on a port of 127.0.0.1 and forwards each connection to a target address."""
 
     def __init__(self, host: str, port: int) -> None:
-        """host, port: where its connections go on to."""
+        """`host` and `port` are the target address."""
         self.port = free_port()
         self.there, self.back = Way(), Way()
-        """To that address, and from it."""
+        """`there` is the direction to the target, and `back` the direction from it."""
         self._target = (host, port)
         self._background = Background()
         self._server: asyncio.Server | None = None
@@ -71,15 +72,15 @@ class LinkRelay:
 
 
 async def _carry(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, way: Way) -> None:
-    """Pass on all that comes, each piece when its delay is over. The end is passed on like the rest."""
-    pieces: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(_PIECES)
+    """Copy `reader` to `writer`, delaying each chunk as `way` says. EOF is delayed and held back like data."""
+    pieces: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(_BUFFERED_CHUNKS)
     now = asyncio.get_running_loop().time
 
     async def read() -> None:
         data = b"-"
         while data:
             try:
-                data = await reader.read(_OCTETS)
+                data = await reader.read(_CHUNK_OCTETS)
             except OSError:
                 data = b""
             await pieces.put((now(), data))
@@ -95,7 +96,7 @@ async def _carry(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, way
             writer.write(data)
             await writer.drain()
     except OSError:
-        pass  # the other end is gone, and the task of the other direction closes ours
+        pass  # the destination is gone; the task of the opposite direction closes the source
     finally:
         reading.cancel()
         writer.close()

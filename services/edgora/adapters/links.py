@@ -1,14 +1,15 @@
-"""Links between validators over any carrier, TLS or memory: `ports.transport.Transport` (ledger.md 16, 17).
+"""`ports.transport.Transport`: links between validators, over TLS or in memory (ledger.md 16, 17).
 
-Rule 1: two validators have one connection for each traffic class, so that bulk delays no vote. The one with the higher
-        index dials. A newer connection replaces an older one of its class.
-Rule 2: each start of a node draws a boot nonce. While one start of a validator is connected, another one is refused:
-        its key or data directory was copied, and two voters with one key are a Byzantine replica (ledger.md 12). After
-        a restart, a node is let in when its old connections are dead: at the latest after SILENCE_S without a frame.
-Rule 3: sending never blocks. Receiving does: while this node is busy it reads no more, and the peer has to wait.
+Rule 1: two validators have one connection for each traffic class, so that bulk data never delays a vote. The
+        validator with the higher index dials. A newer connection replaces an older one of the same class.
+Rule 2: each start of a node draws a boot nonce. While a validator is connected, a connection from it with
+        another nonce is refused: its key or data directory was copied, and two voters with one key act as a Byzantine
+        replica (ledger.md 12). A restarted node is accepted once its old connections are dead, which takes at most
+        SILENCE_S.
+Rule 3: sending never blocks. Receiving applies backpressure: a busy node stops reading, and the peer has to wait.
 
-Both sides of a new connection say HELLO (`link_handshake`). Then one task reads and one writes until either ends. The
-side that dialled tries again, after a pause that doubles up to a second.
+Both sides of a new connection send a HELLO (`link_handshake`). Then one task reads and another writes, until either
+ends. The side that dialled reconnects, with an exponential backoff of up to one second.
 """
 
 import asyncio
@@ -31,25 +32,26 @@ __all__ = ["SILENCE_S", "Carrier", "Identity", "LinkLimits", "Links", "Stream"]
 _log = logging.getLogger(__name__)
 
 SILENCE_S = 5.0
-"""A connection without a frame for so long is dead. A PING goes out after each second of silence."""
+"""A connection that receives no frame for this long is closed. An idle connection sends a PING every second."""
 _WRITE_OCTETS = 256 * 1024
+"""Queued frames are joined into writes of up to this many bytes."""
 _KEPT_OFFLINE = 2**20
-"""Octets of each traffic class that are kept for a peer that is away."""
-_ASKING = 16
-"""Requests of one peer that are worked on at a time."""
+"""Bytes of consensus, and bytes of gossip, that stay queued for a disconnected peer."""
+_MAX_REQUESTS = 16
+"""The limit on concurrent requests from one peer."""
 
 
 class Carrier(Protocol):
-    """Where streams come from: TLS over TCP, or memory."""
+    """The source of streams: TLS over TCP, or memory."""
 
     async def listen(self, accept: Callable[[Stream], Awaitable[None]]) -> None: ...
 
     def admit(self, peer: int, link_key: bytes, endpoint: str) -> None:
-        """Trust this key as well, and find its holder at host:port."""
+        """Add `link_key` to the trusted keys, and dial `peer` at `endpoint` (host:port) from now on."""
         ...
 
     async def dial(self, peer: int) -> Stream:
-        """Raises OSError if there is nobody, or somebody else."""
+        """Connect to a peer. Raises OSError if it is unreachable or presents an untrusted key."""
         ...
 
     async def close(self) -> None: ...
@@ -65,21 +67,24 @@ class _Connection:
         self.closed = False
 
     def close(self) -> None:
-        """Write nothing more. A stream whose peer is silent takes a while to close, and would lose it."""
+        """Close the stream and stop the writer.
+
+        A stream to a silent peer takes a while to close, and frames written in that time would be lost.
+        """
         self.closed = True
         self.stream.close()
         self.wake.set()
 
 
 class _Peer:
-    """What we know of one other validator."""
+    """The connections, send queue and status of one other validator."""
 
     def __init__(self, index: int, address: bytes, link_key: bytes) -> None:
         self.index, self.address, self.link_key = index, address, link_key
         self.queue = EgressQueue()
         self.connections: dict[TrafficClass, _Connection] = {}
         self.nonce = 0
-        """Boot nonce of the start that the connections belong to."""
+        """The peer's boot nonce on the current connections."""
         self.heard_at: float | None = None
         self.refused = ""
         self.banned_until = 0.0
@@ -121,35 +126,35 @@ class Links:
         self._started = True
         self._background.start(self._watch_silence())
         for peer in self._peers.values():
-            self._reach(peer)
+            self._start_dialling(peer)
 
     def admit(self, member: Member) -> None:
         if member.server == self._me.index:
             return
         try:
             self._carrier.admit(member.server, member.link_key, member.endpoint)
-        except EdgoraError as error:  # a quorum approved it, so it is no reason to stop
+        except EdgoraError as error:  # a quorum approved this member, so the node must keep running
             _log.error("no link with server %d is possible: %s", member.server, error.detail)
             return
         peer = self._peers.get(member.server)
         if peer is None:
             peer = self._peers[member.server] = _Peer(member.server, member.address, member.link_key)
             if self._started:
-                self._reach(peer)
+                self._start_dialling(peer)
         elif peer.link_key != member.link_key:
             del self._by_key[peer.link_key]
             peer.address, peer.link_key = member.address, member.link_key
             peer.close()
         self._by_key[member.link_key] = peer
 
-    def _reach(self, peer: _Peer) -> None:
-        """Dial a peer for as long as we run, if that is our part."""
+    def _start_dialling(self, peer: _Peer) -> None:
+        """Start the dial loops for a peer, if this validator has the higher index."""
         if peer.index < self._me.index:
             for traffic in TrafficClass:
                 self._background.start(self._dial(peer, traffic))
 
     def send(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
-        if peer in self._peers:  # `admit` may have found no way to it
+        if peer in self._peers:  # `admit` may have failed for this peer
             self._push(self._peers[peer], traffic, frame(traffic, data))
 
     async def call(self, peer: int, request: bytes, timeout_ms: int) -> bytes:
@@ -231,25 +236,25 @@ class Links:
             content = await stream.readexactly(length)
             connection.heard_at = peer.heard_at = self._now()
             if kind == traffic:
-                # While we are busy we do not read: the peer cannot be blamed for its silence.
+                # Suspend the silence timeout: no frames are read while the receiver is busy.
                 connection.heard_at = math.inf
                 await self._receiver.received(peer.index, traffic, content)
                 connection.heard_at = self._now()
             elif kind == Kind.REQUEST:
-                self._asked(peer, content)
+                self._on_request(peer, content)
             elif kind == Kind.ANSWER:
-                self._answered(peer, content)
+                self._on_answer(peer, content)
 
-    def _asked(self, peer: _Peer, content: bytes) -> None:
+    def _on_request(self, peer: _Peer, content: bytes) -> None:
         if len(content) < 8:
             raise WireError("a request without its number")
-        if peer.asking >= _ASKING:
+        if peer.asking >= _MAX_REQUESTS:
             self._answer(peer, content[:8], 1, b"busy: too many requests are in work")
             return
         peer.asking += 1
-        self._background.start(self._work(peer, content[:8], content[8:]))
+        self._background.start(self._serve_request(peer, content[:8], content[8:]))
 
-    async def _work(self, peer: _Peer, number: bytes, request: bytes) -> None:
+    async def _serve_request(self, peer: _Peer, number: bytes, request: bytes) -> None:
         try:
             answer = await self._receiver.asked(peer.index, request)
             if len(answer) > MAX_ANSWER:
@@ -264,7 +269,7 @@ class Links:
         self._push(peer, TrafficClass.SYNC, frame(Kind.ANSWER, number + bytes((code,)) + answer))
 
     @staticmethod
-    def _answered(peer: _Peer, content: bytes) -> None:
+    def _on_answer(peer: _Peer, content: bytes) -> None:
         if len(content) < 9:
             raise WireError("an answer without its number")
         number, said = int.from_bytes(content[:8], "big"), content[9:]
@@ -300,7 +305,11 @@ class Links:
             await asyncio.wait([self._background.start(self._serve(stream, None))])
 
     async def _serve(self, stream: Stream, dialled: tuple[_Peer, TrafficClass] | None) -> str:
-        """Shake hands, then read and write until the stream ends. Returns why the handshake failed, or nothing."""
+        """Do the handshake, then read and write until the stream ends.
+
+        `dialled` is None for an accepted stream. Return the reason if the handshake failed or an unexpected error
+        occurred, otherwise an empty string.
+        """
         connected = False
         try:
             async with asyncio.timeout(SILENCE_S):
@@ -313,19 +322,19 @@ class Links:
                 peer.connections[traffic].close()
             peer.connections[traffic] = connection
             peer.refused = ""
-            await self._both_ways(peer, connection)
+            await self._read_and_write(peer, connection)
         except Refused as error:
             return error.detail
         except (OSError, EOFError):
             return "" if connected else "it hangs up during the handshake: does its genesis pin our link key?"
-        except Exception as error:  # asyncio's TLS raises others, too; whatever it is, the next connection may last
+        except Exception as error:  # asyncio's TLS raises other types too; a new connection may still work
             _log.exception("a link broke")
             return f"the link broke: {type(error).__name__}"
         finally:
             stream.close()
         return ""
 
-    async def _both_ways(self, peer: _Peer, connection: _Connection) -> None:
+    async def _read_and_write(self, peer: _Peer, connection: _Connection) -> None:
         connection.wake.set()
         tasks = [asyncio.create_task(work(peer, connection)) for work in (self._read, self._write)]
         try:
@@ -348,7 +357,7 @@ class Links:
     # ---- handshake ---------------------------------------------------------------------------------------------------
 
     async def _client_handshake(self, stream: Stream, peer: _Peer, traffic: TrafficClass) -> tuple[_Peer, TrafficClass]:
-        """As the side that dialled."""
+        """Do the handshake as the side that dialled."""
         if self._by_key.get(stream.peer_key) is not peer:
             raise HandshakeError(f"at the address of validator {peer.index} another one answers")
         stream.write(self._handshake.hello(traffic))
@@ -356,7 +365,7 @@ class Links:
         return peer, traffic
 
     async def _server_handshake(self, stream: Stream) -> tuple[_Peer, TrafficClass]:
-        """As the side that was dialled."""
+        """Do the handshake as the side that accepted the connection."""
         hello = await read_hello(stream)
         peer = self._by_key.get(stream.peer_key)
         if peer is None or peer.index <= self._me.index or hello.traffic not in tuple(TrafficClass):
@@ -381,7 +390,7 @@ class Links:
         peer.nonce = hello.boot_nonce
 
     async def _watch_silence(self) -> None:
-        """Ping peers that we are silent to; close connections whose peer is silent."""
+        """Once a second, close connections whose peer has gone silent, and send a PING on idle ones."""
         ping = frame(Kind.PING, b"")
         while True:
             await asyncio.sleep(1)

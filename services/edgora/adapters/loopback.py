@@ -12,21 +12,22 @@ import psutil
 
 __all__ = ["free_port", "is_free", "listener"]
 
-_LOW, _HIGH = 20_000, 32_767
-"""Below the ports that systems give to outgoing connections, so that no new connection takes the one that we chose."""
+_LOW = 20_000
+_HIGH = 32_767
+"""The range ends below the ephemeral ports, so that no outgoing connection takes a chosen port."""
 
 _draw = random.SystemRandom()  # not seeded: processes that start together must not choose the same port
-_given: set[int] = set()  # by this process: whoever asked may not listen yet
+_given: set[int] = set()  # ports that this process handed out; their servers may not be listening yet
 _marks: deque[socket.socket] = deque()
-"""Names of the last ports that this process was given, which other processes find taken."""
+"""Sockets whose names reserve this process's most recent ports against other processes; see `_mark`."""
 _MOST_MARKS = 64
 _lock = threading.Lock()
 
 
 def free_port() -> int:
-    """A port that nobody listens on now. This process was never given it before, and no other one lately.
+    """Return a free port that this process has never returned, and that no other process has reserved recently.
 
-    Raises OSError if a thousand tries found none.
+    Raises OSError if a thousand tries find none.
     """
     with _lock:
         for _ in range(1_000):
@@ -45,9 +46,10 @@ def free_port() -> int:
 
 
 def _mark(port: int) -> bool:
-    """Tell other processes that this port is given. False if another one was given it.
+    """Reserve a port against other processes that call `free_port`. Return False if one has reserved it already.
 
-    Linux has names for sockets that stand for no file and go with their process.
+    The reservation is an abstract Unix socket, which needs no file and disappears with its process. Only Linux has
+    these; on other systems this function always returns True.
     """
     if sys.platform != "linux":
         return True
@@ -64,7 +66,7 @@ def _mark(port: int) -> bool:
 
 
 def is_free(port: int) -> bool:
-    """Whether nobody listens on this port now."""
+    """Return whether no process is listening on this port."""
     with socket.socket() as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
@@ -75,9 +77,9 @@ def is_free(port: int) -> bool:
 
 
 def listener(port: int) -> str:
-    """Which process listens on a port, in words. Only root is told of other users' processes."""
+    """Describe the process that listens on a port, for an error message. Only root sees other users' processes."""
     for process in psutil.process_iter():
-        with suppress(psutil.Error):  # not ours, or gone
+        with suppress(psutil.Error):  # the process belongs to another user, or has exited
             sockets = process.net_connections("tcp")
             if any(each.status == psutil.CONN_LISTEN and each.laddr.port == port for each in sockets):
                 return f"process {process.pid} ({' '.join(process.cmdline())[:80]})"

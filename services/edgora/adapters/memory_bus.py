@@ -1,6 +1,6 @@
-"""The bus within one process: the embedded run, tests and simulations.
+"""An in-process bus for the embedded platform, tests and simulations.
 
-It behaves as `RedisBus` does; one suite tests both. All users must be in one event loop.
+It behaves like `RedisBus`; one test suite covers both. All callers must share one event loop.
 """
 
 import asyncio
@@ -17,25 +17,28 @@ __all__ = ["MemoryBus"]
 
 @dataclass(slots=True)
 class _Group:
-    """What a group has been given."""
+    """The delivery state of one consumer group."""
 
     seen: int = 0
-    """Number of the last entry that was given to anyone."""
+    """The number of the last entry that was delivered to the group."""
     pending: dict[int, float] = field(default_factory=dict)
-    """Number of an entry -> when it was given out; the oldest first."""
+    """The delivery time of each unacknowledged entry, by entry number, oldest first."""
 
 
 @dataclass(slots=True)
 class _Topic:
     entries: OrderedDict[int, tuple[float, bytes]] = field(default_factory=OrderedDict)
-    """When each was published, and what."""
+    """The publication time and the data of each entry, by entry number."""
     last: int = 0
     groups: dict[str, _Group] = field(default_factory=dict)
     arrival: asyncio.Event = field(default_factory=asyncio.Event)
 
 
 class MemoryBus:
-    """Bounded topics in memory. Entries not acknowledged within stale_ms are given out again."""
+    """Topics in memory, each limited to `kept` entries and an age of `kept_ms`.
+
+    An entry that is not acknowledged within `stale_ms` is delivered again.
+    """
 
     def __init__(
         self,

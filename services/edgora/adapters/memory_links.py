@@ -1,7 +1,7 @@
-"""Links inside one process: the carrier of the embedded platform and of tests.
+"""In-process links, the carrier of the embedded platform and of tests.
 
-Octets go through memory instead of TLS; all else is `adapters.links`. The validators of a process share one network
-object. Its `cut`, `mend`, `delay`, `hold` and `release` make it a bad network while it runs.
+Bytes pass through memory instead of TLS; everything else is done by `adapters.links`. The validators of a process share
+one `MemoryNetwork`. Its methods `cut`, `mend`, `delay`, `hold` and `release` inject network faults at run time.
 """
 
 import asyncio
@@ -13,8 +13,8 @@ from edgora.ports.clock import Clock
 
 __all__ = ["MemoryNetwork"]
 
-_UNREAD = 256 * 1024
-"""With more octets unread the writer waits, as with a socket."""
+_MAX_UNREAD = 256 * 1024
+"""The writer blocks while more than this many bytes are unread, as with a socket buffer."""
 
 
 class _MemoryStream:
@@ -27,7 +27,7 @@ class _MemoryStream:
         self._delay_ms, self._held = delay_ms, held
         self._reader = asyncio.StreamReader()
         self._late: list[bytes] = []
-        """What arrived while one of the two validators was held."""
+        """Data that arrived while either validator was held (`MemoryNetwork.hold`)."""
         self._last_arrival = 0.0
         self._unread = 0
         self.room = asyncio.Event()
@@ -37,7 +37,7 @@ class _MemoryStream:
     async def readexactly(self, count: int) -> bytes:
         data = await self._reader.readexactly(count)
         self._unread -= count
-        if self._unread <= _UNREAD:
+        if self._unread <= _MAX_UNREAD:
             self.room.set()
         return data
 
@@ -53,7 +53,7 @@ class _MemoryStream:
         for end in (self, self.other):
             end.end()
 
-    # ---- for the other end, and for the network
+    # ---- called by the other end and by the network
 
     def end(self) -> None:
         if not self.closed:
@@ -62,11 +62,11 @@ class _MemoryStream:
             self._reader.feed_eof()
 
     def send(self, data: bytes) -> None:
-        """Let data arrive here after the delay of now, but never before what was written earlier."""
+        """Deliver data to this end after the current delay, but never ahead of earlier data."""
         if self.closed:
             return
         self._unread += len(data)
-        if self._unread > _UNREAD:
+        if self._unread > _MAX_UNREAD:
             self.room.clear()
         loop = asyncio.get_running_loop()
         arrival = max(loop.time() + self._delay_ms() / 1000, self._last_arrival)
@@ -83,14 +83,14 @@ class _MemoryStream:
             self._reader.feed_data(data)
 
     def flush(self) -> None:
-        """Let in what was held back, in order."""
+        """Deliver the data that was held back, in order."""
         late, self._late = self._late, []
         for data in late:
             self._arrive(data)
 
 
 class MemoryNetwork:
-    """What lies between the validators of one process."""
+    """The simulated network between the validators of one process."""
 
     def __init__(self) -> None:
         self.listening: dict[int, _MemoryCarrier] = {}
@@ -101,7 +101,7 @@ class MemoryNetwork:
         self._background = Background()
 
     def links(self, identity: Identity, clock: Clock, limits: LinkLimits | None = None) -> Links:
-        """The transport of one validator of this process."""
+        """Return the transport for one validator on this network."""
         return Links(identity, _MemoryCarrier(self, identity.index, identity.link_key.spki), clock, limits)
 
     def cut(self, a: int, b: int) -> None:
@@ -115,11 +115,11 @@ class MemoryNetwork:
         self._cut.discard(frozenset((a, b)))
 
     def delay(self, a: int, b: int, delay_ms: int) -> None:
-        """From now on each octet between the two takes so long, in both directions."""
+        """Set the one-way latency between two validators, for both directions."""
         self._delay_ms[frozenset((a, b))] = delay_ms
 
     def hold(self, index: int) -> None:
-        """A validator stands still: what it and the others say to each other waits until `release`."""
+        """Simulate a paused validator: hold back all data to and from it until `release`."""
         self._held.add(index)
 
     def release(self, index: int) -> None:
@@ -131,7 +131,7 @@ class MemoryNetwork:
                     stream.other.flush()
 
     def dial(self, caller: "_MemoryCarrier", peer: int) -> Stream:
-        """A stream to a validator that listens. Raises ConnectionRefusedError."""
+        """Open a stream to `peer`. Raises ConnectionRefusedError if the link is cut or the peer is not listening."""
         pair, there = frozenset((caller.index, peer)), self.listening.get(peer)
         if pair in self._cut or there is None:
             raise ConnectionRefusedError(f"validator {peer} cannot be reached")
@@ -156,11 +156,11 @@ class _MemoryCarrier:
 
     async def listen(self, accept: Callable[[Stream], Awaitable[None]]) -> None:
         self.accept = accept
-        # A second start of a validator listens nowhere: the first one has the address, as with a port.
+        # A second instance of a validator does not listen: the first one keeps the address, as with a TCP port.
         self._network.listening.setdefault(self.index, self)
 
     def admit(self, peer: int, link_key: bytes, endpoint: str) -> None:
-        """Nothing to do: everybody in the network can be reached by number."""
+        """Do nothing: every validator on this network is reachable by its index."""
 
     async def dial(self, peer: int) -> Stream:
         return self._network.dial(self, peer)

@@ -8,7 +8,7 @@ __all__ = ["NodeDb"]
 
 
 class NodeDb:
-    """ports.journal.Journal. A path of None keeps it in memory."""
+    """Implements `ports.journal.Journal`. If `path` is None, the journal is kept in memory."""
 
     def __init__(self, path: Path | None) -> None:
         self._lock = threading.Lock()

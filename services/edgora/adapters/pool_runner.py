@@ -1,8 +1,8 @@
-"""The runner on a pool of threads (ports.runner).
+"""`ports.runner` on a thread pool.
 
-Threads are enough: the sandbox releases the interpreter's lock while a module runs. A job keeps its thread while it
-computes. If it has a speed, it keeps its slot until its result is released at that pace. A cancelled job keeps its slot
-until its thread has left the module, which is soon.
+Threads suffice, because the sandbox releases the GIL while a module runs. A job holds a thread only while it computes.
+A job with a `speed` holds its slot for as long as the run would take at that speed. A cancelled job holds its slot
+until its thread has left the module, which happens quickly.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ __all__ = ["PoolRunner"]
 
 
 class PoolRunner:
-    """`slots` jobs side by side in one process. Belongs to one event loop; the sandbox may be shared."""
+    """Runs up to `slots` jobs concurrently in this process. Use it from one event loop; the sandbox may be shared."""
 
     def __init__(
         self,
@@ -34,7 +34,7 @@ class PoolRunner:
         clock: Callable[[], float] = time.monotonic,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
     ) -> None:
-        """Tests give a clock and a sleep of their own, both in seconds."""
+        """Tests can replace `clock` and `sleep`. Both use seconds."""
         if slots < 1:
             raise ValueError(f"{slots} slots; at least one is needed")
         self.slots = slots
@@ -65,7 +65,7 @@ class PoolRunner:
         self._running.add(stop)
         call = partial(self._sandbox.run, job.wasm, job.plaintext, job.limits, digest=job.digest, stop=stop)
         work = asyncio.get_running_loop().run_in_executor(self._pool, call)
-        # Perhaps nobody waits for it any more. Then asyncio would complain that its exception was never looked at.
+        # Retrieve the exception even if the caller is gone. Otherwise asyncio logs that it was never retrieved.
         work.add_done_callback(lambda ended: ended.cancelled() or ended.exception())
         try:
             return await asyncio.shield(work)
@@ -83,7 +83,7 @@ class PoolRunner:
 
     async def prepare(self, wasm: bytes) -> ModuleInfo:
         info = await self.check(wasm)
-        async with self._preparing:  # a compiler may take a processor for seconds, and much memory
+        async with self._preparing:  # one at a time: compiling can take seconds of CPU time and much memory
             await asyncio.to_thread(self._sandbox.prepare, wasm)
         return info
 

@@ -1,4 +1,4 @@
-"""Workers that are processes of this machine (ports.workers)."""
+"""`ports.workers` on local processes."""
 
 import multiprocessing
 import pickle
@@ -17,14 +17,14 @@ __all__ = ["Processes"]
 Item = TypeVar("Item")
 Result = TypeVar("Result")
 
-# A forked process could wait for ever for a lock that another thread of ours holds.
+# Do not fork: the child could deadlock on a lock that another thread of the parent holds.
 _CONTEXT = multiprocessing.get_context("spawn")
-_PATIENCE_S = 5.0
-"""A process that is asked to end may take so long, and is killed then."""
+_EXIT_TIMEOUT_S = 5.0
+"""How long a process has to exit after SIGTERM before it is killed."""
 
 
 class Processes:
-    """Processes of this machine. They end with a run."""
+    """A pool of up to `count` local processes. Each call of `run` starts its own and ends them."""
 
     def __init__(self, count: int) -> None:
         self.count = count
@@ -65,15 +65,15 @@ class _Worker:
         self.connection, theirs = _CONTEXT.Pipe()
         self._process = _CONTEXT.Process(target=_serve, args=(theirs,))
         self._process.start()
-        theirs.close()  # so that the end of the process ends the connection
+        theirs.close()  # so that the pipe reports EOF when the process exits
 
     def give(self, task: Callable[[Item], Result], item: Item) -> None:
         data = pickle.dumps((task, item))
-        with suppress(OSError):  # it has ended, and `answer` says so
+        with suppress(OSError):  # the process has exited; `answer` reports that
             self.connection.send_bytes(data)
 
     def answer(self) -> Any:
-        """The result. Raises what the task raised, and EOFError if the process ended before."""
+        """Return the task's result. Raises the task's exception, or EOFError if the process exited without a result."""
         try:
             data = self.connection.recv_bytes()
         except OSError:
@@ -84,10 +84,10 @@ class _Worker:
         return result
 
     def end(self) -> int | None:
-        """End the process, if it has not, and say with which status it did."""
+        """Stop the process if it still runs, and return its exit status."""
         self.connection.close()
         self._process.terminate()
-        self._process.join(_PATIENCE_S)
+        self._process.join(_EXIT_TIMEOUT_S)
         if self._process.is_alive():
             self._process.kill()
             self._process.join()
@@ -95,7 +95,7 @@ class _Worker:
 
 
 def _serve(connection: Connection) -> None:
-    """What a process does until its parent hangs up."""
+    """The main loop of a worker process: run tasks until the parent closes the pipe."""
     # Ctrl-C goes to all processes of a terminal. The parent handles it.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     with suppress(EOFError, OSError):

@@ -1,8 +1,9 @@
-"""A person's transactions to the contract: priced before they are signed, in a file before they are sent, paid once.
+"""Sends a person's transactions to the contract, so that an interrupted payment is never made twice.
 
-Whoever was interrupted asks for the same again, and goes on with the transaction in the file. If that one never reached
-the chain, the next one has its nonce, so only one of them can come into a block. A transaction that is stuck is
-replaced by a dearer one, as a validator's are, but never for more than the person has agreed to.
+Each transaction is priced before it is signed, and saved to a file before it is sent. Repeating an interrupted request
+resumes the saved transaction. If that transaction never reached the chain, the next one reuses its nonce, so only one
+of the two can be mined. A stuck transaction is replaced by one with a higher fee, as a validator's is, but never above
+the fee that the person agreed to.
 """
 
 import fcntl
@@ -27,11 +28,11 @@ from edgora.wire.hashing import keccak
 __all__ = ["Bill", "Paid", "Purse"]
 
 _PAYMENTS = frozenset(("EarningsWithdrawn", "Exited", "OfferRefunded", "StakeReturned"))
-"""Events of the contract that end with an address and the wei that it got."""
+"""The contract's events whose last two arguments are a recipient and the wei paid to it."""
 
 
 class _Sent(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A signed transaction, as its file has it."""
+    """A signed transaction as it is saved in the file. `wei`, `fee` and `before` are those of its `Bill`."""
 
     contract: bytes
     data: bytes
@@ -41,7 +42,7 @@ class _Sent(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     nonce: int
     raw: bytes
     earlier: tuple[bytes, ...] = ()
-    """Hashes of those that it replaced."""
+    """The hashes of the transactions that this one replaced."""
 
     @property
     def hash(self) -> bytes:
@@ -49,50 +50,51 @@ class _Sent(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Bill(NamedTuple):
-    """What a transaction will cost. If `sent` is there, an interrupted run has signed it already."""
+    """The cost of a transaction, in wei. `sent` is set if an interrupted run has already signed the transaction."""
 
     data: bytes
     wei: int
     fee: int
-    """At most, also if it has to be replaced by a dearer one."""
+    """The maximum gas fee, which also covers a replacement at a higher gas price."""
     before: int
-    """The payer's coins."""
+    """The payer's balance before the transaction."""
     fields: Fields
     sent: _Sent | None = None
 
     @property
     def dearer(self) -> bool:
-        """Whether a transaction that was sent needs more than its payer has agreed to."""
+        """Whether a resumed transaction now needs a higher fee than the payer agreed to."""
         return self.sent is not None and self.fee > int(self.sent.fee)
 
 
 class Paid(NamedTuple):
-    """A transaction in a block, and the payer's coins before and after it."""
+    """A mined transaction, with the payer's balance before and after it. Amounts are in wei."""
 
     tx_hash: bytes
     block: int
     wei: int
     fee: int
     gained: int
-    """What the contract paid to this address in it."""
+    """The amount that the contract paid to the payer in this transaction."""
     before: int
     after: int
 
 
 class Purse:
-    """One key's coins on a chain."""
+    """Prices and sends the transactions of one key on one chain."""
 
     def __init__(
         self, chain: RpcChain, key: SigningKey, folder: Path, tell: Callable[[str], None] = lambda _: None
     ) -> None:
-        """folder: where a transaction is kept until it is in a block. tell: hears when one is replaced."""
+        """`folder` stores a transaction until it is mined. `tell` is called with a message when one is replaced."""
         self.chain, self.address = chain, key.address
         self._key, self._folder, self._tell = key, folder, tell
 
     async def bill(self, function: str, *arguments: object, wei: int = 0) -> Bill:
-        """What a call of the contract costs.
+        """Return the cost of a contract call. If the saved transaction is the same call, the bill resumes it.
 
-        Raises Refused if the key has too few coins, RuleRefused if the call would revert.
+        Raises Refused if the balance is too low, RuleRefused if the call would revert, and Conflict if the saved
+        transaction is another call and still pending.
         """
         data = interface().call(function, *arguments)
         path = await self._path()
@@ -110,33 +112,35 @@ class Purse:
                     field="key",
                     fix="wait for it, or run the command again that began it",
                 )
-            path.unlink(missing_ok=True)  # it is in a block, or the next one gets its nonce: only one of them counts
+            # The saved transaction is mined, or the next one reuses its nonce, so only one of the two can be mined.
+            path.unlink(missing_ok=True)
         before = await self.chain.balance(self.address)
-        self._afford(before, wei, 0)
+        self._check_balance(before, wei, 0)
         fields = await self.chain.fields(self.address, self.chain.market, data, wei)
-        self._afford(before, wei, fields["gas"] * fields["maxFeePerGas"])
-        return Bill(data, wei, self._most(fields, fields, before - wei), before, fields)
+        self._check_balance(before, wei, fields["gas"] * fields["maxFeePerGas"])
+        return Bill(data, wei, self._max_fee(fields, fields, before - wei), before, fields)
 
     async def _bill_again(self, sent: _Sent, found: Mapping[str, Any] | None) -> Bill:
         fields, fee = signed_fields(sent.raw), int(sent.fee)
         if found is None or found["blockNumber"] is None:
-            with suppress(Unavailable):  # above our limit: it waits at its old price
+            with suppress(Unavailable):  # gas is above the cap: the transaction keeps waiting at its old fee
                 fees = await self.chain.fees()
                 if fields["gas"] * fees["maxFeePerGas"] > fee:
-                    fee = max(fee, self._most(fields, fees, await self.chain.balance(self.address) - int(sent.wei)))
+                    fee = max(fee, self._max_fee(fields, fees, await self.chain.balance(self.address) - int(sent.wei)))
         return Bill(sent.data, int(sent.wei), fee, int(sent.before), fields, sent)
 
-    def _most(self, fields: Fields, fees: Mapping[str, int], coins: int) -> int:
-        """What gas may cost in all. A stuck transaction is replaced at up to twice the price of now."""
+    def _max_fee(self, fields: Fields, fees: Mapping[str, int], coins: int) -> int:
+        """Return the maximum gas fee: enough for twice the current maxFeePerGas, within the cap and `coins`."""
         return min(int(fields["gas"]) * min(2 * fees["maxFeePerGas"], self.chain.most_fee_wei), coins)
 
     async def pay(self, bill: Bill, *, keep: bool = False) -> Paid:
-        """Sign, send, and wait for the block. Raises Unknown if that takes long: then ask for the same again.
+        """Sign and send a transaction, and wait until it is mined. Raises Unknown on timeout; repeat the request then.
 
-        keep: the payer waits for something after the payment. Until `forget`, asking for the same again gives this one.
+        Set `keep` if the payer still waits for something after the payment. The saved transaction then stays until
+        `forget`, and repeating the request returns this payment instead of making another.
         """
         path = await self._path()
-        with self._alone(path):
+        with self._locked(path):
             if bill.sent is None and path.exists():
                 raise Conflict("another command has just sent a transaction of this key", field="key")
             try:
@@ -156,14 +160,14 @@ class Purse:
         return Paid(mined.tx_hash, mined.block_number, bill.wei, fee, self._gained(receipt), bill.before, after)
 
     async def forget(self, paid: Paid) -> None:
-        """The payer has what it waited for. Asking for the same again is another payment."""
+        """Delete the transaction that `pay(keep=True)` left saved. Repeating the request then makes a new payment."""
         path = await self._path()
         sent = _read(path)
         if sent is not None and paid.tx_hash in {sent.hash, *sent.earlier}:
             path.unlink(missing_ok=True)
 
     async def _mined(self, bill: Bill, path: Path, tries: int = 4) -> Mapping[str, Any]:
-        """The receipt of the transaction, or of one that replaced it."""
+        """Send or resume the bill's transaction. Return its receipt, or the receipt of its replacement."""
         sent, most = bill.sent, bill.fee // bill.fields["gas"]
 
         def keep(raw: bytes, fields: Fields) -> None:
@@ -186,7 +190,7 @@ class Purse:
             return await sending.land(stuck=cheap)
         try:
             await sending.send()
-        except NonceTaken:  # by a node that runs with this key
+        except NonceTaken:  # a running node may use the same key
             if tries == 0:
                 raise
             again = bill._replace(fields={**bill.fields, "nonce": await self._nonce()})
@@ -194,7 +198,7 @@ class Purse:
         return await sending.land()
 
     def _gained(self, receipt: Mapping[str, Any]) -> int:
-        """Wei that the contract paid to this address in a transaction."""
+        """Return the wei that the contract paid to this address in a transaction."""
         gained, market = 0, int.from_bytes(self.chain.market, "big")
         for log in receipt["logs"]:
             topics = tuple(bytes.fromhex(topic[2:]) for topic in log["topics"])
@@ -202,11 +206,11 @@ class Purse:
             if name in _PAYMENTS and values[-2] == self.address:
                 gained += values[-1]
             elif name == "Deposited" and values[0] == self.address and int(log["address"], 16) != market:
-                gained -= values[1]  # an exit into another region
+                gained -= values[1]  # the exit moved the money into another region, not to this address
         return gained
 
-    def _afford(self, coins: int, wei: int, fee: int) -> None:
-        """Raises Refused if the coins do not cover a payment and its fee."""
+    def _check_balance(self, coins: int, wei: int, fee: int) -> None:
+        """Raise Refused if the balance `coins` does not cover a payment and its fee."""
         if coins < wei + fee:
             who, missing = f"0x{self.address.hex()}", wei + fee - coins
             raise Refused(
@@ -219,8 +223,8 @@ class Purse:
         return self._folder / f"0x{self.address.hex()}.{await self.chain.chain_id()}.json"
 
     @contextmanager
-    def _alone(self, path: Path) -> Iterator[None]:
-        """One command at a time waits for this key's transaction: two would each replace the other's."""
+    def _locked(self, path: Path) -> Iterator[None]:
+        """Lock the key's transaction file. Without the lock, two commands would replace each other's transactions."""
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         with path.with_suffix(".lock").open("w") as lock:
             try:
@@ -234,7 +238,7 @@ class Purse:
             yield
 
     async def _found(self, sent: _Sent) -> Mapping[str, Any] | None:
-        """The transaction, or one that it replaced, as the chain knows it: in a block, or else waiting for one."""
+        """Look up the saved transaction and those it replaced. Return a mined one, else a pending one, else None."""
         waiting = None
         for tx_hash in (sent.hash, *sent.earlier):
             found = await self.chain.rpc("eth_getTransactionByHash", "0x" + tx_hash.hex())
@@ -244,7 +248,10 @@ class Purse:
         return waiting
 
     async def _found_late(self, sent: _Sent) -> Mapping[str, Any] | None:
-        """Whether it was this transaction that took its nonce. Paying again too soon would be paying twice."""
+        """If the saved transaction's nonce is used, poll for the transaction for up to LAG_S. Return it, or None.
+
+        A lagging Ethereum node may not know the transaction yet, and paying again too early would pay twice.
+        """
         for _ in range(LAG_S):
             if await self._nonce() == sent.nonce:
                 return None

@@ -1,7 +1,7 @@
-"""Workers of a Ray cluster (ports.workers). The only file that knows Ray.
+"""`ports.workers` on a Ray cluster. This is the only module that imports Ray.
 
-A cluster is a program of its own, installed on each machine, so it may have another Edgora than we. Therefore tasks
-travel as pickles within a function that needs no Edgora, and that compares versions before it opens them.
+A cluster is installed separately on each machine, so it may run another version of Edgora. Tasks are therefore sent as
+pickles to a function that does not import Edgora, and that compares the versions before it unpickles a task.
 """
 
 import logging
@@ -17,7 +17,7 @@ from pathlib import Path
 from queue import SimpleQueue
 from typing import TypeVar
 
-# Ray reads this while it is imported. Without it, one that we start would listen on every address of this machine.
+# Ray reads this variable on import. Without it, a cluster started here would listen on all network interfaces.
 os.environ.setdefault("RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER", "0")
 
 import ray
@@ -31,8 +31,8 @@ __all__ = ["ray_workers"]
 Item = TypeVar("Item")
 Result = TypeVar("Result")
 
-_AHEAD = 1_000
-"""Most pieces that are handed out at a time. A cluster that grows with its work sees by them how much there is."""
+_MAX_IN_FLIGHT = 1_000
+"""The limit on pieces that are submitted at a time. An autoscaling cluster sees the demand from these pieces."""
 _LOST = (
     exceptions.WorkerCrashedError,
     exceptions.NodeDiedError,
@@ -43,7 +43,7 @@ _LOST = (
 
 @contextmanager
 def ray_workers(address: str | None) -> Iterator[Workers]:
-    """Those at ray://HOST:PORT, else of a cluster of this machine alone that ends with the block."""
+    """Yield the workers of the cluster at ray://HOST:PORT. None starts a local cluster for the `with` block."""
     try:
         if address is None:
             ray.init("local", include_dashboard=False, logging_level=logging.WARNING)
@@ -51,10 +51,10 @@ def ray_workers(address: str | None) -> Iterator[Workers]:
             ray.init(address)
     except ConnectionError as error:
         raise Unavailable(f"no Ray answers at {address}: {error}", field="--on") from None
-    except Exception as error:  # Ray has no class of its own for another version of Ray or Python
+    except Exception as error:  # Ray has no specific exception for a version mismatch of Ray or Python
         raise Refused(f"Ray cannot be used: {error}", field="--on") from error
     try:
-        with redirect_stdout(sys.stderr):  # Ray tells there what workers print, and which ended
+        with redirect_stdout(sys.stderr):  # Ray prints workers' output and exits to stdout
             yield _Cluster()
     finally:
         ray.shutdown()
@@ -65,13 +65,13 @@ class _Cluster:
         self.count = int(ray.cluster_resources().get("CPU", 1))
 
     def run(self, task: Callable[[Item], Result], items: Sequence[Item]) -> Iterator[tuple[Item, Result | Lost]]:
-        perform = ray.remote(num_cpus=1, max_retries=0)(_performer())
+        perform = ray.remote(num_cpus=1, max_retries=0)(_remote_function())
 
         def submit(item: Item) -> "Future[tuple[bytes, str]]":
             future: Future[tuple[bytes, str]] = perform.remote(pickle.dumps((task, item))).future()
             return future
 
-        for item, answer in _spread(submit, items, *_LOST):
+        for item, answer in _run_with_retries(submit, items, *_LOST):
             if isinstance(answer, Lost):
                 yield item, answer
                 continue
@@ -81,12 +81,12 @@ class _Cluster:
             yield item, pickle.loads(data)  # noqa: S301 - our own task, on the user's own cluster
 
 
-def _performer() -> Callable[[bytes], tuple[bytes, str]]:
-    """A function within a function is sent as code, not as a name to import."""
+def _remote_function() -> Callable[[bytes], tuple[bytes, str]]:
+    """Return the function that workers run. It is nested, so Ray sends its code instead of a name to import."""
     ours, folder, places = metadata.version("edgora"), Path.cwd(), list(sys.path)
 
     def perform(data: bytes) -> tuple[bytes, str]:
-        """The result as a pickle, or why there is none."""
+        """Run a pickled task. Return the pickled result and an error message, one of which is empty."""
         import os
         import pickle
         import socket
@@ -109,10 +109,13 @@ def _performer() -> Callable[[bytes], tuple[bytes, str]]:
     return perform
 
 
-def _spread(
+def _run_with_retries(
     submit: Callable[[Item], "Future[Result]"], items: Sequence[Item], *lost: type[Exception]
 ) -> Iterator[tuple[Item, Result | Lost]]:
-    """Submit all items, and some of them again. lost: what a future raises if its process ended."""
+    """Submit all items and yield each with its result.
+
+    `lost` are the exceptions that mean that a worker died. The item is then retried, up to TRIES attempts in all.
+    """
     running: dict[Future[Result], tuple[Item, int]] = {}
     ended: SimpleQueue[Future[Result]] = SimpleQueue()
 
@@ -123,7 +126,7 @@ def _spread(
 
     waiting = iter(items)
     while True:
-        for item in islice(waiting, _AHEAD - len(running)):
+        for item in islice(waiting, _MAX_IN_FLIGHT - len(running)):
             start(item, 1)
         if not running:
             return

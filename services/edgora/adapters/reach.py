@@ -1,4 +1,4 @@
-"""How another server is reached: its place in a URL, and a TCP connection or the reason why there is none."""
+"""Helpers to reach another server: the origin of a URL, and TCP connections with readable errors."""
 
 import asyncio
 import socket
@@ -7,11 +7,11 @@ from urllib.parse import urlsplit
 __all__ = ["connect", "server_of"]
 
 _TIMEOUT_S = 4.0
-"""Enough to lose the first packet, and the second."""
+"""The connect timeout. It is long enough to survive the loss of the first two packets."""
 
 
 def server_of(url: str) -> str:
-    """Scheme, host and port of an HTTP URL, without any password, path or query. Empty if it is no HTTP URL."""
+    """Return the scheme, host and port of an HTTP URL, without password, path or query. Empty if the URL is invalid."""
     try:
         parts = urlsplit(url.strip())
         sound = parts.scheme in {"http", "https"} and parts.hostname and parts.port != 0
@@ -21,9 +21,9 @@ def server_of(url: str) -> str:
 
 
 async def connect(host: str, port: int, turn: int = 0) -> socket.socket:
-    """A connected socket. Raises ConnectionError.
+    """Open a TCP connection and return its socket. Raises ConnectionError.
 
-    turn: which of the host's addresses to take. Who tries again counts it up: IPv6 may lead nowhere where IPv4 works.
+    `turn` selects one of the host's addresses. Increase it with each retry, because IPv6 may fail where IPv4 works.
     """
     loop, where = asyncio.get_running_loop(), f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
     try:

@@ -1,12 +1,12 @@
 """The bus between processes: Redis Streams with consumer groups.
 
     publish  XADD with an exact MAXLEN, XTRIM by age      take  XAUTOCLAIM of stale entries, then XREADGROUP
-    ack      XACK                                         a group is made on first use, from the oldest kept entry
+    ack      XACK                                         a group is created on first use, at the oldest entry
 
-Where Redis is full, the stream gives up its old entries for the new one. A stream that nobody writes to expires.
+If Redis is out of memory, the stream's old entries are dropped to fit the new one. A stream without writes expires.
 
-If Redis loses a stream, by a restart or a flush, its entries are lost and the group is made again. A failed connection
-is `Unavailable`; the next call connects again.
+If Redis loses a stream, through a restart or a flush, its entries are lost and the group is created again. A failed
+connection raises `Unavailable`, and the next call reconnects.
 """
 
 import asyncio
@@ -25,17 +25,21 @@ from edgora.wire.errors import Refused, Unavailable
 __all__ = ["RedisBus"]
 
 _FIELD = b"d"
-"""The one field of an entry."""
+"""The name of the only field of a stream entry."""
 _LONGEST_WAIT_MS = 5_000
-"""No call waits longer. The socket's timeout must be well above it."""
+"""The longest that `take` blocks. The socket timeout must be well above this."""
 _SOCKET_TIMEOUT_S = 15.0
-_SCARCE = 4
-"""Entries that a stream keeps where Redis is full."""
-_UNUSED_S = 3_600
+_KEPT_WHEN_FULL = 4
+"""A stream is trimmed to this many entries when Redis is out of memory."""
+_EXPIRY_S = 3_600
+"""A stream expires this long after its last write."""
 
 
 class RedisBus:
-    """Bounded streams under one prefix. Entries not acknowledged within stale_ms are given out again."""
+    """Redis streams under one key prefix, each limited to `kept` entries and an age of `kept_ms`.
+
+    An entry that is not acknowledged within `stale_ms` is delivered again.
+    """
 
     def __init__(
         self, url: str, *, prefix: str = "edgora", kept: int = 1024, kept_ms: int = 60_000, stale_ms: int = 5_000
@@ -52,30 +56,30 @@ class RedisBus:
 
     async def publish(self, topic: str, data: bytes) -> None:
         key = self._key(topic)
-        async with self._reaching():
+        async with self._translate_errors():
             try:
                 number = await self._add(key, data)
             except OutOfMemoryError:
-                await self._redis.xtrim(key, maxlen=_SCARCE, approximate=False)
+                await self._redis.xtrim(key, maxlen=_KEPT_WHEN_FULL, approximate=False)
                 number = await self._add(key, data)
-            oldest = int(number.partition(b"-")[0]) - self._kept_ms  # entries are numbered by Redis's clock
+            oldest = int(number.partition(b"-")[0]) - self._kept_ms  # entry ids begin with Redis's time in ms
             await self._redis.xtrim(key, minid=str(max(0, oldest)), approximate=False)
-            await self._redis.expire(key, _UNUSED_S)
+            await self._redis.expire(key, _EXPIRY_S)
 
     async def _add(self, key: str, data: bytes) -> bytes:
         number: Any = await self._redis.xadd(key, {_FIELD: data}, maxlen=self._kept, approximate=False)
         return bytes(number)
 
     async def take(self, topic: str, group: str, consumer: str, *, limit: int, wait_ms: int) -> Sequence[Delivery]:
-        async with self._reaching():
-            await self._ensure(topic, group)
+        async with self._translate_errors():
+            await self._ensure_group(topic, group)
             try:
                 return await self._take(self._key(topic), group, consumer, limit, wait_ms)
             except ResponseError as error:
                 if not str(error).startswith(("NOGROUP", "UNBLOCKED")):
                     raise
                 self._groups.discard((topic, group))
-                await self._ensure(topic, group)
+                await self._ensure_group(topic, group)
                 return await self._take(self._key(topic), group, consumer, limit, wait_ms)
 
     async def _take(self, key: str, group: str, consumer: str, limit: int, wait_ms: int) -> list[Delivery]:
@@ -84,7 +88,7 @@ class RedisBus:
         if len(stale) >= limit:
             return stale
         if (task := asyncio.current_task()) is not None and task.cancelling():
-            raise asyncio.CancelledError  # the client may swallow a cancellation; do not wait on then
+            raise asyncio.CancelledError  # the Redis client may have swallowed the cancellation
         # Redis takes BLOCK 0 as "for ever". None leaves BLOCK out, which does not wait.
         block = min(wait_ms, _LONGEST_WAIT_MS) if wait_ms > 0 and not stale else None
         asked = self._redis.xreadgroup(group, consumer, {key: ">"}, count=limit - len(stale), block=block)
@@ -93,7 +97,7 @@ class RedisBus:
 
     async def ack(self, topic: str, group: str, ids: Sequence[str]) -> None:
         if ids:
-            async with self._reaching():
+            async with self._translate_errors():
                 await self._redis.xack(self._key(topic), group, *ids)
 
     async def close(self) -> None:
@@ -104,7 +108,7 @@ class RedisBus:
     def _key(self, topic: str) -> str:
         return f"{self._prefix}.{topic}"
 
-    async def _ensure(self, topic: str, group: str) -> None:
+    async def _ensure_group(self, topic: str, group: str) -> None:
         if (topic, group) in self._groups:
             return
         try:
@@ -115,7 +119,7 @@ class RedisBus:
         self._groups.add((topic, group))
 
     @asynccontextmanager
-    async def _reaching(self) -> AsyncIterator[None]:
+    async def _translate_errors(self) -> AsyncIterator[None]:
         if self._closed:
             raise Unavailable("the bus is closed")
         try:
@@ -127,7 +131,7 @@ class RedisBus:
 
 
 async def _cancellable(command: Awaitable[Any]) -> Any:
-    """Await a command that may take long. The client can swallow a cancellation, so it is told again until it ends."""
+    """Await a blocking command. The Redis client can swallow a cancellation, so cancel until the command ends."""
     task = asyncio.ensure_future(command)
     try:
         await asyncio.wait((task,))
@@ -139,5 +143,5 @@ async def _cancellable(command: Awaitable[Any]) -> Any:
 
 
 def _deliveries(entries: Any) -> list[Delivery]:
-    """Entries of a reply. One whose data is gone (trimmed while pending) has no fields and is passed over."""
+    """Convert a reply's entries to deliveries. Skip entries without fields, which were trimmed while pending."""
     return [Delivery(id_.decode(), fields[_FIELD]) for id_, fields in entries if fields and _FIELD in fields]

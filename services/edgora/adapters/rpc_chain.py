@@ -1,6 +1,6 @@
-"""An EVM chain behind JSON-RPC: anvil, geth, Besu, a provider, anything that speaks it.
+"""An EVM chain behind JSON-RPC, such as anvil, geth, Besu or a hosted provider.
 
-Transactions are signed here: the chain's node holds no key. How they come into a block: `adapters.sending`.
+Transactions are signed locally, so the Ethereum node holds no key. `adapters.sending` gets them into a block.
 """
 
 import asyncio
@@ -23,15 +23,17 @@ from edgora.wire.units import NOBODY
 __all__ = ["MOST_FEE_GWEI", "RpcChain"]
 
 MOST_FEE_GWEI = 200
-"""We pay no more for a unit of gas."""
+"""The default cap on the gas price, in gwei."""
 _LEAST_TIP_WEI = 10**6
-"""geth's block makers take no less by default."""
-_AGAIN_S = 0.02, 1.0
-"""The first and the longest pause after another program has taken our nonce."""
+"""The smallest tip that is offered. By default, geth's block producers accept no less."""
+_NONCE_BACKOFF_S = 0.02, 1.0
+"""The first and the longest backoff after another program has used the same nonce."""
 _WINDOW = 10_000
-"""Blocks whose logs are asked for at a time, where the node lets us."""
-_PLAIN, _TRANSIENT = "0x600160005260206000f3", "0x600160005d60005c60005260206000f3"
-"""Code that returns 1: from memory, and by way of transient storage."""
+"""The largest number of blocks in one eth_getLogs request."""
+_PLAIN = "0x600160005260206000f3"
+"""EVM code that returns 1 and uses only memory."""
+_TRANSIENT = "0x600160005d60005c60005260206000f3"
+"""EVM code that returns 1 by way of transient storage."""
 
 
 def _hex(data: bytes) -> str:
@@ -65,7 +67,7 @@ class RpcChain(ContractChain):
         self._chain_id: int | None = None
         self._window = _WINDOW
         self.waiting: set[tuple[bytes, int]] = set()
-        """Sender and nonce of each transaction that we wait for."""
+        """The sender and nonce of each transaction whose receipt is being awaited."""
         self._background = Background()
 
     async def close(self) -> None:
@@ -91,7 +93,7 @@ class RpcChain(ContractChain):
     async def final(self) -> int | None:
         try:
             block = await self._block("finalized", tries=1)
-        except (Behind, Refused):  # geth says "finalized block not found"; an old client does not know the word
+        except (Behind, Refused):  # geth says "finalized block not found"; old clients lack the tag
             return None
         return (block.number or None) if block else None
 
@@ -112,7 +114,7 @@ class RpcChain(ContractChain):
             except Refused:
                 return False
 
-        return await runs(_TRANSIENT) or not await runs(_PLAIN)  # a node that runs neither tells nothing
+        return await runs(_TRANSIENT) or not await runs(_PLAIN)  # if neither runs, assume support
 
     async def nonce(self, address: bytes, which: str) -> int:
         return _int(await self.rpc("eth_getTransactionCount", _hex(address), which))
@@ -126,9 +128,10 @@ class RpcChain(ContractChain):
         return _bytes(await self.rpc("eth_call", call_of(sender, self.market, data, wei), "latest"))
 
     async def _logs(self, from_block: int, to_block: int) -> Sequence[Log]:
-        """Asks for a window of blocks at a time.
+        """Fetch the logs, one window of blocks at a time.
 
-        Each provider has a limit on that, and words of its own for it. So any refusal halves the window; answers let it grow.
+        Providers differ in their limit on the window and in their error message for it. Any refusal therefore halves
+        the window, and each success widens it again.
         """
         logs: list[Log] = []
         while from_block <= to_block:
@@ -168,35 +171,39 @@ class RpcChain(ContractChain):
     async def fields(
         self, sender: bytes, to: bytes | None, data: bytes, wei: int, most_gas: int | None = None
     ) -> Fields:
-        """The sender's next transaction, for `signed_transaction`. It costs at most gas x maxFeePerGas. Nothing is sent.
+        """Build the fields of the sender's next transaction, for `signed_transaction`. Nothing is sent.
 
-        Raises RuleRefused if it would revert, also for want of more than most_gas.
+        The transaction's fee is at most gas x maxFeePerGas. Raises RuleRefused if it would revert, which includes
+        needing more than `most_gas`.
         """
         call = call_of(sender, to, data, wei) | ({} if most_gas is None else {"gas": hex(most_gas)})
-        # On the pending block: this transaction may need what one that is not mined yet does.
+        # Estimate on the pending block: this transaction may depend on one that is not mined yet.
         estimate, nonce, fees, chain_id = await asyncio.gather(
             self.rpc("eth_estimateGas", call, "pending"), self.nonce(sender, "pending"), self.fees(), self.chain_id()
         )
-        # An eighth above the estimate: each call keeps 1/64 back, and the state may change until the block is made. And
-        # a little by chance: two programs that send the same with one key would sign the same bytes, and both think
-        # that theirs counts.
+        # Add an eighth to the estimate: each nested call withholds 1/64 of the gas, and the state may change before the
+        # block is made. Add a small random amount too: otherwise two programs that send the same call with one key
+        # would sign identical bytes, and each would take the one mined transaction for its own.
         gas = _int(estimate) * 9 // 8 + secrets.randbelow(1_000)
         gas = gas if most_gas is None else min(gas, most_gas)
         return {"chainId": chain_id, "nonce": nonce, "to": to, "value": wei, "data": data, "gas": gas, **fees}
 
     async def gas_price(self) -> int:
-        return sum(await self._usual())
+        return sum(await self._base_fee_and_tip())
 
-    async def _usual(self) -> tuple[int, int]:
-        """The next block's base fee, and the usual tip of the last ones."""
+    async def _base_fee_and_tip(self) -> tuple[int, int]:
+        """Return the next block's base fee and the median tip of the last 20 blocks, in wei."""
         history = await self.rpc("eth_feeHistory", hex(20), "latest", [50])
         base = _int(history["baseFeePerGas"][-1])  # of the next block
         tips = [_int(reward[0]) for reward in history.get("reward") or () if _int(reward[0])]
         return base, max(median_low(tips) if tips else 0, _LEAST_TIP_WEI)
 
     async def fees(self) -> dict[str, int]:
-        """The usual tip, and room for the base fee to double. Raises Unavailable above our limit."""
-        base, tip = await self._usual()
+        """Return fee fields with the median tip and headroom for the base fee to double.
+
+        Raises Unavailable if the current gas price is above `most_fee_wei`.
+        """
+        base, tip = await self._base_fee_and_tip()
         if base + tip > self.most_fee_wei:
             now, most = (base + tip) / 1e9, self.most_fee_wei // 10**9
             fix = "wait until gas is cheaper; a node's limit is EDGORA_CHAIN_MOST_FEE_GWEI"
@@ -204,7 +211,7 @@ class RpcChain(ContractChain):
         return {"maxFeePerGas": min(2 * base + tip, self.most_fee_wei), "maxPriorityFeePerGas": tip}
 
     async def broadcast(self, raw: bytes) -> bytes:
-        """Send a signed transaction; its hash. Raises Unknown if nobody says whether it arrived."""
+        """Send a signed transaction and return its hash. Raises Unknown if its arrival is not confirmed."""
         tx_hash = keccak(raw)
         try:
             await self.rpc("eth_sendRawTransaction", _hex(raw))
@@ -217,31 +224,31 @@ class RpcChain(ContractChain):
     async def _submit(
         self, key: SigningKey, to: bytes | None, data: bytes, wei: int, most_gas: int | None
     ) -> asyncio.Future[Mined]:
-        pause, longest = _AGAIN_S
+        pause, longest = _NONCE_BACKOFF_S
         while True:
             sending = Sending(self, key, await self.fields(key.address, to, data, wei, most_gas))
             try:
                 await sending.send()
-            except NonceTaken:  # by another program with this key; the node's count lags behind
+            except NonceTaken:  # another program used this key, and the node's nonce count lags behind
                 if pause > longest:
                     raise
                 await self.sleep(pause)
                 pause *= 4
                 continue
             except Unknown:
-                pass  # if it did not arrive, it is sent again
+                pass  # if the transaction did not arrive, `Sending.land` sends a replacement
             return self._background.start(self._land(sending, call_of(key.address, to, data, wei)))
 
     async def _land(self, sending: Sending, call: Mapping[str, str]) -> Mined:
         return await self.outcome(await sending.land(), call)
 
     async def outcome(self, receipt: Mapping[str, Any], call: Mapping[str, str]) -> Mined:
-        """What a receipt says. Raises RuleRefused if the transaction reverted.
+        """Convert a receipt to `Mined`. Raises RuleRefused if the transaction reverted.
 
-        call: the transaction as `call_of` gives it, to learn why it reverted.
+        `call` is the transaction in the form of `call_of`. It is replayed to find the reason for a revert.
         """
         if _int(receipt["status"]) != 1:
-            # The receipt does not say why; the same call on the state of that block does.
+            # A receipt has no revert reason. Replaying the call on that block's state raises an error with the reason.
             await self.rpc("eth_call", call, receipt["blockNumber"])
             raise interface().refusal(b"")
         created = receipt.get("contractAddress")

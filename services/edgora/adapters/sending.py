@@ -1,6 +1,7 @@
-"""A transaction on its way into a block.
+"""Sends a transaction and waits until it is mined.
 
-One that is in no block after a while is replaced by a dearer one with the same nonce, so at most one of them counts.
+A transaction that stays pending too long is replaced by one with a higher fee. Both have the same nonce, so at most one
+of them is mined.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
@@ -16,26 +17,28 @@ from edgora.wire.hashing import keccak
 __all__ = ["BLOCK_S", "LAG_S", "Fields", "Sending", "call_of"]
 
 _MORE_TIP_WEI = 10**9
-"""Added for a node that wants more than the usual tip."""
-_POLL_FIRST_S, _POLL_MOST_S = 0.02, 1.0
+"""Added to the tip when the Ethereum node rejects the first attempt as underpriced."""
+_POLL_FIRST_S = 0.02
+_POLL_MOST_S = 1.0
+"""The interval between polls for a receipt doubles up to this limit."""
 BLOCK_S = 120
-"""How long a transaction may take into a block."""
+"""How long to wait for a transaction to be mined."""
 _STUCK_S = 40
-"""After so long it is replaced by a dearer one."""
+"""A transaction that is pending for this long is replaced by one with a higher fee."""
 LAG_S = 10
-"""Nodes behind one URL may know so much later that a transaction is in a block."""
+"""How far the Ethereum nodes behind one URL may lag in learning that a transaction is mined."""
 
 Fields = dict[str, Any]
 
 
 def call_of(sender: bytes, to: bytes | None, data: bytes, wei: int) -> dict[str, str]:
-    """A transaction as the parameters of `eth_call`, which changes nothing."""
+    """Return a transaction as the parameter object of the read-only `eth_call`."""
     call = {"from": "0x" + sender.hex(), "data": "0x" + data.hex(), "value": hex(wei)}
     return call if to is None else {**call, "to": "0x" + to.hex()}
 
 
 class _Chain(Protocol):
-    """What is needed of `RpcChain`."""
+    """The part of `RpcChain` that `Sending` uses."""
 
     most_fee_wei: int
     waiting: set[tuple[bytes, int]]
@@ -48,7 +51,7 @@ class _Chain(Protocol):
 
 
 class Sending:
-    """A transaction and the dearer ones that replaced it."""
+    """A transaction and its replacements with higher fees."""
 
     def __init__(
         self,
@@ -60,11 +63,14 @@ class Sending:
         hashes: Iterable[bytes] = (),
         keep: Callable[[bytes, Fields], None] | None = None,
     ) -> None:
-        """fields: of the last transaction that was signed, or of the first one to sign.
+        """Prepare a new transaction, or resume one that was signed earlier.
 
-        most_fee_wei: for a unit of gas; None for the chain's limit. hashes: of those that were signed before.
-        keep: gets each one before it is sent. Only a person's transactions have it. An older transaction that blocks them may
-        be from the person's wallet, so it is left alone.
+        `fields` describes the first transaction to sign, or the last one that was signed. `hashes` lists those already
+        signed. `most_fee_wei` caps the gas price; None means the chain's cap.
+
+        `keep` is called with each signed transaction before it is sent. Only a person's transactions (`Purse`) pass it.
+        If it is set, an older stuck transaction of the key is never cancelled, because it may come from the person's
+        wallet.
         """
         self.fields, self.hashes = fields, list(hashes)
         self._chain, self._key, self._keep = chain, key, keep
@@ -72,10 +78,10 @@ class Sending:
         self._place = key.address, fields["nonce"]
 
     async def send(self) -> None:
-        """Sign and send the first one. Raises NonceTaken, and Unknown if nobody says whether it arrived."""
+        """Sign and send the first transaction. Raises NonceTaken, or Unknown if its arrival is not confirmed."""
         try:
             await self._sign_and_send(self.fields)
-        except Underpriced:  # this node wants more than is usual on its chain
+        except Underpriced:  # this node's minimum tip is above the chain's median
             more = {name: self.fields[name] + _MORE_TIP_WEI for name in ("maxPriorityFeePerGas", "maxFeePerGas")}
             if more["maxFeePerGas"] > self._most_wei:
                 raise
@@ -90,9 +96,10 @@ class Sending:
         await self._chain.broadcast(raw)
 
     async def land(self, *, stuck: bool = False) -> Mapping[str, Any]:
-        """Wait until it is in a block, and replace it while it is stuck. Returns the receipt.
+        """Wait until the transaction is mined, replacing it whenever it is stuck. Return the receipt.
 
-        stuck: somebody has waited long enough already. Raises Unknown if it takes too long.
+        With `stuck`, the first replacement is sent without waiting. Raises Unknown on timeout, and Unavailable if
+        another transaction has used the nonce.
         """
         self._chain.waiting.add(self._place)
         taken = blocked = False
@@ -100,8 +107,8 @@ class Sending:
             for turn in range(BLOCK_S // _STUCK_S):
                 if receipt := await self._receipt(0 if stuck and turn == 0 else _STUCK_S):
                     return receipt
-                with suppress(Unavailable, Refused):  # what was sent before may still be mined
-                    lowest = await self._chain.nonce(self._key.address, "latest")  # that is in no block
+                with suppress(Unavailable, Refused):  # an earlier attempt may still be mined
+                    lowest = await self._chain.nonce(self._key.address, "latest")  # the lowest unmined nonce
                     taken = lowest > self.fields["nonce"]
                     if taken:
                         break
@@ -111,7 +118,7 @@ class Sending:
                         continue
                     if forgotten:
                         await self._unblock(lowest)
-                    await self._sign_and_send(await self._dearer(self.fields))
+                    await self._sign_and_send(await self._with_higher_fees(self.fields))
             if receipt := await self._receipt(LAG_S):
                 return receipt
         finally:
@@ -128,8 +135,11 @@ class Sending:
             raise Unknown(f"{late}: an older one of {who} is stuck before it", fix=fix)
         raise Unknown(late)
 
-    async def _dearer(self, fields: Fields) -> Fields:
-        """The same with fees that replace it: nodes want a tenth more of both. Raises Unavailable above our limit."""
+    async def _with_higher_fees(self, fields: Fields) -> Fields:
+        """Return `fields` with fees high enough for a replacement: nodes require 10 % more on both fee fields.
+
+        Raises Unavailable if that exceeds the cap on the gas price.
+        """
         fees = await self._chain.fees()
         raised = {name: max(min(fees[name], self._most_wei), fields[name] * 9 // 8 + 1) for name in fees}
         if raised["maxFeePerGas"] > self._most_wei:
@@ -137,19 +147,19 @@ class Sending:
         return {**fields, **raised}
 
     async def _unblock(self, nonce: int) -> None:
-        """Replace an older transaction that nobody waits for any more, as after a restart, by an empty one."""
+        """Cancel an older transaction that was abandoned, as in a restart, by replacing it with an empty one."""
         empty = {**self.fields, "nonce": nonce, "to": self._key.address, "value": 0, "data": b"", "gas": 21_000}
         with suppress(NonceTaken):
-            await self._chain.broadcast(signed_transaction(self._key, await self._dearer(empty)))
+            await self._chain.broadcast(signed_transaction(self._key, await self._with_higher_fees(empty)))
 
     async def _receipt(self, patience_s: float) -> Mapping[str, Any] | None:
-        """The receipt of whichever is mined; None if none is in time."""
+        """Poll for the receipt of any of `hashes`. Return None if none is mined within `patience_s`."""
         pause, waited = _POLL_FIRST_S, 0.0
         while True:
             for tx_hash in self.hashes:
                 try:
                     found = await self._chain.rpc("eth_getTransactionReceipt", "0x" + tx_hash.hex(), tries=1)
-                except Unavailable:  # what is sent stays sent, though the node is away for a moment
+                except Unavailable:  # a brief outage of the node does not undo the send
                     continue
                 if found is not None:
                     return cast("Mapping[str, Any]", found)

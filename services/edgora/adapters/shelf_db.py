@@ -1,6 +1,7 @@
-"""ports.shelf.Shelf in SQLite. It has one user, in one thread.
+"""`ports.shelf.Shelf` in SQLite, for a single caller in a single thread.
 
-All of it follows from the stored blocks. So a save is not synced, and a damaged file is made anew.
+All of its content can be rebuilt from the stored blocks. Saves are therefore not fsynced, and a damaged file is
+recreated.
 """
 
 import logging
@@ -14,8 +15,8 @@ from edgora.wire.errors import Broken
 
 __all__ = ["ShelfDb"]
 
-_FEWEST = ("ue", "kernel", "state", "server")
-"""Labels, the one that fewest tasks share first."""
+_BY_SELECTIVITY = ("ue", "kernel", "state", "server")
+"""The labels that a query can filter by, most selective first."""
 _SCHEMA = """
 CREATE TABLE IF NOT EXISTS tasks (
     number INTEGER PRIMARY KEY, key BLOB NOT NULL UNIQUE, data BLOB NOT NULL,
@@ -48,7 +49,7 @@ def _opened(path: Path | None) -> sqlite3.Connection:
 
 
 def _by_statement(records: Iterable[tuple[Room, Kept]]) -> Mapping[tuple[Room, tuple[str, ...]], Sequence[_Row]]:
-    """Rows of the same room with the same labels."""
+    """Group the records by table and label names, so that each group needs one SQL statement."""
     found = defaultdict[tuple[Room, tuple[str, ...]], list[_Row]](list)
     for room, kept in records:
         found[room, tuple(kept.labels)].append((kept.number, kept.key, kept.data, *kept.labels.values()))
@@ -57,11 +58,11 @@ def _by_statement(records: Iterable[tuple[Room, Kept]]) -> Mapping[tuple[Room, t
 
 class ShelfDb:
     def __init__(self, path: Path | None) -> None:
-        """A path of None keeps it in memory."""
+        """If `path` is None, the database is kept in memory."""
         try:
             self._db = _opened(path)
         except sqlite3.DatabaseError as error:
-            if path is None or isinstance(error, sqlite3.OperationalError):  # a full disk, say, is no damage
+            if path is None or isinstance(error, sqlite3.OperationalError):  # a full disk, say, is not damage
                 raise
             _log.warning("%s is damaged and is made anew from the blocks: %s", path, error)
             for end in ("", "-wal", "-shm"):
@@ -76,9 +77,9 @@ class ShelfDb:
         self, room: Room, below: int | None, limit: int, labels: Mapping[str, int | bytes] = {}
     ) -> Sequence[tuple[int, bytes]]:
         terms, values = ["number < ?"], list[int | bytes]([2**63 - 1 if below is None else below])
-        for place, label in enumerate(sorted(labels, key=_FEWEST.index)):
+        for place, label in enumerate(sorted(labels, key=_BY_SELECTIVITY.index)):
             columns = ("source", "executor") if label == "server" else (label,)
-            plus = "+" if place else ""  # keeps SQLite from using the index of a label that more tasks have
+            plus = "+" if place else ""  # a unary plus keeps SQLite from using a less selective label's index
             terms.append(f"({' OR '.join(f'{plus}{column} = ?' for column in columns)})")
             values += [labels[label]] * len(columns)
         query = f"SELECT number, data FROM {room} WHERE {' AND '.join(terms)} ORDER BY number DESC LIMIT ?"
@@ -99,7 +100,7 @@ class ShelfDb:
             for (room, labels), rows in _by_statement(records).items():
                 names = ("number", "key", "data", *labels)
                 changed = ", ".join(f"{name} = excluded.{name}" for name in names)
-                self._db.executemany(  # REPLACE would make a row anew in each index, which takes twice as long
+                self._db.executemany(  # REPLACE would rewrite every index entry and take twice as long
                     f"INSERT INTO {room} ({', '.join(names)}) VALUES ({', '.join('?' * len(names))})"
                     f" ON CONFLICT (number) DO UPDATE SET {changed} ON CONFLICT (key) DO UPDATE SET {changed}",
                     rows,

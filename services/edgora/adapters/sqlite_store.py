@@ -1,16 +1,16 @@
-"""Blocks, receipts, events and snapshots in one SQLite file: `ports.store` (ledger.md 12).
+"""`ports.store` in one SQLite file: blocks, receipts, events and snapshots (ledger.md 12).
 
-The consensus process writes. Any number of readers may read, also in other processes. Each block is one transaction, so
-a reader sees whole blocks only.
+The consensus process is the only writer. There may be any number of readers, also in other processes. Each block is
+stored in one SQLite transaction, so readers see only whole blocks.
 
-A block is committed without a sync. After a loss of power the replica executes the lost blocks again, from its own log,
-the newest snapshot and what its peers send. Once a snapshot is stored, the replica's log before it is deleted. So a
-snapshot is synced, and every block before it with it, in SQLite's write-ahead log (WAL). Then the WAL is copied into
-the file. That takes a while, so storing a block never does it.
+Blocks are committed without fsync. After a power cut, the replica executes the lost blocks again, from its own log, the
+newest snapshot and its peers. A snapshot does need an fsync, because the replica then deletes its log up to that
+snapshot. This fsync of SQLite's write-ahead log (WAL) also covers all earlier blocks. The WAL is then copied into the
+database file. That copy is slow, so storing a block never triggers it.
 
-SQLite writes a page of 4 KiB for every transaction that it adds to the index, ten times as much as the blocks
-themselves. If the disk got all that at once with the snapshot, the replica's log would wait for the same disk. So
-`write_out` is called often.
+SQLite writes a 4 KiB page for every ledger transaction that it indexes, ten times the size of the blocks themselves.
+Flushing all those pages together with the snapshot would stall the replica's log, which is on the same disk.
+`write_out` is therefore called often, to flush them in small portions.
 """
 
 import os
@@ -37,7 +37,10 @@ __all__ = ["SqliteReader", "SqliteStore"]
 _SCHEMA_VERSION = 1
 _writes = msgspec.msgpack.Decoder(dict[bytes, bytes | None])
 _NOT_RUN = ", ".join(str(int(code)) for code in sorted(NOT_EXECUTED))
-"""A transaction with such a receipt may be in a later block again; then that place counts."""
+"""The receipt codes of transactions that were not executed, as an SQL list.
+
+Such a transaction may appear again in a later block. The index then points to the later block.
+"""
 
 _SCHEMA = """
 CREATE TABLE meta (key TEXT PRIMARY KEY, value BLOB NOT NULL) WITHOUT ROWID;
@@ -53,15 +56,15 @@ CREATE TABLE events (
 );
 CREATE TABLE snapshots (height INTEGER PRIMARY KEY, image BLOB NOT NULL);
 """
-_ADDED = "CREATE TABLE IF NOT EXISTS writes (height INTEGER PRIMARY KEY, data BLOB NOT NULL)"
-"""Stores of the first release lack it until this one writes to them."""
+_CREATE_WRITES = "CREATE TABLE IF NOT EXISTS writes (height INTEGER PRIMARY KEY, data BLOB NOT NULL)"
+"""Creates the `writes` table. A store from the first release lacks it until it is opened for writing."""
 
 
 class SqliteReader:
     """`BlockReader` on the file that a consensus process writes. Safe to use from several threads."""
 
     def __init__(self, path: Path, genesis_id: bytes) -> None:
-        """Raises Broken if there is no such file, or it is of another genesis or schema."""
+        """Open the file read-only. Raises Broken if it is missing, or has another genesis or schema version."""
         try:
             self._read = sqlite3.connect(f"{path.absolute().as_uri()}?mode=ro", uri=True, check_same_thread=False)
             (version,) = self._read.execute("PRAGMA user_version").fetchone()
@@ -113,7 +116,7 @@ class SqliteReader:
         return [decode(row[0], Header) for row in rows]
 
     def roots(self, after: int, limit: int) -> Sequence[tuple[int, bytes, bytes]]:
-        """Height, hash and state root of the next blocks, without what is in them."""
+        """Return the height, hash and state root of up to `limit` blocks above the height `after`."""
         query = "SELECT height, hash, state_root FROM blocks WHERE height > ? ORDER BY height LIMIT ?"
         return self._all(query, after, limit)
 
@@ -136,7 +139,7 @@ class SqliteReader:
     def changes(self, height: int) -> Changes | None:
         try:
             row = self._one("SELECT data FROM writes WHERE height = ?", height)
-        except sqlite3.OperationalError:  # nobody has written to this store since the first release
+        except sqlite3.OperationalError:  # a store from the first release has no `writes` table
             return None
         if row is None:
             return None
@@ -147,30 +150,30 @@ class SqliteReader:
         return Changes([data for (data,) in found], _writes.decode(row[0]))
 
     def newest_snapshot(self) -> SnapshotImage | None:
-        """Raises Broken if its content is damaged."""
+        """Return the newest snapshot, or None. Raises Broken if the snapshot is damaged."""
         row = self._one("SELECT image FROM snapshots ORDER BY height DESC LIMIT 1")
         return None if row is None else decode_snapshot(row[0])
 
 
 class SqliteStore(SqliteReader):
-    """`BlockStore`: a reader that also has the one writing connection. Writes may come from one thread at a time."""
+    """`BlockStore`: a reader that also owns the only writing connection. Only one thread may write at a time."""
 
     def __init__(self, path: Path, genesis_id: bytes) -> None:
-        """Opens or makes the file. Raises Broken if it is of another genesis or schema, or cannot be written."""
+        """Open or create the file. Raises Broken if it has another genesis or schema version, or is not writable."""
         try:
             self._write = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
             self._write.execute("PRAGMA journal_mode = WAL")
             self._write.execute("PRAGMA synchronous = NORMAL")
-            self._write.execute("PRAGMA wal_autocheckpoint = 0")  # it waits for the disk: see `save_snapshot`
+            self._write.execute("PRAGMA wal_autocheckpoint = 0")  # WAL checkpoints are slow; see `save_snapshot`
             (version,) = self._write.execute("PRAGMA user_version").fetchone()
             if version == 0:
                 self._write.executescript(
                     f"BEGIN IMMEDIATE; {_SCHEMA} PRAGMA user_version = {_SCHEMA_VERSION};"
                     f"INSERT INTO meta VALUES ('genesis', x'{genesis_id.hex()}'); COMMIT;"
                 )
-            self._write.execute(_ADDED)
+            self._write.execute(_CREATE_WRITES)
             self._wal = os.open(path.with_name(path.name + "-wal"), os.O_RDONLY)
-            """SQLite's, which has the blocks since the last snapshot."""
+            """The file descriptor of SQLite's WAL, which holds the blocks since the last snapshot."""
         except (sqlite3.Error, OSError) as error:
             raise Broken(f"{path} cannot be opened as a block store: {error}") from error
         super().__init__(path, genesis_id)
@@ -183,7 +186,7 @@ class SqliteStore(SqliteReader):
             self._wal = -1
 
     def append(self, stored: StoredBlock, events: Sequence[bytes], writes: Writes | None = None) -> None:
-        """Raises Broken if the database refuses: the process must stop, its log has the block."""
+        """Store a block. Raises Broken on failure; the process must then stop. The replica's log has the block."""
         header = stored.block.header
         if len(events) > EVENTS_A_BLOCK:
             raise Broken(f"block {header.height} has {len(events)} events; ids hold {EVENTS_A_BLOCK}")
@@ -239,7 +242,7 @@ class SqliteStore(SqliteReader):
                     "DELETE FROM snapshots WHERE height NOT IN"
                     " (SELECT height FROM snapshots ORDER BY height DESC LIMIT 2)"
                 )
-                # Who follows from here on starts from the snapshot.
+                # A follower that is further behind starts from a snapshot, so older writes are not needed.
                 self._write.execute("DELETE FROM writes WHERE height <= (SELECT min(height) FROM snapshots)")
             self._write.execute("PRAGMA synchronous = NORMAL")
             self._write.execute("PRAGMA wal_checkpoint")

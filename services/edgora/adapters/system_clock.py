@@ -1,7 +1,7 @@
-"""The machine's clock as `ports.clock.Clock`: Unix time that never goes backward.
+"""The system clock as `ports.clock.Clock`: Unix time that never goes backward.
 
-If the machine's clock is set forward, this one jumps with it. If it is set back, this one goes on at half speed until
-the other has caught up. So timers still fire, and no instant comes twice.
+If the system time is set forward, this clock jumps with it. If the system time is set back, this clock runs at half
+speed until the system time has caught up. Timers therefore still fire, and no instant repeats.
 """
 
 import asyncio
@@ -15,7 +15,7 @@ __all__ = ["SystemClock"]
 
 
 class SystemClock:
-    """Both sources are arguments, in nanoseconds, so that a test can set them."""
+    """A clock built from a wall clock and a monotonic clock, both in nanoseconds. Tests can replace them."""
 
     def __init__(
         self, wall_ns: Callable[[], int] = time.time_ns, steady_ns: Callable[[], int] = time.monotonic_ns
@@ -29,12 +29,12 @@ class SystemClock:
         steady = self._steady_ns()
         passed, self._read_at = steady - self._read_at, steady
         wall = self._wall_ns()
-        if wall < self._now_ns + passed:  # it was set back
+        if wall < self._now_ns + passed:  # the system time was set back
             wall = max(wall, self._now_ns + passed // 2)
         self._now_ns = wall
         return Millis(self._now_ns // 1_000_000)
 
     def call_at(self, deadline_ms: int, call: Callable[[], None]) -> Alarm:
-        # A millisecond more: the loop may wake a little early, and the replica ignores a timer that fires too soon.
+        # Add a millisecond: the loop may wake slightly early, and the replica ignores a timer that fires too soon.
         delay_ms = max(0, deadline_ms - self.now_ms() + 1)
         return asyncio.get_running_loop().call_later(delay_ms / 1000, call)

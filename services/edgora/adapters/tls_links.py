@@ -1,7 +1,7 @@
-"""Links over TLS 1.3 and TCP: the carrier between processes and containers (ledger.md 17).
+"""Links over TLS 1.3 and TCP, the carrier between processes and containers (ledger.md 17).
 
-Both sides show a certificate and trust only those made for the link keys that the genesis document names
-(`crypto.links`). So OpenSSL refuses a stranger. Host names are not checked: whoever holds the key is the peer.
+Both sides present a certificate and trust only certificates for the validators' link keys (`crypto.links`), so OpenSSL
+rejects any other client or server. Host names are not checked: the key alone identifies the peer.
 """
 
 import asyncio
@@ -26,16 +26,16 @@ _SHUTDOWN_S = 1.0
 
 
 def link_context(key: LinkKey, peers: Sequence[bytes], *, server: bool) -> ssl.SSLContext:
-    """TLS 1.3 with our certificate. Trusted are the link keys (SPKI DER) of these peers."""
+    """Return a TLS 1.3 context that presents the certificate of `key` and trusts the link keys `peers` (SPKI DER)."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if server else ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.check_hostname = False
     context.verify_mode = ssl.CERT_REQUIRED
     context.load_verify_locations(cadata=b"".join(map(anchor_pem, peers)).decode())
     if server:
-        # A resumed session would skip the certificates; each connection proves its key anew.
+        # Disable session resumption, which skips the certificates. Every connection must prove its key.
         context.num_tickets = 0
-    # The ssl module reads keys from files only. Nobody else may open this folder, and it is deleted at once.
+    # The ssl module reads keys only from files. This folder is private to the user and is deleted at once.
     with tempfile.TemporaryDirectory(prefix="edgora-link-") as folder:
         path = Path(folder, "link.pem")
         with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
@@ -59,12 +59,12 @@ class _TlsStream:
 
 
 class TlsCarrier:
-    """Listens at `bind`, on all addresses if that names no host, and dials the other validators at their endpoints."""
+    """Listens at `bind` (on all addresses if its host is empty) and dials the other validators at their endpoints."""
 
     def __init__(
         self, key: LinkKey, index: int, peers: Sequence[bytes], endpoints: Sequence[LinkEndpoint], bind: LinkEndpoint
     ) -> None:
-        """peers, endpoints: link keys and addresses of all validators, by index."""
+        """`peers` and `endpoints` are the link keys and the addresses of all validators, by index."""
         others = [spki for i, spki in enumerate(peers) if i != index]
         self._server_context = link_context(key, others, server=True)
         self._client_context = link_context(key, others, server=False)
@@ -94,7 +94,7 @@ class TlsCarrier:
 
     @property
     def port(self) -> int:
-        """Where we listen, if `bind` left the port open."""
+        """The port that the server listens on. Useful if `bind` let the system choose it."""
         if self._server is None:
             raise RuntimeError("not listening")
         port: int = self._server.sockets[0].getsockname()[1]
@@ -134,9 +134,10 @@ def tls_links(
     bind: LinkEndpoint | None = None,
     limits: LinkLimits | None = None,
 ) -> Links:
-    """The transport of a validator.
+    """Return a validator's transport over TLS.
 
-    endpoints: one for each validator, as the others reach it. bind: where it listens, if not at its own endpoint.
+    `endpoints` holds the address at which each validator is dialled. This validator listens at `bind`, by default at
+    its own endpoint.
     """
     keys = [v.link_key for v in identity.genesis.validators]
     carrier = TlsCarrier(identity.link_key, identity.index, keys, endpoints, bind or endpoints[identity.index])

@@ -1,9 +1,9 @@
-"""The replica's log in files (ledger.md 12). What the bytes mean is `ledger.wal`; here they become durable.
+"""The replica's write-ahead log in files (ledger.md 12). `ledger.wal` defines the format; this module does the I/O.
 
-One process at a time may use a data directory: it holds a lock there. So one validator cannot run twice on a machine.
-Segments are allocated in full size when they are made. So a sync after an append writes the data alone. The directory
-is synced when a segment is made or deleted. After the first write or sync that fails, `WalFiles` refuses all others:
-nobody knows what is on the disk then, until the next start reads it.
+A process locks its data directory, so two instances of a validator cannot run on the same directory. Segments are
+preallocated at full size, so the sync after an append flushes only data, not metadata. The directory is synced when a
+segment is created or deleted. After a write or sync fails, `WalFiles` refuses all further ones: the content of the disk
+is unknown until the next start reads it.
 """
 
 import fcntl
@@ -24,22 +24,22 @@ _BEGUN = "begun"
 
 
 def begin_log(folder: Path) -> None:
-    """Mark durably that whatever this validator signs is in the log of this data directory, be it still empty."""
+    """Durably mark that this directory's log holds everything that its validator signs, even if it is still empty."""
     folder.mkdir(parents=True, exist_ok=True)
     if not has_begun(folder):
         write_file(folder / _BEGUN, b"")
 
 
 def has_begun(folder: Path) -> bool:
-    """Whether this directory's log holds all that its validator has signed (ledger.md 12)."""
+    """Return whether this directory's log holds everything that its validator has signed (ledger.md 12)."""
     return (folder / _BEGUN).exists()
 
 
 class DataDirectory:
-    """A lock on a directory, until `close` or the end of the process."""
+    """An exclusive lock on a directory, held until `close` or until the process ends."""
 
     def __init__(self, path: Path) -> None:
-        """Raises Conflict if another instance uses it."""
+        """Create and lock the directory. Raises Conflict if another instance holds the lock."""
         path.mkdir(parents=True, exist_ok=True)
         self.path = path
         self._lock = os.open(path / "lock", os.O_RDWR | os.O_CREAT, 0o600)
@@ -56,7 +56,7 @@ class DataDirectory:
         os.pwrite(self._lock, str(os.getpid()).encode(), 0)
 
     def close(self) -> None:
-        """Give the directory back. Twice does no harm."""
+        """Release the lock. This is idempotent."""
         if self._lock >= 0:
             os.close(self._lock)
             self._lock = -1
@@ -66,26 +66,27 @@ class WalFiles:
     """`ports.log.Log` in a folder of segment files."""
 
     def __init__(self, folder: Path, segment_octets: int = SEGMENT_OCTETS) -> None:
-        """Reads the log. Raises Broken if it is damaged beyond a torn tail; nothing is changed then."""
+        """Read the log. Raises Broken, and changes nothing, if there is any damage other than a torn tail."""
         folder.mkdir(parents=True, exist_ok=True)
         self._folder = folder
         self._octets = segment_octets
         found = sorted((int(path.stem), path) for path in folder.glob("*" + _SUFFIX))
         read = scan([(first, path.read_bytes()) for first, path in found], segment_octets)
         self.records: tuple[WalRecord, ...] = read.records
-        """What the log held when it was opened, in order."""
+        """The records that the log held when it was opened, in order."""
         self._cursor = read.cursor
         self._firsts = [first for first, _ in found]
-        self._mutex = threading.Lock()  # guards _waiting, _cursor and _firsts; never held while the disk works
+        self._mutex = threading.Lock()  # guards _waiting, _cursor and _firsts; never held during disk I/O
         self._waiting: list[Write] = []
         self._open: tuple[int, int] | None = None  # (first index, descriptor) of the last segment
         self._unsynced = False
         """Whether the open segment has writes that no sync has covered."""
         self._broken = ""
         self._cut_tail(read.torn)
-        self._settle()
+        self._sync_recovered()
 
     def _cut_tail(self, torn: int) -> None:
+        """Remove what a crash left half written: an empty last segment, or `torn` bytes after the last record."""
         cursor = self._cursor
         if self._firsts and cursor.segment != self._firsts[-1]:
             # The last segment was created and nothing in it became durable.
@@ -98,8 +99,8 @@ class WalFiles:
                 file.flush()
                 sync(file.fileno())
 
-    def _settle(self) -> None:
-        """Sync what was read. If the last process died between a write and its sync, the disk may not have it yet."""
+    def _sync_recovered(self) -> None:
+        """Sync the log that was just read. The previous process may have died between a write and its sync."""
         if self._firsts:
             with self._path(self._firsts[-1]).open("r+b") as file:
                 sync(file.fileno())
@@ -130,7 +131,7 @@ class WalFiles:
         return self._write_out(synced=True)
 
     def _write_out(self, *, synced: bool) -> int:
-        """Write what waits, and sync it if asked. Returns the index after the last record of it."""
+        """Write the queued records, and sync them if `synced` is set. Return the index after the last record."""
         with self._mutex:
             writes, self._waiting = self._waiting, []
             upto = self._cursor.next_index
@@ -183,7 +184,7 @@ class WalFiles:
             sync_directory(self._folder)
 
     def close(self) -> None:
-        """Close the file. What was appended and not flushed is lost, as in a crash."""
+        """Close the file. Records that were appended but not flushed may be lost, as in a crash."""
         if self._open is not None:
             os.close(self._open[1])
             self._open = None

@@ -1,4 +1,4 @@
-"""Workers by name, as `--on` takes them (ports.workers)."""
+"""Selects an implementation of `ports.workers` from the value of `--on`."""
 
 import os
 from collections.abc import Iterator
@@ -14,7 +14,10 @@ __all__ = ["workers"]
 
 @contextmanager
 def workers(on: str) -> Iterator[Workers]:
-    """here; local or local:N, processes; ray, or ray://HOST:PORT. Raises Refused, Unavailable."""
+    """Yield the workers that `on` names. Raises Refused or Unavailable.
+
+    `here` is this process. `local` and `local:N` are local processes. `ray` and `ray://HOST:PORT` are Ray clusters.
+    """
     kind, _, count = on.partition(":")
     if on == "here":
         yield HERE
