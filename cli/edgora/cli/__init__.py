@@ -1,5 +1,7 @@
-"""The command line: `edgora COMMAND`. A command's module is imported when the command runs, so each starts fast, and a
-device that installs the client alone can use what the client can do.
+"""The command line: `edgora COMMAND`.
+
+A command's module is imported only when that command runs. This keeps startup fast, and lets the client commands work
+on a device that has only the client installed.
 """
 
 import importlib
@@ -58,11 +60,11 @@ VERBS = {
     "bench": "bench",
     "version": "version",
 }
-"""Each verb's module, in the order of `edgora --help`."""
+"""Maps each command name to the module that defines it, in the order of `edgora --help`."""
 
 
 class _Commands(Mapping[str, Any]):
-    """The commands of VERBS. Looking one up imports its module."""
+    """A lazy mapping of the commands in VERBS: looking up a command imports its module."""
 
     def __getitem__(self, verb: str) -> Any:
         return _commands_of(VERBS[verb])[verb]
@@ -90,7 +92,7 @@ app = typer.Typer(
     name="edgora",
     cls=_Verbs,
     callback=lambda: None,
-    help="Have edge servers compute for you, or run such servers. Nobody has to be trusted.",
+    help="Run computations on edge servers, or operate such servers, without having to trust anyone.",
     no_args_is_help=True,
     add_completion=False,
     pretty_exceptions_enable=False,
@@ -98,22 +100,23 @@ app = typer.Typer(
 )
 
 
-def _terminated(*_: object) -> None:
-    if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:  # in the background of a script; SIGTERM still ends it
+def _on_sigterm(*_: object) -> None:
+    if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:  # a script's background job ignores SIGINT
         raise KeyboardInterrupt
-    signal.raise_signal(signal.SIGINT)  # with whatever handler an event loop has set
+    signal.raise_signal(signal.SIGINT)  # runs the current SIGINT handler, which may be an event loop's
 
 
 def main() -> None:
-    """Entry point. Typed errors exit in their verb; what arrives here is a bug or Ctrl-C.
+    """Run the command line. Commands handle their own typed errors, so only bugs and Ctrl-C reach this function.
 
-    SIGTERM is taken as Ctrl-C, so that a verb that started processes stops them; verbs that serve have their own handlers.
+    SIGTERM is treated as Ctrl-C, so that a command stops the processes that it started. Commands that run a server
+    install their own signal handlers.
     """
-    if sys.argv[1:] in (["version"], ["--version"]):  # typer's parser alone takes longer than this answer
+    if sys.argv[1:] in (["version"], ["--version"]):  # fast path that skips typer's slow parser
         sys.stdout.write(f"{__version__}\n")
         return
-    signal.signal(signal.SIGTERM, _terminated)
-    for stream in (sys.stdout, sys.stderr):  # a terminal that lacks a letter shows a question mark
+    signal.signal(signal.SIGTERM, _on_sigterm)
+    for stream in (sys.stdout, sys.stderr):  # print "?" for characters that the terminal cannot encode
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(errors="replace")
     try:

@@ -1,8 +1,9 @@
-"""Allocation problems from the command line: draw an instance, solve it, score a solution.
+"""Commands for allocation problems: generate an instance, solve it, and score a solution.
 
-Every verb works on any problem of the registry; files are JSON. `solve` stops at Ctrl-C with the best plan so far,
-writes it and exits 0. Exit codes: 0 ok, 1 the solution does not hold (score) or the policy failed (solve), 2 bad usage
-or a refused file.
+Each command works on any problem in the registry, and uses JSON files. On Ctrl-C, `solve` writes the best plan so far
+and exits with 0.
+
+Exit codes: 0 ok, 1 the solution is invalid (score) or the policy failed (solve), 2 bad usage or a refused file.
 """
 
 import math
@@ -40,7 +41,12 @@ __all__ = [
 PAPERS = ", ".join(papers.names())
 ProblemName = Annotated[str, typer.Argument(metavar="PROBLEM", help=f"One of {PAPERS}.")]
 Settings = Annotated[
-    list[str] | None, typer.Option("--set", metavar="KEY=VALUE", help="May be repeated; read as JSON, else as text.")
+    list[str] | None,
+    typer.Option(
+        "--set",
+        metavar="KEY=VALUE",
+        help="Change a setting; may be repeated. VALUE is parsed as JSON if possible, otherwise as text.",
+    ),
 ]
 Seed = Annotated[int, typer.Option("--seed", min=0, metavar="N")]
 InstanceFile = Annotated[Path, typer.Option("--instance", metavar="FILE")]
@@ -49,7 +55,8 @@ Data = Annotated[
     typer.Option(
         "--data",
         metavar="FILE",
-        help="A public trace, as published, instead of drawn values (docs/experiments.md); may be repeated.",
+        help="Use this public trace, in its published format, instead of random values (docs/experiments.md); may "
+        "be repeated.",
     ),
 ]
 OutFile = Annotated[Path, typer.Option("--out", metavar="FILE")]
@@ -63,7 +70,10 @@ def app_commands(app: typer.Typer) -> None:
 
 @verb("solve")
 def draw(problem: ProblemName, out: OutFile, seed: Seed = 0, settings: Settings = None, data: Data = None) -> Answer:
-    """Draw an instance of a problem, as JSON or, for a FILE.csv, as a table for spreadsheets."""
+    """Generate a random instance of a problem.
+
+    Writes JSON, or a table for spreadsheets if the name of --out ends in .csv.
+    """
     from edgora.allocator import files, registry
     from edgora.allocator.places import places_of
     from edgora.allocator.traces import read_trace
@@ -93,15 +103,20 @@ def solve(
     ],
     seed: Seed = 0,
     time_limit: Annotated[
-        float | None, typer.Option("--time-limit", metavar="S", help="Wall seconds after the instance is read.")
+        float | None,
+        typer.Option(
+            "--time-limit", metavar="S", help="Time limit in wall-clock seconds, counted after the instance is read."
+        ),
     ] = None,
     settings: Settings = None,
     trace: Annotated[
         Path | None,
-        typer.Option("--trace", metavar="FILE.npz", help="Where the slots of a run are written, if it has slots."),
+        typer.Option(
+            "--trace", metavar="FILE.npz", help="Write every time slot to this file, if the problem has time slots."
+        ),
     ] = None,
 ) -> Answer:
-    """Solve an instance; Ctrl-C writes the best so far."""
+    """Solve an instance. Ctrl-C writes the best solution so far."""
     from edgora.allocator import files, registry
 
     papers.find_own()
@@ -137,7 +152,11 @@ def solve(
 def score(
     problem: ProblemName, instance: InstanceFile, solution: Annotated[Path, typer.Option("--solution", metavar="FILE")]
 ) -> Answer:
-    """Recompute a solution's objective, every constraint's slack and every claim; exit 1 if something does not hold."""
+    """Check a solution against its instance.
+
+    Recomputes the objective, the slack of every constraint, and every claim that the solution makes. Exits with 1 if a
+    check fails.
+    """
     from edgora.allocator import registry
 
     asked = registry.problem(problem)
@@ -152,12 +171,12 @@ def score(
 
 
 def settings_of(given: list[str] | None) -> dict[str, object]:
-    """`--set key=value` pairs; a value is JSON if it parses, else text."""
+    """Parse the `--set key=value` pairs, converting each value with `value_of`."""
     return {key: value_of(text) for key, text in pairs(given, "set", field="--set").items()}
 
 
 def value_of(text: str) -> object:
-    """A setting's value: JSON if it parses, else text."""
+    """Parse a setting's value as JSON. If it is not JSON, return the text unchanged."""
     try:
         return msgspec.json.decode(text)
     except (msgspec.DecodeError, RecursionError, UnicodeError):
@@ -173,7 +192,10 @@ def _read(path: Path, option: str) -> bytes:
 
 @contextmanager
 def interruptible(*, stoppable: bool) -> Iterator[threading.Event]:
-    """Ctrl-C sets the event; a second one, or the first for a policy that looks at no event, raises KeyboardInterrupt."""
+    """Yield an event that the first Ctrl-C sets. A second Ctrl-C raises KeyboardInterrupt.
+
+    If `stoppable` is false, the policy never checks the event, so the first Ctrl-C raises as well.
+    """
     stop = threading.Event()
 
     def interrupt(_signal: int, _frame: FrameType | None) -> None:
@@ -189,7 +211,11 @@ def interruptible(*, stoppable: bool) -> Iterator[threading.Event]:
 
 
 def seldom() -> Callable[..., bool]:
-    """Whether to show a line of progress: on a terminal, half a second after the last one, or `at_once`."""
+    """Return a rate limiter for progress lines.
+
+    The limiter returns True at most every half second, or immediately with `at_once`. It always returns False if stderr
+    is not a terminal.
+    """
     said = -math.inf
 
     def due(*, at_once: bool = False) -> bool:

@@ -1,4 +1,4 @@
-"""`edgora gas` and `edgora bench`: figures for docs/benchmarks.md."""
+"""`edgora gas` and `edgora bench`: the measurements for docs/benchmarks.md."""
 
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
@@ -22,7 +22,7 @@ _CAUSES = "Also say where the processor time went, in a run of its own (needs py
 
 
 class Rival(StrEnum):
-    """What the ledger can be compared with."""
+    """The systems that the ledger can be compared with."""
 
     ETCD = "etcd"
 
@@ -30,16 +30,17 @@ class Rival(StrEnum):
 @verb("lab")
 def gas(
     compare: Annotated[
-        bool, typer.Option("--compare", help="Show what a paid task costs beside the trades of other systems.")
+        bool, typer.Option("--compare", help="Compare the gas of a paid task with that of a trade in other systems.")
     ] = False,
-    profile: Annotated[
-        bool, typer.Option("--profile", help="Show what the gas of each function was spent on.")
-    ] = False,
+    profile: Annotated[bool, typer.Option("--profile", help="Break down each function's gas by cause.")] = False,
     least_task: Annotated[
-        bool, typer.Option("--least-task", help="Show what a task must pay, by what gas costs. Nothing is measured.")
+        bool,
+        typer.Option(
+            "--least-task", help="Show the minimum payment for a task at various gas prices. Measures nothing."
+        ),
     ] = False,
 ) -> Answer:
-    """Measure what each function of the contract costs in gas, on a chain that is started for it."""
+    """Measure the gas cost of each contract function on a temporary chain."""
     from edgora.gas.measure import measure_on_fresh_anvil
 
     if compare + profile + least_task > 1:
@@ -101,25 +102,36 @@ def _spent(profile: Mapping[str, Mapping[str, int]]) -> Answer:
 @bench_app.command("spine")
 @verb("lab")
 def bench_spine(
-    tasks: Annotated[int, typer.Option(help="Tasks in each mode.")] = 40,
+    tasks: Annotated[int, typer.Option(help="Number of tasks in each mode.")] = 40,
     mode: Annotated[
         list[str] | None, typer.Option(help="embedded or processes; may be repeated. Default: both.")
     ] = None,
     clients: Annotated[
-        int | None, typer.Option(help="Measure a steady load instead: so many clients, each with one task at a time.")
+        int | None,
+        typer.Option(help="Measure a steady load instead, from this many clients that each send one task at a time."),
     ] = None,
-    seconds: Annotated[float, typer.Option(help="With --clients: how long.")] = 30.0,
+    seconds: Annotated[float, typer.Option(help="With --clients: seconds to measure.")] = 30.0,
     history: Annotated[
         int,
-        typer.Option(help="With --clients: tasks done before it measures. Then a new platform is measured beside it."),
+        typer.Option(
+            help="With --clients: complete this many tasks first, then compare the platform with a fresh one."
+        ),
     ] = 0,
     causes: Annotated[bool, typer.Option("--causes", help="With --clients: " + _CAUSES.lower())] = False,
     overload: Annotated[
-        bool, typer.Option("--overload", help="With --clients: then send three times what was delivered.")
+        bool,
+        typer.Option(
+            "--overload", help="With --clients: afterwards, send tasks at three times the measured throughput."
+        ),
     ] = False,
-    quick: Annotated[bool, typer.Option("--quick", help="Two clients for three seconds, without allocators.")] = False,
+    quick: Annotated[
+        bool, typer.Option("--quick", help="Run two clients for three seconds, without allocators.")
+    ] = False,
 ) -> Answer:
-    """Measure tasks per second and the time of each stage, and compare with calling the same kernels directly."""
+    """Measure task throughput and the latency of each stage.
+
+    Also compares the latency with calling the same kernels directly.
+    """
     from edgora.deploy.benchmarks.load import Wanted
 
     if quick:
@@ -187,9 +199,9 @@ def _causes(causes: Mapping[str, Mapping[str, float]] | None) -> Iterable[Table]
 @bench_app.command("history")
 @verb("lab")
 def bench_history(
-    tasks: Annotated[int, typer.Option(help="How many are done before the last measurement.")] = 100_000,
+    tasks: Annotated[int, typer.Option(help="Number of tasks to complete before the last measurement.")] = 100_000,
 ) -> Answer:
-    """Measure what a node's ledger and archive cost on the first day, and after many tasks."""
+    """Measure how the costs of a node's ledger and archive grow with history."""
     from edgora.deploy.benchmarks.history import bench_history as measure
 
     found = measure(tasks, progress)
@@ -211,14 +223,19 @@ def bench_history(
 @bench_app.command("ledger")
 @verb("lab")
 def bench_ledger(
-    connections: Annotated[int, typer.Option(help="Each sends its next request as soon as it has an answer.")] = 200,
-    seconds: Annotated[float, typer.Option(help="Length of a run.")] = 5.0,
-    runs: Annotated[int, typer.Option(help="Runs of each kind; figures are their medians.")] = 3,
-    against: Annotated[Rival | None, typer.Option(help="Measure three members of it, too, in the same run.")] = None,
+    connections: Annotated[
+        int, typer.Option(help="Number of connections. Each sends its next request as soon as it gets a response.")
+    ] = 200,
+    seconds: Annotated[float, typer.Option(help="Duration of each run, in seconds.")] = 5.0,
+    runs: Annotated[int, typer.Option(help="Number of runs of each kind; the medians are reported.")] = 3,
+    against: Annotated[Rival | None, typer.Option(help="Also measure a three-member cluster of this system.")] = None,
     causes: Annotated[bool, typer.Option("--causes", help=_CAUSES)] = False,
-    quick: Annotated[bool, typer.Option("--quick", help="40 connections, one run of a second.")] = False,
+    quick: Annotated[bool, typer.Option("--quick", help="Do one run of one second with 40 connections.")] = False,
 ) -> Answer:
-    """Measure how many small signed transactions a second four nodes order, and what one costs."""
+    """Measure the ledger's throughput and CPU time per transaction.
+
+    Four nodes order small signed transactions.
+    """
     from edgora.deploy.benchmarks.ledger import bench_ledger as measure
 
     if quick:
@@ -245,14 +262,17 @@ def bench_ledger(
 @bench_app.command("recovery")
 @verb("lab")
 def bench_recovery(
-    kills: Annotated[int, typer.Option(help="How often the primary is killed.")] = 20,
-    log_mib: Annotated[int, typer.Option(help="MiB of blocks that a node holds when it is started again.")] = 1024,
-    missed: Annotated[int, typer.Option(help="Transactions that a node misses while it is down.")] = 10_000,
+    kills: Annotated[int, typer.Option(help="Number of times to kill the primary.")] = 20,
+    log_mib: Annotated[int, typer.Option(help="MiB of blocks that a node holds when it restarts.")] = 1024,
+    missed: Annotated[int, typer.Option(help="Number of transactions that a node misses while it is down.")] = 10_000,
     against: Annotated[
-        Rival | None, typer.Option(help="Kill the leader of three members of it, too, in the same run.")
+        Rival | None, typer.Option(help="Also kill the leader of a three-member cluster of this system.")
     ] = None,
 ) -> Answer:
-    """Measure how long the ledger stands still when its primary is killed, and how fast a node comes back."""
+    """Measure the ledger's failover time and a node's restart time.
+
+    The failover time is how long no block commits after the primary is killed.
+    """
     from edgora.deploy.benchmarks.recovery import bench_recovery as measure
 
     found = measure(kills, log_mib, missed, progress, against_etcd=against is not None)
@@ -269,10 +289,16 @@ def bench_recovery(
 @bench_app.command("growth")
 @verb("lab")
 def bench_growth(
-    phones: Annotated[int, typer.Option(help="With one task each, all at once.")] = 1_000,
-    quick: Annotated[bool, typer.Option("--quick", help="Four live servers, 50 phones and few simulations.")] = False,
+    phones: Annotated[int, typer.Option(help="Number of phones that each send one task at the same moment.")] = 1_000,
+    quick: Annotated[
+        bool, typer.Option("--quick", help="Use four live servers, 50 phones and only a few simulations.")
+    ] = False,
 ) -> Answer:
-    """Measure consortia of growing size live, simulate larger ones in virtual time, and say where each part gives out."""
+    """Measure how the platform scales with the number of servers.
+
+    Runs consortia of growing size live, simulates larger ones in virtual time, and reports where each part reaches its
+    limit.
+    """
     from edgora.deploy.benchmarks.growth import Wanted
     from edgora.deploy.benchmarks.growth import bench_growth as measure
 

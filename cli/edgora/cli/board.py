@@ -13,24 +13,29 @@ __all__ = ["app_commands"]
 @verb("node")
 def board(
     node: Annotated[
-        list[str] | None, typer.Option("--node", help="URL of a node; may be repeated. It names the others.")
+        list[str] | None,
+        typer.Option("--node", help="URL of a node; may be repeated. The other nodes are discovered from it."),
     ] = None,
     listen: Annotated[str, typer.Option("--listen", help="host:port to serve the page on.")] = "127.0.0.1:8080",
     inside: Annotated[
         bool,
         typer.Option(
-            "--inside", help="The URLs work inside the deployment's network only: give browsers the nodes' public ones."
+            "--inside",
+            help="The --node URLs work only inside the deployment's network, so give browsers the nodes' public URLs.",
         ),
     ] = False,
     scenario: Annotated[str, typer.Option("--scenario", help="Name to show on the page.")] = "",
     faults: Annotated[
-        str, typer.Option("--faults", help="URL of `edgora faults`, for the panel that breaks nodes.")
+        str,
+        typer.Option(
+            "--faults", help="URL of the `edgora faults` service, which enables the panel for breaking nodes."
+        ),
     ] = "",
     as_json: Json = False,
 ) -> None:
     """Serve a web page that shows a running platform, until Ctrl-C.
 
-    Browsers ask the nodes themselves: each needs the page's address in EDGORA_CORS_ORIGINS.
+    Browsers query the nodes directly, so each node must list the page's address in EDGORA_CORS_ORIGINS.
     """
     from edgora.board.app import listen_at, run_board
     from edgora.board.settings import BoardSettings, board_origins

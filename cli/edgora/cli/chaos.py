@@ -1,4 +1,4 @@
-"""`edgora chaos`: whether anything is lost when nodes fail."""
+"""`edgora chaos`: check that nothing is lost when nodes fail."""
 
 from pathlib import Path
 from typing import Annotated
@@ -17,20 +17,27 @@ def chaos(
         Path | None,
         typer.Option(
             "--scenario",
-            help="TOML file that describes the platform and its faults; `chaos` comes with Edgora. Default: drawn faults.",
+            help="TOML file that describes the platform and its faults, or the bundled scenario `chaos`. Default: "
+            "random faults.",
         ),
     ] = None,
     settings: Settings = None,
-    seconds: Annotated[float | None, typer.Option(help="How long faults come. Default: the scenario's.")] = None,
-    minutes: Annotated[float | None, typer.Option(help="The same in minutes.")] = None,
-    seed: Annotated[int | None, typer.Option(min=0, help="Draws tasks and faults.")] = None,
+    seconds: Annotated[
+        float | None, typer.Option(help="Seconds during which faults are injected. Default: as in the scenario.")
+    ] = None,
+    minutes: Annotated[float | None, typer.Option(help="Like --seconds, but in minutes.")] = None,
+    seed: Annotated[int | None, typer.Option(min=0, help="Random seed for tasks and faults.")] = None,
     folder: Annotated[
-        Path | None, typer.Option("--folder", help="Keep ledgers and logs here. Default: only if something is lost.")
+        Path | None,
+        typer.Option(
+            "--folder", help="Keep ledgers and logs in this folder. Default: keep them only if something is lost."
+        ),
     ] = None,
 ) -> Answer:
-    """Start a platform, break its nodes while it works, heal them, and prove that nothing was lost.
+    """Break the nodes of a test platform, and check that nothing is lost.
 
-    Exits with 1 if an accepted task, a wei or a vote is missing. All that it starts is on 127.0.0.1 and ends with it.
+    Starts a platform, breaks its nodes under load, and heals them. Exits with 1 if an accepted task, a wei or a vote is
+    missing. Everything that it starts listens on 127.0.0.1 and stops when the command ends.
     """
     from edgora.deploy.chaos.run import CHAOS_SETTINGS, run_chaos
     from edgora.deploy.scenario import load

@@ -1,4 +1,4 @@
-"""`edgora consortium`: what all servers decide together."""
+"""`edgora consortium`: decisions that the servers make together."""
 
 from collections.abc import Iterable, Sequence
 from pathlib import Path
@@ -14,21 +14,25 @@ if TYPE_CHECKING:
 
 __all__ = ["app_commands"]
 
-consortium_app = typer.Typer(help="Decide together with the other servers.", no_args_is_help=True)
+consortium_app = typer.Typer(
+    help="Manage the consortium's validators, rule upgrades and rewards.", no_args_is_help=True
+)
 
 
 @consortium_app.command("upgrade")
 @verb("node")
 def consortium_upgrade(
     home: Annotated[
-        Path | None, typer.Option("--home", help="A node's own folder: approve the newest rules for this node.")
+        Path | None,
+        typer.Option("--home", help="Your node's folder. If given, approve the newest rules on behalf of this node."),
     ] = None,
-    from_height: Annotated[int, typer.Option("--from", min=0, help="Let the approval count from this block on.")] = 0,
+    from_height: Annotated[int, typer.Option("--from", min=0, help="Block height from which the approval counts.")] = 0,
     node: Annotated[str, typer.Option("--node", help="Without --home: URL of a node to ask.")] = LOCAL_NODES[0],
 ) -> Answer:
-    """Show which version of the rules holds and who has approved the newest one; with --home, approve it.
+    """Show or approve an upgrade of the ledger's rules.
 
-    Once a quorum has approved, the newest version holds a few blocks later. First install this release on every node.
+    Shows the active version of the rules and who has approved the newest version. With --home, approves it. The newest
+    version takes effect a few blocks after a quorum has approved it. Install this release on every node first.
     """
     from edgora.deploy.upgrade import approve, rules_status
 
@@ -47,31 +51,41 @@ def consortium_upgrade(
 def consortium_members(
     node: Annotated[str, typer.Option("--node", help="URL of a node to ask.")] = LOCAL_NODES[0],
 ) -> Answer:
-    """Show the validators, a change of them that is decided, and who has approved which other one."""
+    """Show the validators, and any decided or proposed changes to them."""
     from edgora.deploy.membership import validators
 
     return _members(validators(node))
 
 
-_Home = Annotated[Path, typer.Option("--home", help="The folder of your own node, a validator: it approves.")]
+_Home = Annotated[
+    Path, typer.Option("--home", help="Folder of your own node, which must be a validator. It signs the approval.")
+]
 _Document = typer.Argument(
-    metavar="MEMBER.json", help="What `edgora keys new` wrote; - for stdin. Its node runs and is registered."
+    metavar="MEMBER.json",
+    help="The member.json from `edgora keys new`; - for stdin. Its node must be running and registered.",
 )
 
 
 @consortium_app.command("add")
 @verb("node")
 def consortium_add(member: Annotated[list[Path], _Document], home: _Home) -> Answer:
-    """Approve further validators. They join once a quorum has approved the same ones."""
+    """Approve adding validators.
+
+    They join once a quorum has approved the same change.
+    """
     return _approved(home, member, [])
 
 
 @consortium_app.command("remove")
 @verb("node")
 def consortium_remove(
-    server: Annotated[list[int], typer.Argument(metavar="SERVER", min=0, help="Its number.")], home: _Home
+    server: Annotated[list[int], typer.Argument(metavar="SERVER", min=0, help="Number of a server to remove.")],
+    home: _Home,
 ) -> Answer:
-    """Approve that validators leave. They do once a quorum has approved the same."""
+    """Approve removing validators.
+
+    They leave once a quorum has approved the same change.
+    """
     return _approved(home, [], server)
 
 
@@ -82,22 +96,26 @@ def consortium_rotate(
     member: Annotated[Path, _Document],
     home: _Home,
 ) -> Answer:
-    """Approve that a validator leaves and another one takes its place: a new machine, or new keys."""
+    """Approve replacing a validator, for a new machine or new keys."""
     return _approved(home, [member], [old])
 
 
 @consortium_app.command("reward")
 @verb("node")
 def consortium_reward(
-    amount: Annotated[str, typer.Argument(metavar="AMOUNT", help="What all rewards ever may take, such as 2.5ether.")],
+    amount: Annotated[
+        str, typer.Argument(metavar="AMOUNT", help="Limit on the total of all rewards ever paid, such as 2.5ether.")
+    ],
     homes: Annotated[
-        Path, typer.Option("--homes", help="The folder with deployer/deployer.key, as `edgora genesis` made it.")
+        Path,
+        typer.Option("--homes", help="Folder that contains deployer/deployer.key, as created by `edgora genesis`."),
     ],
     node: Annotated[str, typer.Option("--node", help="URL of a node.")] = LOCAL_NODES[0],
 ) -> Answer:
-    """Reward who publishes batches, in a consortium with work rounds.
+    """Fund rewards for the servers that publish batches.
 
-    The money is the deposit of the deployer's address: `edgora wallet deposit --for ADDRESS` adds to it.
+    This applies to a consortium with work rounds. Rewards are paid from the deposit of the deployer's address. Add to
+    that deposit with `edgora wallet deposit --for ADDRESS`.
     """
     from edgora.deploy.approvals import file_pool
     from edgora.wire.coins import ether, wei_of

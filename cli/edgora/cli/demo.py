@@ -19,20 +19,22 @@ def demo(
     scenario: ScenarioFile = None,
     settings: Settings = None,
     keep: Annotated[
-        Path | None, typer.Option("--keep", help="Keep ledgers and keys in this folder. Default: remove them.")
+        Path | None,
+        typer.Option("--keep", help="Keep ledgers and keys in this folder. Default: delete them at the end."),
     ] = None,
     serve: Annotated[
-        bool, typer.Option("--serve", help="Go on until Ctrl-C, with a web page on http://127.0.0.1:8080.")
+        bool, typer.Option("--serve", help="Keep running until Ctrl-C, with a web page at http://127.0.0.1:8080.")
     ] = False,
     rate: Annotated[
-        float | None, typer.Option("--rate", help="With --serve: tasks a minute, up to 600. Default: 30.")
+        float | None, typer.Option("--rate", help="With --serve: tasks per minute, up to 600. Default: 30.")
     ] = None,
     lan: Lan = False,
     address: LanAddress = None,
 ) -> Answer:
-    """Run a complete platform in this process: four servers, a blockchain, and simulated devices that send tasks.
+    """Run a complete platform in this process.
 
-    Ends with a report; exits with 1 if a task or a sum of money in it is not as it should be.
+    Starts a blockchain, the servers (four by default), and simulated devices that send tasks. Prints a report at the
+    end, and exits with 1 if the report finds a problem with a task or a sum of money.
     """
     from edgora.allocator import papers
     from edgora.deploy.demo import SERVED_PER_MINUTE, run_demo, run_serving

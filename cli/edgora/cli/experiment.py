@@ -1,6 +1,8 @@
-"""`edgora experiment`: a sweep over settings and seeds, kept piece by piece, with a table and a drawing at its end.
+"""`edgora experiment`: run a sweep over settings and seeds, and produce a table and a plot.
 
-Exit codes as everywhere: 0 ok (also when stopped by Ctrl-C), 1 some pieces failed, 2 bad usage or input.
+Each piece (one combination of settings with one seed) is saved as soon as it is finished.
+
+Exit codes: 0 ok (also when stopped by Ctrl-C), 1 some pieces failed, 2 bad usage or input.
 """
 
 import math
@@ -32,8 +34,8 @@ if TYPE_CHECKING:
 
 __all__ = ["app_commands"]
 
-_LOG_S = 30.0
-"""From one line of progress in a log to the next."""
+_LOG_INTERVAL_S = 30.0
+"""The minimum time between two progress lines when stderr is not a terminal."""
 
 
 def app_commands(app: typer.Typer) -> None:
@@ -50,20 +52,29 @@ def experiment(
             "as tcr.toml.",
         ),
     ],
-    out: Annotated[Path, typer.Option("--out", metavar="DIR", help="Where pieces, table and drawing are kept.")],
-    seeds: Annotated[str, typer.Option("--seeds", metavar="A..B", help="Both ends are run.")],
+    out: Annotated[
+        Path, typer.Option("--out", metavar="DIR", help="Folder for the individual results, the table and the plot.")
+    ],
+    seeds: Annotated[str, typer.Option("--seeds", metavar="A..B", help="Range of seeds, inclusive.")],
     settings: Settings = None,
     sweep: Annotated[
         list[str] | None,
-        typer.Option("--sweep", metavar="KEY=A,B,..", help="Values to try, or a JSON list. Repeat for combinations."),
+        typer.Option(
+            "--sweep",
+            metavar="KEY=A,B,..",
+            help="Values to try, separated by commas or as a JSON list. Repeat to try all combinations.",
+        ),
     ] = None,
     show: Annotated[
-        list[str] | None, typer.Option("--show", metavar="FIGURE", help="What is drawn; may be repeated.")
+        list[str] | None, typer.Option("--show", metavar="FIGURE", help="Metric to show and plot; may be repeated.")
     ] = None,
     data: Data = None,
     on: On = "here",
 ) -> Answer:
-    """Run a problem or a platform for every combination of settings and seeds; the same command goes on after Ctrl-C."""
+    """Run a problem or a platform for every combination of settings and seeds.
+
+    After Ctrl-C, run the same command again to resume.
+    """
     one_thread()
     from edgora.adapters.workers import workers
     from edgora.allocator.experiment import Plan, Results, run
@@ -104,7 +115,7 @@ def experiment(
     if not outcome.finished:
         said += "; the same command goes on from here"
     failed = [{"settings": point, "seed": seed, "why": why} for point, seed, why in outcome.failed]
-    problems = [f"failed: {_shown(point)} seed={seed}: {why}" for point, seed, why in outcome.failed[:10]]
+    problems = [f"failed: {_as_json(point)} seed={seed}: {why}" for point, seed, why in outcome.failed[:10]]
     if len(failed) > len(problems):
         problems.append(f"and {len(failed) - len(problems)} more")
     document = {**told, "finished": outcome.finished, "failed": failed, "lines": lines, "out": str(out), "files": files}
@@ -114,12 +125,16 @@ def experiment(
 
 
 def _tables(name: str, lines: "Sequence[Line]") -> list[Table]:
-    """None without a line. A row for each combination, a column for each figure: its mean, and half of its 95 % interval."""
+    """Return a list with the results table, or an empty list if there are no results.
+
+    The table has a row per combination of settings and a column per metric. Each cell shows the mean and the half-width
+    of its 95 % confidence interval.
+    """
     if not lines:
         return []
     rows: dict[str, list[Line]] = {}
     for line in lines:
-        rows.setdefault(_shown(line.settings), []).append(line)
+        rows.setdefault(_as_json(line.settings), []).append(line)
     figures = list(dict.fromkeys(line.figure for line in lines))
     columns = [*lines[0].settings, *figures, "seeds"]
     filled = []
@@ -135,7 +150,7 @@ def _interval(value: "Statistic") -> str:
 
 
 def _arrivals(traces: "Sequence[Trace]") -> str:
-    """The file of a scenario's arrivals. Raises Refused."""
+    """Return the file name of the trace. Raises Refused unless there is just one trace and it holds arrivals."""
     for source, _ in traces:
         if source.kind != "arrivals" or len(traces) > 1:
             detail = f"{source.file} has {source.kind}: a scenario takes one file with arrivals"
@@ -144,7 +159,11 @@ def _arrivals(traces: "Sequence[Trace]") -> str:
 
 
 def _work(name: str, plan: "Plan", out: Path, traces: "Sequence[Trace]") -> "Work":
-    """A problem by its name, or its learners where `algo` names one; everything else is a scenario."""
+    """Return the work that `name` stands for.
+
+    A problem's name means solving that problem, or training its learners if the plan sets `algo`. Any other name is a
+    scenario.
+    """
     if name in papers.names():
         from edgora.allocator.experiment import ProblemWork, TrainingWork
         from edgora.allocator.places import places_of
@@ -194,19 +213,19 @@ def _command(
     return shlex.join(["edgora", "experiment", name, *more, "--seeds", seeds, "--out", str(out)])
 
 
-def _shown(settings: object) -> str:
+def _as_json(settings: object) -> str:
     return msgspec.json.encode(settings).decode()
 
 
 def _reporter(status: Status) -> "Callable[[Moment], None]":
-    """One line that changes on a terminal; in a log, a line now and then."""
+    """Return a progress callback that updates the status line or, without a terminal, prints a line periodically."""
     said = -math.inf
 
     def report(moment: "Moment") -> None:
         nonlocal said
         line = f"{moment.done:,} of {moment.total:,} pieces, {_duration(moment.left_s)} left"
         status.update(line)
-        if not progress.is_terminal and time.monotonic() - said >= _LOG_S:
+        if not progress.is_terminal and time.monotonic() - said >= _LOG_INTERVAL_S:
             said = time.monotonic()
             progress.print(line, highlight=False)
 

@@ -1,4 +1,4 @@
-"""Commands that break nodes on purpose, to see what the others do: `break`, `faults`, `node lie`."""
+"""Commands that inject faults into nodes, to see how the other nodes react: `break`, `faults`, `node lie`."""
 
 import asyncio
 from pathlib import Path
@@ -28,14 +28,21 @@ def _must_allow(plan: "Scenario") -> None:
 
 @verb()
 def break_(
-    node: Annotated[int | None, typer.Argument(help="Number of the node. Without it: show the state of each.")] = None,
-    act: Annotated[str | None, typer.Argument(help="kill, pause, cut (off the network), lie or heal.")] = None,
+    node: Annotated[
+        int | None, typer.Argument(help="Number of the node. Omit it to show the state of all nodes.")
+    ] = None,
+    act: Annotated[
+        str | None, typer.Argument(help="kill, pause, cut (disconnect from the network), lie or heal.")
+    ] = None,
     lie: Annotated[
         str | None, typer.Argument(help="With lie: equivocate, false_allocation, false_result or false_seal.")
     ] = None,
     board: Annotated[str, typer.Option("--board", help="URL of the platform's web page.")] = "http://127.0.0.1:8080",
 ) -> Answer:
-    """Break a node on purpose, or heal it. The platform's scenario must allow it."""
+    """Break a node on purpose, or heal it.
+
+    The platform's scenario must allow faults.
+    """
     from edgora.adapters.http_faults import HttpFaults
     from edgora.ports.faults import FaultOrder
 
@@ -57,19 +64,21 @@ def break_(
 @verb("node")
 def faults(
     project: Annotated[str, typer.Option("--project", help="Compose project whose nodes may be broken.")],
-    scenario: Annotated[Path, typer.Option("--scenario", help="Its scenario file, which must allow faults.")],
+    scenario: Annotated[Path, typer.Option("--scenario", help="The project's scenario file, which must allow faults.")],
     socket: Annotated[Path, typer.Option("--socket", help="Socket of the container engine.")] = Path(
         "/var/run/docker.sock"
     ),
     listen: Annotated[str, typer.Option("--listen", help="host:port to serve on.")] = "127.0.0.1:8090",
     name: Annotated[
-        list[str] | None, typer.Option("--name", help="Host name to answer to; may be repeated. Default: localhost.")
+        list[str] | None,
+        typer.Option("--name", help="Host name to accept in requests; may be repeated. Default: localhost."),
     ] = None,
     as_json: Json = False,
 ) -> None:
-    """Let the web page break nodes that run in containers.
+    """Run a service that lets the web page break nodes in containers.
 
-    Whoever reaches this service can stop the project's nodes: put it on a network with the web page alone.
+    Anyone who can reach this service can stop the project's nodes. Put it on a network that it shares only with the web
+    page.
     """
     import uvicorn
 
@@ -109,15 +118,20 @@ def node_lie(
     word: Annotated[
         str | None, typer.Argument(help="equivocate, false_allocation, false_result, false_seal, or none.")
     ] = None,
-    home: Annotated[Path, typer.Option("--home", help="The node's own folder: keys and data.")] = Path("/node"),
+    home: Annotated[Path, typer.Option("--home", help="The node's own folder, with its keys and data.")] = Path(
+        "/node"
+    ),
     folder: Folder = Path("/genesis"),
 ) -> Answer:
-    """Make a node lie to the others, or show which lie it tells. Its scenario must allow faults."""
+    """Make a node lie to the others, or show its current lie.
+
+    The node's scenario must allow faults.
+    """
     from edgora.deploy.run_folder import read_genesis, read_scenario
     from edgora.deploy.supervise import lie_file
     from edgora.node.lies import LieFile, chosen_lie
 
-    read_genesis(folder)  # refuses what is no run folder
+    read_genesis(folder)  # raises Refused if this is not a run folder
     _must_allow(read_scenario(folder))
     if not (home / "signer.key").exists():
         raise Refused(f"{home} is no node's folder", field="home", fix="give --home run/node0")

@@ -23,27 +23,31 @@ def fleet(
     node: Nodes = None,
     genesis_id: Pin = None,
     inside: Annotated[
-        bool, typer.Option("--inside", help="Use the nodes' addresses inside the deployment's own network.")
+        bool, typer.Option("--inside", help="Use the nodes' internal addresses on the deployment's own network.")
     ] = False,
     allocator: Annotated[
         str, typer.Option(help="URL of an allocator, for scenarios with fleet.allocation.")
     ] = "http://127.0.0.1:8190",
     rate: Annotated[
         float | None,
-        typer.Option("--rate", envvar="EDGORA_FLEET_RATE", help="Tasks a minute, up to 600. Default: the scenario's."),
+        typer.Option(
+            "--rate", envvar="EDGORA_FLEET_RATE", help="Tasks per minute, up to 600. Default: as in the scenario."
+        ),
     ] = None,
     minutes: Annotated[
         float | None,
         typer.Option(
             "--minutes",
             envvar="EDGORA_FLEET_MINUTES",
-            help="Send tasks for this long, up to 1440. Ctrl-C sends no more and waits for those that are under way.",
+            help="Send tasks for this many minutes, up to 1440. Ctrl-C stops sending and waits for the unfinished "
+            "tasks.",
         ),
     ] = None,
 ) -> Answer:
-    """Have the scenario's simulated devices send tasks to a running platform.
+    """Send tasks from simulated devices to a running platform.
 
-    Exits with 1 if a task was neither paid nor refunded. Give --node once for each server, in order.
+    The scenario describes the devices. Give --node once for each server, in order. Exits with 1 if a task was neither
+    paid nor refunded.
     """
     from edgora.client import AsyncClient
     from edgora.deploy.scenario import load

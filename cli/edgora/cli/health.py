@@ -1,4 +1,4 @@
-"""`edgora doctor` and `edgora status`: is this machine fit to run a node, and do running nodes agree?"""
+"""`edgora doctor` checks whether this machine can run a node. `edgora status` shows the state of running nodes."""
 
 import asyncio
 from pathlib import Path
@@ -17,23 +17,26 @@ _PORTS = (8080, 8100, 8110, 8120, 8130, 8545)
 @verb("node")
 def doctor(
     node: Annotated[
-        list[str] | None, typer.Option("--node", help="Also examine the running node at this URL; may be repeated.")
+        list[str] | None, typer.Option("--node", help="Also check the running node at this URL; may be repeated.")
     ] = None,
     port: Annotated[
         list[int] | None,
-        typer.Option("--port", help="Port that must be free; may be repeated. Default: those of a local platform."),
+        typer.Option("--port", help="Port that must be free; may be repeated. Default: the ports of a local platform."),
     ] = None,
-    rpc: Annotated[str | None, typer.Option("--rpc", help="Also examine the chain at this JSON-RPC URL.")] = None,
+    rpc: Annotated[str | None, typer.Option("--rpc", help="Also check the chain at this JSON-RPC URL.")] = None,
     folder: Annotated[
         Path,
         typer.Option(
             "--folder",
-            help="Where a node's data would be; or a genesis document: its members' nodes are examined, too.",
+            help="Folder for the node's data. If it holds a genesis document, the members' nodes are checked too.",
         ),
     ] = Path(),
-    slots: Annotated[int, typer.Option(help="Measure the speed of this many tasks at a time; 0: do not.")] = 2,
+    slots: Annotated[int, typer.Option(help="Number of parallel tasks in the speed test; 0 skips the test.")] = 2,
 ) -> Answer:
-    """Examine ports, disk, clocks, chain and WASM engine, and measure the speed that a node here can sell."""
+    """Check whether this machine is ready to run a node.
+
+    Checks ports, disk, clocks, chain and WASM engine, and measures the speed that a node here can advertise.
+    """
     from edgora.deploy.doctor import examine
     from edgora.deploy.members import founders
     from edgora.deploy.run_folder import read_genesis, read_scenario
@@ -62,7 +65,10 @@ def doctor(
 
 @verb()
 def status(node: Nodes = None, timeout: Timeout = TIMEOUT_S) -> Answer:
-    """Show what each node's consensus waits for. Nodes that are not given are found through those that are."""
+    """Show what consensus is waiting for on each node.
+
+    Nodes that you do not list are discovered through the ones that you do.
+    """
     import httpx2
 
     from edgora.cli.top_source import NodeView, Watch

@@ -1,6 +1,7 @@
-"""Long runs on an allocator: `edgora jobs submit|list|show|watch|cancel|resume|fetch|remove|serve`.
+"""Long-running jobs on an allocator: `edgora jobs submit|list|show|watch|cancel|resume|fetch|remove|serve`.
 
-The verbs speak to the REST of an allocator (`/jobs`); its documents are what --json prints. Progress goes to stderr.
+The commands call the allocator's REST API (`/jobs`), and --json prints its responses. Progress goes to stderr.
+
 Exit codes: 0 ok, 1 the allocator cannot be reached or the watched job did not finish, 2 bad usage or a refused request.
 """
 
@@ -28,26 +29,30 @@ __all__ = ["app_commands"]
 Document = dict[str, Any]
 
 _TIMEOUT_S = 180.0
-"""A submission is checked by the libraries that will run it, and a cancelled job writes its checkpoint first."""
-_SILENT_S = 60.0
-"""A stream says something every 15 s."""
+"""The request timeout. It is long because a submit loads the job's libraries and a cancel waits for a checkpoint."""
+_STREAM_TIMEOUT_S = 60.0
+"""The read timeout of an event stream. The allocator sends a heartbeat every 15 s."""
 _PAUSE_S = 1.0
+"""The delay before `_watch` reconnects."""
 _ENDED = frozenset({"finished", "failed", "cancelled", "interrupted"})
 
 Allocator = Annotated[
-    str, typer.Option("--allocator", metavar="URL", envvar="EDGORA_ALLOCATOR", help="The allocator that takes jobs.")
+    str,
+    typer.Option(
+        "--allocator", metavar="URL", envvar="EDGORA_ALLOCATOR", help="URL of the allocator that runs the jobs."
+    ),
 ]
 JobId = Annotated[str, typer.Argument(metavar="ID")]
-Watch = Annotated[bool, typer.Option("--watch", help="Follow it to its end.")]
-_HERE = "http://127.0.0.1:8190"
+Watch = Annotated[bool, typer.Option("--watch", help="Show progress until the job ends.")]
+_LOCAL_ALLOCATOR = "http://127.0.0.1:8190"
 
-jobs = typer.Typer(name="jobs", help="Long runs on an allocator: train, evaluate, solve.", no_args_is_help=True)
-submit = typer.Typer(name="submit", help="Queue a long run.", no_args_is_help=True)
+jobs = typer.Typer(name="jobs", help="Run long jobs on an allocator: train, evaluate, solve.", no_args_is_help=True)
+submit = typer.Typer(name="submit", help="Queue a job.", no_args_is_help=True)
 jobs.add_typer(submit)
 
 
 def app_commands(app: typer.Typer) -> None:
-    """Register the group."""
+    """Register the `jobs` command group."""
     app.add_typer(jobs)
 
 
@@ -59,25 +64,31 @@ def train(
     seed: Seed = 0,
     settings: Settings = None,
     watch: Watch = False,
-    allocator: Allocator = _HERE,
+    allocator: Allocator = _LOCAL_ALLOCATOR,
 ) -> Answer:
-    """As `edgora train`; the policy is a file of the job."""
+    """Queue a job that trains a policy, like `edgora train`.
+
+    Download the trained policy with `edgora jobs fetch`.
+    """
     request = {"kind": "train", "problem": problem, "algo": algo, "seed": seed, "settings": settings_of(settings)}
-    return _queued(_asked(allocator, "POST", "/jobs", request), allocator, watch=watch)
+    return _queued(_request(allocator, "POST", "/jobs", request), allocator, watch=watch)
 
 
 @submit.command()
 @verb()
 def evaluate(
     problem: LearnedName,
-    policy: Annotated[str, typer.Option("--policy", metavar="NAME|job:ID", help="A solver, or a training job's.")],
-    seeds: Annotated[str, typer.Option("--seeds", metavar="A..B", help="Environment seeds, both ends played.")],
+    policy: Annotated[
+        str,
+        typer.Option("--policy", metavar="NAME|job:ID", help="A solver, or the policy that a training job produced."),
+    ],
+    seeds: Annotated[str, typer.Option("--seeds", metavar="A..B", help="Range of environment seeds, inclusive.")],
     settings: Settings = None,
-    trace: Annotated[bool, typer.Option("--trace", help="Also leave trace.npz.")] = False,
+    trace: Annotated[bool, typer.Option("--trace", help="Also write trace.npz.")] = False,
     watch: Watch = False,
-    allocator: Allocator = _HERE,
+    allocator: Allocator = _LOCAL_ALLOCATOR,
 ) -> Answer:
-    """As `edgora evaluate`."""
+    """Queue a job that evaluates a policy, like `edgora evaluate`."""
     played = seed_range(seeds)
     request = {
         "kind": "evaluate",
@@ -87,7 +98,7 @@ def evaluate(
         "trace": trace,
         "settings": settings_of(settings),
     }
-    return _queued(_asked(allocator, "POST", "/jobs", request), allocator, watch=watch)
+    return _queued(_request(allocator, "POST", "/jobs", request), allocator, watch=watch)
 
 
 @submit.command()
@@ -96,20 +107,23 @@ def solve(
     problem: ProblemName,
     solver: Annotated[str, typer.Option("--solver", metavar="NAME", help="One of the problem's solvers.")],
     instance: Annotated[
-        Path | None, typer.Option("--instance", metavar="FILE", help="Without it one is drawn.")
+        Path | None, typer.Option("--instance", metavar="FILE", help="Instance to solve. Default: a random instance.")
     ] = None,
-    draw_seed: Annotated[int, typer.Option("--draw-seed", min=0, metavar="N", help="Of the drawn instance.")] = 0,
+    draw_seed: Annotated[int, typer.Option("--draw-seed", min=0, metavar="N", help="Seed of the random instance.")] = 0,
     draw: Annotated[
-        list[str] | None, typer.Option("--draw", metavar="KEY=VALUE", help="What the drawn instance is made with.")
+        list[str] | None,
+        typer.Option("--draw", metavar="KEY=VALUE", help="Setting of the random instance; may be repeated."),
     ] = None,
     seed: Seed = 0,
     time_limit: Annotated[float | None, typer.Option("--time-limit", metavar="S")] = None,
     settings: Settings = None,
-    trace: Annotated[bool, typer.Option("--trace", help="Also leave trace.npz, if it plays slots.")] = False,
+    trace: Annotated[
+        bool, typer.Option("--trace", help="Also write trace.npz, if the problem has time slots.")
+    ] = False,
     watch: Watch = False,
-    allocator: Allocator = _HERE,
+    allocator: Allocator = _LOCAL_ALLOCATOR,
 ) -> Answer:
-    """As `edgora draw` and `edgora solve`."""
+    """Queue a job that solves an instance, like `edgora draw` and `edgora solve`."""
     request: Document = {
         "kind": "solve",
         "problem": problem,
@@ -127,17 +141,19 @@ def solve(
             request["instance"] = msgspec.json.decode(text, type=Document)
         except (OSError, msgspec.DecodeError, UnicodeDecodeError) as error:
             raise Refused(f"--instance {instance} cannot be read: {error}", field="--instance") from None
-    return _queued(_asked(allocator, "POST", "/jobs", request), allocator, watch=watch)
+    return _queued(_request(allocator, "POST", "/jobs", request), allocator, watch=watch)
 
 
 @jobs.command("list")
 @verb()
 def listing(
-    state: Annotated[str | None, typer.Option("--state", help="queued, running, finished, failed, ...")] = None,
-    allocator: Allocator = _HERE,
+    state: Annotated[
+        str | None, typer.Option("--state", help="Only jobs in this state: queued, running, finished, failed, ...")
+    ] = None,
+    allocator: Allocator = _LOCAL_ALLOCATOR,
 ) -> Answer:
-    """All jobs, newest first."""
-    found = _asked(allocator, "GET", "/jobs" if state is None else f"/jobs?state={state}")
+    """List jobs, newest first."""
+    found = _request(allocator, "GET", "/jobs" if state is None else f"/jobs?state={state}")
     rows = [
         (j["id"], j["request"]["kind"], j["request"]["problem"], j["state"], _done(j["progress"]).strip(), j["why"])
         for j in found["items"]
@@ -147,44 +163,50 @@ def listing(
 
 @jobs.command("show")
 @verb()
-def one(job: JobId, allocator: Allocator = _HERE) -> Answer:
-    """A job as it stands."""
-    return _told(_asked(allocator, "GET", f"/jobs/{job}"))
+def one(job: JobId, allocator: Allocator = _LOCAL_ALLOCATOR) -> Answer:
+    """Show a job's state and files."""
+    return _job_answer(_request(allocator, "GET", f"/jobs/{job}"))
 
 
 @jobs.command()
 @verb()
-def watch(job: JobId, allocator: Allocator = _HERE) -> Answer:
-    """Follow a job to its end; exit 1 if that is not `finished`."""
+def watch(job: JobId, allocator: Allocator = _LOCAL_ALLOCATOR) -> Answer:
+    """Show a job's progress until it ends.
+
+    Exits with 1 if the job ends in a state other than `finished`.
+    """
     return _watch(allocator, job)
 
 
 @jobs.command()
 @verb()
-def cancel(job: JobId, allocator: Allocator = _HERE) -> Answer:
-    """End a job, with its checkpoint."""
-    return _told(_asked(allocator, "POST", f"/jobs/{job}/cancel"))
+def cancel(job: JobId, allocator: Allocator = _LOCAL_ALLOCATOR) -> Answer:
+    """Cancel a job. A training job saves a checkpoint first."""
+    return _job_answer(_request(allocator, "POST", f"/jobs/{job}/cancel"))
 
 
 @jobs.command()
 @verb()
-def resume(job: JobId, watch: Watch = False, allocator: Allocator = _HERE) -> Answer:
-    """Queue a job again that ended without finishing: a training goes on from its checkpoint."""
-    return _queued(_asked(allocator, "POST", f"/jobs/{job}/resume"), allocator, watch=watch)
+def resume(job: JobId, watch: Watch = False, allocator: Allocator = _LOCAL_ALLOCATOR) -> Answer:
+    """Requeue a job that ended without finishing.
+
+    A training job continues from its checkpoint.
+    """
+    return _queued(_request(allocator, "POST", f"/jobs/{job}/resume"), allocator, watch=watch)
 
 
 @jobs.command()
 @verb()
 def fetch(
     job: JobId,
-    out: Annotated[Path, typer.Option("--out", metavar="DIR", help="Where the files go.")],
+    out: Annotated[Path, typer.Option("--out", metavar="DIR", help="Folder to download into.")],
     names: Annotated[
-        list[str] | None, typer.Option("--file", metavar="NAME", help="Only this one; repeat for more.")
+        list[str] | None, typer.Option("--file", metavar="NAME", help="Download only this file; may be repeated.")
     ] = None,
-    allocator: Allocator = _HERE,
+    allocator: Allocator = _LOCAL_ALLOCATOR,
 ) -> Answer:
-    """Download the files that a job left."""
-    found = _asked(allocator, "GET", f"/jobs/{job}")
+    """Download a job's files."""
+    found = _request(allocator, "GET", f"/jobs/{job}")
     try:
         out.mkdir(parents=True, exist_ok=True)
         wanted = names or [file["name"] for file in found["files"]]
@@ -196,23 +218,25 @@ def fetch(
 
 @jobs.command()
 @verb()
-def remove(job: JobId, allocator: Allocator = _HERE) -> Answer:
-    """Forget a job that has ended, and its files."""
-    _asked(allocator, "DELETE", f"/jobs/{job}")
+def remove(job: JobId, allocator: Allocator = _LOCAL_ALLOCATOR) -> Answer:
+    """Delete a job that has ended, and its files."""
+    _request(allocator, "DELETE", f"/jobs/{job}")
     return Answer({"id": job, "removed": True}, f"{job} is forgotten")
 
 
 @jobs.command()
 @verb("node,solve")
 def serve(
-    folder: Annotated[Path, typer.Option("--folder", metavar="DIR", help="Where jobs are kept.")],
-    host: Annotated[str, typer.Option(help="Where it listens.")] = "127.0.0.1",
-    port: Annotated[int, typer.Option(help="0 is not a choice: clients must know it.", min=1, max=65_535)] = 8190,
-    running: Annotated[int, typer.Option("--running", min=1, max=64, help="Jobs at a time.")] = 1,
-    memory_mb: Annotated[int, typer.Option("--memory-mb", min=256, help="Memory of each.")] = 2048,
+    folder: Annotated[Path, typer.Option("--folder", metavar="DIR", help="Folder that stores the jobs.")],
+    host: Annotated[str, typer.Option(help="Address to listen on.")] = "127.0.0.1",
+    port: Annotated[
+        int, typer.Option(help="Port to listen on. Cannot be 0, because clients must know the port.", min=1, max=65_535)
+    ] = 8190,
+    running: Annotated[int, typer.Option("--running", min=1, max=64, help="Number of jobs that run at once.")] = 1,
+    memory_mb: Annotated[int, typer.Option("--memory-mb", min=256, help="Memory limit per job, in MiB.")] = 2048,
     as_json: Json = False,
 ) -> None:
-    """Take jobs on this machine until Ctrl-C, without a platform."""
+    """Run a job server on this machine until Ctrl-C. Needs no platform."""
     from edgora.allocator.allocd.__main__ import main
 
     url = f"http://{host}:{port}"
@@ -221,14 +245,17 @@ def serve(
     raise typer.Exit(main([*asked, "--jobs-memory-mb", str(memory_mb)]))
 
 
-# ---- how an allocator is asked ---------------------------------------------------------------------------------------
+# ---- requests to the allocator ---------------------------------------------------------------------------------------
 
 
 @contextmanager
 def _reply(
     allocator: str, method: str, path: str, *, timeout_s: float = _TIMEOUT_S, **more: Any
 ) -> Iterator["httpx2.Response"]:
-    """The allocator's answer, to be read. Raises Unavailable where there is none, and what the allocator refuses."""
+    """Send a request and yield the streaming response.
+
+    Raises Unavailable if the allocator does not answer, and the allocator's own error if it rejects the request.
+    """
     import httpx2
 
     try:
@@ -245,14 +272,14 @@ def _reply(
         raise Unavailable(detail, field="--allocator", fix=fix) from None
 
 
-def _asked(allocator: str, method: str, path: str, body: Document | None = None) -> Document:
+def _request(allocator: str, method: str, path: str, body: Document | None = None) -> Document:
     with _reply(allocator, method, path, json=body) as reply:
         content = reply.read()
         return msgspec.json.decode(content, type=Document) if content else {}
 
 
 def _error(allocator: str, status: int, content: bytes) -> EdgoraError:
-    """The refusal in an answer."""
+    """Convert an error response to an exception."""
     error = error_in(status, content, allocator)
     if status == 404 and error.field is None:
         fix = "start it with --jobs DIR, or name another with --allocator"
@@ -261,7 +288,7 @@ def _error(allocator: str, status: int, content: bytes) -> EdgoraError:
 
 
 def _download(allocator: str, job: str, name: str, out: Path) -> Path:
-    """One file, whole or not at all. Raises EdgoraError, OSError."""
+    """Download one file into `out` atomically, and return its path. Raises EdgoraError or OSError."""
     path = out / Path(name).name
     temporary = path.with_name(f".{path.name}.part")
     try:
@@ -276,18 +303,18 @@ def _download(allocator: str, job: str, name: str, out: Path) -> Path:
     return path
 
 
-# ---- what is shown ---------------------------------------------------------------------------------------------------
+# ---- output ----------------------------------------------------------------------------------------------------------
 
 
 def _queued(job: Document, allocator: str, *, watch: bool) -> Answer:
     if not watch:
-        return _told(job)
+        return _job_answer(job)
     progress.print(f"job {job['id']}", highlight=False)
     return _watch(allocator, job["id"])
 
 
 def _watch(allocator: str, job: str) -> Answer:
-    """Progress on stderr until the end, over broken connections; then the job."""
+    """Print a job's progress to stderr until it ends, and return its final state. Reconnects after a failure."""
     after, failures = 0, 0
     while True:
         try:
@@ -296,7 +323,7 @@ def _watch(allocator: str, job: str) -> Answer:
                 step = event.get("progress")
                 line = f"{event['state']}: {event['why']}" if step is None else _done(step) + _figures(step)
                 progress.print(line, highlight=False, soft_wrap=True)
-            found = _asked(allocator, "GET", f"/jobs/{job}")
+            found = _request(allocator, "GET", f"/jobs/{job}")
         except Unavailable:
             if failures >= 5:
                 raise
@@ -304,12 +331,12 @@ def _watch(allocator: str, job: str) -> Answer:
             time.sleep(_PAUSE_S)
             continue
         if found["state"] in _ENDED:
-            return _told(found, good=found["state"] == "finished")
+            return _job_answer(found, good=found["state"] == "finished")
 
 
 def _events(allocator: str, job: str, after: int) -> Iterator[Document]:
     headers = {"Accept": "text/event-stream", "Last-Event-ID": str(after)}
-    with _reply(allocator, "GET", f"/jobs/{job}/events", timeout_s=_SILENT_S, headers=headers) as reply:
+    with _reply(allocator, "GET", f"/jobs/{job}/events", timeout_s=_STREAM_TIMEOUT_S, headers=headers) as reply:
         for line in reply.iter_lines():
             if line.startswith("data:"):
                 yield msgspec.json.decode(line[5:], type=Document)
@@ -325,6 +352,6 @@ def _done(step: Document | None) -> str:
     return f"{100.0 * step['done'] / step['total']:5.1f} %" if step["total"] else f"{step['done']}"
 
 
-def _told(job: Document, *, good: bool = True) -> Answer:
+def _job_answer(job: Document, *, good: bool = True) -> Answer:
     files = [f"  {file['name']}  {file['octets']:,} octets" for file in job["files"]]
     return Answer(job, f"{job['id']}  {job['state']}: {job['why']}", *files, good=good)

@@ -1,4 +1,4 @@
-"""`edgora kernel check`: whether servers would run a module of one's own, and what a run needs. No platform is asked."""
+"""`edgora kernel check`: check offline whether servers would accept a user's module, and what a run of it needs."""
 
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -19,24 +19,28 @@ if TYPE_CHECKING:
 
 __all__ = ["app_commands"]
 
-kernel_app = typer.Typer(no_args_is_help=True, help="Modules of your own.")
+kernel_app = typer.Typer(no_args_is_help=True, help="Check your own WebAssembly modules.")
 
 
 @kernel_app.command("check")
 @verb("node")
 def kernel_check(
     file: Annotated[Path, typer.Argument(help="The module (.wasm, .wat).")],
-    data: Annotated[Path | None, typer.Option("--input", help="Input of a trial run; - is standard input.")] = None,
-    args: Annotated[str, typer.Option("--args", help="Arguments of the run, with blanks between them.")] = "",
+    data: Annotated[Path | None, typer.Option("--input", help="Input file for the trial run; - for stdin.")] = None,
+    args: Annotated[str, typer.Option("--args", help="Arguments for the run, separated by spaces.")] = "",
     memory_pages: Annotated[
-        int | None, typer.Option("--memory-pages", help="Most memory, in pages of 64 KiB. Default: as `edgora submit`.")
+        int | None,
+        typer.Option("--memory-pages", help="Memory limit in pages of 64 KiB. Default: as in `edgora submit`."),
     ] = None,
-    seconds: Annotated[int, typer.Option("--seconds", min=1, max=3600, help="Stop the trial run after so long.")] = 60,
+    seconds: Annotated[
+        int, typer.Option("--seconds", min=1, max=3600, help="Stop the trial run after this many seconds.")
+    ] = 60,
     as_json: Json = False,
 ) -> None:
-    """Check a module and run it here once: says how it ends, what fuel and memory it takes, and what it writes.
+    """Validate a module and run it once on this machine.
 
-    Exit 0 if the run ended well, 1 if not, 2 if no server would take the module.
+    Shows how the run ended, the fuel and memory that it used, and the size of its output. Exits with 0 if the run
+    succeeded, 1 if it failed, and 2 if no server would accept the module.
     """
     from edgora.compute.limits import Limits
     from edgora.compute.sandbox import Sandbox
@@ -53,7 +57,7 @@ def kernel_check(
     if as_json:
         show(_document(info, ended))
     else:
-        _tell(file, data, info, ended)
+        _print_result(file, data, info, ended)
     if ended.code:
         raise typer.Exit(1)
 
@@ -76,7 +80,7 @@ def _document(info: ModuleInfo, ended: "RunResult") -> dict[str, Any]:
     }
 
 
-def _tell(file: Path, data: Path | None, info: ModuleInfo, ended: "RunResult") -> None:
+def _print_result(file: Path, data: Path | None, info: ModuleInfo, ended: "RunResult") -> None:
     rows = [
         ("form", "WASI command" if info.form.value == "wasi" else "library with alloc and run"),
         ("size", f"{info.octets:,} bytes"),

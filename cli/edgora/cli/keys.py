@@ -1,4 +1,4 @@
-"""`edgora keys`: a member draws its node's keys on its own machine, and signs the genesis document."""
+"""`edgora keys`: a member generates its node's keys on its own machine, and signs the genesis document."""
 
 from pathlib import Path
 from typing import Annotated
@@ -10,24 +10,30 @@ from edgora.cli.output import Answer, grid, verb
 
 __all__ = ["app_commands"]
 
-keys_app = typer.Typer(help="Draw your node's own keys, and sign with them.", no_args_is_help=True)
+keys_app = typer.Typer(help="Generate your node's keys, and sign the genesis document.", no_args_is_help=True)
 
 
 @keys_app.command("new")
 @verb("node")
 def keys_new(
-    home: Annotated[Path, typer.Option("--home", help="The node's own folder, which must hold no keys.")],
-    url: Annotated[str, typer.Option("--url", help="URL of its REST API, as the other nodes reach it.")],
+    home: Annotated[Path, typer.Option("--home", help="The node's own folder, which must not contain keys yet.")],
+    url: Annotated[str, typer.Option("--url", help="URL at which the other nodes reach this node's REST API.")],
     links: Annotated[
-        str, typer.Option("--links", help="host:port where the other nodes reach its links. Default: port 7000 there.")
+        str,
+        typer.Option(
+            "--links",
+            help="host:port at which the other nodes reach this node's peer link. Default: port 7000 on the host of "
+            "--url.",
+        ),
     ] = "",
     public_url: Annotated[
-        str, typer.Option("--public-url", help="URL of its REST API for everybody else. Default: --url.")
+        str, typer.Option("--public-url", help="Public URL of the node's REST API. Default: --url.")
     ] = "",
 ) -> Answer:
-    """Draw a node's keys, and write member.json: its public keys and addresses, for the other members.
+    """Generate a node's keys, and write its member.json.
 
-    The secrets stay in the home.
+    Give member.json to the other members: it holds the node's public keys and addresses. The secret keys stay in
+    --home.
     """
     from edgora.deploy.members import draw_member
     from edgora.deploy.run_folder import Endpoint
@@ -40,9 +46,10 @@ def keys_new(
 @keys_app.command("rotate")
 @verb("node")
 def keys_rotate(home: Annotated[Path, typer.Option("--home", help="The node's own folder.")]) -> Answer:
-    """Draw the key anew that inputs are sealed to. Then restart the node: it has the new key certified.
+    """Replace the sealing key, with which clients encrypt task inputs.
 
-    Clients take it by that certificate. The old key stays beside it, since earlier tasks are sealed to it.
+    Restart the node afterwards, so that it gets the new key certified. Clients accept the new key based on that
+    certificate. The old key is kept, because earlier tasks are encrypted with it.
     """
     from edgora.deploy.run_folder import rotate_sealing_key
 
@@ -55,12 +62,16 @@ def keys_rotate(home: Annotated[Path, typer.Option("--home", help="The node's ow
 def keys_sign(
     folder: Folder = Path("genesis"),
     home: Annotated[
-        Path | None, typer.Option("--home", help="The node's own folder: sign for this member. Default: only show.")
+        Path | None,
+        typer.Option(
+            "--home", help="Your node's folder. If given, sign as this member. Default: only show who has signed."
+        ),
     ] = None,
 ) -> Answer:
-    """Sign a genesis document that was made from members' documents, or show who has signed it.
+    """Sign a genesis document, or show who has signed it.
 
-    First read genesis.json in its folder: you agree to all that it says.
+    This applies to a genesis document that was created from member.json files. Read genesis.json in --folder first: by
+    signing, you agree to everything in it.
     """
     from edgora.deploy.members import sign, signed
 

@@ -1,9 +1,12 @@
-"""Learners from the command line: train one, evaluate a policy, read the cards of trained policies.
+"""Commands that train a policy, evaluate a policy, and show the model cards of trained policies.
 
-`train` writes policy.npz with its card, log.jsonl and checkpoint.npz into its folder. Ctrl-C, or a kill, leaves a
-checkpoint, and the same command goes on from it to the same policy. `evaluate` plays a policy.npz, a solver or
-`module:object` on one environment for each seed, beside the floor and the bound on the same slots. Exit codes as
-everywhere: 0 ok (also when stopped by Ctrl-C), 1 failed, 2 bad usage or input.
+`train` writes policy.npz with its card, log.jsonl and checkpoint.npz to its output folder. After Ctrl-C or a kill, the
+same command resumes from the checkpoint and produces the same policy as an uninterrupted run.
+
+`evaluate` runs a policy.npz, a solver or `module:object` in one environment per seed. It compares the result with the
+floor and the bound on the same time slots.
+
+Exit codes: 0 ok (also when stopped by Ctrl-C), 1 failed, 2 bad usage or input.
 """
 
 from collections.abc import Callable
@@ -27,7 +30,7 @@ __all__ = ["LearnedName", "app_commands", "seed_range"]
 
 _MOST_SEEDS = 100_000
 
-LearnedName = Annotated[str, typer.Argument(metavar="PROBLEM", help="One that has learners.")]
+LearnedName = Annotated[str, typer.Argument(metavar="PROBLEM", help="A problem that has learning algorithms.")]
 
 
 def app_commands(app: typer.Typer) -> None:
@@ -40,11 +43,16 @@ def app_commands(app: typer.Typer) -> None:
 def train(
     problem: LearnedName,
     algo: Annotated[str, typer.Option("--algo", metavar="NAME", help="One of the problem's learners.")],
-    out: Annotated[Path, typer.Option("--out", metavar="DIR", help="Where the policy, the log and the checkpoint go.")],
+    out: Annotated[
+        Path, typer.Option("--out", metavar="DIR", help="Folder for the policy, the log and the checkpoint.")
+    ],
     seed: Seed = 0,
     settings: Settings = None,
 ) -> Answer:
-    """Train a policy; Ctrl-C leaves a checkpoint, and the same command goes on from it."""
+    """Train a policy.
+
+    Ctrl-C saves a checkpoint. Run the same command again to resume from it.
+    """
     one_thread()
     from edgora.allocator import registry
     from edgora.allocator.learn import card as carded
@@ -68,13 +76,16 @@ def evaluate(
     policy: Annotated[
         str, typer.Option("--policy", metavar="FILE|NAME", help="A policy.npz, a solver, or module:object.")
     ],
-    seeds: Annotated[str, typer.Option("--seeds", metavar="A..B", help="Environment seeds, both ends played.")],
+    seeds: Annotated[str, typer.Option("--seeds", metavar="A..B", help="Range of environment seeds, inclusive.")],
     settings: Settings = None,
     trace: Annotated[
-        Path | None, typer.Option("--trace", metavar="FILE.npz", help="Where every slot is written.")
+        Path | None, typer.Option("--trace", metavar="FILE.npz", help="Write every time slot to this file.")
     ] = None,
 ) -> Answer:
-    """Play a policy on unseen layouts: means with 95 % intervals, and its score between floor and bound."""
+    """Evaluate a policy on layouts that were not used in training.
+
+    Shows means with 95 % confidence intervals, and the policy's score on a scale from the floor to the bound.
+    """
     one_thread()
     from edgora.allocator import papers, registry
 
@@ -102,12 +113,15 @@ def policies(
         str | None,
         typer.Argument(
             metavar="POLICY",
-            help="A policy.npz, or one that comes with Edgora, as baas:pair-q. Default: all that come with it.",
+            help="A policy.npz, or a bundled policy such as baas:pair-q. Default: all bundled policies.",
             show_default=False,
         ),
     ] = None,
 ) -> Answer:
-    """Show the cards of trained policies: what each learnt from, how to make it again, and its score."""
+    """Show the model cards of trained policies.
+
+    A card gives the policy's training data, the command that reproduces it, and its score.
+    """
     from edgora.allocator.learn.card import card_of
     from edgora.allocator.registry import shipped
 
@@ -132,13 +146,13 @@ def policies(
 
 
 def _score(result: "Judged") -> str:
-    """Whose it is, and the score, or the first figure where the problem defines none."""
+    """Format the policy's name and score. If the problem defines no score, use its first metric."""
     name, value = next(iter(result.metrics.items()))
     return f"{result.policy} {f'{name} {value:.4f}' if result.score is None else result.score}"
 
 
 def seed_range(text: str) -> range:
-    """`A..B` with both ends, or one seed."""
+    """Parse an inclusive range of seeds `A..B`, or a single seed. Raises Refused."""
     seeds = number_range(text, "seeds")
     if len(seeds) > _MOST_SEEDS:
         raise Refused(f"--seeds {text}: must hold 1..{_MOST_SEEDS} seeds", field="--seeds")

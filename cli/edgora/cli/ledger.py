@@ -1,4 +1,4 @@
-"""`edgora ledger`: how the consortium's ledger stands, its newest blocks, and why nothing is ordered."""
+"""`edgora ledger`: show the ledger's status, blocks and work rounds, and diagnose why it orders no blocks."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -18,10 +18,10 @@ from edgora.wire.errors import Unavailable
 __all__ = ["app_commands"]
 
 T = TypeVar("T")
-ledger_app = typer.Typer(help="See how the ledger stands, and why nothing is ordered.", no_args_is_help=True)
+ledger_app = typer.Typer(help="Inspect the ledger, and find out why it is stalled.", no_args_is_help=True)
 
 
-def _asked(node: list[str] | None, timeout_s: float, ask: Callable[[Watch], Awaitable[T]]) -> T:
+def _query(node: list[str] | None, timeout_s: float, ask: Callable[[Watch], Awaitable[T]]) -> T:
     async def run() -> T:
         async with httpx2.AsyncClient() as http:
             return await ask(Watch(http, on_localhost(node), timeout_s))
@@ -40,8 +40,8 @@ async def _verdict(watch: Watch) -> Verdict:
 @ledger_app.command("status")
 @verb()
 def ledger_status(node: Nodes = None, timeout: Timeout = TIMEOUT_S) -> Answer:
-    """Show each validator: whether it can vote, how far it is, and what it waits for."""
-    found = _asked(node, timeout, _verdict)
+    """Show whether each validator can vote, its height, and what it waits for."""
+    found = _query(node, timeout, _verdict)
     rows = [
         (
             row.index,
@@ -60,8 +60,12 @@ def ledger_status(node: Nodes = None, timeout: Timeout = TIMEOUT_S) -> Answer:
 @ledger_app.command("why")
 @verb()
 def ledger_why(node: Nodes = None, timeout: Timeout = TIMEOUT_S) -> Answer:
-    """Say why no block is ordered, who is missing, and what helps; and what is wrong with the chain. Exit 1 if none can be ordered."""
-    found = _asked(node, timeout, _verdict)
+    """Explain why the ledger orders no blocks.
+
+    Names the missing validators, suggests a fix, and reports problems with the chain. Exits with 1 if no block can be
+    ordered.
+    """
+    found = _query(node, timeout, _verdict)
     said = [found.sentence, *(f"  {cause}" for cause in found.causes), *(f"chain: {line}" for line in found.chain)]
     if found.fix is not None:
         said.append(f"fix: {found.fix}")
@@ -72,16 +76,16 @@ def ledger_why(node: Nodes = None, timeout: Timeout = TIMEOUT_S) -> Answer:
 @verb()
 def ledger_blocks(
     node: Nodes = None,
-    last: Annotated[int, typer.Option("--last", min=1, max=200, help="How many.")] = 20,
+    last: Annotated[int, typer.Option("--last", min=1, max=200, help="Number of blocks to show.")] = 20,
     timeout: Timeout = TIMEOUT_S,
 ) -> Answer:
-    """Show the newest blocks: when, by whom, what was in them, and who certified them."""
+    """Show the newest blocks: age, proposer, transactions and signers."""
 
     async def ask(watch: Watch) -> tuple[rest.BlockPage, rest.Info]:
         page = await watch.get(f"/v1/blocks?limit={last}", rest.BlockPage)
         return page, await watch.get("/v1/info", rest.Info)
 
-    page, info = _asked(node, timeout, ask)
+    page, info = _query(node, timeout, ask)
     rows = [
         (
             f"{block.height:,}",
@@ -102,11 +106,11 @@ def ledger_blocks(
 @verb()
 def ledger_work(
     node: Nodes = None,
-    last: Annotated[int, typer.Option("--last", min=1, max=200, help="How many.")] = 10,
+    last: Annotated[int, typer.Option("--last", min=1, max=200, help="Number of work rounds to show.")] = 10,
     timeout: Timeout = TIMEOUT_S,
 ) -> Answer:
     """Show the newest work rounds, and each server's reputation, hash power and rewards."""
-    page = _asked(node, timeout, lambda watch: watch.get(f"/v1/work?limit={last}", rest.WorkPage))
+    page = _query(node, timeout, lambda watch: watch.get(f"/v1/work?limit={last}", rest.WorkPage))
     if not page.miners:
         return Answer(page, "there are no work rounds: this consortium has none, or no batch has frozen yet")
     rows: list[tuple[object, ...]] = [

@@ -1,4 +1,4 @@
-"""Whether a consortium can order blocks, judged from what its nodes say of themselves, and if not, why and what helps."""
+"""Diagnoses from the nodes' statuses whether a consortium can order blocks and, if not, why and how to fix it."""
 
 from collections.abc import Iterable, Sequence
 
@@ -11,18 +11,22 @@ __all__ = ["ValidatorRow", "Verdict", "judge", "validator_rows"]
 
 
 class ValidatorRow(msgspec.Struct, frozen=True, kw_only=True):
-    """One validator, by its own word or, if it does not answer, by that of the others."""
+    """One validator's state, from its own status or, if it does not answer, from the other validators' statuses."""
 
     index: int
     url: str | None
     votes: bool
-    """Whether it can vote: it runs, is reached by others, and neither observes nor has stopped for good."""
+    """Whether the validator can vote.
+
+    One that answers can vote unless it only observes, has lost its log, or has raised an alarm. One that does not
+    answer counts as voting if another validator is connected to it.
+    """
     links: int | None
-    """With how many validators it is connected, itself included. None: it does not answer."""
+    """The number of validators that it is connected to, including itself. None if it does not answer."""
     height: int
     view: int | None
     heard_ms: int | None
-    """If it does not answer: how long ago another one heard it."""
+    """The time since another validator last heard from it. Set only if it does not answer."""
     says: str
 
 
@@ -31,16 +35,16 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
     """Whether blocks can be ordered now."""
     sentence: str
     causes: Sequence[str]
-    """What keeps each validator that cannot vote."""
+    """One line for each validator that cannot vote, or for every validator if too few are connected to each other."""
     fix: str | None
     quorum: int
     validators: Sequence[ValidatorRow]
     chain: Sequence[str] = ()
-    """What nodes say is wrong with their chain."""
+    """The chain problems that nodes report: a chain that they no longer trust, or deposits lost in a rollback."""
 
 
 def validator_rows(nodes: Iterable[NodeView]) -> list[ValidatorRow]:
-    """By index. Raises ValueError if no node answers."""
+    """Return one row per validator, ordered by index. Raises ValueError if no node answers."""
     views = {view.server: view for view in nodes if view.server is not None}
     answers = [view.status for view in views.values() if view.status is not None]
     best = max(answers, key=lambda status: status.committed_height)
@@ -78,7 +82,7 @@ def _row(index: int, view: NodeView | None, answers: Sequence[rest.Status]) -> V
 
 
 def judge(nodes: Sequence[NodeView]) -> Verdict:
-    """Raises ValueError if no node answers."""
+    """Decide whether blocks can be ordered, and explain the verdict. Raises ValueError if no node answers."""
     rows = validator_rows(nodes)
     statuses = [view.status for view in nodes if view.status is not None]
     best = max(statuses, key=lambda status: status.committed_height)
@@ -91,7 +95,7 @@ def judge(nodes: Sequence[NodeView]) -> Verdict:
         nothing += f", and transactions wait since {span(best.waiting_since_ms)}"
     if len(voting) < need:
         sentence = f"{nothing}: {len(voting)} of {len(rows)} validators can vote, {need} are needed. {last}"
-        fix = _helps(away, stopped, need - len(voting))
+        fix = _suggested_fix(away, stopped, need - len(voting))
     elif together < need:
         sentence = (
             f"{nothing}: {len(voting)} validators run, but none of them is connected with {need}, itself included, as a"
@@ -121,7 +125,7 @@ def _cause(row: ValidatorRow) -> str:
     return f"validator {row.index}{where}: {row.says}{heard}"
 
 
-def _helps(away: Sequence[int], stopped: Sequence[int], missing: int) -> str:
+def _suggested_fix(away: Sequence[int], stopped: Sequence[int], missing: int) -> str:
     if len(away) >= missing:
         which = f"validator {away[0]}" if len(away) == 1 else f"{missing} of the validators {', '.join(map(str, away))}"
         return f"start {which} again, each over its own data; the ledger then goes on by itself"

@@ -1,4 +1,4 @@
-"""`edgora node`: run one edge server, back it up, restore it."""
+"""`edgora node`: run, back up and restore one edge server."""
 
 import asyncio
 import math
@@ -32,23 +32,29 @@ def node_run(
         typer.Option(
             "--index",
             min=0,
-            help="Number of the server. Default: that in the genesis document; for a new server, what the contract gives.",
+            help="Number of the server. Default: from the genesis document or, for a server that joined later, from "
+            "the contract.",
         ),
     ] = None,
     folder: Folder = Path("/genesis"),
-    home: Annotated[Path, typer.Option("--home", help="The node's own folder: keys and data.")] = Path("/node"),
+    home: Annotated[Path, typer.Option("--home", help="The node's own folder, with its keys and data.")] = Path(
+        "/node"
+    ),
     links: Annotated[
         str,
         typer.Option(
-            help="host:port of every node's links to other nodes, in order, with commas. Default: as the members said."
+            help="Comma-separated host:port of every node's peer link, in node order. Default: from the member "
+            "documents."
         ),
     ] = "",
     link_bind: Annotated[str | None, typer.Option(help=f"host:port to listen on for other nodes. {_WHERE}")] = None,
     listen: Annotated[str | None, typer.Option(help=f"host:port to serve the REST API on. {_WHERE}")] = None,
     rpc: Rpc = RPC,
-    redis: Annotated[str, typer.Option(help="Redis URL that allocators use. Default: no allocator.")] = "",
+    redis: Annotated[
+        str, typer.Option(help="URL of the Redis server that the allocators use. Default: no allocator.")
+    ] = "",
     faucet_key: Annotated[
-        Path | None, typer.Option(help="Development only: give deposits away, from this key's money.")
+        Path | None, typer.Option(help="Development only: hand out free deposits, paid from this key's coins.")
     ] = None,
     as_json: Json = False,
 ) -> None:
@@ -80,9 +86,10 @@ def node_run(
 
 
 def _number(home: Path, folder: Path, rpc: str) -> int:
-    """The number of the server with these keys. Waits while the contract gives it none.
+    """Return the number of the server whose keys are in `home`.
 
-    A server that ran before starts without the chain, too: there it is the one that it was.
+    A founding member's number is in the genesis document. Other servers ask the contract, and wait until it has
+    assigned a number. A server that has run before does not wait: it falls back to the number in its consensus.toml.
     """
     from edgora.adapters.rpc_chain import RpcChain
     from edgora.deploy.chain import server_number
@@ -109,7 +116,7 @@ def _number(home: Path, folder: Path, rpc: str) -> int:
 @node_app.command("export")
 @verb("node")
 def node_export(
-    home: Annotated[Path, typer.Option("--home", help="Folder of a node that is stopped.")],
+    home: Annotated[Path, typer.Option("--home", help="Folder of a stopped node.")],
     archive: Annotated[Path, typer.Argument(help="File to write (.tar.gz); - for stdout.")],
     as_json: Json = False,
 ) -> None:
@@ -128,15 +135,16 @@ def node_export(
 @node_app.command("import")
 @verb("node")
 def node_import(
-    archive: Annotated[Path, typer.Argument(help="Archive of `edgora node export`; - for stdin.")],
+    archive: Annotated[Path, typer.Argument(help="Archive written by `edgora node export`; - for stdin.")],
     home: Annotated[Path, typer.Option("--home", help="Empty folder to restore into.")],
     votes: Annotated[
-        bool, typer.Option("--votes", help="Let it vote. Only if the node has not run since this backup.")
+        bool, typer.Option("--votes", help="Let the node vote. Safe only if it has not run since this backup was made.")
     ] = False,
 ) -> Answer:
-    """Restore a node from an archive. It observes and does not vote, unless --votes is given.
+    """Restore a node from an archive.
 
-    A node that forgot its latest votes could vote twice for one height.
+    Without --votes, the restored node only observes. This is because a node that has lost its latest votes could vote
+    twice at the same height.
     """
     from edgora.node.backup import import_node
 

@@ -1,4 +1,4 @@
-"""Commands that set up a platform: `genesis`, `deploy`, `allocators`, and `up` for all of it on this machine."""
+"""Commands that set up a platform: `genesis`, `deploy` and `allocators`. `up` does all of it on this machine."""
 
 import asyncio
 import time
@@ -22,7 +22,8 @@ T = TypeVar("T")
 _WAIT_S = 120.0
 
 Homes = Annotated[
-    Path | None, typer.Option("--homes", help="Where the secret keys are: node<i>/ and deployer/. Default: --folder.")
+    Path | None,
+    typer.Option("--homes", help="Folder with the secret keys, in node<i>/ and deployer/. Default: --folder."),
 ]
 
 
@@ -32,7 +33,7 @@ def genesis(
         list[Path] | None,
         typer.Argument(
             metavar="MEMBER...",
-            help="Documents of `edgora keys new`, in the order of the nodes' numbers. Default: draw all keys here.",
+            help="The member.json files from `edgora keys new`, in node order. Default: generate all keys here.",
             show_default=False,
         ),
     ] = None,
@@ -43,16 +44,17 @@ def genesis(
     network_url: Annotated[
         list[str] | None,
         typer.Option(
-            help="URL of a node inside the deployment's network. Give a pattern with {i} and {port}, or one URL a node."
+            help="URL of a node inside the deployment's network. Give one pattern with {i} and {port}, or one URL per "
+            "node."
         ),
     ] = None,
     public_url: Annotated[
-        list[str] | None, typer.Option(help="URL of a node from outside; in the same form as --network-url.")
+        list[str] | None, typer.Option(help="Public URL of a node, in the same form as --network-url.")
     ] = None,
 ) -> Answer:
-    """Make the genesis document of a new consortium, and the keys if no member brings its own.
+    """Create the genesis document of a new consortium.
 
-    Without members a second run changes nothing.
+    Without MEMBER files, this also generates all keys, and a second run changes nothing.
     """
     from edgora.deploy.run_folder import Endpoint, lay_out, stays
     from edgora.deploy.scenario import load
@@ -91,7 +93,7 @@ def _genesis_of(members: list[Path], folder: Path, homes: Path | None, plan: "Sc
 
 
 def _urls(option: str, given: list[str] | None, plan: "Scenario") -> list[str]:
-    """One URL a node, from a pattern or from as many URLs."""
+    """Return one URL per node. `given` holds either a single pattern or one URL for each node."""
     patterns = given or ["http://127.0.0.1:{port}"]
     count = plan.consortium.nodes
     if len(patterns) not in {1, count}:
@@ -109,7 +111,11 @@ def _urls(option: str, given: list[str] | None, plan: "Scenario") -> list[str]:
 
 @verb("node")
 def deploy(folder: Folder = Path("run"), homes: Homes = None, rpc: Rpc = RPC) -> Answer:
-    """Deploy the settlement contract of a consortium, or begin its region in a shared one. A second run changes nothing."""
+    """Deploy a consortium's settlement contract.
+
+    If the consortium shares a contract with others, this creates its region in that contract. A second run changes
+    nothing.
+    """
     from edgora.adapters.chain_deploy import Deployment
     from edgora.adapters.rpc_chain import RpcChain
     from edgora.deploy import chain as chains
@@ -138,7 +144,10 @@ def deploy(folder: Folder = Path("run"), homes: Homes = None, rpc: Rpc = RPC) ->
 
 
 async def until_available(ask: Callable[[], Coroutine[Any, Any, T]], seconds: float = _WAIT_S) -> T:
-    """Ask until it answers: services of a deployment start in any order. Each reason to wait is told once."""
+    """Retry `ask` every second while it raises Unavailable, for up to `seconds`.
+
+    This lets the services of a deployment start in any order. The reason for waiting is printed whenever it changes.
+    """
     end, told = time.monotonic() + seconds, ""
     while True:
         try:
@@ -156,18 +165,24 @@ async def until_available(ask: Callable[[], Coroutine[Any, Any, T]], seconds: fl
 def allocators(
     scenario: ScenarioFile = None,
     settings: Settings = None,
-    redis: Annotated[str, typer.Option(help="Redis URL that the nodes use too.")] = "redis://127.0.0.1:6379/0",
+    redis: Annotated[
+        str, typer.Option(help="URL of the Redis server that the nodes use.")
+    ] = "redis://127.0.0.1:6379/0",
     first_port: Annotated[
-        int, typer.Option(help="HTTP port of the first allocator; each further one takes the next.")
+        int, typer.Option(help="HTTP port of the first allocator; the others use the following ports.")
     ] = 8190,
     host: Annotated[str, typer.Option(help="Address to listen on.")] = "127.0.0.1",
     jobs: Annotated[
         Path | None,
-        typer.Option("--jobs", metavar="DIR", help="Let the first one take `edgora jobs`, and keep them here."),
+        typer.Option(
+            "--jobs",
+            metavar="DIR",
+            help="Let the first allocator accept `edgora jobs`, and store the jobs in this folder.",
+        ),
     ] = None,
     as_json: Json = False,
 ) -> None:
-    """Run one allocator for each node of the scenario, until they are interrupted."""
+    """Run one allocator for each node of the scenario, until Ctrl-C."""
     from edgora.deploy.scenario import load
     from edgora.deploy.supervise import allocator_children, run_children
 
@@ -187,9 +202,10 @@ def up(
     address: LanAddress = None,
     as_json: Json = False,
 ) -> None:
-    """Run a platform on this machine until Ctrl-C: chain, four nodes, web page, and allocators if Redis is installed.
+    """Run a platform on this machine until Ctrl-C.
 
-    The folder keeps everything for the next time.
+    Starts a chain, the nodes (four by default), the web page and, if Redis is installed, the allocators. All state is
+    kept in --folder for the next run.
     """
     from edgora.deploy.processes import run_platform
 

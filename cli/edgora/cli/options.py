@@ -1,4 +1,4 @@
-"""Options that several commands share, and what they read."""
+"""Options that several commands share, and helpers that parse their values."""
 
 import re
 from pathlib import Path
@@ -31,68 +31,72 @@ __all__ = [
 ]
 
 LOCAL_NODES = tuple(f"http://127.0.0.1:81{i}0" for i in range(4))
-"""Where the nodes of `edgora up`, `edgora demo --serve` and Docker Compose answer."""
+"""The node URLs of `edgora up`, `edgora demo --serve` and Docker Compose."""
 
 Json = Annotated[bool, typer.Option("--json", help="Print one JSON document.")]
 Nodes = Annotated[
     list[str] | None,
-    typer.Option("--node", envvar="EDGORA_NODE", help="URL of a node; may be repeated. Default: the four local ones."),
+    typer.Option("--node", envvar="EDGORA_NODE", help="URL of a node; may be repeated. Default: the four local nodes."),
 ]
 TIMEOUT_S = 3.0
-"""A node that takes longer for one answer counts as dead for this look."""
+"""The default request timeout. A node that exceeds it counts as down for the current poll."""
 Timeout = Annotated[
-    float, typer.Option("--timeout", min=0.1, help="Seconds to wait for a node before the next one is asked.")
+    float, typer.Option("--timeout", min=0.1, help="Seconds to wait for a node before trying the next one.")
 ]
 RPC = "http://127.0.0.1:8545"
 Rpc = Annotated[str, typer.Option("--rpc", envvar="ETH_RPC_URL", help="JSON-RPC URL of the chain.")]
-Key = Annotated[Path | None, typer.Option("--key", help="Your key file; made if missing. Default: ~/.edgora/ue.key.")]
+Key = Annotated[
+    Path | None, typer.Option("--key", help="Your key file; created if missing. Default: ~/.edgora/ue.key.")
+]
 Pin = Annotated[
     str | None,
-    typer.Option("--genesis-id", help="Accept only this consortium (0x-hex). Default: trust the first answer."),
+    typer.Option("--genesis-id", help="Accept only the consortium with this id (0x-hex). Default: trust on first use."),
 ]
 ScenarioFile = Annotated[
     Path | None,
     typer.Option(
         "--scenario",
-        help="TOML file that describes the deployment, or one that comes with Edgora: tcr, dpe, baas. Default: a small city.",
+        help="TOML file that describes the deployment, or a bundled scenario: tcr, dpe, baas. Default: a small city.",
     ),
 ]
 Settings = Annotated[
-    list[str] | None, typer.Option("--set", help="Change a value of the scenario: a.b=value; may be repeated.")
+    list[str] | None, typer.Option("--set", help="Override a scenario value: a.b=value; may be repeated.")
 ]
 On = Annotated[
     str,
     typer.Option(
         "--on",
         metavar="WHERE",
-        help="What computes the pieces: here, this process; local, a process for each core; local:N; "
-        "ray, a Ray of this machine; ray://HOST:PORT, a Ray cluster.",
+        help="Where to compute: here (this process), local (one process per core), local:N (N processes), ray "
+        "(Ray on this machine), or ray://HOST:PORT (a Ray cluster).",
     ),
 ]
-Lan = Annotated[
-    bool, typer.Option("--lan", help="Let phones in this machine's network use the platform; shows a code to scan.")
-]
+Lan = Annotated[bool, typer.Option("--lan", help="Let phones on the local network use the platform; prints a QR code.")]
 LanAddress = Annotated[
     str | None,
-    typer.Argument(metavar="ADDRESS", help="With --lan: which of this machine's addresses.", show_default=False),
+    typer.Argument(
+        metavar="ADDRESS", help="With --lan: the address of this machine that phones connect to.", show_default=False
+    ),
 ]
-Folder = Annotated[Path, typer.Option("--folder", help="Run folder: genesis document, scenario, public keys.")]
+Folder = Annotated[
+    Path, typer.Option("--folder", help="Run folder with the genesis document, scenario and public keys.")
+]
 
 
 def lan_address(lan: bool, address: str | None) -> str | None:
-    """What was said with --lan: an address, "" for the likely one, None without --lan."""
+    """Return the address given with --lan, "" if it should be detected, or None without --lan."""
     if address is not None and not lan:
         raise Refused(f"{address!r} is of use after --lan only", field="ADDRESS")
     return address or "" if lan else None
 
 
 def on_localhost(nodes: list[str] | None) -> list[str]:
-    """The nodes that were given, or the local ones."""
+    """Return the given nodes, or the local nodes if none were given."""
     return nodes or list(LOCAL_NODES)
 
 
 def number_range(text: str, option: str) -> range:
-    """`A..B` with both ends, or one number. Raises Refused."""
+    """Parse an inclusive range `A..B`, or a single number. Raises Refused."""
     match = re.fullmatch(r"(\d{1,18})(?:\.\.(\d{1,18}))?", text)
     if match is None:
         raise Refused(f"--{option} {text}: must be A..B or one integer", field=f"--{option}")
@@ -103,7 +107,7 @@ def number_range(text: str, option: str) -> range:
 
 
 def pairs(given: list[str] | None, option: str, field: str) -> dict[str, str]:
-    """The `key=value` of an option that may be repeated. Raises Refused."""
+    """Parse the `key=value` pairs of a repeatable option. Raises Refused."""
     found: dict[str, str] = {}
     for pair in given or []:
         key, equals, text = pair.partition("=")

@@ -1,4 +1,4 @@
-"""What a command is to have computed: orders, from files and options."""
+"""Builds the client's orders from a command's files and options."""
 
 import sys
 from collections.abc import Iterable, Iterator, Sequence
@@ -21,7 +21,7 @@ _PICTURE_KERNELS = ("sobel", "blur")
 
 
 class Orders:
-    """One order, or those of a picture's tiles, with the limits that the user gave."""
+    """A single order, or one order per tile of a picture, with the user's limits applied."""
 
     def __init__(
         self,
@@ -37,11 +37,11 @@ class Orders:
 
     @property
     def tiles(self) -> Tiles | None:
-        """The picture, if it takes more than one task."""
+        """The picture's tiles, or None if there is only one task."""
         return self._orders if isinstance(self._orders, Tiles) and len(self._orders) > 1 else None
 
     def fit(self, client: Client) -> None:
-        """Cut a picture into tiles that servers take now."""
+        """If the input is a picture, cut it into tiles that are small enough for the servers to accept now."""
         if isinstance(self._orders, Tiles):
             self._orders.fit(client.most_fuel())
 
@@ -55,7 +55,7 @@ class Orders:
             )
 
     def total(self, quotes: Sequence[Quote]) -> Quote:
-        """The quotes of all orders as one."""
+        """Combine the quotes of all orders into one."""
         return replace(
             quotes[0],
             fuel_limit=sum(terms.fuel_limit for terms in quotes),
@@ -77,7 +77,7 @@ def orders_of(
     output_octets: int,
     memory_pages: int | None,
 ) -> Orders:
-    """What `edgora submit` and `edgora quote` were given. Raises Refused."""
+    """Build the orders from the arguments of `edgora submit` or `edgora quote`. Raises Refused."""
     if (kernel is None) == (module is None):
         raise Refused("give either --kernel or --module", field="kernel", fix=f"kernels: {', '.join(names())}")
     data = b"" if file is None else read_input(file, "FILE")
@@ -108,7 +108,7 @@ def orders_of(
 
 
 def read_input(path: Path, field: str) -> bytes:
-    """A file's content; - is standard input."""
+    """Read a file, or stdin if the path is "-". Raises Refused."""
     try:
         return sys.stdin.buffer.read() if str(path) == "-" else path.read_bytes()
     except OSError as error:
@@ -116,7 +116,7 @@ def read_input(path: Path, field: str) -> bytes:
 
 
 def read_module(path: Path) -> bytes:
-    """A module's binary. The assembler for .wat is part of the sandbox, which the client alone does not install."""
+    """Read a WASM module, assembling it if it is a .wat file. The assembler needs the `node` extra."""
     content = read_input(path, "module")
     if path.suffix != ".wat":
         return content

@@ -1,7 +1,10 @@
-"""What commands print. Results go to stdout, as text or with --json as one document; progress and errors go to stderr.
+"""Output and error handling for commands.
 
-Nodes, UEs and files choose much of that text. A terminal obeys control characters, and rich obeys [markup], so none of it
-gets through: `console` and `progress` show text as text, `plain` and `say` do it for one line.
+Results go to stdout, as text or, with --json, as one JSON document. Progress and errors go to stderr.
+
+Much of the text comes from nodes, UEs and files, and is untrusted. Terminals interpret control characters and rich
+interprets [markup], so both must be neutralised. `console` and `progress` print strings literally. `plain` and `say`
+sanitise a single line.
 
 Exit codes: 0 success, 1 failure, 2 bad usage or bad input.
 """
@@ -42,17 +45,17 @@ __all__ = [
 
 P = ParamSpec("P")
 
-_OBEYED = re.compile("[\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]")
-"""What JSON leaves as it is and a terminal obeys: C1 controls, and marks that turn the direction of writing."""
+_UNSAFE_IN_JSON = re.compile("[\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]")
+"""Characters that JSON does not escape but terminals interpret: DEL, C1 controls, line separators and bidi marks."""
 
 
 def plain(text: str) -> str:
-    """One line of text, without what a terminal would obey."""
+    """Replace every non-printable character, including newlines, with U+FFFD."""
     return "".join(mark if mark.isprintable() else "\ufffd" for mark in text)
 
 
 class _PlainConsole(Console):
-    """Shows a string as one piece of text. Styles are given as arguments or as rich.text.Text."""
+    """A console that prints strings literally, without markup. Pass styles as arguments or in a rich.text.Text."""
 
     def __init__(self, **settings: Any) -> None:
         super().__init__(markup=False, emoji=False, **settings)
@@ -66,18 +69,18 @@ progress = _PlainConsole(stderr=True)
 
 
 def say(line: str) -> None:
-    """One line on stdout, not wrapped."""
+    """Print one sanitised line to stdout, without wrapping."""
     typer.echo(plain(line))
 
 
 def show(document: object) -> None:
-    """The one JSON document on stdout."""
+    """Print the command's JSON document to stdout."""
     text = msgspec.json.format(msgspec.json.encode(document)).decode()
-    sys.stdout.write(_OBEYED.sub(lambda mark: f"\\u{ord(mark[0]):04x}", text) + "\n")
+    sys.stdout.write(_UNSAFE_IN_JSON.sub(lambda mark: f"\\u{ord(mark[0]):04x}", text) + "\n")
 
 
 def serving(said: str, document: object, *, as_json: bool) -> None:
-    """What a command that serves until Ctrl-C says as it starts: a line for people, or where it is as a document."""
+    """Announce that a server is starting: print `said` to stderr or, with --json, `document` to stdout."""
     if as_json:
         show(document)
         sys.stdout.flush()
@@ -86,7 +89,10 @@ def serving(said: str, document: object, *, as_json: bool) -> None:
 
 
 def grid(title: str, columns: str | Sequence[str], rows: Iterable[Sequence[object]]) -> Table:
-    """A table for people. columns: their names, in one text with " | " between them. Numbers stand to the right."""
+    """Build a table, with numeric columns aligned right.
+
+    `columns` gives the column names, as a sequence or as one string with " | " between the names.
+    """
     columns = columns.split(" | ") if isinstance(columns, str) else columns
     found = Table(title=title, title_justify="left", header_style="bold")
     filled = [[str(cell) for cell in row] for row in rows]
@@ -101,15 +107,15 @@ def grid(title: str, columns: str | Sequence[str], rows: Iterable[Sequence[objec
 
 
 def table(title: str, columns: str | Sequence[str], rows: Iterable[Sequence[object]]) -> None:
-    """Print a `grid`."""
+    """Build a table with `grid` and print it."""
     console.print(grid(title, columns, rows))
 
 
 class Answer:
-    """What a command found: a document for --json, lines and tables for people."""
+    """The result of a command: a document for --json, and lines and tables for the terminal."""
 
     def __init__(self, document: object, *said: str | Table, good: bool = True) -> None:
-        """good: whether the command exits with 0, not 1."""
+        """The command exits with 0 if `good` is true, and with 1 otherwise."""
         self._document, self._said, self._good = document, said, good
 
     def tell(self, *, as_json: bool) -> None:
@@ -123,9 +129,10 @@ class Answer:
 
 
 def verb(extra: str = "") -> Callable[[Callable[P, Answer | None]], Callable[P, None]]:
-    """Turn a function into a command with --json: it prints the function's answer, and says what went wrong.
+    """Return a decorator that turns a function into a command: it adds --json, prints the Answer and reports errors.
 
-    A function that takes `as_json` itself may print by itself. extra: what to install beyond the client.
+    A function that has its own `as_json` parameter may print its output itself. `extra` names the package extras that
+    the command needs in addition to the client.
     """
 
     def decorate(command: Callable[P, Answer | None]) -> Callable[P, None]:
@@ -162,7 +169,7 @@ def verb(extra: str = "") -> Callable[[Callable[P, Answer | None]], Callable[P, 
 
 
 def fail(error: EdgoraError, *, as_json: bool) -> NoReturn:
-    """Say what is wrong, in which field, and how to mend it. Exit 2 if the input was refused, 1 otherwise."""
+    """Print the error with its field and fix, and exit: with 2 if the input was refused, with 1 otherwise."""
     if as_json:
         show(
             {
@@ -183,6 +190,6 @@ def fail(error: EdgoraError, *, as_json: bool) -> NoReturn:
 
 
 def missing_extra(verb: str, extra: str, error: ImportError, *, as_json: bool = False) -> NoReturn:
-    """Say what to install."""
+    """Exit with an error that names the package extra to install."""
     detail = f"edgora {verb} needs more than the client: {error.name} is not installed"
     fail(Refused(detail, fix=extras.install(extra)), as_json=as_json)

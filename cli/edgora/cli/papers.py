@@ -1,4 +1,4 @@
-"""The papers' figures and the allocators' goals: `edgora reproduce`, `edgora bench allocator`, `edgora bench env`."""
+"""Commands that reproduce the papers' figures and benchmark the allocators: `reproduce`, `bench allocator|env`."""
 
 import os
 from pathlib import Path
@@ -24,14 +24,22 @@ def reproduce(
     item: Annotated[
         str, typer.Argument(metavar="ITEM", help=f"PAPER.ITEM, as mta.fig2; PAPER, one of {PAPERS}; or all.")
     ],
-    out: Annotated[Path, typer.Option("--out", metavar="DIR", help="Where CSV, PNG, SVG and JSON are written.")],
-    quick: Annotated[bool, typer.Option("--quick", help="Fewer seeds and points; seconds instead of minutes.")] = False,
+    out: Annotated[Path, typer.Option("--out", metavar="DIR", help="Folder for the CSV, PNG, SVG and JSON files.")],
+    quick: Annotated[
+        bool, typer.Option("--quick", help="Use fewer seeds and points; takes seconds instead of minutes.")
+    ] = False,
     live: Annotated[
-        bool, typer.Option("--live", help="Measure it on a running platform instead: ITEM.live.json, in some minutes.")
+        bool,
+        typer.Option(
+            "--live", help="Measure on a running platform instead, and write ITEM.live.json. Takes a few minutes."
+        ),
     ] = False,
     on: On = "here",
 ) -> Answer:
-    """Make a paper's table or figure again: data, drawing, the printed figures beside ours, and what holds."""
+    """Reproduce a table or figure of a paper.
+
+    Writes the data and the plot, compares the results with the published numbers, and says which claims hold.
+    """
     one_thread()
     from edgora.adapters.workers import workers
     from edgora.allocator.reproduce.item import Setting, items, reproduce_all
@@ -74,13 +82,16 @@ def bench_allocator(
         list[str] | None, typer.Option("--only", metavar="PROBLEM", help=f"One of {PAPERS}; repeat for more.")
     ] = None,
     growth: Annotated[
-        bool, typer.Option("--growth/--no-growth", help="Time against size for every solver as well.")
+        bool, typer.Option("--growth/--no-growth", help="Also measure how each solver's time grows with problem size.")
     ] = True,
     out: Annotated[
-        Path | None, typer.Option("--out", metavar="DIR", help="Where growth.csv, .png and .svg are written.")
+        Path | None, typer.Option("--out", metavar="DIR", help="Folder for growth.csv, growth.png and growth.svg.")
     ] = None,
 ) -> Answer:
-    """Every figure of the allocators' goals, beside its goal, and time against size; CPU seconds, one thread."""
+    """Measure the allocators against their goals.
+
+    Also measures how solver time grows with problem size. Times are CPU seconds on one thread.
+    """
     one_thread()
     from edgora.allocator import papers
     from edgora.allocator.goals import run_goals
@@ -132,7 +143,10 @@ def bench_allocator(
 
 @verb("learn")
 def bench_env() -> Answer:
-    """How many slots a second the learners' environments play, vectorised, observations included; one thread."""
+    """Measure the speed of the learning environments.
+
+    Reports time slots per CPU second on one thread, for vectorised environments, including observations.
+    """
     one_thread()
     from edgora.allocator.learn.bench import measure_environments
 
@@ -159,6 +173,6 @@ def _note(line: str) -> None:
 
 
 def one_thread() -> None:
-    """Before numpy and the solvers are imported: they read these once."""
+    """Default the numeric libraries to one thread. Call this before importing them: they read the variables once."""
     for name in ("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS", "RAYON_NUM_THREADS"):
         os.environ.setdefault(name, "1")

@@ -1,4 +1,4 @@
-"""What the commands share that send a transaction to the contract: they say what it costs, ask, wait, and add up."""
+"""Shared steps of commands that send a contract transaction: show the cost, confirm, wait, and print the balance."""
 
 import asyncio
 import os
@@ -32,7 +32,7 @@ Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask before sendin
 
 
 def passphrase(*, new: bool = False) -> str:
-    """That of a key file: the first line of the file that EDGORA_PASSWORD_FILE names, or what the user types."""
+    """Read a key file's passphrase from the first line of the file in EDGORA_PASSWORD_FILE, or else prompt for it."""
     if named := os.environ.get("EDGORA_PASSWORD_FILE"):
         return read_private(Path(named)).decode().partition("\n")[0]
     said: str = typer.prompt("passphrase of the key file", hide_input=True, confirmation_prompt=new, err=True)
@@ -40,7 +40,7 @@ def passphrase(*, new: bool = False) -> str:
 
 
 def key_in(path: Path) -> SigningKey:
-    """The signing key in any key file; asks for its passphrase if it has one."""
+    """Read the signing key from a key file of any supported format, asking for its passphrase if it has one."""
     return signing_key(path, passphrase)
 
 
@@ -53,7 +53,7 @@ def _say(sentence: str) -> None:
 
 
 class Teller:
-    """A key's dealings with the contract."""
+    """A blocking, interactive interface to the contract for one key."""
 
     def __init__(self, runner: asyncio.Runner, chain: "RpcChain", key: SigningKey) -> None:
         from edgora.adapters.purse import Purse
@@ -64,7 +64,10 @@ class Teller:
         return self._runner.run(question)
 
     def pay(self, what: str, function: str, *arguments: object, wei: int = 0, yes: bool, keep: bool = False) -> "Paid":
-        """Say what a call costs, ask, send it once, and wait for its block. keep: until `forget`, the same is not paid again."""
+        """Show the cost of a contract call, ask for confirmation, send it once, and wait until it is mined.
+
+        With `keep`, repeating the same call returns this payment instead of paying again, until `forget` is called.
+        """
         bill = self.ask(self._purse.bill(function, *arguments, wei=wei))
         if bill.sent is not None:
             _say(f"going on with transaction 0x{bill.sent.hash.hex()} of an interrupted run")
@@ -91,14 +94,14 @@ class Teller:
         self.ask(self._purse.forget(paid))
 
     def locked(self, what: str, until_s: int, field: str) -> Conflict:
-        """That something is locked, and for how long by the chain's time."""
+        """Return an error that says that `what` is locked, and for how much longer by the chain's clock."""
         left = timedelta(seconds=max(1, until_s - self.ask(self.chain.latest()).time_s))
         return Conflict(
             f"{what} is locked for another {left}, until {moment(until_s)}", field=field, fix="run this again then"
         )
 
     def told(self, done: "Paid", *said: str, **more: object) -> Answer:
-        """Figures that add up: the coins before and after, and what moved between."""
+        """Return an Answer with the key's balance before and after the transaction, and each change in between."""
         other = done.after - (done.before - done.wei - done.fee + done.gained)
         sums = [
             ("before", done.before),
@@ -126,7 +129,7 @@ class Teller:
 
 @contextmanager
 def teller(rpc: str, contract: bytes, chain_id: int, key: SigningKey) -> Iterator[Teller]:
-    """Raises Refused if the chain at this URL is not the one with the contract."""
+    """Yield a Teller for `key`. Raises Refused if the chain at `rpc` has a different id or lacks the contract."""
     from edgora.adapters.rpc_chain import RpcChain
 
     with asyncio.Runner() as runner:

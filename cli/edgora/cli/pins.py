@@ -1,6 +1,7 @@
-"""`edgora pins`: which consortium each node belonged to when you first used it. Another one is refused there.
+"""`edgora pins`: trust on first use.
 
-A node on this machine is no stranger: there the latest consortium counts.
+A pin records the consortium that a node belonged to when the user first contacted it. The client refuses a node that
+later names a different consortium. Nodes on this machine are exempt: their pin is updated instead.
 """
 
 import os
@@ -23,12 +24,12 @@ pins_app = typer.Typer(help="List and forget the consortia that you trust.", no_
 
 
 def home() -> Path:
-    """Where the command line keeps keys, journals and pins."""
+    """Return the folder where the command line keeps keys, journals and pins."""
     return Path(os.environ.get("EDGORA_HOME", "~/.edgora")).expanduser()
 
 
 def on_this_machine(node: str) -> bool:
-    """Whether a URL names this machine."""
+    """Return whether a node's URL points to localhost or a loopback address."""
     host = urlsplit(node).hostname or ""
     try:
         return ip_address(host).is_loopback
@@ -37,7 +38,7 @@ def on_this_machine(node: str) -> bool:
 
 
 class Pins:
-    """A file that remembers which consortium each node belonged to."""
+    """The pin file, which maps each node URL to the genesis id of its consortium."""
 
     def __init__(self) -> None:
         self._path = home() / "consortia.json"
@@ -59,14 +60,14 @@ class Pins:
             self.write()
 
     def keep_genesis(self, genesis: Genesis) -> None:
-        """Remember a consortium's genesis document: it names the contract, from which users can leave without any node."""
+        """Save a consortium's genesis document. It names the contract, so users can exit even if no node answers."""
         path = self._genesis(f"0x{genesis.id.hex()}")
         if not path.exists():
             path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
             path.write_bytes(encode(genesis))
 
     def genesis_of(self, node: str) -> Genesis | None:
-        """The genesis document of the consortium that this node belonged to."""
+        """Return the saved genesis document of the node's pinned consortium, or None."""
         pin = self.of(node)
         path = None if pin is None else self._genesis(pin)
         return Genesis.read(path.read_bytes()) if path is not None and path.exists() else None
@@ -75,7 +76,7 @@ class Pins:
         return self._path.parent / "consortia" / pin
 
     def write(self) -> None:
-        """Replace the file: whoever reads it meanwhile, or after a crash, finds the old one whole."""
+        """Replace the file atomically, so that a concurrent reader or a crashed process never sees it half written."""
         self._path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         fresh = self._path.with_suffix(f".{os.getpid()}")
         fresh.write_bytes(msgspec.json.format(msgspec.json.encode(self.ids)))
@@ -85,7 +86,7 @@ class Pins:
 @pins_app.command("list")
 @verb()
 def pins_list() -> Answer:
-    """List the nodes that you used, and the consortium that each belonged to."""
+    """List the nodes that you have used, and the consortium pinned for each."""
     rows = [{"node": node, "genesis_id": pin, "binding": not on_this_machine(node)} for node, pin in Pins().ids.items()]
     lines = [(r["node"], r["genesis_id"], "refused" if r["binding"] else "taken: this machine") for r in rows]
     return Answer({"pins": rows}, grid("pins", "node | consortium | another one is", lines))
@@ -95,9 +96,9 @@ def pins_list() -> Answer:
 @verb()
 def pins_forget(
     node: Annotated[list[str] | None, typer.Argument(help="URL of a node, as `edgora pins list` shows it.")] = None,
-    everything: Annotated[bool, typer.Option("--all", help="Forget all of them.")] = False,
+    everything: Annotated[bool, typer.Option("--all", help="Forget all pins.")] = False,
 ) -> Answer:
-    """Forget which consortium a node belonged to: the next one that it names is trusted."""
+    """Forget a node's pin, and trust the next consortium that the node names."""
     pins = Pins()
     if everything == bool(node):
         raise Refused("name a node or give --all", field="node", fix="`edgora pins list` shows them")

@@ -1,4 +1,4 @@
-"""The report of a run as tables."""
+"""Formats the report of a run as tables."""
 
 from collections.abc import Iterator, Mapping
 
@@ -54,7 +54,7 @@ def _rounds(report: Report) -> Iterator[Table]:
 
 
 def _plans(report: Report) -> Iterator[Table]:
-    """The plans of the fleet's allocation policy, and what each UE's tasks met."""
+    """Yield tables of the fleet's allocation plans, with planned and measured values for each UE."""
     rows: list[tuple[object, ...]] = []
     for w in report.waves:
         solved = ("-" if x is None else f"{x:.6g}" for x in (w.objective, w.bound, w.planned, w.met))
@@ -65,7 +65,10 @@ def _plans(report: Report) -> Iterator[Table]:
     yield grid("waves", columns, rows)
     rows = []
     for p in report.plans:
-        times = (_both(p.planned_ms, p.met_ms, part) for part in ("upload", "run", "download", "local", "total"))
+        times = (
+            _planned_and_measured(p.planned_ms, p.met_ms, part)
+            for part in ("upload", "run", "download", "local", "total")
+        )
         met = "-" if p.speed_met is None else f"{p.speed_met / 1e6:.1f}"
         rows.append(
             (
@@ -89,12 +92,12 @@ def _plans(report: Report) -> Iterator[Table]:
         yield grid("not as it was solved", "UE | why", told)
 
 
-def _both(planned: Mapping[str, float], met: Mapping[str, float], part: str) -> str:
+def _planned_and_measured(planned: Mapping[str, float], met: Mapping[str, float], part: str) -> str:
     return " / ".join("-" if part not in ms else f"{ms[part]:.0f}" for ms in (planned, met))
 
 
 def _work(report: Report) -> Iterator[Table]:
-    """Who was granted how much hash power, what came of it, and what the simulation expects."""
+    """Yield tables of each server's hash power and rewards, and of live results against the simulation's prediction."""
     rows: list[tuple[object, ...]]
     rows = [
         (m.server, f"{m.reputation:.2f}", m.granted, m.wins, m.orphans, m.published, f"{m.reward_gwei:,}")
@@ -110,7 +113,7 @@ def _work(report: Report) -> Iterator[Table]:
 
 
 def _mining(report: Report) -> Iterator[Table]:
-    """What UEs that mine decided, beside what other policies would have come to."""
+    """Yield tables of the mining UEs' decisions, and of how other policies would have done on the same data."""
     rows: list[tuple[object, ...]] = []
     for s in report.mined:
         channel, decision = "good" if s.good else "bad", "sent" if s.sent else "kept"

@@ -1,4 +1,4 @@
-"""`edgora server`: an operator's money: the stake on the contract, and what the server has earned."""
+"""`edgora server`: manage a server's stake and earnings on the contract."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -18,21 +18,22 @@ if TYPE_CHECKING:
 
 __all__ = ["app_commands"]
 
-server_app = typer.Typer(
-    help="Register a server, take its earnings, and its stake when it leaves.", no_args_is_help=True
-)
+server_app = typer.Typer(help="Register a server, and withdraw its earnings and stake.", no_args_is_help=True)
 
 _Home = Annotated[Path, typer.Option("--home", help="The node's own folder.")]
 _Folder = Annotated[
-    Path | None, typer.Option("--folder", help="Folder of the genesis document. Default: the node of --home is asked.")
+    Path | None,
+    typer.Option(
+        "--folder", help="Folder with the genesis document. Default: fetch the document from the node of --home."
+    ),
 ]
 _Owner = Annotated[
-    Path | None, typer.Option("--key", help="Key file of the server's owner. Default: the node's own key is the owner.")
+    Path | None, typer.Option("--key", help="Key file of the server's owner. Default: the node's own key.")
 ]
 
 
-class _Own(NamedTuple):
-    """A registered server, at the contract."""
+class _RegisteredServer(NamedTuple):
+    """A registered server: a Teller for the contract, the server's number, and its record on the contract."""
 
     desk: Teller
     id: int
@@ -55,8 +56,10 @@ def _genesis(home: Path, folder: Path | None) -> "Genesis":
 
 
 @contextmanager
-def _server(home: Path, folder: Path | None, key: Path | None, rpc: str, *, owner: bool = True) -> Iterator[_Own]:
-    """owner: whether the key has to be the owner's."""
+def _server(
+    home: Path, folder: Path | None, key: Path | None, rpc: str, *, owner: bool = True
+) -> Iterator[_RegisteredServer]:
+    """Look up the server of `home` on the contract. If `owner` is true, raise Refused unless the key is its owner's."""
     from edgora.node.process import read_signing_key
 
     genesis, signer = _genesis(home, folder), read_signing_key(home / "signer.key", "home")
@@ -76,11 +79,11 @@ def _server(home: Path, folder: Path | None, key: Path | None, rpc: str, *, owne
                 field="key",
                 fix="give the owner's key file: --key",
             )
-        yield _Own(desk, number, view)
+        yield _RegisteredServer(desk, number, view)
 
 
-def _key_document(home: Path) -> bytes:
-    """Hash of what names the server's keys and addresses, as its node has it."""
+def _key_document_hash(home: Path) -> bytes:
+    """Return the hash of the node's key document, which lists its public keys and addresses."""
     from edgora.deploy.run_folder import read_endpoint, read_node_keys
 
     return bytes(read_node_keys(home).metadata(read_endpoint(home)).hash)
@@ -93,18 +96,23 @@ def server_register(
     folder: _Folder = None,
     owner: Annotated[
         str | None,
-        typer.Option("--owner", help="Address that earnings and stake belong to. Default: that of the node's key."),
+        typer.Option(
+            "--owner", help="Address that owns the earnings and the stake. Default: the address of the node's key."
+        ),
     ] = None,
     rpc: Rpc = RPC,
     yes: Yes = False,
 ) -> Answer:
-    """Register a server with its stake, which the node's key pays. A node that starts does so itself, as its own owner."""
+    """Register a server on the contract, paying its stake from the node's key.
+
+    An unregistered node does this itself when it starts, and becomes its own owner.
+    """
     from edgora.node.process import read_signing_key
 
     genesis, signer, document = (
         _genesis(home, folder),
         read_signing_key(home / "signer.key", "home"),
-        _key_document(home),
+        _key_document_hash(home),
     )
     to = signer.address if owner is None else address_in(owner, "owner")
     stake = genesis.min_stake_gwei * 10**9
@@ -127,8 +135,11 @@ def server_register(
 @server_app.command("meta")
 @verb("node")
 def server_meta(home: _Home, folder: _Folder = None, key: _Owner = None, rpc: Rpc = RPC, yes: Yes = False) -> Answer:
-    """Name the server's new keys or addresses on the contract. A node that is its own owner does so itself."""
-    document = _key_document(home)
+    """Record the server's new keys or addresses on the contract.
+
+    A node that is its own owner does this itself.
+    """
+    document = _key_document_hash(home)
     with _server(home, folder, key, rpc) as (desk, number, view):
         if view.meta_hash == document:
             raise Conflict(f"the contract names the keys of server {number} already", field="home")
@@ -139,7 +150,7 @@ def server_meta(home: _Home, folder: _Folder = None, key: _Owner = None, rpc: Rp
 @server_app.command("earnings")
 @verb("node")
 def server_earnings(home: _Home, folder: _Folder = None, rpc: Rpc = RPC) -> Answer:
-    """Show what a server can withdraw, its stake, to whom both belong, and what its node has for gas."""
+    """Show a server's earnings, stake, owner, and coins for gas."""
     with _server(home, folder, None, rpc, owner=False) as (desk, number, view):
         earned, coins = desk.ask(desk.chain.earned(number)), desk.ask(desk.chain.balance(view.signer))
         sums = (("earnings", earned.balance), ("stake", view.stake), ("coins of the node's key, for gas", coins))
@@ -168,7 +179,7 @@ def server_withdraw(
     rpc: Rpc = RPC,
     yes: Yes = False,
 ) -> Answer:
-    """Take all earnings out."""
+    """Withdraw all of a server's earnings."""
     with _server(home, folder, key, rpc) as (desk, number, view):
         payee = view.owner if to is None else address_in(to, "to")
         earned = desk.ask(desk.chain.earned(number)).balance
@@ -188,7 +199,10 @@ def server_withdraw(
 @server_app.command("unbond")
 @verb("node")
 def server_unbond(home: _Home, folder: _Folder = None, key: _Owner = None, rpc: Rpc = RPC, yes: Yes = False) -> Answer:
-    """Announce that a server leaves. It gets no further task. Its stake is free after a delay: `edgora server stake`."""
+    """Take a server out of service and start releasing its stake.
+
+    The server gets no more tasks. After a delay, withdraw the stake with `edgora server stake`.
+    """
     with _server(home, folder, key, rpc) as (desk, number, view):
         try:
             done = desk.pay(f"unbond server {number}", "unbond", number, yes=yes)
@@ -207,7 +221,10 @@ def server_unbond(home: _Home, folder: _Folder = None, key: _Owner = None, rpc: 
 @server_app.command("stake")
 @verb("node")
 def server_stake(home: _Home, folder: _Folder = None, key: _Owner = None, rpc: Rpc = RPC, yes: Yes = False) -> Answer:
-    """Take the stake back, once the delay after `unbond` is over and the server is no validator."""
+    """Withdraw a server's stake.
+
+    The delay after `edgora server unbond` must be over, and the server must not be a validator.
+    """
     with _server(home, folder, key, rpc) as own:
         try:
             done = own.desk.pay(f"take {ether(own.view.stake)} of stake back", "withdrawStake", own.id, yes=yes)
@@ -216,7 +233,7 @@ def server_stake(home: _Home, folder: _Folder = None, key: _Owner = None, rpc: R
         return own.desk.told(done, server=own.id)
 
 
-def _stake_refused(own: _Own, refused: RuleRefused) -> NoReturn:
+def _stake_refused(own: _RegisteredServer, refused: RuleRefused) -> NoReturn:
     number, until = own.id, own.view.unbond_at_s
     match refused.rule:
         case "ConsortiumTooEarly":

@@ -1,7 +1,7 @@
-"""`edgora sim`: the ledger under seeded faults (ledger.md 19, 20 G5).
+"""`edgora sim`: simulate the ledger under seeded faults (ledger.md 19, 20 G5).
 
-Exit codes: 0 every property held, 1 at least one did not (each failure comes with one command that repeats it), 2 bad
-usage.
+Exit codes: 0 every property held, 1 a property was violated, 2 bad usage. Each failure is printed with a command that
+reproduces it.
 """
 
 import os
@@ -20,44 +20,62 @@ if TYPE_CHECKING:
 __all__ = ["app_commands"]
 
 _PROGRESS_S = 2.0
-"""Least seconds between two lines of progress."""
+"""The minimum time between two progress lines."""
 
 _SHOWN = 5
-"""Failures that are printed in full."""
+"""The maximum number of failures that are printed in full."""
 
 
 def app_commands(app: typer.Typer) -> None:
-    """Register sim."""
+    """Register the `sim` command."""
     app.command()(sim)
 
 
 @verb("node")
 def sim(
-    seeds: Annotated[str, typer.Option(metavar="A..B", help="Long schedules, both ends included.")] = "",
-    scenarios: Annotated[str, typer.Option(metavar="A..B", help="Phase-aware scenarios.")] = "",
-    members: Annotated[
-        str, typer.Option(metavar="A..B", help="Long schedules in which validators join, leave and are replaced.")
+    seeds: Annotated[
+        str,
+        typer.Option(
+            metavar="A..B", help="Seeds of long random fault schedules, inclusive. Default: 0..99 if no range is given."
+        ),
     ] = "",
-    jobs: Annotated[int, typer.Option(min=0, metavar="N", help="Processes; 0: one a core.")] = 0,
+    scenarios: Annotated[
+        str, typer.Option(metavar="A..B", help="Seeds of short scenarios that target view changes.")
+    ] = "",
+    members: Annotated[
+        str,
+        typer.Option(metavar="A..B", help="Seeds of long schedules in which validators join, leave and are replaced."),
+    ] = "",
+    jobs: Annotated[int, typer.Option(min=0, metavar="N", help="Number of processes; 0 means one per core.")] = 0,
     application: Annotated[
-        Literal["counter", "market"], typer.Option("--app", metavar="counter|market", help="What the ledger executes.")
+        Literal["counter", "market"],
+        typer.Option(
+            "--app", metavar="counter|market", help="Application that the ledger executes in the --seeds schedules."
+        ),
     ] = "counter",
-    real_crypto: Annotated[bool, typer.Option("--real-crypto", help="secp256k1 instead of the registry stub.")] = False,
+    real_crypto: Annotated[
+        bool, typer.Option("--real-crypto", help="Use secp256k1 signatures instead of a stub.")
+    ] = False,
     shrink: Annotated[
-        bool, typer.Option("--shrink", help="Drop faults from the first failing seed while it fails.")
+        bool,
+        typer.Option("--shrink", help="Minimise the first failing schedule: remove faults as long as it still fails."),
     ] = False,
     strategies: Annotated[
-        bool, typer.Option("--strategies", help="Instead, show what servers earn that lie in the market, one row each.")
+        bool,
+        typer.Option("--strategies", help="Instead, show what a server earns with each way of cheating in the market."),
     ] = False,
     reputation: Annotated[
         bool,
-        typer.Option("--reputation", help="Instead, show what conduct does to reputation and rewards in work rounds."),
+        typer.Option(
+            "--reputation",
+            help="Instead, show how a server's behaviour affects its reputation and its rewards in work rounds.",
+        ),
     ] = False,
     replay_verbose: Annotated[
-        bool, typer.Option("--replay-verbose", help="Tell the story of each schedule on stderr.")
+        bool, typer.Option("--replay-verbose", help="Print the events of each schedule to stderr.")
     ] = False,
 ) -> Answer:
-    """Run the PBFT core under seeded faults and check what it promises."""
+    """Simulate the PBFT core under seeded faults, and check its guarantees."""
     if strategies:
         return _strategies(number_range(seeds or "1..1", "seeds"))
     if reputation:
@@ -83,7 +101,7 @@ def sim(
 
 
 def _strategies(seeds: Iterable[int]) -> Answer:
-    """The same market once for each way to lie. Not good if a lie earns more than honest work."""
+    """Simulate the same market once per cheating strategy. Exit with 1 if a strategy earns more than honest work."""
     from edgora.simulation.strategies import compare
 
     found = [outcome for seed in seeds for outcome in compare(seed)]
@@ -97,7 +115,10 @@ def _strategies(seeds: Iterable[int]) -> Answer:
 
 
 def _reputation(seeds: Iterable[int]) -> Answer:
-    """10,000 tasks for each conduct. Not good if one gets more than honest work and works no longer for it."""
+    """Simulate 10,000 tasks for each server behaviour.
+
+    Exit with 1 if a behaviour earns more rewards than honest work without working proportionally longer.
+    """
     from edgora.simulation.reputation import live_through
 
     found = [standing for seed in seeds for standing in live_through(seed=seed)]
@@ -128,7 +149,7 @@ def _run(work: "list[Job]", workers: int) -> "list[SeedResult]":
 
 
 def _explain(outcome: "SeedResult") -> None:
-    """A failure: what, where everybody stood, under which options, and how to repeat it."""
+    """Print a failure: the violated rule, the replicas' states, the options, and the command that reproduces it."""
     progress.print(f"{outcome.rule}: {outcome.detail}", style="red", highlight=False)
     for state in outcome.states:
         progress.print(f"  {state}", highlight=False)

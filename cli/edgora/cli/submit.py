@@ -1,4 +1,4 @@
-"""`edgora quote` and `edgora submit`: what a computation would cost, and having it done."""
+"""`edgora quote` shows what a computation would cost. `edgora submit` runs it on the platform."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -36,14 +36,14 @@ __all__ = [
     "tell_result",
 ]
 
-InputFile = Annotated[
-    Path | None, typer.Argument(help="Input file; - is standard input. For sobel and blur: a picture.")
-]
+InputFile = Annotated[Path | None, typer.Argument(help="Input file; - for stdin. For sobel and blur: a picture.")]
 Kernel = Annotated[str | None, typer.Option("--kernel", help=f"What to compute: {', '.join(names())}.")]
-Module = Annotated[Path | None, typer.Option("--module", help="Your own WebAssembly program (.wasm, .wat) instead.")]
+Module = Annotated[
+    Path | None, typer.Option("--module", help="Your own WebAssembly program (.wasm, .wat), instead of --kernel.")
+]
 Arg = Annotated[list[str] | None, typer.Option("--arg", help="Argument of the kernel: name=value; may be repeated.")]
 FuelLimit = Annotated[
-    int | None, typer.Option("--fuel-limit", help="Most fuel to pay for. Default: the most that the kernel can use.")
+    int | None, typer.Option("--fuel-limit", help="Maximum fuel to pay for. Default: the most that the kernel can use.")
 ]
 MaxPrice = Annotated[
     int | None,
@@ -51,13 +51,15 @@ MaxPrice = Annotated[
         "--max-price", help="Highest price to offer, in gwei per Mfuel. Default: twice the median of all asks."
     ),
 ]
-Deadline = Annotated[float | None, typer.Option("--deadline", help="Pay nothing for a result after this many seconds.")]
-OutputOctets = Annotated[int, typer.Option("--output-octets", help="With --module: longest output in bytes.")]
+Deadline = Annotated[
+    float | None, typer.Option("--deadline", help="Pay nothing if the result takes longer than this many seconds.")
+]
+OutputOctets = Annotated[int, typer.Option("--output-octets", help="With --module: maximum output size in bytes.")]
 Pages = Annotated[
     int | None,
     typer.Option(
         "--memory-pages",
-        help="With --module: most memory, in pages of 64 KiB. Default: what it starts with and 256 more.",
+        help="With --module: memory limit in pages of 64 KiB. Default: the module's initial memory plus 256 pages.",
     ),
 ]
 Out = Annotated[Path | None, typer.Option("--out", help="Write the result to this file.")]
@@ -68,10 +70,11 @@ Timeout = Annotated[
     float | None,
     typer.Option(
         "--timeout",
-        help="Seconds to wait for the ledger, then for the result. Default: 120, then 600. The task itself goes on.",
+        help="Seconds to wait for the ledger, and again for the result. Default: 120 and 600. A timeout does not "
+        "cancel the task.",
     ),
 ]
-Raw = Annotated[bool, typer.Option("--raw", help="Write the output's bytes as they are, not as PNG or JSON.")]
+Raw = Annotated[bool, typer.Option("--raw", help="Write the raw output bytes, without converting them to PNG or JSON.")]
 
 
 @verb()
@@ -89,7 +92,10 @@ def quote(
     output_octets: OutputOctets = 1_048_576,
     memory_pages: Pages = None,
 ) -> Answer:
-    """Show what a computation would cost at most, and how long it would take. Nothing is signed or sent."""
+    """Show the maximum cost and the expected time of a computation.
+
+    Nothing is signed or submitted.
+    """
     orders = orders_of(file, kernel, module, arg, fuel_limit, max_price, deadline, output_octets, memory_pages)
     with ue_client(node, key, genesis_id) as client:
         orders.fit(client)
@@ -109,10 +115,10 @@ def quote(
         "servers": terms.servers,
         "refusals": list(terms.refusals),
     }
-    return Answer(document, _shown(kernel, orders, terms))
+    return Answer(document, _quote_table(kernel, orders, terms))
 
 
-def _shown(kernel: str | None, orders: Orders, terms: Quote) -> Table:
+def _quote_table(kernel: str | None, orders: Orders, terms: Quote) -> Table:
     rows = [
         *([] if orders.tiles is None else [("tasks", f"{len(orders.tiles)} tiles of one picture")]),
         ("fuel limit", f"{terms.fuel_limit:,}"),
@@ -148,16 +154,20 @@ def submit(
         typer.Option(
             "--pay",
             metavar="voucher|lock",
-            help="From your deposit, or from coins that are locked for this task alone; the rest comes back by itself.",
+            help="voucher pays from your deposit. lock pays from coins locked for this task alone; the unused part is "
+            "refunded automatically.",
         ),
     ] = "voucher",
     rpc: Rpc = RPC,
-    wait_settled: Annotated[bool, typer.Option("--settled", help="Wait until the servers are paid, too.")] = False,
-    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask before signing.")] = False,
+    wait_settled: Annotated[bool, typer.Option("--settled", help="Also wait until the servers are paid.")] = False,
+    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask before signing. --json implies this.")] = False,
     timeout: Timeout = None,
     as_json: Json = False,
 ) -> None:
-    """Have a file computed: encrypt it, send it, wait for the result, check and decrypt it."""
+    """Run a computation on the edge servers.
+
+    Encrypts and uploads the input, waits for the result, then verifies and decrypts it.
+    """
     if str(file) == "-" and not yes and not as_json:
         raise Refused(
             "standard input holds the data, so nobody can be asked before signing", field="yes", fix="add --yes"
@@ -169,12 +179,12 @@ def submit(
         quotes = [client.quote(order) for order in orders]
         terms = orders.total(quotes)
         if not as_json:
-            console.print(_shown(kernel, orders, terms))
+            console.print(_quote_table(kernel, orders, terms))
         if not yes and not as_json and not typer.confirm("sign and submit?", err=True):
             raise typer.Exit(1)
         tickets, limit, picture = [], patience(timeout), token_hex(8)
         for number, order in enumerate(orders):
-            # one task keeps the terms that were shown; tiles that wait for their turn keep the price
+            # A single task uses the quote that was shown. Tiles may have to wait, so they keep only its price.
             agreed = quotes[0] if orders.tiles is None else None
             remark = {} if out is None else {"out": str(out.resolve())}
             if orders.tiles is not None:
@@ -196,7 +206,7 @@ def submit(
 
 
 def can_write(out: Path | None, proof: Path | None) -> None:
-    """Raises Refused if one of these files cannot be written: better before its task is paid for."""
+    """Raise Refused if a path is a folder or its parent folder is missing. Call this before paying for the task."""
     for field, file in (("out", out), ("proof", proof)):
         if file is not None and not file.parent.is_dir():
             raise Refused(f"{file.parent} is no folder", field=field)
@@ -205,7 +215,7 @@ def can_write(out: Path | None, proof: Path | None) -> None:
 
 
 def patience(timeout: float | None) -> dict[str, int]:
-    """The argument of the client's methods that wait; none for their own limits."""
+    """Return the timeout as keyword arguments for the client's waiting methods. None keeps their defaults."""
     return {} if timeout is None else {"patience_ms": int(1000 * timeout)}
 
 
@@ -219,7 +229,7 @@ def keep_results(
     raw: bool,
     tiles: TileResults | None = None,
 ) -> dict[str, Any]:
-    """Write result and proof, those of a picture's tiles as one. Returns what there is to say about them."""
+    """Write the result and proof files, merging the tiles of a picture. Return a summary for `tell_result`."""
     parts = [_described(ticket, delivery) for ticket, delivery in zip(tickets, deliveries, strict=True)]
     failed = [part for part in parts if part["code"] != "OK"]
     document = (failed or parts)[0]
@@ -290,7 +300,7 @@ def tell_result(document: Mapping[str, Any], *, as_json: bool) -> None:
 
 
 def tell_log(reason: str | None, stderr: str | None) -> None:
-    """Print what a run said beside its output."""
+    """Print why a run ended as it did, and what it wrote to stderr."""
     if reason:
         console.print(f"reason: {reason}", soft_wrap=True)
     for line in (stderr or "").splitlines():

@@ -1,4 +1,4 @@
-"""`edgora tasks`: what became of your tasks. `edgora verify`: check a result's proof without asking anybody."""
+"""`edgora tasks` manages the user's submitted tasks. `edgora verify` checks the proof of a result offline."""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -28,7 +28,7 @@ __all__ = ["app_commands"]
 tasks_app = typer.Typer(
     help="List, show, cancel and fetch the tasks that were sent with your key.", no_args_is_help=True
 )
-TaskId = Annotated[str, typer.Argument(help="Id of the task, 0x-hex. For your own tasks its beginning is enough.")]
+TaskId = Annotated[str, typer.Argument(help="Id of the task, 0x-hex. A prefix is enough for your own tasks.")]
 
 
 def _find(client: Client, text: str) -> bytes:
@@ -46,7 +46,7 @@ def _find(client: Client, text: str) -> bytes:
 @tasks_app.command("list")
 @verb()
 def tasks_list(node: Nodes = None, key: Key = None, genesis_id: Pin = None) -> Answer:
-    """List your tasks and what each waits for."""
+    """List your tasks and what each is waiting for."""
     rows: list[dict[str, str]] = []
     with ue_client(node, key, genesis_id) as client:
         trust, _ = client.session.known()
@@ -67,7 +67,7 @@ def tasks_list(node: Nodes = None, key: Key = None, genesis_id: Pin = None) -> A
 @tasks_app.command("show")
 @verb()
 def tasks_show(task: TaskId, node: Nodes = None, key: Key = None, genesis_id: Pin = None) -> Answer:
-    """Show one task: its state, its cost, what it waits for, and why that server computes it."""
+    """Show a task's state and cost, what it waits for, and why it got its server."""
     with ue_client(node, key, genesis_id) as client:
         found = _find(client, task)
         state, why = client.task(found), client.why(found)
@@ -87,7 +87,7 @@ def tasks_show(task: TaskId, node: Nodes = None, key: Key = None, genesis_id: Pi
 @tasks_app.command("cancel")
 @verb()
 def tasks_cancel(task: TaskId, node: Nodes = None, key: Key = None, genesis_id: Pin = None) -> Answer:
-    """Cancel a task that no server was given yet."""
+    """Cancel a task that is not yet assigned to a server."""
     with ue_client(node, key, genesis_id) as client:
         state = client.cancel(_find(client, task))
     return Answer(state, f"{state.state}: {state.why}")
@@ -106,9 +106,10 @@ def tasks_fetch(
     genesis_id: Pin = None,
     as_json: Json = False,
 ) -> None:
-    """Get the result of a task that you submitted earlier, even if `edgora submit` was interrupted.
+    """Fetch the result of a task that you submitted earlier.
 
-    For one tile of a large picture it gets the whole picture.
+    This works even if `edgora submit` was interrupted. If the task is one tile of a large picture, the whole picture is
+    fetched.
     """
     with ue_client(node, key, genesis_id) as client:
         found = _find(client, task)
@@ -118,7 +119,7 @@ def tasks_fetch(
         client.resume()
         if fields["stage"] == "refused":
             raise Refused(f"the ledger refused it: {fields['why']}", field="task", fix="submit it again")
-        tickets, tiles = _whole(client, found, fields)
+        tickets, tiles = _tickets_and_tiles(client, found, fields)
         goal = out or (Path(fields["out"]) if "out" in fields else None)
         can_write(goal, proof)
         deliveries = [client.deliver(ticket, **patience(timeout)) for ticket in tickets]
@@ -126,8 +127,13 @@ def tasks_fetch(
     tell_result(document, as_json=as_json)
 
 
-def _whole(client: Client, task: bytes, fields: dict[str, Any]) -> tuple[Sequence[Ticket], TileResults | None]:
-    """The task's ticket, or those of all tiles of its picture in their order. Raises Refused if some are missing."""
+def _tickets_and_tiles(
+    client: Client, task: bytes, fields: dict[str, Any]
+) -> tuple[Sequence[Ticket], TileResults | None]:
+    """Return the task's ticket and None or, for a tile, the tickets of all tiles in order and their TileResults.
+
+    Raises Refused if some tiles of the picture were never submitted.
+    """
     if "tile" not in fields:
         return [ticket_of(task, fields)], None
     place, tickets = _place(fields), dict[int, Ticket]()
@@ -152,13 +158,16 @@ def _place(fields: dict[str, Any]) -> Place:
 
 @verb()
 def verify(
-    proof: Annotated[Path, typer.Argument(help="Proof that `edgora submit --proof` wrote.")],
+    proof: Annotated[Path, typer.Argument(help="Proof file written by `edgora submit --proof`.")],
     genesis_id: Pin = None,
     output: Annotated[
         Path | None, typer.Option("--output", help="Also check that this file is the proven result.")
     ] = None,
 ) -> Answer:
-    """Check a proof offline: that a quorum of the consortium certified this result of this task."""
+    """Verify the proof of a result, offline.
+
+    Checks that a quorum of the consortium certified this result for this task.
+    """
     documents = read_documents(read_input(proof, "proof"))
     anchor = None if genesis_id is None else unhex(genesis_id)
     readings = [[None] * len(documents)] if output is None else _readings(documents, read_input(output, "output"))
@@ -172,7 +181,10 @@ def verify(
 
 
 def _readings(documents: Sequence[ProofDocument], content: bytes) -> Sequence[Sequence[bytes | None]]:
-    """What each task gave if this file is the result: the output itself, or what `submit` makes of a kernel's."""
+    """Return the possible interpretations of a result file, each as a list with one output per proof document.
+
+    The file holds either the raw output, or the PNG or JSON that `submit` converted a kernel's output to.
+    """
     wholes, module = [content], unhex(documents[0].offer.module_digest)
     with suppress(EdgoraError):
         wholes += [to_kernel_output(name, content) for name in names() if load(name).digest == module]
@@ -182,7 +194,7 @@ def _readings(documents: Sequence[ProofDocument], content: bytes) -> Sequence[Se
     try:
         return [outputs_of(strips, Raster.from_octets(wholes[-1]))]
     except WireError:
-        return [[b""] * len(strips)]  # it is no picture, so no tile's output is in it
+        return [[b""] * len(strips)]  # the file is not a picture, so it matches no tile's output
 
 
 def _checks(

@@ -1,6 +1,7 @@
-"""`edgora top` shows a platform at a terminal; `edgora why` says what one task waits for. Neither needs a key.
+"""`edgora top` monitors a platform in the terminal. `edgora why` explains what one task is waiting for.
 
-Where there is no terminal, and with --once, `top` prints one picture and ends.
+Neither command needs a key. With --once, or without a terminal, `top` prints the screen once and exits.
+
 Exit codes: 0 success, 1 no node answered, 2 bad usage or no such task.
 """
 
@@ -30,11 +31,14 @@ T = TypeVar("T")
 
 Node = Annotated[
     list[str] | None,
-    typer.Option("--node", help="URL of a node; may be repeated. It names the others, which are asked when it fails."),
+    typer.Option(
+        "--node", help="URL of a node; may be repeated. Other nodes are discovered from it and used if it fails."
+    ),
 ]
 _RECENT = 200
-"""A task among so many of the newest can be named by the beginning of its id."""
+"""The number of newest tasks that are searched for a prefix of a task id."""
 _WHOLE_ID = 66
+"""The length of a full task id: "0x" and 64 hex digits."""
 
 
 # ---- top -------------------------------------------------------------------------------------------------------------
@@ -43,15 +47,18 @@ _WHOLE_ID = 66
 @verb()
 def top(
     node: Node = None,
-    once: Annotated[bool, typer.Option("--once", help="Print one picture and end.")] = False,
+    once: Annotated[bool, typer.Option("--once", help="Print the screen once and exit.")] = False,
     panels: Annotated[
         str, typer.Option("--panels", help=f"What to show, with commas between: {', '.join(Panel)}.")
     ] = ",".join(Panel),
     timeout: Timeout = TIMEOUT_S,
-    every: Annotated[float, typer.Option("--every", min=0.2, help="Seconds between two looks.")] = 1.0,
+    every: Annotated[float, typer.Option("--every", min=0.2, help="Seconds between refreshes.")] = 1.0,
     as_json: Json = False,
 ) -> None:
-    """Watch tasks, allocation rounds, ledger and servers. The keys t, r, l and s show or hide each of them; q quits."""
+    """Watch tasks, allocation rounds, the ledger and the servers.
+
+    The keys t, r, l and s show or hide these panels; q quits.
+    """
     terminal = console.is_terminal and not console.is_dumb_terminal
 
     async def run() -> None:
@@ -86,7 +93,7 @@ def _panels(given: str) -> list[Panel]:
 
 
 async def _live(watch: Watch, screen: Screen, every_s: float) -> None:
-    """Draw until the user quits. If no node answers, the screen says so and goes on asking."""
+    """Redraw the screen until the user quits. If no node answers, show the error and keep polling."""
     with Live(screen, console=console, screen=True, auto_refresh=False) as live:
 
         async def look() -> None:
@@ -100,7 +107,7 @@ async def _live(watch: Watch, screen: Screen, every_s: float) -> None:
                 await asyncio.sleep(every_s)
 
         looking = asyncio.ensure_future(look())
-        reading = asyncio.ensure_future(_obey(screen, live))
+        reading = asyncio.ensure_future(_handle_keys(screen, live))
         try:
             await asyncio.wait((looking, reading), return_when=asyncio.FIRST_COMPLETED)
             for done in (looking, reading):
@@ -112,19 +119,19 @@ async def _live(watch: Watch, screen: Screen, every_s: float) -> None:
             await asyncio.gather(looking, reading, return_exceptions=True)
 
 
-async def _obey(screen: Screen, live: Live) -> None:
-    """Do what the keys say, until q."""
+async def _handle_keys(screen: Screen, live: Live) -> None:
+    """Handle key presses until the user presses q."""
     async for key in _keys():
         if key in {"q", "Q"}:
             return
         if key in KEYS:
             screen.toggle(KEYS[key])
         live.refresh()
-    await asyncio.Event().wait()  # no keyboard: only a signal ends it
+    await asyncio.Event().wait()  # without a keyboard, run until a signal arrives
 
 
 async def _keys() -> AsyncIterator[str]:
-    """Keys as they are pressed; nothing where stdin is no terminal or the system has no termios."""
+    """Yield keys as they are pressed. Yield nothing if stdin is not a terminal or termios is unavailable."""
     try:
         import termios
         import tty
@@ -161,11 +168,14 @@ async def _keys() -> AsyncIterator[str]:
 
 @verb()
 def why(
-    task: Annotated[str, typer.Argument(help="Id of the task, 0x-hex. For a recent task its beginning is enough.")],
+    task: Annotated[str, typer.Argument(help="Id of the task, 0x-hex. A prefix is enough for a recent task.")],
     node: Node = None,
     timeout: Timeout = TIMEOUT_S,
 ) -> Answer:
-    """Say what a task waits for, or how it ended, and why that server computes it."""
+    """Explain what a task is waiting for, or how it ended.
+
+    Also explains why the task went to its server and not to another.
+    """
 
     async def run() -> rest.Why:
         async with httpx2.AsyncClient() as http:

@@ -1,7 +1,7 @@
-"""What `edgora top` shows, as values: rows for the screen, and one JSON document.
+"""The data that `edgora top` shows: rows for the screen, and one JSON document.
 
-Every figure stands in a node's answer. Ages are counted by that node's clock, because ledger time stands still while the
-ledger is idle. Text from others is made printable: a terminal obeys control characters.
+All values come from the nodes' responses. Ages use the answering node's clock, because ledger time does not advance
+while the ledger is idle. Untrusted text is sanitised, because terminals interpret control characters.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -37,7 +37,7 @@ __all__ = [
 ]
 
 UNDER_WAY = ("OPEN", "ASSIGNED", "DONE", "FINAL", "CERTIFIED")
-"""States of tasks that still wait for something."""
+"""The states of tasks that have not ended."""
 ENDED = frozenset(("SETTLED", "REFUNDED", "EXPIRED", "CANCELLED", "LATE", "FAILED", "DISPUTED", "UNPAYABLE"))
 BUILT_IN = "greedy"
 
@@ -50,42 +50,42 @@ class Panel(StrEnum):
 
 
 class NodeView(msgspec.Struct, frozen=True, kw_only=True):
-    """One node, asked for its /v1/status."""
+    """The result of requesting /v1/status from one node."""
 
     url: str
     server: int | None
-    """Which server it is, by an earlier answer or its key document; None: never learnt."""
+    """The node's server number, from a status response or its key document. None if unknown."""
     status: rest.Status | None
     problem: str | None
-    """Why there is no status."""
+    """The error, if the request failed."""
 
 
 class Picture(msgspec.Struct, frozen=True, kw_only=True):
-    """What the nodes said at one look. All but `nodes` is the word of one node."""
+    """The result of one poll. All fields except `nodes` and `says` come from a single node, the answering node."""
 
     node: str
-    """Who answered."""
+    """The URL of the answering node."""
     info: rest.Info
     servers: rest.ServerList
     under_way: Sequence[rest.Task]
-    """Oldest first."""
+    """Tasks that have not ended, oldest first."""
     lately: Sequence[rest.Task]
-    """Newest first, whatever their state."""
+    """The most recent tasks in any state, newest first."""
     rounds: Sequence[rest.Allocation]
-    """Newest first."""
+    """The most recent allocation rounds, newest first."""
     batches: Sequence[rest.Batch]
     nodes: Sequence[NodeView]
     says: Sequence[str]
-    """Changes of the answering node and what caused them, oldest first."""
+    """Messages about each switch to another node and its cause, oldest first."""
 
     @property
     def status(self) -> rest.Status | None:
-        """Of the node that answered; None while its consensus half is away."""
+        """The status of the answering node, or None while its consensus half is unreachable."""
         return next((view.status for view in self.nodes if view.url == self.node), None)
 
     @property
     def sentence(self) -> str:
-        """What consensus waits for, by the answering node."""
+        """The answering node's description of what consensus is waiting for."""
         view = next((view for view in self.nodes if view.url == self.node), None)
         if view is None:
             return "no status"
@@ -96,12 +96,12 @@ class Picture(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def short(hexadecimal: str) -> str:
-    """Enough of a digest to know it again."""
+    """Abbreviate a hex digest for display."""
     return plain(hexadecimal[:10])
 
 
 def span(ms: int) -> str:
-    """A duration in four or five characters."""
+    """Format a duration compactly, such as 250ms, 1.5s, 3m07 or 2h05."""
     if ms < 0:
         return "0ms"
     if ms < 1_000:
@@ -113,7 +113,7 @@ def span(ms: int) -> str:
 
 
 def token(wei: str | int) -> str:
-    """An amount in the chain's token, shortened for the eye; the documents have it to the wei."""
+    """Format wei in the chain's token, rounded to six decimals. JSON output keeps the exact amount."""
     return f"{int(wei) / 1e18:.6f}"
 
 
@@ -123,7 +123,7 @@ def _kernels() -> Mapping[str, str]:
 
 
 def kernel(module_digest: str) -> str:
-    """Name of a shipped kernel, else the beginning of the module's digest."""
+    """Return the name of a bundled kernel, or the abbreviated digest of any other module."""
     return _kernels().get(module_digest, short(module_digest))
 
 
@@ -134,14 +134,14 @@ class TaskRow(msgspec.Struct, frozen=True, kw_only=True):
     id: str
     state: str
     age_ms: int
-    """Since its opening."""
+    """The time since the task was opened."""
     kernel: str
     ue: str
     source: int
     executor: int | None
     fuel_limit: int
     price: int
-    """gwei per Mfuel"""
+    """The price in gwei per Mfuel."""
     maximum_wei: str
     amount_wei: str
     why: str
@@ -168,7 +168,7 @@ def task_rows(tasks: Iterable[rest.Task], now_ms: int) -> list[TaskRow]:
 
 
 class RoundRow(msgspec.Struct, frozen=True, kw_only=True):
-    """A round; money in wei, None while it is open."""
+    """An allocation round. The amounts in wei are None while the round is open."""
 
     round: int
     opened_ms: int
@@ -176,17 +176,17 @@ class RoundRow(msgspec.Struct, frozen=True, kw_only=True):
     tasks: int
     placed: int
     winner: str | None
-    """Policy; "greedy" is the built-in."""
+    """The name of the winning policy. "greedy" is the built-in policy."""
     winner_validator: int | None
     value_wei: str | None
     greedy_wei: str | None
     bound_wei: str | None
-    """Proven: no plan is worth more. None: nobody proved one."""
+    """A proven upper bound on the value of any plan, or None if no bound was proven."""
     verdict: str
     refused: Sequence[str]
     """Each refused or late proposal with its reason."""
     skipped: Sequence[str]
-    """Allocators of the answering node that made no proposal, and why."""
+    """The answering node's allocators that made no proposal, each with its reason."""
 
 
 def round_rows(rounds: Iterable[rest.Allocation]) -> list[RoundRow]:
@@ -217,23 +217,23 @@ def round_rows(rounds: Iterable[rest.Allocation]) -> list[RoundRow]:
 
 
 class VoterRow(msgspec.Struct, frozen=True, kw_only=True):
-    """One validator as the answering node sees it, and what its own REST says."""
+    """One validator as the answering node sees it, together with the validator's own status."""
 
     index: int
     primary: bool
     connected: bool
     voted: bool
     heard_ms: int | None
-    """Milliseconds since it was heard; None: it is ourselves, or never was."""
+    """Milliseconds since its last message. None for the answering node itself, or if no message ever arrived."""
     height: int
     view: int
     url: str | None
     waits_for: str
-    """Its own word; why there is none."""
+    """The validator's own status sentence, or the reason why it is unavailable."""
 
 
 def voter_rows(picture: Picture) -> list[VoterRow]:
-    """Empty while the answering node's consensus half is away."""
+    """Return one row per validator, or no rows while the answering node's consensus half is unreachable."""
     status = picture.status
     if status is None:
         return []
@@ -264,16 +264,16 @@ class ServerRow(msgspec.Struct, frozen=True, kw_only=True):
     id: int
     live: bool
     tasks: int
-    """Assigned to it now."""
+    """The number of tasks currently assigned to the server."""
     slots: int | None
     used: int
-    """Fuel that the tasks it holds weigh."""
+    """The fuel that the server's current tasks take up."""
     room: int | None
-    """Fuel that it may hold at once: its capacity, or less while its credit is low. None: no advert."""
+    """The smaller of the server's capacity and credit, in fuel, before subtracting `used`. None without an advert."""
     ask: int | None
-    """gwei per Mfuel"""
+    """The asking price in gwei per Mfuel."""
     speed: int | None
-    """fuel/s and slot"""
+    """Fuel per second for each slot."""
     earned_wei: str
     score: float | None
     done: int
@@ -311,7 +311,7 @@ def server_rows(servers: Iterable[rest.Server]) -> list[ServerRow]:
 
 
 def document(picture: Picture) -> dict[str, object]:
-    """`edgora top --once --json`: the same rows as on the screen, all of them, money to the wei."""
+    """Build the document of `edgora top --json`: all rows, without truncation, and exact amounts in wei."""
     now, status = picture.info.time_ms, picture.status
     return {
         "node": picture.node,

@@ -1,7 +1,7 @@
-"""`edgora top` as text that fits a terminal of any size.
+"""Renders `edgora top` for a terminal of any size.
 
-Each panel is a table, or two lines a row on a narrow terminal. Where there are too few lines, the longest panels are cut
-and say by how much. Nothing is told by colour alone.
+Each panel is a table. On a narrow terminal, each row takes two lines instead. If the terminal is too short, the longest
+panels are truncated and show how many lines are hidden. Colour is never the only way that information is shown.
 """
 
 import time
@@ -31,25 +31,25 @@ __all__ = ["KEYS", "Screen"]
 
 KEYS: Mapping[str, Panel] = {"t": Panel.TASKS, "r": Panel.ROUNDS, "l": Panel.LEDGER, "s": Panel.SERVERS}
 NARROW = 84
-"""Below so many columns rows take two lines."""
+"""On a terminal with fewer columns than this, each row takes two lines."""
 LEAST_LINES = 4
-"""What every panel keeps: title, heading, one row, and what was left out."""
+"""The minimum height of a truncated panel: title, header, one row, and the count of hidden lines."""
 _STYLES = {"OPEN": "yellow", "ASSIGNED": "cyan", "SETTLED": "green", "CERTIFIED": "green", "FINAL": "green"}
 
 
 class Screen:
-    """Everything that is shown, drawn anew at the terminal's size of the moment."""
+    """The whole display, laid out for the terminal's current size on every render."""
 
     def __init__(self, panels: Collection[Panel], *, whole: bool) -> None:
-        """whole: nothing is left out for lack of lines."""
+        """If `whole` is true, render all lines regardless of the terminal's height, and omit the footer."""
         self.panels = set(panels)
         self.whole = whole
         self.picture: Picture | None = None
         self.trouble: str | None = None
-        """Why there is no newer picture."""
+        """The error of the last poll, or None if it succeeded."""
 
     def toggle(self, panel: Panel) -> None:
-        """Show a panel, or no longer; the last one stays."""
+        """Show or hide a panel. The last visible panel cannot be hidden."""
         self.panels = (self.panels ^ {panel}) or self.panels
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
@@ -63,7 +63,7 @@ class Screen:
         foot = [] if self.whole else console.render_lines(self._foot(), options.update(height=None), pad=False)[:1]
         room = None if self.whole else max(0, options.size.height - len(head) - len(foot) - len(parts))
         lines = list(head)
-        for part, count in zip(parts, _shares([len(part) for part in parts], room), strict=True):
+        for part, count in zip(parts, _panel_heights([len(part) for part in parts], room), strict=True):
             lines += [[], *_cut(part, count)]
         lines += foot
         for number, line in enumerate(lines if self.whole else lines[: options.size.height]):
@@ -100,8 +100,8 @@ class Screen:
         return Text(f"{words}  [q] quit", style="dim", no_wrap=True, overflow="ellipsis")
 
 
-def _shares(wanted: Sequence[int], room: int | None) -> list[int]:
-    """How many lines each panel gets: as many as it wants, the longest give up first."""
+def _panel_heights(wanted: Sequence[int], room: int | None) -> list[int]:
+    """Return the height of each panel, shrinking the longest panels first to fit `room` lines (None: no limit)."""
     given = list(wanted)
     if room is None or not given:
         return given
@@ -124,7 +124,7 @@ def _now_ms() -> int:
 
 
 def _clock(ms: int) -> str:
-    """An instant in the viewer's zone."""
+    """Format a Unix time in milliseconds as local time of day."""
     return time.strftime("%H:%M:%S", time.localtime(ms / 1000))
 
 
@@ -135,9 +135,9 @@ Cell = str | Text
 
 
 def _rows(columns: str, rows: Iterable[Sequence[Cell]], narrow: bool, right: str = "") -> RenderableType:
-    """Rows as a table without borders; on a narrow terminal two lines each, the second for the last column.
+    """Render rows as a borderless table. If `narrow`, put each row's last column on a second line.
 
-    columns: names with " | " between them. right: those that are aligned to the right.
+    `columns` holds the column names, separated by " | ". `right` names the right-aligned columns, separated by spaces.
     """
     names = columns.split(" | ")
     if narrow:
@@ -191,8 +191,8 @@ def _bound(row: RoundRow) -> str:
     return "optimal" if value >= bound else f"{100 * value / bound:.2f} % of bound"
 
 
-def _more(row: RoundRow) -> str:
-    """What the winner is worth beyond greedy."""
+def _gain_over_greedy(row: RoundRow) -> str:
+    """Format the winning plan's gain over the greedy plan as a percentage."""
     if row.value_wei is None or row.greedy_wei is None:
         return "-"
     greedy = int(row.greedy_wei)
@@ -215,7 +215,7 @@ def _rounds(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
                 row.winner or "open",
                 "-" if row.winner is None else proposer,
                 "-" if row.value_wei is None else f"{int(row.value_wei) // 10**9:,} gwei",
-                _more(row),
+                _gain_over_greedy(row),
                 _bound(row),
                 ("; " if narrow else "\n").join((row.verdict, *row.refused, *row.skipped)),
             )

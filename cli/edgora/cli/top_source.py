@@ -1,7 +1,7 @@
-"""Where `edgora top` gets its picture from: one node at a time, and the next one when that fails.
+"""Fetches the data for `edgora top` from one node at a time, and fails over to the next node.
 
-The screen names the node that answers, and says when that changes. Other nodes are learnt from the list of servers, so one
---node is enough. Nothing here is checked against certificates; `edgora verify` does that.
+The screen names the answering node and reports each failover. Other nodes are discovered from the list of servers, so
+one --node is enough. Responses are not checked against certificates; `edgora verify` does that.
 """
 
 import asyncio
@@ -23,16 +23,25 @@ from edgora.wire.problems import error_in
 __all__ = ["TIMEOUT_S", "NodeView", "Watch"]
 
 T = TypeVar("T")
-PAGE, ROUNDS, LATELY, BATCHES = 50, 12, 20, 3
+PAGE = 50
+"""The maximum number of tasks to fetch for each state in UNDER_WAY."""
+ROUNDS = 12
+"""The number of recent allocation rounds to fetch."""
+LATELY = 20
+"""The number of recent tasks to fetch, in any state."""
+BATCHES = 3
+"""The number of recent batches to fetch."""
 MOST_NODES = 64
+"""Discovery stops once this many nodes are known."""
 SAID = 5
+"""The number of failover messages to keep."""
 
 
 class Watch:
-    """`look` again and again; it stays with a node until that one fails."""
+    """Polls a platform through repeated calls of `look`. It keeps using the same node until that node fails."""
 
     def __init__(self, http: httpx2.AsyncClient, nodes: Sequence[str], timeout_s: float = TIMEOUT_S) -> None:
-        """nodes: base URLs, asked in turn. Raises Refused for what is no http(s) URL."""
+        """`nodes` lists base URLs in the order to try them. Raises Refused for a URL that is not http(s)."""
         self._http, self._timeout_s = http, timeout_s
         self._nodes: list[str] = list(dict.fromkeys(node_urls(nodes)))
         self._servers: dict[str, int] = {}
@@ -41,26 +50,26 @@ class Watch:
 
     @property
     def nodes(self) -> Sequence[str]:
-        """All that are known by now, those given first."""
+        """The URLs of all known nodes: first the given ones, then the discovered ones."""
         return tuple(self._nodes)
 
     async def look(self) -> Picture:
-        """What the nodes say now. Raises Unavailable if none of them answers."""
+        """Poll the nodes once. Raises Unavailable if none of them answers."""
         picture = await self._from_some_node(self._picture)
-        return msgspec.structs.replace(picture, says=tuple(self.says))  # a change of node is known only now
+        return msgspec.structs.replace(picture, says=tuple(self.says))  # includes a failover during this poll
 
     async def get(self, path: str, kind: type[T]) -> T:
-        """One resource, from the first node that answers. Raises what a node refuses it with."""
+        """Fetch a resource from the first node that answers. Raises that node's error on HTTP 400, 404 or 422."""
 
         async def ask(url: str) -> T:
             return await self._ask(url, path, kind)
 
         return await self._from_some_node(ask)
 
-    # ---- which node
+    # ---- failover
 
     async def _from_some_node(self, ask: Callable[[str], Coroutine[Any, Any, T]]) -> T:
-        """The answer of the current node, or of the next one in turn; says so when it changes."""
+        """Call `ask` with the current node, then with the others until one answers. Record a failover in `says`."""
         first = self._current or self._nodes[0]
         start = self._nodes.index(first)
         failures: list[str] = []
@@ -79,7 +88,7 @@ class Watch:
             f"no node answers: {'; '.join(failures)}", field="node", fix="give the URL of a running node with --node"
         )
 
-    # ---- asking
+    # ---- requests
 
     async def _ask(self, url: str, path: str, kind: type[T]) -> T:
         try:
@@ -88,7 +97,7 @@ class Watch:
             raise Unavailable(f"does not answer ({type(error).__name__})") from None
         if reply.status_code != 200:
             told = error_in(reply.status_code, reply.content, path)
-            if reply.status_code in {400, 404, 422}:  # an answer; whatever else makes the next node be asked
+            if reply.status_code in {400, 404, 422}:  # final; any other status causes a failover
                 raise told
             raise Unavailable(f"answers HTTP {reply.status_code}: {told.detail}")
         try:
@@ -114,7 +123,7 @@ class Watch:
             for page in asked:
                 page.cancel()
             await asyncio.gather(*asked, return_exceptions=True)
-        # A task may change its state between two pages: the later word about it counts.
+        # A task may change its state between two requests. If it is on two pages, keep the later state.
         under_way = {task.id: task for page in pages for task in page.items}
         self._servers[url] = info.server
         return Picture(
@@ -130,7 +139,10 @@ class Watch:
         )
 
     async def views(self, servers: rest.ServerList | None = None) -> list[NodeView]:
-        """What every node says of itself. The list of servers names those that nobody gave us, if a node has one."""
+        """Fetch the status of every node, including nodes newly discovered in `servers`.
+
+        Without `servers`, fetch the list of servers from the first node that answers.
+        """
         views = await asyncio.gather(*map(self._view, self._nodes))
         answering = next((view.url for view in views if view.status is not None), None)
         if servers is None and answering is not None:
@@ -140,7 +152,10 @@ class Watch:
         return [*views, *await asyncio.gather(*map(self._view, learnt))]
 
     def _learn(self, servers: rest.ServerList) -> list[str]:
-        """Nodes that nobody gave us; one that was given under another name is not asked twice."""
+        """Add the servers' public URLs to the known nodes, and return the new ones.
+
+        A server that is already known under another URL is skipped.
+        """
         learnt, known = [], set(self._servers.values())
         for server in servers.items:
             if server.keys is None or len(self._nodes) >= MOST_NODES:

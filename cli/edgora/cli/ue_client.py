@@ -1,4 +1,4 @@
-"""The client that a command acts with: its key, its journal, and the consortium that it trusts."""
+"""Sets up the client for a command: its key, its journal, and the consortium that it trusts."""
 
 import contextlib
 import os
@@ -20,7 +20,7 @@ __all__ = ["open_wallet", "ue_client"]
 
 
 def open_wallet(key: Path | None) -> tuple[Wallet, Path]:
-    """The keys in the user's key file, and where that is. It is made if there is none."""
+    """Open the user's key file, creating it if it is missing. Return the wallet and the file's path."""
     path = key or home() / "ue.key"
     if is_keystore(path):
         return import_wallet(path, passphrase, foreign=False), path
@@ -36,12 +36,12 @@ def open_wallet(key: Path | None) -> tuple[Wallet, Path]:
 def ue_client(
     node: list[str] | None, key: Path | None, genesis_id: str | None, *, lock_rpc: str = ""
 ) -> Iterator[Client]:
-    """A connected client. Its key file is made if there is none, and its journal is kept beside it.
+    """Yield a connected client. Its key file is created if it is missing, and its journal is stored next to that file.
 
-    lock_rpc: URL of the chain, for tasks that are paid by a lock.
+    `lock_rpc` is the chain's JSON-RPC URL. Only tasks that are paid by lock need it.
 
-    Without genesis_id the consortium is the one that this node belonged to at the first use. Nodes on this machine are
-    taken at their word: whoever sets up a platform anew need not say so here.
+    Without `genesis_id`, the client trusts the consortium that is pinned for the first node. A pin is not enforced for
+    a node on this machine, so a local platform can be recreated without `edgora pins forget`.
     """
     wallet, path = open_wallet(key)
 
@@ -60,7 +60,7 @@ def ue_client(
             wallet,
             genesis_id=genesis_id or (None if on_this_machine(nodes[0]) else pinned),
             journal=Journal(path.with_suffix(".journal")),
-            on_progress=partial(_told, pinned),
+            on_progress=partial(_print_stage, pinned),
             on_done=partial(client_span, spans),
             open_lock=open_lock if lock_rpc else None,
         ) as client,
@@ -77,8 +77,8 @@ def ue_client(
         yield client
 
 
-def _told(pinned: str | None, tell: Tell) -> None:
-    """One line a stage, as it happens."""
+def _print_stage(pinned: str | None, tell: Tell) -> None:
+    """Print a progress line for one stage of the client. Skip the "trust" line if the consortium is already pinned."""
     if tell.sentence and not (tell.stage == "trust" and pinned is not None and pinned in tell.sentence):
         progress.print(f"{tell.stage:>12}  ", style="cyan", end="")
         progress.print(tell.sentence, highlight=False)

@@ -11,7 +11,7 @@ __all__ = ["app_commands"]
 
 
 def version(as_json: Annotated[bool, typer.Option("--json", help="Print one JSON document.")] = False) -> None:
-    """Version of Edgora. `edgora --version` says it too."""
+    """Print the version of Edgora. Same as `edgora --version`."""
     typer.echo(json.dumps({"version": __version__}) if as_json else __version__)
 
 

@@ -1,4 +1,4 @@
-"""`edgora wallet`: a user's money, from an ordinary wallet into a deposit and back."""
+"""`edgora wallet`: move a user's money from an ordinary wallet into a deposit and back."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -23,18 +23,18 @@ from edgora.wire.genesis import Genesis
 
 __all__ = ["app_commands"]
 
-wallet_app = typer.Typer(help="Put money in, see it, and take it out.", no_args_is_help=True)
+wallet_app = typer.Typer(help="Deposit money, check your balance, and withdraw.", no_args_is_help=True)
 
 
-_GO_ON = "run the same command again to go on waiting: nothing is paid twice"
+_RESUME_HINT = "run the same command again to go on waiting: nothing is paid twice"
 
 _ByNode = Annotated[
-    bool, typer.Option("--by-node", help="Sign only: a node sends the transaction and pays the gas. Needs no --rpc.")
+    bool, typer.Option("--by-node", help="Only sign; a node sends the transaction and pays the gas. Needs no --rpc.")
 ]
 
 
 @contextmanager
-def _at_chain(
+def _client_and_teller(
     node: list[str] | None, key: Path | None, genesis_id: str | None, rpc: str
 ) -> Iterator[tuple[Client, Teller]]:
     with ue_client(node, key, genesis_id) as client:
@@ -44,10 +44,13 @@ def _at_chain(
 
 
 @contextmanager
-def _leaving(
+def _teller_for_exit(
     node: list[str] | None, key: Path | None, genesis_id: str | None, rpc: str
 ) -> Iterator[tuple[bytes, Genesis, Teller]]:
-    """The user's address, the consortium, and its contract. If no node answers, it is the one that this node named earlier."""
+    """Yield the user's address, the consortium's genesis document, and a Teller for its contract.
+
+    If no node answers, use the genesis document that was saved for the first node.
+    """
     try:
         with ue_client(node, key, genesis_id) as client:
             genesis, signing = client.session.known()[0].genesis, client.session.wallet.signing
@@ -62,7 +65,7 @@ def _leaving(
 
 
 def _genesis_at(url: str, key: Path | None) -> Genesis:
-    """The genesis document of this node's consortium."""
+    """Fetch the genesis document from the node at `url`."""
     with ue_client([url], key, None) as client:
         return client.session.known()[0].genesis
 
@@ -78,9 +81,9 @@ def wallet_address(key: Key = None) -> Answer:
 @wallet_app.command("deposit")
 @verb("chain")
 def wallet_deposit(
-    amount: Annotated[str, typer.Argument(help="With its unit: 0.01ether, 5gwei.")],
+    amount: Annotated[str, typer.Argument(help="Amount with a unit, such as 0.01ether or 5gwei.")],
     to: Annotated[
-        str | None, typer.Option("--for", help="Address that it is for, such as a phone's. Default: your own.")
+        str | None, typer.Option("--for", help="Address to deposit for, such as a phone's. Default: your own.")
     ] = None,
     rpc: Rpc = RPC,
     node: Nodes = None,
@@ -88,9 +91,12 @@ def wallet_deposit(
     genesis_id: Pin = None,
     yes: Yes = False,
 ) -> Answer:
-    """Pay coins of your address into a deposit, from which tasks are paid. Ends once the servers know of it."""
+    """Move coins from your address into a deposit, which pays for tasks.
+
+    Waits until the servers have seen the deposit.
+    """
     wei = wei_of(amount, "amount")
-    with _at_chain(node, key, genesis_id, rpc) as (client, desk):
+    with _client_and_teller(node, key, genesis_id, rpc) as (client, desk):
         ue = client.session.wallet.address if to is None else address_in(to, "for")
         done = desk.pay(f"deposit for 0x{ue.hex()}", "depositFor", ue, wei=wei, yes=yes, keep=True)
         held, lag_s = desk.ask(desk.chain.account(ue)), client.get("/v1/info", rest.Info).chain_lag_s
@@ -99,10 +105,10 @@ def wallet_deposit(
             with progress.status("waiting until the servers know of it"):
                 client.attested(held.balance + held.spent, ue, patience_ms=120_000 + 2_000 * lag_s)
         except KeyboardInterrupt:
-            progress.print(f"the deposit is made; {_GO_ON}")
+            progress.print(f"the deposit is made; {_RESUME_HINT}")
             raise
         except Unavailable as error:
-            error.fix = _GO_ON
+            error.fix = _RESUME_HINT
             raise
         desk.forget(done)
         said = f"the deposit of 0x{ue.hex()} is {ether(held.balance)}"
@@ -112,8 +118,8 @@ def wallet_deposit(
 @wallet_app.command("balance")
 @verb("chain")
 def wallet_balance(rpc: Rpc = RPC, node: Nodes = None, key: Key = None, genesis_id: Pin = None) -> Answer:
-    """Show the coins of your address, its deposit, and what of that is free."""
-    with _at_chain(node, key, genesis_id, rpc) as (client, desk):
+    """Show your coins, your deposit, and how much of the deposit is free."""
+    with _client_and_teller(node, key, genesis_id, rpc) as (client, desk):
         own = client.session.wallet.address
         coins, held = desk.ask(desk.chain.balance(own)), desk.ask(desk.chain.account(own))
         ledger = client.account()
@@ -141,22 +147,23 @@ def wallet_exit(
     into: Annotated[
         str | None,
         typer.Option(
-            "--into", metavar="URL", help="A node of another region of the same contract: the deposit moves there."
+            "--into", metavar="URL", help="Move the deposit to this node's region, which must share the same contract."
         ),
     ] = None,
     by_node: _ByNode = False,
     yes: Yes = False,
 ) -> Answer:
-    """Announce that you take your whole deposit out. Servers take no further task that it would pay.
+    """Start withdrawing your whole deposit.
 
-    It is free after a delay, in which finished tasks are paid. Then run `edgora wallet withdraw`.
+    Servers stop accepting tasks that the deposit would pay for. The deposit stays locked for a delay, during which
+    finished tasks are paid. After the delay, run `edgora wallet withdraw`.
     """
     region = None if into is None else _genesis_at(into, key)
     if by_node:
         with ue_client(node, key, genesis_id) as client:
             left = client.leave(region=region)
             return Answer(left, f"run `edgora wallet withdraw` from {moment(left.exit_at_s or 0)} on")
-    with _leaving(node, key, genesis_id, rpc) as (own, genesis, desk):
+    with _teller_for_exit(node, key, genesis_id, rpc) as (own, genesis, desk):
         way = ("requestExit",) if region is None else ("requestMove", neighbour(genesis, region))
         held = desk.ask(desk.chain.account(own))
         if not held.balance and not held.exit_at_s:
@@ -185,12 +192,15 @@ def wallet_withdraw(
     by_node: _ByNode = False,
     yes: Yes = False,
 ) -> Answer:
-    """Take the deposit out, back to the coins of your address or into the other region, once the exit's delay is over."""
+    """Withdraw your deposit after the delay of `edgora wallet exit`.
+
+    The money returns to your address, or moves to the region that you chose with `exit --into`.
+    """
     if by_node:
         with ue_client(node, key, genesis_id) as client:
             paid = client.withdraw()
             return Answer(paid, f"the deposit of {paid.address} was paid out")
-    with _leaving(node, key, genesis_id, rpc) as (own, _, desk):
+    with _teller_for_exit(node, key, genesis_id, rpc) as (own, _, desk):
         held = desk.ask(desk.chain.account(own))
         try:
             done = desk.pay(f"withdraw {ether(held.balance)}", "finishExit", own, yes=yes)
@@ -205,14 +215,17 @@ def wallet_withdraw(
 
 
 _File = Annotated[
-    Path, typer.Argument(metavar="FILE", help="Key file under a passphrase, as geth and `cast` have them.")
+    Path, typer.Argument(metavar="FILE", help="Passphrase-protected key file, in the format of geth and `cast`.")
 ]
 
 
 @wallet_app.command("export")
 @verb("chain")
 def wallet_export(file: _File, key: Key = None) -> Answer:
-    """Write your key to a new file that opens with a passphrase: a backup, which other wallets read too."""
+    """Back up your key to a new passphrase-protected file.
+
+    Other wallets can read the file too.
+    """
     wallet, _ = open_wallet(key)
     export_wallet(wallet, file, passphrase(new=True))
     said = f"the key of 0x{wallet.address.hex()} is in {file}; keep it and its passphrase apart"
@@ -222,7 +235,10 @@ def wallet_export(file: _File, key: Key = None) -> Answer:
 @wallet_app.command("import")
 @verb("chain")
 def wallet_import(file: _File, key: Key = None) -> Answer:
-    """Restore your key from a file under a passphrase, or take the one of another wallet."""
+    """Import a key from a passphrase-protected file.
+
+    The file can be a backup from `edgora wallet export`, or come from another wallet.
+    """
     wallet = import_wallet(file, passphrase)
     path = key or home() / "ue.key"
     wallet.save(path)
