@@ -1,21 +1,22 @@
-"""The SDK of a UE. A device installs this, `edgora.wire` and `edgora.crypto`, and no server code.
+"""The SDK for a UE (a user's device). It needs only `edgora.wire` and `edgora.crypto`, and no server code.
 
     with Client("http://127.0.0.1:8100") as ue:
         order = order_for_kernel("sobel", Path("photo.png").read_bytes(), {})
         delivery = ue.compute(order)
 
-What a client does is in `flow`: generators that open no socket. `sync` and `aio` perform their steps. The client in
-JavaScript (`../js`) has the same files.
+The client's logic is written as flows: generators that do no I/O, but yield steps such as "send this request" (see
+`flow` and `steps`). The blocking client in `sync` and the asyncio client in `aio` perform the steps. The JavaScript
+client (`../js`) has the same layout.
 
-    nodes, session    whom to ask, and their problems as typed errors; what is remembered of a platform
-    orders, funding   what is asked for and its price; deposits and vouchers
-    exits, keystore   taking the deposit out; key files under a passphrase
-    offers, inputs    an order becomes an offer whose sealed input a server keeps
-    delivery, watch   the result, checked and opened; what becomes of a task
-    trust, proofs     what a node's word is checked against; the same offline, from a saved proof
-    wallet, journal   keys, and what a crash must not lose
-    kernels, images   files to inputs, results to files
-    checks, split     results computed again without WASM; one call of a kernel as two
+    nodes, session    failover between nodes, with typed errors; cached knowledge of the platform
+    orders, funding   orders and their prices; deposits and vouchers
+    exits, keystore   withdrawing the deposit; key files protected by a passphrase
+    offers, inputs    turning an order into an offer; uploading its sealed input
+    delivery, watch   fetching, verifying and opening a result; following a task's state
+    trust, proofs     verifying what nodes say; verifying a saved proof offline
+    wallet, journal   the keys; the records that must survive a crash
+    kernels, images   converting files to inputs, and results to files
+    checks, split     recomputing results without WASM; splitting one kernel call into two
 """
 
 from edgora.client.aio import AsyncClient

@@ -58,7 +58,10 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
     get = _method(session.get)
 
     async def compute(self, order: Order, patience_ms: int = 600_000) -> Delivery:
-        """submit, then deliver. patience_ms: how long to wait for the ledger, and again for the result."""
+        """Submit an order and return its verified result. This is `submit` followed by `deliver`.
+
+        patience_ms: The timeout for each wait in `submit`, and again for the result.
+        """
         ticket = await self.submit(order, patience_ms=patience_ms)
         return await self.deliver(ticket, patience_ms)
 
@@ -67,6 +70,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
         return Connections()
 
     async def aclose(self) -> None:
+        """Close the connections. An HTTP client that you passed as `http` stays open."""
         if self._owns_http:
             await self._connections.aclose()
             await self._http.aclose()
@@ -146,7 +150,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
 
 
 class _Events:
-    """A node's event stream. A task reads it, so that giving up a wait loses no event."""
+    """A node's event stream. A background task reads it into a queue, so a timeout in `next` loses no event."""
 
     def __init__(self, http: httpx2.AsyncClient, url: str, after: int) -> None:
         self.url = url
@@ -154,7 +158,7 @@ class _Events:
         self._task = asyncio.create_task(self._read(http, url, after))
 
     async def next(self, wait_ms: int) -> rest.Event | Unreachable | None:
-        """None after wait_ms without an event. Nothing comes after Unreachable."""
+        """Return the next event, or None after `wait_ms` without one. Unreachable is the last item of the stream."""
         try:
             return await asyncio.wait_for(self._queue.get(), wait_ms / 1000)
         except TimeoutError:

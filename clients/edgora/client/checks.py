@@ -1,7 +1,8 @@
-"""Whether a result is right: each kernel computed again in plain Python, without WASM.
+"""Verify a bundled kernel's result by recomputing it in plain Python, without WASM.
 
-Nothing here shares code with a kernel, so a fault in one is not hidden by the other. A check takes some seconds at most:
-large results are checked at places that are drawn from the result's own hash, so a forger cannot know them beforehand.
+The checks share no code with the kernels, so a bug in a kernel is not repeated in its check. A check takes a few
+seconds at most. Large results are checked by random sampling, seeded with the result's own hash, so a forger cannot
+know the samples in advance.
 """
 
 import hashlib
@@ -21,19 +22,22 @@ from edgora.wire.kernels import Value, load, names
 __all__ = ["verify_output"]
 
 _WORK: Final = 2_000_000
-"""Elementary steps that one check may take, about a second."""
+"""The budget of elementary steps for one check, about one second."""
 
 _HEADER: Final = 12
-"""Octets before a picture's samples."""
+"""The bytes before a picture's samples."""
 
 _MASK: Final = 2**64 - 1
-_FACTOR, _SUMMAND = 6_364_136_223_846_793_005, 1_442_695_040_888_963_407
+_FACTOR = 6_364_136_223_846_793_005
+"""The multiplier of the linear congruential generator in spin and cachemiss."""
+_SUMMAND = 1_442_695_040_888_963_407
+"""The increment of that generator."""
 
 
 def verify_output(kernel: str, plaintext: bytes, output: bytes) -> bool:
-    """Whether output is what the kernel must give for this plaintext.
+    """Return whether `output` is the kernel's correct result for the packed input `plaintext`.
 
-    Raises NotFound for a kernel that is not ours, Refused for a call that is too long to recompute here.
+    Raises NotFound if the kernel is not a bundled one, and Refused if the call is too long to recompute here.
     """
     if kernel not in _CHECKS:
         raise NotFound(f"no kernel {kernel!r}; there are {', '.join(names())}", field="kernel")
@@ -60,18 +64,18 @@ def _octets(values: _Values, name: str) -> bytes:
 
 
 def _places(output: bytes, count: int, most: int) -> Sequence[int]:
-    """All of `count` places, or `most` of them drawn from the output's hash."""
+    """Return all indices below `count`, or `most` random ones if there are more. The output's hash is the seed."""
     return range(count) if count <= most else _draw(output).choices(range(count), k=most)
 
 
 def _draw(output: bytes) -> random.Random:
-    return random.Random(keccak(output))  # noqa: S311 - whoever forges an output cannot choose its hash
+    return random.Random(keccak(output))  # noqa: S311 - a forger cannot choose the output's hash
 
 
 def _right_rows(output: bytes, octets: int, row: Callable[[int], bytes], steps: int) -> bool:
-    """Compare a picture row by row: all rows if that takes few enough steps, else some, drawn from the output's hash.
+    """Compare a picture with the expected rows: all rows if the budget allows, else a random sample.
 
-    octets: of one row. row: what a row must be. steps: that a row takes.
+    `row(y)` computes the expected row y, which has `octets` bytes and takes `steps` steps.
     """
     pixels = output[_HEADER:]
     rows = _places(output, len(pixels) // octets, max(1, _WORK // steps))
@@ -85,7 +89,7 @@ def _sobel(values: _Values, data: bytes, output: bytes) -> bool:
 
     @lru_cache(maxsize=3)
     def luma(y: int) -> Sequence[int]:
-        """A row in gray, with its first and last pixel twice."""
+        """Return row y in gray, padded by repeating its first and last pixel."""
         line: Sequence[int] = data[channels * w * y : channels * w * (y + 1)]
         if channels == 3:
             line = [(77 * r + 150 * g + 29 * b) >> 8 for r, g, b in zip(line[::3], line[1::3], line[2::3], strict=True)]
@@ -142,7 +146,7 @@ _Rows = list[tuple[float, ...]]
 
 
 def _equal_product(a: _Rows, b: _Rows, c: _Rows) -> bool:
-    """Bit by bit: the kernel adds in the order of k, and so does this."""
+    """Check C = A B exactly. That works because this sum adds in the same order as the kernel."""
     columns = list(zip(*b, strict=True))
     for row, got in zip(a, c, strict=True):
         for column, value in zip(columns, got, strict=True):
@@ -155,9 +159,9 @@ def _equal_product(a: _Rows, b: _Rows, c: _Rows) -> bool:
 
 
 def _projected(a: _Rows, b: _Rows, c: _Rows, draw: random.Random) -> bool:
-    """Freivalds' check: A (B x) = C x within rounding, for a vector x drawn from the output's hash.
+    """Apply Freivalds' check: A (B x) = C x within rounding, for a random vector x seeded by the output's hash.
 
-    A sum of k products is off by at most k * 2^-53 of the sum of their sizes; four times that is allowed.
+    The error of a sum of k products is at most k * 2^-53 times the sum of their magnitudes. Four times that is allowed.
     """
     x = [draw.uniform(1.0, 2.0) for _ in b[0]]
 
@@ -188,7 +192,7 @@ def _hashpuzzle(values: _Values, data: bytes, output: bytes) -> bool:
     solved, octets = solves(nonce)
     if found not in {0, 1} or octets != digest or solved != (found == 1) or (not solved and tries != most):
         return False
-    # an earlier nonce that solves it, or any one behind "not found", would be a wrong result: all or a sample
+    # The result is wrong if an earlier nonce solves the puzzle. Check all earlier nonces, or a sample of them.
     return not any(solves((start + i) & _MASK)[0] for i in _places(output, tries - 1, _WORK // 10))
 
 

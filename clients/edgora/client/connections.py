@@ -1,7 +1,8 @@
-"""HTTP/1.1 for the asynchronous client's usual requests: small, one after the other, over connections that stay open.
+"""A minimal HTTP/1.1 client with keep-alive, for the asynchronous client's small requests.
 
-httpx2 takes ten times the processor time for such a request, and more than all else that a task costs its UE. It still
-does what is not known here: TLS, proxies, passwords in URLs, event streams, and whatever a client that a user brings can do.
+httpx2 needs ten times the CPU time for such a request, which is more than the rest of a task costs the UE. httpx2 still
+handles everything else: TLS, proxies, passwords in URLs, event streams, and all requests if the user supplies an HTTP
+client.
 """
 
 import asyncio
@@ -16,29 +17,33 @@ from edgora.client.steps import Http, Reply, Unreachable
 
 __all__ = ["KEPT", "KEPT_S", "MOST", "Connections"]
 
-MOST, KEPT, KEPT_S = 100, 20, 4.0
-"""Nodes close a connection that was idle for 5 s. We do so earlier, or a request could be lost in one that just closes."""
+MOST = 100
+"""The most connections in use at once."""
+KEPT = 20
+"""The most idle connections kept per address."""
+KEPT_S = 4.0
+"""How long an idle connection is reused. Nodes close theirs after 5 s, which could lose a request sent just then."""
 _Connection = tuple[StreamReader, StreamWriter]
 _NO_BODY = frozenset((204, 304))
 
 
 class Connections:
-    """Connections of one event loop, by address."""
+    """A connection pool for one event loop."""
 
     def __init__(self, most: int = MOST, kept: int = KEPT, kept_s: float = KEPT_S) -> None:
-        """most: how many are in use at a time. kept: how many of one address wait for the next request, and how long."""
+        """Allow `most` connections in use at once. Keep `kept` idle ones per address, for `kept_s` seconds."""
         self._room = asyncio.Semaphore(most)
         self._kept, self._kept_s = kept, kept_s
         self._idle: defaultdict[str, list[tuple[float, _Connection]]] = defaultdict(list)
-        """What was used last stands last."""
+        """The idle connections of each address, with the time of their last use, newest last."""
         self._direct = not getproxies()
 
     def serves(self, step: Http) -> bool:
-        """Whether `send` can do this request."""
+        """Return whether `send` can handle this request."""
         return self._direct and step.url.startswith("http://") and "@" not in step.url
 
     async def send(self, step: Http) -> Reply | Unreachable:
-        """Whoever asks has to watch the time, and may cancel."""
+        """Send a request. There is no timeout here: the caller enforces it by cancelling."""
         try:
             async with self._room:
                 return await self._exchange(step)
@@ -63,7 +68,7 @@ class Connections:
                 writer.transport.abort()
 
     def _reused(self, address: str) -> _Connection | None:
-        """An open connection to this address. Those that have waited for too long are closed."""
+        """Take an idle connection to `address` from the pool, if there is one. Close the stale ones on the way."""
         idle = self._idle[address]
         while idle:
             since, (reader, writer) = idle.pop()
@@ -73,7 +78,7 @@ class Connections:
         return None
 
     async def aclose(self) -> None:
-        """Close what waits."""
+        """Close the idle connections."""
         writers = [writer for idle in self._idle.values() for _, (_, writer) in idle]
         self._idle.clear()
         for writer in writers:
@@ -82,7 +87,7 @@ class Connections:
 
 
 def _request(step: Http, host: str, target: str) -> bytes:
-    """Raises ValueError for what would not be one request."""
+    """Serialize a request. Raises ValueError if the request line or a header contains a line break."""
     headers = {"Host": host, "Accept": "*/*", **step.headers}
     if step.body is not None:
         headers |= {"Content-Type": step.content_type, "Content-Length": str(len(step.body))}
@@ -93,9 +98,9 @@ def _request(step: Http, host: str, target: str) -> bytes:
 
 
 async def _reply(reader: StreamReader, method: str) -> tuple[Reply, bool]:
-    """(the answer, whether the connection may be used again)."""
+    """Read one reply. Return it, and whether the connection can be reused."""
     status = 100
-    while status < 200:  # 1xx only announce the answer
+    while status < 200:  # skip interim 1xx replies
         start, *lines = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1").split("\r\n")
         version, code = start.split(" ", 2)[:2]
         status = int(code)

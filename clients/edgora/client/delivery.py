@@ -1,8 +1,8 @@
-"""From the ledger back to the UE: wait for a result, check it and open it.
+"""Wait for a task's result, verify it and open it.
 
-A node answers once the result is certified, so a usual delivery is one request. If no answer comes within a second,
-another node is asked, so that no single node can withhold a result. A task that only one node knows is sent to the
-others.
+The request is a long poll that a node answers once the result is certified, so a typical delivery needs one request. A
+poll without a result is repeated on the next node, so that no single node can withhold a result. If too few nodes know
+the task, the client submits it again to several nodes.
 """
 
 from contextlib import suppress
@@ -32,35 +32,42 @@ __all__ = ["Delivery", "deliver"]
 
 _DISPUTE_LANE = 2
 _HELD_MS = 600
-"""How long a node may hold its answer back while another one could be asked; half of that if it may be dead."""
+"""The duration of the first long poll. It is halved for a node that has not answered recently."""
 _HELD_ALONE_MS = 10_000
+"""The longest duration of a long poll. A client with only one node always uses it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Delivery:
-    """A result that a quorum certified and that only this UE could open."""
+    """A task's result. A quorum certified it, and it was sealed so that only this UE can open it."""
 
     task: OfferId
     code: ResultCode
+    """How the run ended. Check that it is `ResultCode.OK` before you use `output`."""
     output: bytes
     fuel_used: int
     cost: Wei
+    """The price of the fuel used, in wei. It excludes any settlement fee."""
     executor: int
+    """The number of the server that computed the result."""
     certified: CertifiedResult
     sealed: rest.SealedResult
     proofs: rest.TaskProofs
     log: RunLog | None = None
-    """What ended the run, its exit status and standard error, as its executor tells it; None if there is nothing."""
+    """Why the run ended, its exit status and its stderr, as the executor reports them. None if there is no log."""
 
 
 class _Unopenable(Untrusted):
-    """A certified result that does not open: its executor lied."""
+    """A certified result does not decrypt, or does not match its digest. The executor lied."""
 
 
 def deliver(session: Session, ticket: Ticket, patience_ms: int = 600_000) -> Flow[Delivery]:
-    """Wait for the result, check it against the quorum's certificate, open it. Dispute it if it does not open.
+    """Wait for a task's result, verify it against the quorum's certificate, and decrypt it.
 
-    Raises Refused with the reason if the task ends without a result, Untrusted if a node's answer fails a check.
+    If a certified result does not decrypt or does not match its digest, the client disputes it.
+
+    Raises Refused with the reason if the task ends without a result, Untrusted if the nodes' answers fail verification,
+    and Unknown if there is no result after `patience_ms`.
     """
     began = yield UnixTime()
     try:
@@ -81,10 +88,10 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Deliver
     insisted, tellers, looks = False, set[int](), 0
 
     def look() -> Flow[rest.TaskDelivery]:
-        """Ask for the task. If one node alone knows it, or none does, send it to all, and ask once more."""
+        """Poll for the task. If no node knows it, or the polls reach too few nodes, resubmit it once and poll again."""
         nonlocal insisted
         try:
-            found = yield from _whole(session, path, looks)
+            found = yield from _poll_delivery(session, path, looks)
         except NotFound:
             if insisted:
                 raise
@@ -94,8 +101,8 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Deliver
             if insisted or found.result is not None or not alone:
                 return found
         insisted = True
-        yield from _insist(session, ticket)
-        return (yield from _whole(session, path, looks))
+        yield from _resubmit(session, ticket)
+        return (yield from _poll_delivery(session, path, looks))
 
     while True:
         found = yield from acknowledged(look, patience_ms)
@@ -127,7 +134,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Deliver
                 raise too_late(state, patience_ms)
             yield from bring(session, state)
             if state.state in FILED:
-                yield Pause(100)  # the servers that hold the result are not reached from this node
+                yield Pause(100)  # this node cannot reach the servers that hold the result
         looks += 1
         session.pass_on()
     session.inputs.pop(ticket.task, None)
@@ -137,17 +144,17 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Deliver
     return delivery
 
 
-def _insist(session: Session, ticket: Ticket) -> Flow[None]:
-    """Send the task once more, to one node more than may lie: the one that took it may have kept it to itself."""
+def _resubmit(session: Session, ticket: Ticket) -> Flow[None]:
+    """Submit the task again to f + 1 nodes, in case the node that accepted it did not pass it on."""
     request = Http("POST", f"/v1/tasks?timeout_ms={_HELD_MS}", ticket.body)
     with suppress(EdgoraError):
         yield from several(session, request, lambda _: None, enough=honest(session), once=True)
 
 
-def _whole(session: Session, path: str, looks: int) -> Flow[rest.TaskDelivery]:
-    """All of a task in one answer, which comes once there is a certified result or the time to hold it back is over.
+def _poll_delivery(session: Session, path: str, looks: int) -> Flow[rest.TaskDelivery]:
+    """Long-poll for the task's state, proofs and result. The node answers once it has a certified result or times out.
 
-    That time doubles with each look, so that nodes with much to do are not asked all the time.
+    The duration doubles with each earlier poll (`looks`), so that busy nodes are not polled constantly.
     """
     if len(session.nodes) == 1:
         held_ms = _HELD_ALONE_MS
@@ -159,13 +166,13 @@ def _whole(session: Session, path: str, looks: int) -> Flow[rest.TaskDelivery]:
         found = yield from several(session, request, partial(read, kind=rest.TaskDelivery), held_ms=held_ms)
     except NotFound as error:
         if error.field is not None:
-            raise  # the task is unknown, not the path
+            raise  # the route exists, but the task is unknown
         return (yield from _in_parts(session, path))
     return found[0][1]
 
 
 def _in_parts(session: Session, path: str) -> Flow[rest.TaskDelivery]:
-    """The same from nodes of release 398c6e2, which have no such path and never hold an answer back."""
+    """Fetch the same data in separate requests, for nodes of release 398c6e2, which have no `/delivery` route."""
     state = yield from get(session, path, rest.Task)
     proofs = yield from get(session, f"{path}/proof", rest.TaskProofs)
     result = None
@@ -177,7 +184,7 @@ def _in_parts(session: Session, path: str) -> Flow[rest.TaskDelivery]:
 
 
 def _opened(session: Session, ticket: Ticket, sealed: rest.SealedResult, proofs: rest.TaskProofs) -> Flow[Delivery]:
-    """The result, checked and opened. Raises Refused for a forgery."""
+    """Verify and decrypt a result. Raises Refused if it is forged."""
     offer, (trust, _) = ticket.offer, session.known()
     envelope = Envelope.from_jwe(sealed.envelope)
     yield from learn(session, newest_epoch(proofs.items))
@@ -193,7 +200,7 @@ def _opened(session: Session, ticket: Ticket, sealed: rest.SealedResult, proofs:
     if keccak(ticket.salt + int(certified.code).to_bytes(2, "big") + output) != certified.result_digest:
         raise _Unopenable(f"server {certified.executor} sealed another result than it filed", field="result")
     log = None
-    if certified.code is not ResultCode.OK or not ticket.label:  # the shipped kernels say nothing
+    if certified.code is not ResultCode.OK or not ticket.label:  # bundled kernels log nothing on success
         log = yield from _log(session, ticket.task, certified.executor, context)
     return Delivery(
         task=ticket.task,
@@ -210,7 +217,7 @@ def _opened(session: Session, ticket: Ticket, sealed: rest.SealedResult, proofs:
 
 
 def _dispute(session: Session, task: OfferId, fault: _Unopenable, patience_ms: int) -> Flow[None]:
-    """Have the result audited, and wait for the verdict. Raises Refused if it is too late for that."""
+    """Dispute the result and wait for the audit's verdict. Raises Untrusted if the result cannot be disputed."""
     yield Tell("disputed", f"{fault.detail}; auditors compute it again before anything is paid")
     late: str | None = None
     try:
@@ -218,7 +225,7 @@ def _dispute(session: Session, task: OfferId, fault: _Unopenable, patience_ms: i
     except EdgoraError as error:
         if not isinstance(error, RuleRefused) or error.rule != "NOT_DISPUTABLE":
             raise _undisputed(fault, error.detail) from None
-        late = error.detail  # it may be disputed already: by another process of ours, or by an auditor
+        late = error.detail  # another process with our key, or an auditor, may have disputed it already
     state = yield from watch(session, task, FILED - {"DONE"}, patience_ms)
     if late is not None and state.state not in WITHOUT_RESULT:
         raise _undisputed(fault, late)
@@ -229,7 +236,7 @@ def _undisputed(fault: _Unopenable, why: str) -> Untrusted:
 
 
 def _log(session: Session, task: bytes, executor: int, context: Context) -> Flow[RunLog | None]:
-    """The run's log, from the server that ran the task. A result is good without it, so nothing is raised."""
+    """Fetch the run's log from the executor. Return None on any error, because the result is valid without the log."""
     try:
         seen = yield from listing(session, FRESH_MS)
         url = next((reach(session, server) for server in seen.servers if server.id == executor), None)

@@ -1,4 +1,4 @@
-"""Taking the deposit out without a coin for gas: the user signs, and a node sends the transaction and pays for it."""
+"""Withdraw the deposit without owning coins for gas: the user signs, and a node sends and pays for the transaction."""
 
 import msgspec
 
@@ -15,15 +15,19 @@ from edgora.wire.units import Address
 __all__ = ["leave", "neighbour", "withdraw"]
 
 _VALID_S = 600
+"""How long a signed exit order stays valid."""
 _SEND_MS = 60_000
-"""How long a node may wait for a block."""
+"""The request timeout, which includes the node's wait for a block on the chain."""
 
 
 def leave(session: Session, patience_ms: int = 120_000, region: Genesis | None = None) -> Flow[rest.Exit]:
-    """Announce that the whole deposit is taken out. Finished tasks are still paid, new ones are refused.
+    """Announce that you will withdraw your whole deposit. Finished tasks are still paid, and new ones are refused.
 
-    region: of another consortium in the same contract; the deposit goes there, not to the wallet's address.
-    Returns from when on `withdraw` pays it. Does nothing if that is announced already.
+    The result's `exit_at_s` is the chain time from which `withdraw` works. If an exit is already announced, nothing
+    changes. Raises Refused if you have no deposit.
+
+    region: The genesis document of another consortium in the same contract, to move the deposit there. With None, the
+    deposit goes to the wallet's address.
     """
     found = yield from get(session, _path(session, "exit"), rest.Exit)
     trust, _ = session.known()
@@ -46,12 +50,12 @@ def leave(session: Session, patience_ms: int = 120_000, region: Genesis | None =
 
 
 def withdraw(session: Session, patience_ms: int = 120_000) -> Flow[rest.Exit]:
-    """Have the deposit paid to where `leave` said. Raises Conflict while the exit's delay is not over."""
+    """Pay out the deposit as announced with `leave`. Raises Conflict if the exit delay is not over yet."""
     return (yield from _post(session, "withdraw", None, patience_ms))
 
 
 def neighbour(own: Genesis, other: Genesis) -> Address:
-    """Address of the other consortium's region. Raises Refused if no deposit can go there."""
+    """Return the address of `other`'s region. Raises Refused unless it is another region of `own`'s contract."""
     shared = isinstance(own, RegionGenesis) and isinstance(other, RegionGenesis) and own.regions == other.regions
     if not shared or own == other:
         raise Refused(
@@ -67,7 +71,7 @@ def _path(session: Session, what: str) -> str:
 
 
 def _post(session: Session, what: str, body: bytes | None, patience_ms: int) -> Flow[rest.Exit]:
-    """To one node at a time, or several would pay for the same."""
+    """Post to one node at a time, so that several nodes do not pay gas for the same transaction."""
 
     def post() -> Flow[rest.Exit]:
         reply = yield from ask(

@@ -1,16 +1,17 @@
-"""The life of a task as its UE lives it, written once for both clients.
+"""The life cycle of a task on the UE's side, shared by the blocking and the asynchronous client.
 
-    submit   seal the input, upload it, fund the account, sign, post: the task is on the ledger. Gives a Ticket
-    deliver  follow the task, check its result, open it. Gives a Delivery
+    submit   seal and upload the input, fund the account, sign the task and put it on the ledger; returns a Ticket
+    deliver  wait for the result, verify it and open it; returns a Delivery
     finish   wait until the task is paid or refunded
-    cancel   take back a task that nobody computes yet
-    resume   go on after a crash
+    cancel   withdraw a task that has no executor yet
+    resume   continue after a crash
 
-Nothing that a node says is believed before `trust` has checked it. What must outlive the process is in the journal
-before it is sent. A request without an answer may have arrived, so the same bytes are sent again: the ledger executes
-them once.
+`trust` verifies prices, keys and results before the client relies on them. Whatever must survive a crash is written to
+the journal before it is sent. An unanswered request may still have arrived, so a retry sends the same bytes, and the
+ledger executes them only once.
 
-A usual task is three requests: PUT its input, POST it, GET its delivery. All else the session knows from earlier tasks.
+A typical task needs three requests: PUT the input, POST the task, GET the delivery. The session has cached everything
+else from earlier tasks.
 """
 
 from collections.abc import Mapping, Sequence
@@ -43,16 +44,16 @@ from edgora.wire.units import OfferId
 __all__ = ["Delivery", "Ticket", "cancel", "deliver", "finish", "fund", "resume", "submit", "ticket_of"]
 
 _ORDER_MS = 5_000
-"""How long a node waits for the ledger to execute a task. Then the client asks what the ledger lacks, and sends it again."""
+"""How long a node waits for the ledger to execute a task. Then the client checks for a quorum and retries."""
 _KEPT_MS = 3_600_000
 """How long nodes keep ended tasks."""
 _TASKS = f"/v1/tasks?timeout_ms={_ORDER_MS}"
 _OUTDATED = frozenset(
     ("DEADLINE_TOO_FAR", "DEADLINE_TOO_SOON", "FUEL_TOO_LARGE", "NOT_AUDITABLE", "PRICE_TOO_LOW", "VOUCHER_TOO_LATE")
 )
-"""What the ledger says of an offer that was made from what the servers sold a while ago, or by a node's wrong clock."""
+"""Refusals which suggest that the offer was based on stale adverts, or on a node's wrong clock."""
 _NOT_YET = frozenset(("LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SHORT"))
-"""What it says of a signature that was made from what the account was, and what a node says that is behind."""
+"""Refusals that may pass: the transaction was signed from stale account data, or the refusing node is behind."""
 
 
 def submit(
@@ -62,11 +63,13 @@ def submit(
     remark: Mapping[str, str] | None = None,
     patience_ms: int = 120_000,
 ) -> Flow[Ticket]:
-    """Put an order on the ledger. Returns when its transaction is executed.
+    """Put an order on the ledger, and return its ticket once the ledger has executed the transaction.
 
-    agreed: a quote that the user has seen. Its price is kept, and its deadline counts from now.
-    remark: your own fields for the journal, written together with the signature, so that a crash loses both or none.
-    patience_ms: how long to wait for each of these: live servers, a quorum of validators, a deposit, the transaction.
+    If your deposit is too small and the platform has a development faucet, the client tops the deposit up.
+
+    agreed: A quote that the user has accepted. Its price is kept, and its deadline counts from now.
+    remark: Your own fields for the journal. They are written with the signed task, so a crash loses both or neither.
+    patience_ms: The timeout for each of these waits: live servers, a quorum of validators, a deposit, the transaction.
     """
     began = yield UnixTime()
     yield Turn()
@@ -86,10 +89,10 @@ def _submit(
     *,
     again: bool = False,
 ) -> Flow[Ticket]:
-    """Rely on what the session has learnt; if that fails, ask anew and submit once more.
+    """Submit with the session's cached data. If that fails, refresh the data and submit again.
 
-    earlier: another offer for this order, which was refused. The new one takes its number in the lane. So one of them is
-    executed at most, though whoever refused it may have lied. again: another source has failed already.
+    `earlier` is a refused ticket for the same order. The new transaction reuses its sequence number, so at most one of
+    the two is executed, even if the refusing node lied. `again` means that one source has already failed.
     """
     relies = session.relies((yield UnixTime()))
     try:
@@ -108,7 +111,7 @@ def _submit(
     for attempt in count():
         seq = next_seq(funds, order.lane) if earlier is None else earlier.submission.seq
         ticket = yield from _signed(session, placed, remark, funds, seq)
-        try:  # the source gets it first: it has just answered, and knows the account that this builds on
+        try:  # ask the source first: it has just answered, and it knows the account state that was used
             yield from post_again(session, ticket.task, ticket.body, patience_ms, placed.bid.source_url)
         except RuleRefused as error:
             refused, rule = error, error.rule
@@ -117,18 +120,18 @@ def _submit(
             return ticket
         if relies and rule in _OUTDATED:
             session.forget()
-            session.pass_on()  # another node has another clock
+            session.pass_on()  # in case this node's clock is wrong
             return (yield from _submit(session, order, agreed, remark, patience_ms, ticket))
         passes = rule == "DEPOSIT_SHORT" and attempt < 4
         passes = passes or ((rule in _NOT_YET or taken(refused)) and (yield Now()) < until)
         if earlier is not None and rule == "DUPLICATE":
             if (yield from _ordered(session, earlier.task, earlier.body)):
                 return earlier
-            earlier = None  # it never will be ordered: its number is used up
+            earlier = None  # its sequence number is used up, so it can never be ordered
         elif not passes:
-            yield from quorum(session)  # the truth, where a rule broke only because nothing is ordered
+            yield from quorum(session)  # a missing quorum may be the real cause; if so, raise that instead
             raise refused
-        if attempt:  # the account of the node that refused did not help: that node is behind
+        if attempt:  # refreshing the account did not help, so this node is behind
             session.pass_on()
             yield Pause(250)
         funds = yield from account(session)
@@ -136,7 +139,7 @@ def _submit(
 
 
 def _lock(session: Session, placed: Placed) -> Flow[int]:
-    """Lock the most that the task can cost, for as long as it may be payable. Returns how many ms it takes to count."""
+    """Lock the task's maximum cost until its latest possible payment. Return the ms until the ledger sees the lock."""
     trust, _ = session.known()
     seen = yield from listing(session, FRESH_MS)
     lag_ms, left_ms = 1000 * seen.info.chain_lag_s, placed.offer.deadline_ms - seen.time_ms((yield UnixTime()))
@@ -154,7 +157,7 @@ def _lock(session: Session, placed: Placed) -> Flow[int]:
 
 
 def _signed(session: Session, placed: Placed, remark: Mapping[str, str], funds: rest.Account, seq: int) -> Flow[Ticket]:
-    """Sign the offer and its transaction, and note both."""
+    """Sign the transaction that carries the offer, write it to the journal, and return the ticket."""
     order, offer = placed.order, placed.offer
     trust, _ = session.known()
     voucher = None
@@ -199,10 +202,10 @@ def _signed(session: Session, placed: Placed, remark: Mapping[str, str], funds: 
 def post_again(
     session: Session, task: bytes, body: bytes, patience_ms: int = 120_000, first: str | None = None
 ) -> Flow[None]:
-    """Send a signed submission, for the first time or again: the ledger executes it at most once.
+    """Post a signed submission. This is idempotent: the ledger executes it at most once.
 
-    While nobody says what became of it, the very same bytes are sent again: a new offer could run twice.
-    first: the node to begin with.
+    While the outcome is unknown, the same bytes are sent again, because a new offer could make the task run twice.
+    `first` is the node to ask first.
     """
 
     def post() -> Flow[Sequence[tuple[str, rest.TaskAccepted]]]:
@@ -210,7 +213,7 @@ def post_again(
         accept = partial(read, kind=rest.TaskAccepted)
         try:
             return (yield from several(session, request, accept, first=first, once=True))
-        except Conflict as busy:  # another process with our key was faster: soon its transaction is executed
+        except Conflict as busy:  # another process with our key was faster; retry until its transaction is executed
             raise Unavailable(busy.detail, field=busy.field) from None
 
     try:
@@ -226,7 +229,10 @@ def post_again(
 
 
 def _ordered(session: Session, task: bytes, body: bytes) -> Flow[bool]:
-    """Whether the ledger takes a submission that may have arrived before. If not, it never will."""
+    """Resend a submission that may already have arrived. Return True if it is on the ledger, False if it is refused.
+
+    A refusal is final, and is recorded in the journal.
+    """
     try:
         yield from post_again(session, task, body)
     except RuleRefused as refused:
@@ -236,15 +242,19 @@ def _ordered(session: Session, task: bytes, body: bytes) -> Flow[bool]:
 
 
 def cancel(session: Session, task: bytes, lane: int = 1) -> Flow[rest.Task]:
-    """Cancel an OPEN task. Raises RuleRefused if it is not OPEN any more."""
+    """Cancel a task that is still OPEN, which means that it has no executor. Raises RuleRefused otherwise.
+
+    If this client has made no request yet, call `connect` first.
+    """
     yield Turn()
     return (yield from own_task(session, "cancel", Kind.CANCEL, Cancel(task), lane))
 
 
 def resume(session: Session) -> Flow[list[Ticket]]:
-    """Tickets of the journal's tasks that did not end. Submissions that may not have arrived are sent again.
+    """Return the tickets of the journal's unfinished tasks, to continue after a crash or restart.
 
-    Left out are tasks of other consortia, and those that were delivered so long ago that nodes have forgotten them.
+    Submissions that may not have reached the ledger are sent again. The result leaves out tasks that the ledger
+    refuses, tasks of other consortia, and tasks delivered so long ago that the nodes no longer keep them.
     """
     tickets = []
     for task, fields in (yield Recall()).items():

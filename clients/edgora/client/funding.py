@@ -1,4 +1,4 @@
-"""How a UE gets money to spend: a deposit on the contract, and the voucher that lets the platform draw on it."""
+"""Deposits on the contract, and the vouchers that let the platform charge them."""
 
 from collections.abc import Callable
 
@@ -20,17 +20,21 @@ from edgora.wire.units import amount
 __all__ = ["CLOCK_SLACK_S", "attested", "deposit", "fund", "voucher_for"]
 
 CLOCK_SLACK_S = 5
+"""The allowance for clock skew in the expiry times of vouchers and locks."""
 
 
 def fund(session: Session, wei: int, patience_ms: int = 120_000) -> Flow[rest.Account]:
-    """Have the development faucet make a deposit of this much, and wait until the ledger knows it."""
+    """Deposit `wei` from the development faucet, wait until the ledger shows it, and return your account.
+
+    Raises Refused if the platform has no faucet.
+    """
     before = yield from account(session)
     goal = _deposited(before) + wei
     return (yield from deposit(session, wei, lambda now: _deposited(now) >= goal, patience_ms))
 
 
 def deposit(session: Session, wei: int, enough: Callable[[rest.Account], bool], patience_ms: int) -> Flow[rest.Account]:
-    """Have the development faucet make a deposit, and wait until the account has enough."""
+    """Deposit `wei` from the development faucet, and wait until `enough` is true of the account."""
     faucet = yield from _faucet(session)
     if faucet is None:
         trust, _ = session.known()
@@ -61,7 +65,13 @@ def deposit(session: Session, wei: int, enough: Callable[[rest.Account], bool], 
 def attested(
     session: Session, wei: int, address: bytes | None = None, patience_ms: int = 120_000
 ) -> Flow[rest.Account]:
-    """Wait until the ledger knows of an address's deposits, which ever added up to so much. None: of the wallet's own."""
+    """Wait until the ledger shows deposits of at least `wei` for an address, and return its account.
+
+    Call this after you deposit on the chain yourself.
+
+    wei: The total of all deposits so far, including money that is already spent.
+    address: The address to check. None means the wallet's own.
+    """
 
     def look() -> Flow[rest.Account]:
         funds = yield from get(session, f"/v1/accounts/{hex0x(address or session.wallet.address)}", rest.Account)
@@ -73,14 +83,14 @@ def attested(
 
 
 def _deposited(funds: rest.Account) -> int:
-    """Every deposit so far. The balance alone may fall meanwhile: earlier tasks are paid from it."""
+    """Return the total of all deposits. Unlike the balance, it does not fall when earlier tasks are paid."""
     return int(funds.balance) + int(funds.spent)
 
 
 def _faucet(session: Session) -> Flow[str | None]:
-    """URL of a node with an open faucet; None if no node has one. The nodes that we were given are asked first.
+    """Return the URL of a node with a faucet, or None if no node has one. The client's own nodes are asked first.
 
-    Raises Unavailable if one of them stays silent: it may be the one.
+    Raises Unavailable if no faucet is found and a node did not answer, because that node may have the faucet.
     """
     found = yield from servers(session)
     others = [url for server in found if (url := reach(session, server)) is not None]
@@ -100,9 +110,10 @@ def _faucet(session: Session) -> Flow[str | None]:
 
 
 def voucher_for(session: Session, offer: Offer, funds: rest.Account, time_ms: int) -> Flow[VoucherPart]:
-    """A voucher over all that is spent and reserved plus the most that this offer can cost.
+    """Sign a voucher for everything spent and reserved so far, plus the offer's maximum cost.
 
-    It is valid for as long as the ledger allows: a later voucher may not end before an earlier one.
+    The voucher is valid for as long as the ledger allows, because a later voucher must not expire before an earlier
+    one.
     """
     trust, _ = session.known()
     p = trust.genesis.market
@@ -117,7 +128,10 @@ def voucher_for(session: Session, offer: Offer, funds: rest.Account, time_ms: in
 
 
 def _owed(session: Session, told: int) -> Flow[int]:
-    """What the account has spent and reserved. A node that tells more than we can account for has to prove it."""
+    """Return the wei that the account has spent and reserved, given a node's claim `told`.
+
+    A claim above the session's own bound is checked against a certified proof, and capped at the proven amount.
+    """
     if told > session.owed:
         proof = yield from state(session, account_key(session.wallet.address))
         if proof.value is not None:

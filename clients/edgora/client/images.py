@@ -1,7 +1,7 @@
-"""Pictures to raw samples, and back to PNG.
+"""Decode pictures to raw samples, and encode samples as PNG.
 
-Image kernels take and give a raster: width, height and channels (u32, little endian), then one byte a sample, gray or RGB.
-Files are decoded here, with Pillow, so that kernels only compute and their fuel follows from the picture's size.
+Image kernels read and write a raster: width, height and channels (each u32, little endian), then one byte per sample,
+gray or RGB. Files are decoded here with Pillow, so that a kernel's fuel depends only on the picture's size.
 """
 
 import io
@@ -20,24 +20,24 @@ from edgora.wire.extras import install
 __all__ = ["MAX_PICTURE", "MAX_SAMPLES", "Raster", "Strips", "photo"]
 
 MAX_SAMPLES: Final = 16 * 1024 * 1024 - 1024
-"""Largest input of a task (market.md 8), less room for arguments and framing."""
+"""The most samples in one task: the largest input (market.md 8), less space for arguments and framing."""
 
 MAX_PICTURE: Final = 3 * 80_000_000
-"""Samples of a picture that goes out in tiles: 80 megapixels in colour."""
+"""The most samples in a picture that is sent as tiles: 80 megapixels in colour."""
 
 _FORMATS: Final = ("PNG", "JPEG", "GIF", "BMP", "TIFF", "WEBP", "PPM", "JPEG2000", "AVIF")
 _HEIC: Final = (b"heic", b"heix", b"hevc", b"heim", b"heis", b"mif1", b"msf1")
-"""Brands of files that need the extra library."""
+"""The `ftyp` brands of HEIC files, which need an extra library."""
 _GRAY: Final = frozenset(("1", "L", "LA", "I", "F"))
 _SMALL: Final = 4_000_000
-"""Samples up to which the smallest PNG is worth its time."""
+"""PNG size optimization is slow, so it is used only below this many samples."""
 _HEAD: Final = struct.Struct("<III")
 _MODES: Final = {1: "L", 3: "RGB"}
 
 
 @dataclass(frozen=True, slots=True)
 class Raster:
-    """An image as samples. channels is 1 (gray) or 3 (RGB)."""
+    """A decoded picture. `channels` is 1 (gray) or 3 (RGB)."""
 
     width: int
     height: int
@@ -46,9 +46,10 @@ class Raster:
 
     @classmethod
     def from_file(cls, file: bytes, most: int = MAX_SAMPLES) -> "Raster":
-        """Decode a picture: upright as the camera says, transparency on white, gray stays gray.
+        """Decode a picture file. This applies its EXIF orientation and puts transparent areas on white.
 
-        Raises TooLarge before decoding if it has more than `most` samples, Refused if it is cut or no picture.
+        A gray picture stays gray. Raises TooLarge, before decoding, if the picture has more than `most` samples. Raises
+        Refused if the file is truncated or is not a picture.
         """
         try:
             with Image.open(io.BytesIO(file), formats=_formats(file)) as opened:
@@ -66,7 +67,7 @@ class Raster:
                 f"the picture has far more than the {most} samples that fit", field="FILE", fix="scale it down first"
             ) from None
         except (UnidentifiedImageError, OSError, ValueError, SyntaxError, KeyError) as error:
-            if _cut(file, str(error)):
+            if _is_truncated(file, str(error)):
                 raise Refused(
                     "the picture is cut: its file ends early", field="FILE", fix="copy or download it again"
                 ) from None
@@ -75,7 +76,7 @@ class Raster:
 
     @classmethod
     def from_octets(cls, octets: bytes) -> "Raster":
-        """Read what an image kernel gave. Raises WireError if header and length do not fit."""
+        """Parse an image kernel's output. Raises WireError if its header is invalid or contradicts its length."""
         if len(octets) < _HEAD.size:
             raise WireError("the raster has no header")
         width, height, channels = _HEAD.unpack_from(octets)
@@ -84,7 +85,7 @@ class Raster:
         return cls(width, height, channels, octets[_HEAD.size :])
 
     def to_octets(self) -> bytes:
-        """As image kernels read and write it."""
+        """Encode the raster in the format that image kernels write."""
         return _HEAD.pack(self.width, self.height, self.channels) + self.samples
 
     def to_png(self) -> bytes:
@@ -94,25 +95,28 @@ class Raster:
         return file.getvalue()
 
     def crop(self, left: int, top: int, width: int, height: int) -> "Raster":
-        """A part of the raster; it must lie inside."""
+        """Return a rectangle, which must lie inside the raster."""
         image = Image.frombytes(_MODES[self.channels], (self.width, self.height), self.samples)
         part = image.crop((left, top, left + width, top + height))
         return Raster(width, height, self.channels, part.tobytes())
 
     def rows(self, top: int, bottom: int) -> "Raster":
-        """The rows from top on, before bottom."""
+        """Return the rows from `top` up to, but not including, `bottom`."""
         stride = self.width * self.channels
         return Raster(self.width, bottom - top, self.channels, self.samples[top * stride : bottom * stride])
 
 
 class Strips:
-    """A picture cut into strips of rows. Each is sent with the rows around it that a kernel looks at.
+    """A picture cut into horizontal strips. Each strip includes the neighbouring rows that the kernel reads.
 
-    The merged results equal, byte for byte, what a single call would give.
+    The merged results are byte-identical to the result of a single call.
     """
 
     def __init__(self, picture: Raster, cuts: Sequence[int], halo: int) -> None:
-        """cuts: where strips begin, from 0 to the picture's height. halo: rows that a kernel looks at on each side."""
+        """Cut `picture` at the rows in `cuts`, which begin with 0 and end with the picture's height.
+
+        `halo` is the number of extra rows that the kernel reads above and below a strip.
+        """
         self._picture, self._cuts = picture, cuts
         self._sent = [(max(top - halo, 0), min(end + halo, picture.height)) for top, end in pairwise(cuts)]
 
@@ -123,7 +127,10 @@ class Strips:
         return (self._picture.rows(top, bottom) for top, bottom in self._sent)
 
     def result(self, number: int, output: bytes) -> tuple[Raster, Raster, Raster]:
-        """A strip's result: the rows above its own, its own, and those below. Raises WireError if it is none."""
+        """Split a strip's output into the extra rows above, the strip's own rows, and the extra rows below.
+
+        Raises WireError if the output does not have the strip's size.
+        """
         part, (top, bottom) = Raster.from_octets(output), self._sent[number]
         if (part.width, part.height) != (self._picture.width, bottom - top):
             wanted = f"{self._picture.width} x {bottom - top}"
@@ -132,7 +139,7 @@ class Strips:
         return part.rows(0, start), part.rows(start, end), part.rows(end, part.height)
 
     def merge(self, outputs: Sequence[bytes]) -> bytes:
-        """The whole result, from the strips' results in their order. Raises WireError if they are not that."""
+        """Join the strips' outputs, given in order. Raises WireError if their number or sizes are wrong."""
         if len(outputs) != len(self):
             raise WireError(f"{len(outputs)} results for {len(self)} parts")
         own = [self.result(number, output)[1] for number, output in enumerate(outputs)]
@@ -141,12 +148,12 @@ class Strips:
 
 
 def photo() -> bytes:
-    """A small example picture, as PNG."""
+    """Return a small example picture as a PNG file."""
     return (files("edgora.client") / "data" / "photo.png").read_bytes()
 
 
 def _formats(file: bytes) -> tuple[str, ...]:
-    """What to try. HEIC needs a library of its own (the extra `heic`). Raises Refused without it."""
+    """Return the Pillow formats to try. Raises Refused for a HEIC file if the extra `heic` is not installed."""
     if file[4:8] != b"ftyp" or file[8:12] not in _HEIC:
         return _FORMATS
     try:
@@ -157,15 +164,15 @@ def _formats(file: bytes) -> tuple[str, ...]:
     return ("HEIF",)
 
 
-def _cut(file: bytes, error: str) -> bool:
-    """Whether a picture that cannot be read ends before its own headers say."""
+def _is_truncated(file: bytes, error: str) -> bool:
+    """Return whether an unreadable picture file is truncated, judging by Pillow's error and the file's headers."""
     if "truncated" in error.lower():
         return True
     if file[:4] == b"RIFF":
         return int.from_bytes(file[4:8], "little") + 8 > len(file)
     if file[:4] in {b"II*\0", b"MM\0*"}:
         return int.from_bytes(file[4:8], "little" if file[:1] == b"I" else "big") + 2 > len(file)
-    if file[4:8] in {b"ftyp", b"jP  "}:  # boxes, each with its length; 0 is to the end
+    if file[4:8] in {b"ftyp", b"jP  "}:  # a sequence of length-prefixed boxes; length 0 means "to the end"
         at = 0
         while at + 8 <= len(file):
             size = int.from_bytes(file[at : at + 4], "big")
@@ -177,7 +184,7 @@ def _cut(file: bytes, error: str) -> bool:
 
 
 def _signed(image: Image.Image) -> bool:
-    """Whether a TIFF's integers are signed (tag SampleFormat)."""
+    """Return whether a TIFF's integers are signed (tag SampleFormat)."""
     return 2 in getattr(image, "tag_v2", {}).get(339, ())
 
 
@@ -193,7 +200,11 @@ def _flat(image: Image.Image, gray: bool, *, signed: bool) -> Image.Image:
 
 
 def _eight_bits(image: Image.Image, *, signed: bool) -> Image.Image:
-    """32-bit samples as 8 bits. Their range is the least usual one that holds them all: 1 for floats, 8, 16 or 32 bits."""
+    """Scale 32-bit samples to 8 bits.
+
+    The source range is taken to be the smallest common range that holds all samples: 0 to 1 for floats, or 8, 16 or 32
+    bits.
+    """
     least, most = (float(end) for end in image.getextrema())  # type: ignore[arg-type]
     if image.mode == "I" and least < 0 and not signed:  # unsigned: Pillow shows the upper half as negative
         return Image.frombytes("L", image.size, image.tobytes()[3::4])

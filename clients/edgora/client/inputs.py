@@ -1,4 +1,4 @@
-"""Sealed inputs on their way to a server: to the source first, and to the executor if the source does not forward them."""
+"""Upload sealed inputs: to the source, and directly to the executor if the source does not forward them."""
 
 import msgspec
 
@@ -15,13 +15,13 @@ from edgora.wire.market import Offer
 __all__ = ["bring", "keep", "upload"]
 
 _KEPT_OCTETS = 64 * 1024 * 1024
-"""Of sealed inputs in memory. Older ones cannot be brought to an executor any more."""
+"""The most bytes of sealed inputs kept in memory. An evicted input can no longer be sent to an executor."""
 
 
 def upload(
     session: Session, offer: Offer, envelope: Envelope, node: str, *, timeout_ms: int, once: bool
 ) -> Flow[rest.StoredInput]:
-    """Give a server a sealed input."""
+    """Upload a sealed input to the server at the URL `node`."""
     body = rest.InputUpload(
         offer=offer_body(offer), envelope=envelope.to_jwe(), result_key=hex0x(session.wallet.sealing.public.spki)
     )
@@ -34,7 +34,7 @@ def upload(
 
 
 def keep(session: Session, offer: Offer, envelope: Envelope, key: ContentKey) -> None:
-    """Keep a task's input until there is a result."""
+    """Cache a task's sealed input for `bring`, and evict the oldest inputs if the cache is full."""
     trust, _ = session.known()
     session.inputs[offer.digest(trust.market)] = (offer, envelope, key)
     while sum(kept.input_octets for kept, _, _ in session.inputs.values()) > _KEPT_OCTETS:
@@ -42,7 +42,10 @@ def keep(session: Session, offer: Offer, envelope: Envelope, key: ContentKey) ->
 
 
 def bring(session: Session, state: rest.Task) -> Flow[None]:
-    """Give the executor the input if the source did not forward it to the one before. Raises nothing."""
+    """Upload the input directly to the executor, if an earlier executor could not get it from the source.
+
+    A failure is reported as progress, not raised.
+    """
     kept, executor = session.inputs.get(unhex(state.id)), state.executor
     lacks = state.state == "ASSIGNED" and state.reason is not None and state.reason.code == "UNAVAILABLE"
     if kept is None or executor is None or not lacks or (state.id, executor) in session.brought:

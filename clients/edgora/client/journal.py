@@ -1,8 +1,10 @@
-"""What a client must not forget, in a file: one line of JSON for each step, written before the step has consequences.
+"""The client's write-ahead journal: one line of JSON for each stage of a task, written before the client acts on it.
 
-After a crash the client reads it, sends the same signed bytes again (the ledger executes them once), and can still check
-and open the result. The journal holds no input and no key that opens one, but whoever reads it can open the results. Its
-mode is 0600.
+After a crash the client reads the journal and resends the same signed bytes, which the ledger executes only once. It
+can then still verify and open the result.
+
+The journal holds no input and no key to an input, but anyone who reads it can open the results. The file's mode is
+therefore 0600.
 """
 
 import os
@@ -17,11 +19,11 @@ from edgora.wire.errors import Refused
 __all__ = ["ENDED", "Journal", "MemoryJournal"]
 
 ENDED = frozenset(("settled", "refunded", "refused"))
-"""Stages after which nothing is left to do. refused: the ledger refused the task for good."""
+"""The stages after which nothing is left to do. "refused" means that the ledger refused the task permanently."""
 
 
 class MemoryJournal:
-    """A journal that ends with the process."""
+    """A journal in memory, which is lost when the process ends."""
 
     def __init__(self) -> None:
         self._tasks: dict[bytes, dict[str, Any]] = {}
@@ -30,16 +32,19 @@ class MemoryJournal:
         self._tasks.setdefault(task, {}).update(fields, stage=stage)
 
     def task(self, task: bytes) -> dict[str, Any] | None:
-        """The newest value of every field that was noted, with the last `stage`."""
+        """Return the newest value of each field noted for a task, including `stage`. None for an unknown task."""
         return self._tasks.get(task)
 
     def tasks(self) -> dict[bytes, dict[str, Any]]:
-        """Every task, oldest first."""
+        """Return the fields of every task, oldest task first."""
         return dict(self._tasks)
 
 
 class Journal(MemoryJournal):
-    """A journal in a file. If a crash cut its last line short, that line is removed. Any other damage is refused."""
+    """A journal in a file.
+
+    Opening it removes a last line that a crash left incomplete. Any other damage raises Refused.
+    """
 
     def __init__(self, path: Path) -> None:
         super().__init__()
@@ -64,12 +69,12 @@ class Journal(MemoryJournal):
 
     def note(self, task: bytes, stage: str, fields: Mapping[str, Any]) -> None:
         self._append(msgspec.json.encode({"task": "0x" + task.hex(), "stage": stage, **fields}) + b"\n")
-        if stage == "signed":  # if the power fails, later stages can be asked for again
+        if stage == "signed":  # later stages need no fsync: the nodes can report them again
             os.fsync(self._handle)
         super().note(task, stage, fields)
 
     def _append(self, line: bytes) -> None:
-        """Write the whole line, or nothing: the next one would make a part of it damage. Raises Refused."""
+        """Write the whole line or nothing, because a partial line would corrupt the next. Raises Refused on failure."""
         try:
             written = os.write(self._handle, line)
             if written == len(line):

@@ -1,4 +1,4 @@
-"""Inputs of the shipped kernels: from files and options, or drawn from a seed. `kernels` lists what each one takes."""
+"""Build inputs for the bundled kernels, from files and options or from a seed. `kernels` lists what each one takes."""
 
 import hashlib
 import math
@@ -18,23 +18,24 @@ from edgora.wire.text import line_of, text_of
 __all__ = ["Option", "Options", "demo_input", "numbers", "raster_input", "to_kernel_input"]
 
 Option = str | int
-"""A number, or text with a decimal or 0x-hex one."""
+"""The value of an option: an integer, or a string that holds one in decimal or 0x-hex."""
 
 Options = Mapping[str, Option]
 _T = TypeVar("_T")
 
 _SIDE: Final = 2048
+"""The most rows or columns of a matrix."""
 
 
 def to_kernel_input(kernel: str, file: bytes, options: Options) -> bytes:
-    """The packed input of a task, from a file and options."""
+    """Build the packed input of a bundled kernel from a file's content and options."""
     manifest = load(kernel).manifest
     args, data = _READERS[kernel](manifest, file, numbers(options))
     return TaskInput(args, data).pack()
 
 
 def numbers(options: Options) -> dict[str, int]:
-    """Options as numbers. Raises Refused naming the one that is none."""
+    """Convert option values to integers. Raises Refused, naming the option, if a value is not an integer."""
     return {name: _number(name, value) for name, value in options.items()}
 
 
@@ -46,6 +47,7 @@ def _number(name: str, value: Option) -> int:
 
 
 _Input = tuple[bytes, bytes]
+"""A kernel's packed arguments and its data."""
 
 
 def _picture(manifest: Manifest, file: bytes, options: Mapping[str, int]) -> _Input:
@@ -53,6 +55,7 @@ def _picture(manifest: Manifest, file: bytes, options: Mapping[str, int]) -> _In
 
 
 def raster_input(manifest: Manifest, raster: Raster, options: Mapping[str, int]) -> _Input:
+    """Return the packed arguments and the data for a picture kernel."""
     taken = {"width", "height", "channels"} & set(options)
     if taken:
         raise Refused(f"{min(taken)} follows from the picture", field=min(taken))
@@ -103,7 +106,7 @@ def _drawn_matrices(manifest: Manifest, options: Mapping[str, int]) -> _Input:
 
 def _header(manifest: Manifest, file: bytes, options: Mapping[str, int]) -> _Input:
     bits = options.get("bits", 12)
-    # e^-8: one puzzle in 3,000 is not solved within eight times the expected tries
+    # Allow eight times the expected tries. That leaves e^-8 of the puzzles unsolved, or one in 3,000.
     tries = 8 << max(0, min(bits, 37))
     return manifest.pack({"max_tries": tries, **options}), file
 
@@ -168,7 +171,7 @@ def _hex(name: str, text: str, octets: int) -> bytes:
 
 
 def demo_input(kernel: str, seed: int) -> bytes:
-    """A small packed input, the same for the same seed. Simulated UEs send these."""
+    """Return a small packed example input for a bundled kernel. The same seed gives the same input."""
     if kernel not in _DEMOS:
         raise NotFound(f"no kernel {kernel!r}; there are {', '.join(names())}", field="kernel")
     args, data = _DEMOS[kernel](load(kernel).manifest, seed)
@@ -176,18 +179,19 @@ def demo_input(kernel: str, seed: int) -> bytes:
 
 
 def _stream(label: str, seed: int, octets: int) -> bytes:
+    """Return `octets` pseudorandom bytes, determined by `label` and `seed`."""
     return hashlib.shake_256(f"{label} {seed}".encode()).digest(octets)
 
 
 def _demo_picture(manifest: Manifest, seed: int) -> _Input:
-    """A part of the shipped photo, 96 x 72."""
+    """Build an input from a 96 x 72 crop of the bundled photo."""
     whole = Raster.from_file(photo())
     x, y = struct.unpack("<II", _stream("crop", seed, 8))
     return raster_input(manifest, whole.crop(x % (whole.width - 95), y % (whole.height - 71), 96, 72), {})
 
 
 def _demo_token(manifest: Manifest, seed: int) -> _Input:
-    """One of 13 tokens; every fourth proof is a forged one."""
+    """Build the Merkle proof for one of 13 tokens. Every fourth seed gives forged metadata."""
     tokens = [_stream("token", 13 * seed + i, 52) for i in range(13)]
     documents = [f'{{"name": "Token {i}", "seed": {seed}}}' for i in range(13)]
     leaves = [token + keccak(document.encode()) for token, document in zip(tokens, documents, strict=True)]

@@ -1,4 +1,4 @@
-"""Outputs of the shipped kernels as files, PNG or JSON, and back."""
+"""Convert the outputs of the bundled kernels to PNG or JSON files, and back."""
 
 import struct
 from typing import Any, Final
@@ -18,13 +18,14 @@ _RESULTS: Final[dict[str, dict[str, str]]] = {
     "spin": {"value": "Q"},
     "cachemiss": {"value": "Q"},
 }
-"""By kernel: the fields of its output in their order, each with its format for `struct`. matmul gives a matrix."""
+"""The output fields of each kernel, in order, with their `struct` formats. matmul is handled separately."""
 
 
 def from_kernel_output(kernel: str, output: bytes) -> tuple[bytes, str]:
-    """A result as the content of a file, and the file's suffix. The output of a program of your own stays as it is.
+    """Convert a kernel's output to a file. Return the file's content and its suffix.
 
-    Raises WireError if it is no result of that kernel.
+    Pictures become ".png", and the other bundled kernels give ".json". The output of your own program is returned
+    unchanged, with ".bin". Raises WireError if `output` does not have the kernel's format.
     """
     if kernel in _PICTURES:
         return Raster.from_octets(output).to_png(), ".png"
@@ -49,7 +50,7 @@ def _described(kernel: str, output: bytes) -> dict[str, object]:
 
 
 def to_kernel_output(kernel: str, file: bytes) -> bytes:
-    """The output that `from_kernel_output` made this file of. Raises Refused if it is no such file."""
+    """Convert a file from `from_kernel_output` back to the kernel's output. Raises Refused for other files."""
     if kernel in _PICTURES:
         return Raster.from_file(file, MAX_PICTURE).to_octets()
     if kernel not in names():

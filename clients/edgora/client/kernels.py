@@ -1,15 +1,15 @@
-"""Orders for the shipped kernels, from files and options; and their results as files.
+"""Build orders for the bundled kernels from files and options, and convert their results to files.
 
 | kernel     | file                                                    | options                       | result |
 | sobel      | a picture                                               |                               | PNG    |
 | blur       | a picture                                               | radius                        | PNG    |
-| matmul     | JSON {"a": [[...]], "b": [[...]]}, or empty: drawn      | m, k, n, seed                 | JSON   |
-| hashpuzzle | the header, any octets                                  | bits, start, max_tries        | JSON   |
+| matmul     | JSON {"a": [[...]], "b": [[...]]}, or empty for random  | m, k, n, seed                 | JSON   |
+| hashpuzzle | the header, any bytes                                   | bits, start, max_tries        | JSON   |
 | nftcheck   | JSON {root, token, owner, index, count, path, metadata} |                               | JSON   |
 | spin       | not read                                                | rounds, seed                  | JSON   |
 | cachemiss  | not read                                                | pages, steps, seed            | JSON   |
 
-The most fuel that a call can use follows from its arguments, so an order made here never runs out of it.
+A bundled kernel's arguments bound the fuel that it can use, so its orders never run out of fuel.
 """
 
 from typing import Final
@@ -40,15 +40,19 @@ __all__ = [
 
 _MAGIC: Final = b"\x00asm"
 _GROWTH_PAGES: Final = 256
+"""The pages (16 MiB) that a user's module gets by default in addition to its initial memory."""
 
 
 def order_for_kernel(kernel: str, file: bytes, options: Options) -> Order:
-    """An order for a shipped kernel. Raises Refused if the file or an option is not as the kernel needs it."""
+    """Build an order for a bundled kernel, such as "sobel", from a file's content and options.
+
+    Raises Refused if the file or an option does not suit the kernel.
+    """
     return order_for_input(kernel, to_kernel_input(kernel, file, options))
 
 
 def order_for_input(kernel: str, plaintext: bytes) -> Order:
-    """An order for a packed input, with limits that are enough for it."""
+    """Build an order for a bundled kernel from a packed input, with sufficient fuel, memory and output limits."""
     loaded = load(kernel)
     task, manifest = TaskInput.unpack(plaintext), loaded.manifest
     values = manifest.unpack(task.args)
@@ -64,7 +68,7 @@ def order_for_input(kernel: str, plaintext: bytes) -> Order:
 
 
 def order_for_raster(kernel: str, raster: Raster, options: Options) -> Order:
-    """An order for a picture kernel, from decoded samples."""
+    """Build an order for a picture kernel from a picture that is already decoded."""
     args, data = raster_input(load(kernel).manifest, raster, numbers(options))
     return order_for_input(kernel, TaskInput(args, data).pack())
 
@@ -78,10 +82,12 @@ def order_for_module(
     output_octets: int,
     memory_pages: int | None = None,
 ) -> Order:
-    """An order for a WebAssembly program of your own. The option `args` holds its arguments, with blanks between them.
+    """Build an order for your own WebAssembly program, with `data` as its input.
 
-    memory_pages: None for what the module starts with and 16 MiB more. A module that is too long is sent without its
-    debug data. Raises Refused if no server may run it.
+    A module above the size limit is sent without its debug data. Raises Refused if servers would not run the module.
+
+    options: The only option is `args`, the program's arguments separated by spaces.
+    memory_pages: The memory limit in pages of 64 KiB. None allows the module's initial memory plus 16 MiB.
     """
     if not module.startswith(_MAGIC):
         raise Refused("the module is not a WebAssembly binary", field="module", fix="assemble text to .wasm first")

@@ -1,7 +1,7 @@
-"""Key files under a passphrase: Web3 Secret Storage, version 3, which geth, `cast wallet` and other wallets read and write.
+"""Key files protected by a passphrase, in the Web3 Secret Storage format (version 3) of geth and `cast wallet`.
 
-Such a file holds the signing key, to which the money belongs. Ours have the sealing key, too, which opens results, in a field
-that other programs pass over.
+Such a keystore file holds the signing key, which owns the money. Files written here also hold the sealing key, which
+opens results, in a field that other programs ignore.
 """
 
 from collections.abc import Callable
@@ -21,7 +21,7 @@ _SEALING = "edgora_sealing_key"
 
 
 def export_wallet(wallet: Wallet, path: Path, passphrase: str) -> None:
-    """Write a wallet to a new file that opens with the passphrase."""
+    """Write a wallet to a new keystore file, encrypted with the passphrase."""
     from eth_keyfile.keyfile import create_keyfile_json
 
     document = create_keyfile_json(wallet.signing.secret, passphrase.encode(), kdf="scrypt")
@@ -30,9 +30,10 @@ def export_wallet(wallet: Wallet, path: Path, passphrase: str) -> None:
 
 
 def import_wallet(path: Path, passphrase: Callable[[], str], *, foreign: bool = True) -> Wallet:
-    """The wallet in such a file. Raises Refused for a wrong passphrase.
+    """Load a wallet from a keystore file. Raises Refused for a wrong passphrase.
 
-    foreign: whether another program may have made it. Then the wallet gets a new sealing key.
+    A file from another program has no sealing key. With `foreign`, the wallet then gets a new one; without, the file is
+    refused.
     """
     document = _document(path, read_private(path))
     sealed = document.get(_SEALING)
@@ -48,15 +49,15 @@ def import_wallet(path: Path, passphrase: Callable[[], str], *, foreign: bool = 
 
 
 def is_keystore(path: Path) -> bool:
-    """Whether a key file is one of these."""
+    """Return whether the file looks like a keystore file."""
     try:
         return b'"crypto"' in path.read_bytes().lower()
     except OSError:
-        return False  # whoever opens it next says what is wrong
+        return False  # the caller reports the error when it opens the file
 
 
 def signing_key(path: Path, passphrase: Callable[[], str]) -> SigningKey:
-    """The signing key in any key file: of a user, of a node (signer.key), or under a passphrase."""
+    """Read the signing key from any key file: a wallet, a node's signer.key, or a keystore file."""
     if is_keystore(path):
         return _opened(path, _document(path, read_private(path)), passphrase())
     try:

@@ -1,7 +1,7 @@
-"""The nodes that a client knows, and how it asks: one after the other, until one answers.
+"""Send requests to the nodes that a client knows, with failover and retries.
 
-A node that is silent, or says what it cannot prove, costs a second at most: the next one is asked, and for a while the bad
-one is asked last.
+If a node is late, unreachable or sends an answer that fails verification, the next node is asked. An unreachable node,
+or one that fails verification, then "rests": for a while it is asked last.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -36,29 +36,37 @@ R = TypeVar("R")
 T = TypeVar("T")
 
 AT_ONCE_MS = 500
-"""How long a node may take to answer a question while others could be asked."""
+"""The timeout of a quick request, such as a probe of whether a node is up."""
 SILENCE = "no node answers; it goes on by itself once one does"
-"""What a person is told then."""
+"""The progress message for the user when no node answers."""
 _SILENT_MS = 4_000
-"""How long a question is waited for at first. Then a person is told, and it is asked again with more time."""
+"""The shortest timeout of a GET's first attempt, and the silence after which the user is told.
+
+Later attempts get the request's full timeout.
+"""
 _INFO = "/v1/info"
 _FIX = "check the URL, and that the node runs"
 _ROUNDS = 4
+"""The most passes over all nodes for one request."""
 _PAUSE_MS = 300
-_APART_MS, _LONGEST_APART_MS = 300, 10_000
-"""How late a node must be at least for the next one to be asked as well, and at most."""
+"""The backoff between passes. It is multiplied by the number of failed passes."""
+_APART_MS = 300
+"""The shortest wait for a late node before the next node is asked as well."""
+_LONGEST_APART_MS = 10_000
+"""The longest such wait."""
 _REST_MS = 30_000
-"""How long a node that did not answer is asked last."""
-_BUSY_MS, _HEARD_MS = 60_000, 5_000
-"""How long a request is repeated that nodes refuse because they are busy, and how long a busy node is waited for if others
-refused for another reason."""
+"""How long a failed node is asked last."""
+_BUSY_MS = 60_000
+"""The total backoff that one request spends on busy nodes (429), in addition to its `_ROUNDS` passes."""
+_BUSY_RETRY_MS = 5_000
+"""The longest backoff before the single retry when one node is busy and another refuses the request."""
 
 
 @dataclass(slots=True)
 class Nodes:
-    """The nodes that a client may ask, and what it has learnt of them.
+    """The nodes that a client may ask, and what it has learnt about them.
 
-    nodes: base URLs, asked in turn. pinned: the only genesis id to accept; None accepts the first.
+    `nodes` holds their base URLs. `pinned` is the only genesis id to accept; None accepts the first one seen.
     """
 
     nodes: list[str]
@@ -68,24 +76,24 @@ class Nodes:
     info: rest.Info | None = None
     headers: Mapping[str, str] = field(default_factory=dict)
     preferred: int = 0
-    """Index of the node that answered last; it is asked first."""
+    """The index of the node to ask first, usually the node that answered last."""
     usual_ms: int = 0
-    """How long good answers took lately. Busy nodes are late for everybody, and asking more of them would not help."""
+    """A moving average of recent latency. Timeouts grow with it: under load, extra requests would not help."""
     resting: dict[str, int] = field(default_factory=dict)
-    """Nodes that are asked last for now, and until when (`Now`)."""
+    """The URLs of the nodes that are asked last, each with the time (`Now`) at which that ends."""
     answering: set[str] = field(default_factory=set)
-    """Nodes that answered when they were asked last."""
+    """The URLs of the nodes that answered their latest request."""
     silent: bool = False
-    """Whether a person was told that no node answers."""
+    """Whether the user has been told that no node answers."""
 
     def known(self) -> tuple[Trust, rest.Info]:
-        """The consortium. Raises Unavailable before the first request."""
+        """Return the consortium's `Trust` and `Info`. Raises Unavailable before `connect`."""
         if self.trust is None or self.info is None:
             raise errors.Unavailable("not connected yet")
         return self.trust, self.info
 
     def in_turn(self) -> list[int]:
-        """Indices of the nodes, in the order in which to ask them."""
+        """Return the indices of the nodes in the order in which to ask them."""
         turn = [(self.preferred + step) % len(self.nodes) for step in range(len(self.nodes))]
         return sorted(turn, key=lambda index: self.nodes[index] in self.resting)
 
@@ -95,7 +103,7 @@ class Nodes:
         return self.nodes[self.in_turn()[0]]
 
     def pass_on(self) -> None:
-        """Ask another node first next time."""
+        """Make the next node the preferred one."""
         self.preferred = [*self.in_turn(), self.preferred][1]
 
 
@@ -113,15 +121,16 @@ def ask(
     held_ms: int = 0,
     once: bool = False,
 ) -> Flow[Reply]:
-    """Send a request to `node`, or to one known node after the other until one answers. Returns a 2xx reply.
+    """Send a request to `node`, or to the known nodes in turn, and return the first 2xx reply.
 
-    While the first node is late the next one is asked as well, so each request of ours may be sent twice. No answer, 429,
-    503 and 504 are tried again for a few rounds. Any other problem is raised, as its typed error, once every node that
-    answers has one: a single node may be behind, or lie.
-    once: one round only. first: the node to begin with. held_ms: how long a node may hold its answer back. So
-    much later the next one is asked.
+    While a node is late, the next one is asked as well, so the request must be idempotent. Network errors and the
+    statuses 429, 503 and 504 are retried for a few passes over the nodes. Any other error is raised as its typed error,
+    but only if no node succeeds, because a single node may be behind or lie.
 
-    The first request is preceded by `connect`, so that a node of another consortium is not asked anything else.
+    `first` is the node to begin with. `once` allows only one pass, except that busy nodes are still retried. `held_ms`
+    is how long a node may hold a long poll; it delays asking the next node by the same time.
+
+    A client's first request is preceded by `connect`, so that nothing else is sent before the consortium is checked.
     """
     request = Http(method, path, body, content_type, headers or {}, timeout_ms)
     among = None if node is None else [node]
@@ -142,10 +151,10 @@ def several(
     held_ms: int = 0,
     once: bool = False,
 ) -> Flow[Sequence[tuple[str, T]]]:
-    """The first `enough` good answers, each with its node; fewer if not so many nodes have one. Otherwise as `ask`.
+    """Like `ask`, but return up to `enough` accepted answers as pairs of node URL and value, and at least one.
 
-    request: its url is a path. accept: makes a value of an answer; raises EdgoraError if it is nonsense or proves nothing.
-    among: whom to ask instead of the known nodes, in this order.
+    `request.url` is a path. `accept` converts a reply to a value, and raises EdgoraError if the reply is malformed or
+    fails verification. `among` replaces the known nodes; its URLs are asked in the given order.
     """
     if nodes.trust is None and request.url != _INFO:
         yield from connect(nodes)
@@ -164,11 +173,11 @@ def several(
             if among is None and accepted[-1][0] in nodes.nodes:
                 nodes.preferred = nodes.nodes.index(accepted[-1][0])
             return accepted
-        last = _telling(problems)
+        last = _best_error(problems)
         busy = next((problem for problem in problems if isinstance(problem, errors.TooMany)), None)
         passing = isinstance(last, errors.Unavailable | errors.TooMany)
-        if busy is not None and busy_ms < (_BUSY_MS if passing else 1):  # who was busy may know better than who refused
-            wait_ms = min(busy.retry_after_s * 1000, _BUSY_MS // 2 if passing else _HEARD_MS)
+        if busy is not None and busy_ms < (_BUSY_MS if passing else 1):  # the busy node may yet accept the request
+            wait_ms = min(busy.retry_after_s * 1000, _BUSY_MS // 2 if passing else _BUSY_RETRY_MS)
             busy_ms += wait_ms
             yield Pause(wait_ms)
             continue
@@ -184,7 +193,7 @@ def several(
 def _round(
     nodes: Nodes, request: Http, accept: Callable[[Reply], T], turn: Sequence[str], enough: int, held_ms: int
 ) -> Flow[tuple[list[tuple[str, T]], list[errors.EdgoraError]]]:
-    """Ask these nodes once: what was accepted of whom, and the problems of the others."""
+    """Make one pass over the URLs in `turn`. Return the accepted (URL, value) pairs and the other nodes' errors."""
     accepted: list[tuple[str, T]] = []
     problems: list[errors.EdgoraError] = []
     headers = {**nodes.headers, **request.headers}
@@ -196,10 +205,10 @@ def _round(
         answers = yield Race(requests, min(enough - len(accepted), len(turn)), apart_ms)
         took_ms = (yield Now()) - began_ms
         if isinstance(answers.get(0), Reply) and request.method in {"GET", "POST"} and not held_ms:
-            nodes.usual_ms = (3 * nodes.usual_ms + took_ms) // 4  # not of uploads, results, or a node that is dead
+            nodes.usual_ms = (3 * nodes.usual_ms + took_ms) // 4  # excludes uploads, long polls and dead nodes
         for place, reply in answers.items():
             base, what = turn[place], f"{request.method} {requests[place].url}"
-            if reply is None:  # late, though it may be well: it keeps its turn
+            if reply is None:  # late but perhaps healthy, so it keeps its place in the order
                 continue
             if isinstance(reply, Unreachable):
                 problem: errors.EdgoraError = errors.Unavailable(f"{what}: {reply.reason}", field="node", fix=_FIX)
@@ -209,7 +218,7 @@ def _round(
                 continue
             else:
                 try:
-                    accepted.append((base, (yield from _judged(nodes, base, accept, reply))))
+                    accepted.append((base, (yield from _accept_reply(nodes, base, accept, reply))))
                 except errors.EdgoraError as nonsense:
                     problem = nonsense
                 else:
@@ -222,8 +231,8 @@ def _round(
     return accepted[:enough], problems
 
 
-def _judged(nodes: Nodes, base: str, accept: Callable[[Reply], T], reply: Reply) -> Flow[T]:
-    """What `accept` makes of a reply. Validators that it needs to know are learnt first."""
+def _accept_reply(nodes: Nodes, base: str, accept: Callable[[Reply], T], reply: Reply) -> Flow[T]:
+    """Return `accept(reply)`. If that needs the validators of a later epoch, fetch them and try again."""
     while True:
         try:
             return accept(reply)
@@ -232,16 +241,16 @@ def _judged(nodes: Nodes, base: str, accept: Callable[[Reply], T], reply: Reply)
 
 
 def learn(nodes: Nodes, epoch: int, first: str | None = None) -> Flow[None]:
-    """Know the validators up to this epoch. Those of each epoch prove who comes next. Raises Untrusted if nobody does.
+    """Fetch and verify the handovers up to `epoch`, so that its validators are known.
 
-    first: the node to begin with.
+    `first` is the node to ask first. Raises Untrusted if no node has a valid handover.
     """
     trust, _ = nodes.known()
     while trust.epoch < epoch:
         wanted = trust.epoch + 1
 
         def check(reply: Reply, wanted: int = wanted) -> None:
-            if trust.epoch < wanted:  # else another task of this client was faster
+            if trust.epoch < wanted:  # otherwise a concurrent flow has already learnt this epoch
                 trust.learn(read(reply, rest.EpochInfo).handover or "")
 
         try:
@@ -250,8 +259,8 @@ def learn(nodes: Nodes, epoch: int, first: str | None = None) -> Flow[None]:
             raise LaterEpoch(epoch) from None
 
 
-def _telling(problems: Sequence[errors.EdgoraError]) -> errors.EdgoraError:
-    """What to raise of several nodes' problems: a refusal tells more than silence, and "not found" less than another."""
+def _best_error(problems: Sequence[errors.EdgoraError]) -> errors.EdgoraError:
+    """Choose the most informative error: a specific refusal, else NotFound, else an unavailable or busy node."""
     refused = [problem for problem in problems if not isinstance(problem, errors.Unavailable | errors.TooMany)]
     known = [problem for problem in refused if not isinstance(problem, errors.NotFound)]
     found = known or refused or problems
@@ -259,27 +268,32 @@ def _telling(problems: Sequence[errors.EdgoraError]) -> errors.EdgoraError:
 
 
 def rest_node(nodes: Nodes, base: str) -> Flow[None]:
-    """Ask a node last for a while."""
+    """Move a node to the end of the order for `_REST_MS`."""
     nodes.answering.discard(base)
     nodes.resting[base] = (yield Now()) + _REST_MS
 
 
 def _wake(nodes: Nodes) -> Flow[None]:
-    """Let nodes have their turn again that have rested long enough."""
+    """Restore the nodes whose rest is over to their normal place in the order."""
     if nodes.resting:
         now = yield Now()
         nodes.resting = {base: until for base, until in nodes.resting.items() if until > now}
 
 
 def get(nodes: Nodes, path: str, kind: type[R], node: str | None = None) -> Flow[R]:
-    """Any resource of the REST API, by its path; kind is its class in `edgora.wire.rest`."""
+    """Fetch any resource of the REST API.
+
+    path: The resource's path, such as "/v1/status".
+    kind: The resource's class in `edgora.wire.rest`.
+    node: The base URL of the node to ask. With None, the client's nodes are asked in turn.
+    """
     among = None if node is None else [node]
     found = yield from several(nodes, Http("GET", path), partial(read, kind=kind), among=among)
     return found[0][1]
 
 
 def read(reply: Reply, kind: type[R]) -> R:
-    """The resource in a reply. Raises Unavailable if it is none, as from a node of another version."""
+    """Decode a JSON reply as `kind`. Raises Unavailable if that fails, as it may with a node of another version."""
     try:
         return msgspec.json.decode(reply.body, type=kind)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
@@ -287,9 +301,11 @@ def read(reply: Reply, kind: type[R]) -> R:
 
 
 def connect(nodes: Nodes) -> Flow[rest.Info]:
-    """Learn from a node which consortium it belongs to. From then on the client accepts no other one.
+    """Fetch the consortium's genesis document and return the platform's description.
 
-    A node that does not belong to the pinned consortium is never asked again, if another one does.
+    The client's first request does this automatically. From then on the client accepts only this consortium. If you
+    gave a `genesis_id` and a node answers for another consortium, the client drops that node and asks the next. Raises
+    Untrusted if no node is left.
     """
     given = list(nodes.nodes)
     while True:
@@ -311,13 +327,13 @@ def connect(nodes: Nodes) -> Flow[rest.Info]:
 
 
 def honest(nodes: Nodes) -> int:
-    """How many nodes to ask so that one of them is honest. Then the newest certified answer is no old one."""
+    """Return f + 1, the number of nodes that include an honest one. A liar cannot then pass off an old proof."""
     trust, _ = nodes.known()
     return faulty(len(trust.validators)) + 1
 
 
 def answers(nodes: Nodes, base: str) -> Flow[bool]:
-    """Whether a node answers at once. One that did lately is taken to."""
+    """Return whether a node answers within `AT_ONCE_MS`. A node that answered its latest request is not probed."""
     if base in nodes.answering:
         return True
     reply = yield Http("GET", base + _INFO, None, headers=nodes.headers, timeout_ms=AT_ONCE_MS)

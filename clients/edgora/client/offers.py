@@ -1,4 +1,4 @@
-"""From an order to an offer whose input a source keeps. Nothing is signed yet that could cost money."""
+"""Turn an order into an offer, and upload its sealed input to a source. No payment is signed here."""
 
 from dataclasses import replace
 from io import BytesIO
@@ -19,37 +19,43 @@ from edgora.wire.market import Offer, OfferFlag
 __all__ = ["BadSource", "Placed", "funded", "place"]
 
 _UPLOAD_MS = 60_000
+"""The upload timeout after a first source has failed."""
 _SOURCE_MS = 500
-"""How long the first source may take, beside what is usual now, and a second more for each megabyte."""
+"""The base of the upload timeout for the first source; see `_to_source`."""
 
 
 class BadSource(EdgoraError):
-    """The source did not take the input; its cause says why."""
+    """The source did not accept the module or the input. `__cause__` holds the reason."""
 
 
 class Placed(NamedTuple):
-    """An offer whose input its source keeps. Nothing is signed yet."""
+    """An unsigned offer whose input the source has stored."""
 
     order: Order
     bid: Quote
     offer: Offer
     key: ContentKey
     stored: bytes
+    """The source's signature that it keeps the input."""
     funds: rest.Account | None
-    """The UE's account, if a node has just told it."""
+    """The UE's account, if a node reported it along the way."""
 
 
 def place(
     session: Session, order: Order, agreed: Quote | None, patience_ms: int, *, relies: bool, again: bool
 ) -> Flow[Placed]:
-    """Agree on a price and give a source the sealed input."""
+    """Choose a price and a source, and upload the module and the sealed input.
+
+    `relies` means that the session's cached data is recent, so the checks of quorum and funds are skipped. `again`
+    means that another source has already failed.
+    """
     funds: rest.Account | None = None
     if not relies:
         session.modules.clear()
         yield from patiently(session, lambda: quorum(session), patience_ms)
     bid = yield from _bid(session, order, agreed, patience_ms, relies=relies)
     try:
-        yield from _upload_module(session, order, bid, again=again)  # before money moves: a source refuses bad modules
+        yield from _upload_module(session, order, bid, again=again)  # before funding: the module may be refused
     except EdgoraError as error:
         yield from rest_node(session, bid.source_url)
         raise BadSource(error.detail) from error
@@ -68,13 +74,13 @@ def place(
 
 
 def _bid(session: Session, order: Order, agreed: Quote | None, patience_ms: int, *, relies: bool) -> Flow[Quote]:
-    """Price and source: as agreed, else those of the moment."""
+    """Return the agreed quote, with another source if its own does not answer. Without one, return a current quote."""
     if agreed is None:
         return (yield from terms(session, order, FRESH_MS) if relies else quote(session, order, patience_ms))
     settling_of(
         order, agreed.price, session.known()[0].genesis
-    )  # refuses a lock where none can pay: the quote may be without
-    yield from listing(session, FRESH_MS)  # who answered longer ago is asked again
+    )  # refuses a lock where gas has a price; the quote may be for an order without a lock
+    yield from listing(session, FRESH_MS)  # a refresh clears `answering`, so the source is probed again
     if agreed.source_url not in session.resting and (yield from answers(session, agreed.source_url)):
         return agreed
     other = yield from quote(session, replace(order, price=agreed.price), patience_ms)
@@ -82,7 +88,11 @@ def _bid(session: Session, order: Order, agreed: Quote | None, patience_ms: int,
 
 
 def _to_source(session: Session, octets: int, *, again: bool) -> dict[str, Any]:
-    """How long a source may take. The first one gets little time for its size, since there are others."""
+    """Return the timeout and retry arguments for a request of `octets` bytes to the source.
+
+    The first source gets one try and a short timeout, because other sources are available. That timeout grows with
+    recent latency, and by one second per megabyte.
+    """
     return {
         "timeout_ms": _UPLOAD_MS if again else _SOURCE_MS + 2 * session.usual_ms + octets // 1_000,
         "once": not again,
@@ -111,7 +121,7 @@ def _upload_module(session: Session, order: Order, bid: Quote, *, again: bool) -
 
 
 def funded(session: Session, order: Order, bid: Quote, funds: rest.Account, patience_ms: int) -> Flow[rest.Account]:
-    """The account, with a deposit if it holds less than the order may cost."""
+    """Return the account. If it cannot cover the order's maximum cost, first top it up from the faucet."""
     if order.lock or int(funds.free) >= bid.maximum:
         return funds
     missing = max(bid.maximum - int(funds.free), 10 * bid.maximum)
@@ -155,7 +165,7 @@ def _sealed(session: Session, order: Order, bid: Quote) -> Flow[tuple[Offer, Env
 
 
 def _store(session: Session, offer: Offer, envelope: Envelope, bid: Quote, *, again: bool) -> Flow[rest.StoredInput]:
-    """Give the source the sealed input."""
+    """Upload the sealed input to the source, and verify the source's signature that it keeps the input."""
     stored = yield from upload(
         session, offer, envelope, bid.source_url, **_to_source(session, offer.input_octets, again=again)
     )

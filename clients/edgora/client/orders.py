@@ -1,4 +1,4 @@
-"""What a UE wants computed, and what it would cost. Nothing is signed here."""
+"""Orders, which describe a computation, and quotes, which estimate its cost and time. Nothing is signed here."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -19,39 +19,46 @@ from edgora.wire.units import Digest, Wei, amount
 
 __all__ = ["Order", "Quote", "module_digest", "module_name", "most_fuel", "quote", "reach", "settling_of", "terms"]
 
-_HASTE = 2
-"""How many times the expected time a result may take before its server counts as slow."""
-_DEAR = 2
-"""How many times the median of all asks may be offered, if the user names no maximum."""
+_DESIRED_FACTOR = 2
+"""The default `desired_ms` as a multiple of the expected time. A server that takes longer counts as slow."""
+_MAX_PRICE_FACTOR = 2
+"""The default `max_price` as a multiple of the median ask, including the median fee for forwarding the input."""
 _PATIENCE_MS = 60_000
+"""The shortest default time from a submission to its deadline."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Order:
-    """A computation to be asked for. `client.kernels` makes orders from files.
-
-    module: the WASM program. plaintext: its input, as wire.inputs packs it.
-    price: gwei per Mfuel; None for the lowest that enough servers accept: then one of them is honest.
-    max_price: the most to offer; None for twice what the market asks.
-    desired_ms: how soon the result is wanted. patience_ms: how soon it must be there.
-    source: the server that the input goes to; None for the best one that answers.
-    lock: pay from money that is locked for this task, instead of a deposit.
-    """
+    """A computation to submit. The functions in `edgora.client.kernels` build orders from files."""
 
     module: bytes
+    """The WASM program."""
     plaintext: bytes
+    """The program's input, packed by `wire.inputs.TaskInput`. The client seals it before the upload."""
     fuel_limit: int
+    """The most fuel that the run may use."""
     output_octets: int
+    """The largest output that the run may produce, in bytes."""
     memory_pages: int
+    """The most memory that the run may use, in WASM pages of 64 KiB."""
     label: str = ""
+    """The name of the bundled kernel. Empty for your own program."""
     price: int | None = None
+    """The price in gwei per Mfuel. None picks the lowest price that f + 1 servers accept, so that one is honest."""
     max_price: int | None = None
+    """The limit on the price that the client picks. None means twice the median ask."""
     desired_ms: int | None = None
+    """How soon you want the result. None means twice the expected time, and at least one second."""
     patience_ms: int | None = None
+    """The time from submission to the deadline. None means four times `desired_ms`, and at least a minute."""
     source: int | None = None
+    """The number of the server to upload the input to. None lets the client choose one that answers."""
     auditable: bool = True
+    """Whether other servers may compute the task again to check the result."""
     lock: bool = False
+    """Whether to pay from money locked for this task alone, instead of from your deposit."""
     lane: int = 0
+    """The lane (the numbered sequence of your transactions) that carries the task."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,38 +66,39 @@ class Quote:
     """What an order would cost, and how long it would take."""
 
     source: int
+    """The number of the server that would receive the input."""
     source_url: str
     fuel_limit: int
     price: int
-    """gwei per Mfuel, of certified asks."""
+    """The price in gwei per Mfuel: the order's own, or one derived from the servers' certified asks."""
     maximum: Wei
-    """fuel_limit x price, and `settling`: the most that it can cost."""
+    """The most that the task can cost, in wei: the price of `fuel_limit` fuel, plus `settling`."""
     expected_ms: int
-    """On the quickest server that would take it."""
+    """The expected time on the fastest server that would accept the order."""
     desired_ms: int
     deadline_ms: int
-    """Unix time, if the order is submitted now."""
+    """The deadline in Unix milliseconds, if the order is submitted now."""
     servers: int
-    """How many would take it."""
+    """The number of servers that would accept the order."""
     refusals: Sequence[str]
-    """Why each other server does not."""
+    """For each other live server, the reason why it would not accept the order."""
     patience_ms: int = 0
-    """How long after its submission the deadline is."""
+    """The time from submission to the deadline."""
     max_price: int = 0
-    """No higher price is offered, whatever the servers ask."""
+    """The highest price that the client would offer, whatever the servers ask."""
     settling: int = 0
-    """Wei that it pays at most for being settled, as if it were alone in its batch. 0 where gas is free."""
+    """The highest settlement fee in wei, due if the task is alone in its batch. 0 where gas is free."""
 
 
 def reach(session: Session, server: rest.Server) -> str | None:
-    """URL of a server from where we are; None while it has published no key document."""
+    """Return the URL at which this client reaches a server, or None if the server has published no key document."""
     if server.keys is None:
         return None
     return (server.keys.network_url if session.inside else server.keys.public_url).rstrip("/")
 
 
 def _expected_ms(server: rest.Server, source: rest.Server, order: Order) -> int:
-    """Time to forward the input, compute, and return the output (market.md 4, without the slack)."""
+    """Return the time to forward the input, compute, and return the output (market.md 4, without the slack)."""
     assert server.advert is not None
     assert source.advert is not None
     run = -(-1000 * order.fuel_limit // server.advert.speed)
@@ -100,15 +108,16 @@ def _expected_ms(server: rest.Server, source: rest.Server, order: Order) -> int:
 
 
 def quote(session: Session, order: Order, patience_ms: int = 30_000) -> Flow[Quote]:
-    """What an order would cost now, and how long it would take. Nothing is signed.
+    """Estimate what an order would cost now, and how long it would take. Nothing is signed or paid.
 
-    Raises Refused if the ledger or every server would refuse it, Unavailable if no server is live within patience_ms.
+    Raises Refused if the ledger or every server would refuse the order, and Unavailable if no server is live within
+    `patience_ms`.
     """
     return (yield from patiently(session, lambda: terms(session, order), patience_ms))
 
 
 def terms(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Quote]:
-    """A quote from adverts that were read at most so long ago."""
+    """Compute a quote from adverts that are at most `max_age_ms` old."""
     seen = yield from listing(session, max_age_ms)
     info, listed = seen.info, seen.servers
     _within_limits(order, info.limits)
@@ -122,7 +131,7 @@ def terms(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Quote]:
     if order.auditable:
         _auditable(order, listed, info)
     expected = min(_expected_ms(s, source, order) for s in takers)
-    desired = order.desired_ms or min(max(_HASTE * expected, 1_000), info.limits.desired_ms)
+    desired = order.desired_ms or min(max(_DESIRED_FACTOR * expected, 1_000), info.limits.desired_ms)
     patience = max(_PATIENCE_MS, 4 * desired) if order.patience_ms is None else order.patience_ms
     quickest = min(_expected_ms(s, source, order) for s in listed if s.advert is not None)
     _check_deadline(patience, quickest + info.params.slack_ms, info.limits.deadline_ms)
@@ -146,7 +155,10 @@ def terms(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Quote]:
 
 
 def most_fuel(session: Session, patience_ms: int = 30_000) -> Flow[int]:
-    """The most fuel that one task may ask for now: enough servers can audit it in time, and one has room for it."""
+    """Return the largest `fuel_limit` that one task can have now.
+
+    At this limit, one live server has room for the task and enough servers can audit it in time.
+    """
 
     def look() -> Flow[int]:
         seen = yield from listing(session, FRESH_MS)
@@ -157,7 +169,7 @@ def most_fuel(session: Session, patience_ms: int = 30_000) -> Flow[int]:
 
 
 def _live(listed: Sequence[rest.Server]) -> Sequence[rest.Server]:
-    """The servers that take tasks now. Raises Unavailable if there is none."""
+    """Return the servers that accept tasks now. Raises Unavailable if there are none."""
     live = [s for s in listed if s.live and s.advert is not None and s.advert.capacity]
     if not live:
         raise Unavailable("no server has a live advert now", field="servers", fix="ask again in a few seconds")
@@ -167,10 +179,10 @@ def _live(listed: Sequence[rest.Server]) -> Sequence[rest.Server]:
 def _price(
     order: Order, live: Sequence[rest.Server], source: rest.Server, slack_ms: int, liars: int
 ) -> tuple[int, int]:
-    """The price to offer, and the most that may be offered.
+    """Return the price to offer, and the highest price allowed.
 
-    It is the lowest at which one server more than may lie takes the task. At the very lowest ask, one server could take
-    every task and compute none.
+    Unless the order sets a price, the offer is the lowest price that `liars + 1` servers accept, among the prices
+    allowed. At the very lowest ask, one dishonest server could win every task and compute none.
     """
     if order.price is not None:
         return order.price, order.price
@@ -181,7 +193,9 @@ def _price(
     adverts = [s.advert for s in live if s.advert is not None]
     ceiling = order.max_price
     if ceiling is None:
-        ceiling = _DEAR * cost(median_low(a.ask for a in adverts), median_low(int(a.forward) for a in adverts))
+        ceiling = _MAX_PRICE_FACTOR * cost(
+            median_low(a.ask for a in adverts), median_low(int(a.forward) for a in adverts)
+        )
     assert source.advert is not None
     forward = int(source.advert.forward)
     costs = sorted(
@@ -196,7 +210,7 @@ def _price(
 
 
 def _takers(order: Order, live: Sequence[rest.Server], price: int) -> tuple[Sequence[rest.Server], Sequence[str]]:
-    """Who takes the order at this price, and why each other server does not. Raises Refused if nobody does."""
+    """Return the servers that accept the order at `price`, and the others' reasons. Raises Refused if none accepts."""
     takers, refusals = [], []
     for s in live:
         assert s.advert is not None
@@ -207,12 +221,12 @@ def _takers(order: Order, live: Sequence[rest.Server], price: int) -> tuple[Sequ
         else:
             takers.append(s)
     if not takers:
-        raise _nobody(order, live, refusals)
+        raise _no_taker_error(order, live, refusals)
     return takers, refusals
 
 
 def _check_deadline(patience_ms: int, least_ms: int, most_ms: int) -> None:
-    """Raises Refused for a deadline that is too far, RuleRefused for one that no server can meet."""
+    """Raise Refused if the deadline is too far ahead, and RuleRefused if no server can meet it."""
     if patience_ms > most_ms:
         raise Refused(
             f"the deadline is {patience_ms} ms ahead, at most {most_ms} may be",
@@ -229,7 +243,10 @@ def _check_deadline(patience_ms: int, least_ms: int, most_ms: int) -> None:
 
 
 def settling_of(order: Order, price: int, genesis: Genesis) -> Wei:
-    """The most that the order pays for being settled. Raises RuleRefused if it is not worth that."""
+    """Return the order's highest settlement fee, or 0 where gas is free.
+
+    Where gas has a price, raises RuleRefused for an order that pays by lock, or that pays less than the lowest fee.
+    """
     params, founders = genesis.market, len(genesis.validators)
     if not params.gas_price:
         return Wei(0)
@@ -252,12 +269,12 @@ def settling_of(order: Order, price: int, genesis: Genesis) -> Wei:
 
 
 def _room(server: rest.Server) -> int:
-    """The most fuel that one task may have there."""
+    """Return the most fuel that one task may have on this server."""
     return 0 if server.advert is None else min(server.advert.capacity, server.credit)
 
 
 def _within_limits(order: Order, limits: rest.Limits) -> None:
-    """Raises Refused for what the ledger refuses from everybody."""
+    """Raise Refused if the order is outside the ledger's fixed limits."""
     for field, given, least in (
         ("fuel_limit", order.fuel_limit, 1),
         ("output_octets", order.output_octets, 0),
@@ -275,8 +292,8 @@ def _within_limits(order: Order, limits: rest.Limits) -> None:
             raise TooLarge(f"{what.format(f'{asked:,}')}; at most {most:,} may be", field=field, fix="ask for less")
 
 
-def _nobody(order: Order, live: Sequence[rest.Server], refusals: Sequence[str]) -> Refused:
-    """Why no server takes the order, and what would help."""
+def _no_taker_error(order: Order, live: Sequence[rest.Server], refusals: Sequence[str]) -> Refused:
+    """Build the error that says why no server accepts the order, and what would help."""
     largest = max(_room(s) for s in live)
     if order.fuel_limit > largest:
         field, fix = "fuel_limit", f"no price helps: ask for at most {largest} fuel, or split the work"
@@ -287,7 +304,10 @@ def _nobody(order: Order, live: Sequence[rest.Server], refusals: Sequence[str]) 
 
 
 def _auditors(listed: Sequence[rest.Server], info: rest.Info) -> tuple[Sequence[int], int]:
-    """The speeds of those that could audit a task, the quickest first, and how many have to. Raises Unavailable."""
+    """Return the speeds of all servers with an advert, fastest first, and the number of auditors needed.
+
+    Raises Unavailable if there are too few such servers.
+    """
     needed = faulty(len(info.validators)) + 1
     speeds = sorted((s.advert.speed for s in listed if s.advert is not None), reverse=True)
     if len(speeds) < needed:
@@ -296,7 +316,7 @@ def _auditors(listed: Sequence[rest.Server], info: rest.Info) -> tuple[Sequence[
 
 
 def _auditable(order: Order, listed: Sequence[rest.Server], info: rest.Info) -> None:
-    """Raises RuleRefused unless enough servers could compute the task again in the time of an audit."""
+    """Raise RuleRefused unless enough servers could recompute the task within the time limit of an audit."""
     most_ms, (speeds, needed) = info.params.audit_max_ms, _auditors(listed, info)
     able = sum(-(-1000 * order.fuel_limit // speed) <= most_ms for speed in speeds)
     if able < needed:
@@ -309,9 +329,9 @@ def _auditable(order: Order, listed: Sequence[rest.Server], info: rest.Info) -> 
 
 
 def _source(session: Session, live: Sequence[rest.Server], order: Order) -> Flow[rest.Server]:
-    """The source that the order names, or the nearest server, or the least busy one.
+    """Choose the source: the server that the order names, else the nearest one, else the least busy one.
 
-    The client asks whether it answers: a server that has just died is still listed.
+    A server that has just died is still listed, so the client's own choice is probed unless it answered recently.
     """
     reachable = [s for s in live if reach(session, s) is not None]
     if order.source is not None:
@@ -349,7 +369,7 @@ def _source(session: Session, live: Sequence[rest.Server], order: Order) -> Flow
     return next(server for server in best if urls[server.id] == found[0][0])
 
 
-_digest = lru_cache(8)(keccak)  # the next order has the same module
+_digest = lru_cache(8)(keccak)  # consecutive orders usually have the same module
 
 
 def module_digest(order: Order) -> Digest:
@@ -357,5 +377,5 @@ def module_digest(order: Order) -> Digest:
 
 
 def module_name(order: Order) -> str:
-    """0x-hex digest of the order's module."""
+    """Return the digest of the order's module in 0x-hex."""
     return hex0x(module_digest(order))

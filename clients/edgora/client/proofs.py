@@ -1,7 +1,7 @@
-"""The proof of a result as a document: saved once, then checked offline by anybody who knows the genesis id.
+"""Proof documents: a saved proof of a result, which anyone who knows the genesis id can verify offline.
 
-It holds the genesis document, the offer and the ledger's proofs, but no input, output or key. With the salt, which only
-the UE has, a result file can be compared with the certified digest as well.
+A document holds the genesis document, the offer and the ledger's proofs, but no input, output or key. If the UE
+includes its salt, an output file can also be compared with the certified digest.
 """
 
 from collections.abc import Mapping, Sequence
@@ -34,7 +34,7 @@ __all__ = [
 
 
 class ProofItem(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True):
-    """One proof of the ledger. It has only fields that are checked."""
+    """One proof from the ledger. Every field is verified."""
 
     name: Literal["TASK", "RESULT_HASH", "SETTLEMENT"]
     kind: Literal["receipt", "tx"]
@@ -43,19 +43,21 @@ class ProofItem(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields
 
 
 class Strip(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True):
-    """Which rows of a large picture a task gave. With `above` and `below`, its output can be made again from the picture.
+    """The rows that one task contributed to a large picture.
 
-    Strips show that the rows are as certified, not that the picture has no further ones.
+    The task's output can be rebuilt from those rows of the picture, together with `above` and `below`. Strips prove
+    that the rows are the certified ones, but not that the picture has no other rows.
     """
 
     rows: Annotated[int, msgspec.Meta(ge=1)]
     above: bytes
-    """Samples of further rows that the task computed. The picture has them from its neighbours."""
+    """The samples of the extra rows that the task computed above its own. The picture uses a neighbour's instead."""
     below: bytes
+    """The same for the extra rows below."""
 
 
 class ProofDocument(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
-    """Octets are in 0x-hex, those of a strip in base64."""
+    """The saved proof of one task. Binary values are in 0x-hex, except those of `strip`, which are in base64."""
 
     version: Literal[1]
     genesis: str
@@ -65,18 +67,18 @@ class ProofDocument(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fi
     salt: str | None
     proofs: list[ProofItem]
     strip: Strip | None = None
-    """Only if the task is one of several for a large picture."""
+    """Present only if the task is one tile of a large picture."""
     handovers: list[str] = []
-    """How each epoch ended, from the first one on, up to the one whose validators certified the newest proof."""
+    """The handovers that lead from epoch 0 to the epoch of the newest proof."""
 
 
 _Documents = ProofDocument | Annotated[list[ProofDocument], msgspec.Meta(min_length=1)]
-"""What a file may hold. An empty list would prove nothing and fail no check."""
+"""The content of a proof file. An empty list is refused, because it would pass without proving anything."""
 
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """One thing that the document claims, and whether it holds."""
+    """One claim of a proof document, and whether it holds."""
 
     name: str
     ok: bool
@@ -86,7 +88,11 @@ class Check:
 def document_of(
     trust: Trust, ticket: Ticket, delivery: Delivery, *, with_salt: bool, strip: Strip | None = None
 ) -> ProofDocument:
-    """The document of a delivered task. Whoever has the salt can check guesses of the output, if it is a short one."""
+    """Build the proof document of a delivered task.
+
+    `with_salt` lets the reader check an output against the document. It also lets the reader find a short output by
+    guessing.
+    """
     items = [
         ProofItem(name=p.name, kind=p.kind, tx_hash=p.tx_hash, proof=p.proof)
         for p in delivery.proofs.items
@@ -106,7 +112,7 @@ def document_of(
 
 
 def read_document(data: bytes) -> ProofDocument:
-    """Raises Refused naming the first field that is not as it should be."""
+    """Parse a file that holds exactly one proof document. Raises Refused, naming the first invalid field."""
     documents = read_documents(data)
     if len(documents) != 1:
         raise Refused(f"{len(documents)} proofs are in the file, one is expected", field="proof")
@@ -114,7 +120,7 @@ def read_document(data: bytes) -> ProofDocument:
 
 
 def read_documents(data: bytes) -> Sequence[ProofDocument]:
-    """One document, or a list with one for each task of a picture. As `read_document`."""
+    """Parse a file that holds one document, or a list with one per tile of a picture. Raises Refused if invalid."""
     try:
         found = msgspec.json.decode(text_of(data, "the proof", "proof"), type=_Documents)
         return found if isinstance(found, list) else [found]
@@ -123,7 +129,11 @@ def read_documents(data: bytes) -> Sequence[ProofDocument]:
 
 
 def check_document(document: ProofDocument, pinned: bytes | None, output: bytes | None = None) -> Sequence[Check]:
-    """Check everything; the proof holds if all checks are ok. A bad document is a failed check, not an exception."""
+    """Verify a proof document. The proof holds if every returned check is ok.
+
+    `pinned` is the expected genesis id; None accepts any. If `output` is given, it is compared with the certified
+    digest. A bad document gives a failed check, not an exception.
+    """
     checks: list[Check] = []
     try:
         trust = Trust.from_document(unhex(document.genesis), pinned)
@@ -166,7 +176,7 @@ def _offer(trust: Trust, document: ProofDocument) -> Check:
 
 
 def _certified(trust: Trust, document: ProofDocument) -> dict[str, tuple[Receipt, Tx]]:
-    """Receipt and transaction of each step. Raises Untrusted for the first proof that does not hold."""
+    """Verify the proofs, and return each receipt and transaction by name. Raises Untrusted for an invalid proof."""
     receipts: dict[tuple[str, str], Receipt] = {}
     txs: dict[tuple[str, str], Tx] = {}
     for item in document.proofs:
@@ -200,7 +210,7 @@ def _certified(trust: Trust, document: ProofDocument) -> dict[str, tuple[Receipt
 
 
 def _task(trust: Trust, document: ProofDocument, certified: Mapping[str, tuple[Receipt, Tx]]) -> Check:
-    """The UE's own transaction was executed with code 0 and carried this very offer."""
+    """Check that the UE's own transaction carried this offer and was executed successfully."""
     if "TASK" not in certified:
         return Check("task", ok=False, sentence="no certified TASK receipt is among the proofs")
     receipt, tx = certified["TASK"]
@@ -211,7 +221,7 @@ def _task(trust: Trust, document: ProofDocument, certified: Mapping[str, tuple[R
 
 
 def _payment(certified: Mapping[str, tuple[Receipt, Tx]]) -> Sequence[Check]:
-    """The payment, if it was certified when the document was made."""
+    """Return a check for the payment if the document holds a certified settlement, and no check otherwise."""
     if "SETTLEMENT" not in certified:
         return ()
     receipt, tx = certified["SETTLEMENT"]

@@ -1,7 +1,7 @@
-"""Several nodes asked for the same: whom to ask when, and when it is enough. It has no clock and sends nothing.
+"""The schedule of a hedged request: when to ask which node, and when to stop. It reads no clock and does no I/O.
 
-A node may refuse, hang, or send its answer octet by octet. So nobody is waited for alone: while an answer is late the next
-node is asked as well, and the first good answers win.
+A node may refuse, hang, or send its answer byte by byte. So while an answer is late, the next node is asked as well,
+and the first good answers win.
 """
 
 import sys
@@ -12,28 +12,28 @@ from edgora.client.steps import Race, Reply, Unreachable
 __all__ = ["Running"]
 
 _MORE_MS = 500
-"""How long to wait for further good answers after the first."""
+"""How long to wait for more good answers after the first."""
 
 
 class Running:
-    """A race that has begun. Its requests are known by their places in `Race.requests`."""
+    """The state of a race in progress. A request is identified by its index ("place") in `Race.requests`."""
 
     def __init__(self, race: Race, now_ms: int) -> None:
         self._race = race
         self._apart_ms = race.apart_ms
         self._next_ms = now_ms + race.apart_ms
         self._ends_ms = sys.maxsize
-        """When to be content with fewer good answers than are enough, since there is one."""
+        """The deadline for more good answers. It is set when the first good answer has arrived."""
         self._late = 0
-        """How many further requests were due because answers are late."""
+        """The number of extra requests that became due because answers were late."""
         self._ends: dict[int, int] = {}
-        """Of the requests that are under way: until when each may take."""
+        """The deadline of each request in flight."""
         self._begun = 0
         self._over = False
         self._answers: dict[int, Reply | Unreachable] = {}
 
     def begin(self, now_ms: int) -> Sequence[int]:
-        """What to send now. Requests whose time is over count as answered."""
+        """Return the indices of the requests to send now. Requests past their deadline become Unreachable."""
         for place in [place for place, end in self._ends.items() if end <= now_ms]:
             self.answered(place, Unreachable(f"no whole answer within {self._race.requests[place].timeout_ms} ms"))
         if self._missing < self._race.enough:
@@ -52,7 +52,7 @@ class Running:
         return new
 
     def wait_ms(self, now_ms: int) -> int:
-        """How long to wait for an answer before `begin` has to be called again."""
+        """Return how long the caller may wait for an answer before it must call `begin` again."""
         due = [
             self._ends_ms,
             *self._ends.values(),
@@ -65,7 +65,7 @@ class Running:
             self._answers[place] = answer
 
     def answers(self) -> Mapping[int, Reply | Unreachable | None]:
-        """Of every request that was sent, in the order in which they came; None for those that are late."""
+        """Return the answer to each sent request, in order of arrival. Requests still in flight map to None."""
         return {**self._answers, **dict.fromkeys(self._ends)}
 
     def over(self) -> bool:

@@ -1,7 +1,7 @@
-"""What a client remembers of a platform, and what it asks about it.
+"""A client's cached knowledge of a platform, and the queries that fetch it.
 
-While that is recent, a client sends a task without asking anything first. It may be wrong by now: then a node refuses
-or is silent, and the client forgets it and asks anew.
+While the cache is recent, the client submits a task without any query first. If the cache turns out to be stale, a node
+refuses or does not answer. The client then clears the cache and queries again.
 """
 
 from collections.abc import Callable, Sequence
@@ -43,19 +43,19 @@ T = TypeVar("T")
 
 _PAUSE_MS = 300
 FRESH_MS = 60_000
-"""How long a client relies on what it has learnt."""
+"""How long the client relies on cached data."""
 
 
 class Listing(NamedTuple):
-    """The platform, as a node told it, and its servers, as a quorum certified them."""
+    """The platform's description as one node reported it, and its servers as a quorum certified them."""
 
     at_ms: int
-    """When, by this machine's clock."""
+    """When the listing was fetched, by this machine's clock."""
     info: rest.Info
     servers: Sequence[rest.Server]
 
     def time_ms(self, now_ms: int) -> int:
-        """The nodes' clock, when this machine's shows now_ms."""
+        """Convert a time on this machine's clock to the nodes' clock."""
         return self.info.time_ms + now_ms - self.at_ms
 
 
@@ -68,32 +68,32 @@ class Session(Nodes):
     inside: bool = False
     """Whether to use the nodes' addresses inside the deployment's own network."""
     listened: bool = False
-    """Whether somebody wants to hear of progress. Otherwise no event stream is opened for a delivery."""
+    """Whether there is a progress callback. Without one, a delivery opens no event stream."""
     listing: Listing | None = None
     modules: set[tuple[str, str]] = field(default_factory=set)
-    """Which modules are at which servers."""
+    """The modules that servers are known to hold, as pairs of server URL and module digest."""
     owed: int = 0
-    """The most that our account may have spent and reserved, in wei: as proven last, and for all tasks since."""
+    """An upper bound on the wei spent and reserved: the last proven amount, plus each later task's maximum cost."""
     inputs: dict[bytes, tuple[Offer, Envelope, ContentKey]] = field(default_factory=dict)
-    """Sealed inputs by task, oldest first, for an executor that gets none from the source (`client.inputs`)."""
+    """Sealed inputs by task, oldest first, in case the source does not forward one (`client.inputs`)."""
     brought: set[tuple[str, int]] = field(default_factory=set)
-    """Tasks with the executors that have their inputs from here."""
+    """The pairs of task and executor for which this client uploaded the input directly."""
     ordered_ms: int = 0
-    """When the ledger last took a task of ours, by this machine's clock: then there was a quorum, and money."""
+    """When the ledger last accepted one of our tasks, by this machine's clock. Quorum and funds existed then."""
 
     def forget(self) -> None:
-        """Ask anew for whatever may have changed."""
+        """Clear the cached data that may have gone stale."""
         self.listing, self.ordered_ms = None, 0
         self.modules.clear()
         self.answering.clear()
 
     def relies(self, now_ms: int) -> bool:
-        """Whether it will do to rely on what the session has learnt."""
+        """Return whether a task was accepted so recently that the next submission can rely on the cache."""
         return self.ordered_ms > 0 and 0 <= now_ms - self.ordered_ms < FRESH_MS
 
 
 def listing(session: Session, max_age_ms: int = 0) -> Flow[Listing]:
-    """The platform and its servers, as they were at most so long ago."""
+    """Return the platform's description and servers, from the cache if that is younger than `max_age_ms`."""
     now, known = (yield UnixTime()), session.listing
     if known is None or not 0 <= now - known.at_ms < max_age_ms:
         if session.trust is None:
@@ -103,7 +103,9 @@ def listing(session: Session, max_age_ms: int = 0) -> Flow[Listing]:
             session, Http("GET", "/v1/info"), partial(read, kind=rest.Info), enough=honest(session)
         )
         at_ms = yield UnixTime()
-        info = min((info for _, info in told), key=lambda info: abs(info.time_ms - at_ms))  # one clock may lie
+        info = min(
+            (info for _, info in told), key=lambda info: abs(info.time_ms - at_ms)
+        )  # one node's clock may be off
         found = yield from _certified_servers(session, info.time_ms)
         known = session.listing = Listing(at_ms, info, found)
     return known
@@ -130,7 +132,7 @@ def _certified_servers(session: Session, now_ms: int) -> Flow[Sequence[rest.Serv
 
 
 def state(session: Session, key: bytes) -> Flow[StateProof]:
-    """What a quorum certified of a key of the ledger's state."""
+    """Fetch and verify the value of `key` in the ledger's state. Return the newest proof from up to f + 1 nodes."""
 
     def check(reply: Reply) -> StateProof:
         trust, _ = session.known()
@@ -145,27 +147,27 @@ def state(session: Session, key: bytes) -> Flow[StateProof]:
 
 
 def quorum(session: Session) -> Flow[None]:
-    """Raises Unavailable, with the words of /v1/status, if each node that answers lacks a quorum to order anything."""
+    """Raise Unavailable, with the sentence from /v1/status, if every node that answers reports no quorum."""
     for _ in session.nodes:
         status = yield from get(session, "/v1/status", rest.Status)
         if status.waiting != "NO_QUORUM":
             return
-        session.pass_on()  # this one alone may be cut off
+        session.pass_on()  # perhaps only this node is cut off
     raise errors.Unavailable(
         status.sentence, field="consensus", fix="start the silent nodes again; `edgora status` shows each of them"
     )
 
 
 def _waiting_for(cause: errors.Unavailable) -> str:
-    """Why somebody waits, for a person."""
+    """Return the progress message that explains a wait to the user."""
     return SILENCE if cause.field == "node" else cause.detail.partition("; since ")[0]
 
 
 def patiently(session: Session, steps: Callable[[], Flow[T]], patience_ms: int) -> Flow[T]:
-    """Perform steps, again and again while they are Unavailable, and tell why.
+    """Run `steps`, retry while they raise Unavailable, and report the reason as progress.
 
-    When the time is over it raises the cause: that there is no quorum, else what the steps said. It raises at once if no
-    node has ever answered.
+    After `patience_ms`, raise the lack of a quorum if that is the cause, and otherwise the last error. If no node has
+    ever answered, raise at once.
     """
     until, told = (yield Now()) + patience_ms, ""
     while True:
@@ -185,26 +187,26 @@ def patiently(session: Session, steps: Callable[[], Flow[T]], patience_ms: int) 
         words = _waiting_for(cause)
         if words != told:
             told = words
-            if not (words == SILENCE and session.silent):  # else it is told already
+            if not (words == SILENCE and session.silent):  # `several` may have reported the silence already
                 yield Tell("waiting", words)
         yield Pause(_PAUSE_MS)
 
 
 def servers(session: Session) -> Flow[Sequence[rest.Server]]:
-    """All servers: what they sell, how they are reached, and how they did so far."""
+    """Return all servers, with their adverts, URLs and reputation."""
     return (yield from get(session, "/v1/servers", rest.ServerList)).items
 
 
 def account(session: Session) -> Flow[rest.Account]:
-    """The wallet's own account."""
+    """Return your account: its balance, and the amounts spent, reserved and free."""
     return (yield from get(session, f"/v1/accounts/{hex0x(session.wallet.address)}", rest.Account))
 
 
 def task(session: Session, task: bytes) -> Flow[rest.Task]:
-    """A task as it stands on the ledger."""
+    """Return the current state of a task, given its id."""
     return (yield from get(session, f"/v1/tasks/{hex0x(task)}", rest.Task))
 
 
 def why(session: Session, task: bytes) -> Flow[rest.Why]:
-    """Why a task waits, or ended as it did."""
+    """Explain why a task is waiting, or why it ended as it did."""
     return (yield from get(session, f"/v1/tasks/{hex0x(task)}/why", rest.Why))

@@ -1,4 +1,4 @@
-"""What the blocking and the asynchronous client share: settings, and the steps that need no waiting."""
+"""The base class of the blocking and the asynchronous client: their settings, and the steps that they share."""
 
 import asyncio
 import inspect
@@ -31,27 +31,28 @@ _LIMITS = httpx2.Limits(max_connections=MOST, max_keepalive_connections=KEPT, ke
 
 
 _DIRECT: Mapping[str, None] = dict.fromkeys(("all://localhost", "all://127.0.0.1", "all://[::1]"))
-"""No proxy of the environment reaches this machine's own nodes."""
+"""Requests to this machine bypass any proxy that the environment sets."""
 
 
 @cache
 def _certificates() -> ssl.SSLContext:
-    """The authorities that this machine trusts. To read them takes 30 ms, too long for each of a thousand clients."""
+    """Return a shared TLS context. Loading the CA certificates takes 30 ms, too slow for 1,000 clients to repeat."""
     return httpx2.create_ssl_context()
 
 
 class Shell(Generic[H, K, L]):
-    """A UE: its keys, some nodes to ask, and the consortium that it trusts.
+    """A client of an Edgora platform. It submits tasks, pays for them, and verifies their results.
 
-    nodes: base URLs, asked in turn. Name the nearest first: it gets the inputs.
-    wallet: the UE's keys; new ones if None.
-    genesis_id: the consortium to insist on, in 0x-hex. With None the first answer is trusted, and on_progress told so.
-    journal: `Journal(path)` lets a client that crashed go on with `resume`; in memory if None.
-    on_progress: called with every step that a person may want to see.
-    open_lock: calls the contract's `open`, for orders with lock=True.
-    http: a client of your own, with proxies or certificates; it stays open.
-    inside: use the nodes' addresses inside the deployment's own network.
-    on_done: called when a submission or a delivery is over, with its times.
+    nodes: One base URL or several, for failover. List the nearest node first, because inputs are uploaded to it.
+    wallet: Your keys. With None, the client generates new keys and does not save them.
+    genesis_id: The id of the only consortium to accept, in 0x-hex. With None, the client trusts the first node that
+    answers, and reports that to `on_progress`.
+    journal: Pass `Journal(path)` to be able to `resume` after a crash. With None, the journal is kept in memory.
+    on_progress: A callback that receives each progress message as a `Tell`.
+    open_lock: A callback that calls the contract's `open` and waits until it is mined. Orders with `lock=True` need it.
+    http: Your own httpx2 client, for example with proxies or certificates. You have to close it yourself.
+    inside: Set this if the client runs inside the deployment's network, to use the servers' internal addresses.
+    on_done: A callback that receives a `Done`, with the start and end time, after each submission and delivery.
     """
 
     _http_class: type[H]
@@ -90,7 +91,7 @@ class Shell(Generic[H, K, L]):
         return self._lock(step)
 
     def _answer(self, step: Step) -> Any:
-        """Perform a step that takes no time."""
+        """Perform a step that is the same in both clients, and return its answer."""
         match step:
             case Now():
                 return now_ms()
@@ -110,12 +111,12 @@ class Shell(Generic[H, K, L]):
 
 
 def now_ms() -> int:
-    """Milliseconds of a clock that never goes back."""
+    """Return the monotonic clock in milliseconds."""
     return time.monotonic_ns() // 1_000_000
 
 
 def node_urls(nodes: str | Sequence[str]) -> list[str]:
-    """Base URLs without a slash at the end. Refuses what is no http(s) URL."""
+    """Return the base URLs without trailing slashes. Raises Refused for anything but http(s) URLs."""
     urls = [u.rstrip("/") for u in ([nodes] if isinstance(nodes, str) else nodes)]
     for url in urls or [""]:
         if not url.startswith(("http://", "https://")):
@@ -124,7 +125,7 @@ def node_urls(nodes: str | Sequence[str]) -> list[str]:
 
 
 def request_of(step: Http) -> dict[str, Any]:
-    """Arguments of httpx2's `request`."""
+    """Convert an `Http` step to keyword arguments for httpx2's `request`."""
     headers = {**step.headers, **({"Content-Type": step.content_type} if step.body is not None else {})}
     return {
         "method": step.method,
@@ -140,7 +141,7 @@ def reply_of(response: httpx2.Response) -> Reply:
 
 
 def documented(method: M, flow: Callable[..., Any]) -> M:
-    """Name, text and arguments of a flow, for the client's method that performs it: what `help` shows."""
+    """Copy a flow's name, docstring and signature to the client method that runs it, so that `help` shows them."""
     signature = inspect.signature(flow)
     session, *arguments = signature.parameters.values()
     result = get_args(signature.return_annotation)[-1]

@@ -1,9 +1,9 @@
-"""Split one call of a kernel into two: one for a server, one for the device itself.
+"""Split one kernel call into two: one for a server, and one for the device itself.
 
     matmul        each part has some rows of A and all of B
-    sobel, blur   each part has some rows of the picture, and those around the cut that it needs
+    sobel, blur   each part has some rows of the picture, plus the rows that it needs from across the cut
 
-Both parts are calls of the same kernel. The merged result equals, byte for byte, what a single call would give.
+Both parts call the same kernel. The merged result is byte-identical to the result of a single call.
 """
 
 import struct
@@ -20,32 +20,32 @@ __all__ = ["Halves", "SplitRefused", "split", "splittable"]
 
 
 class SplitRefused(ValueError):
-    """This call cannot be split; says why."""
+    """The call cannot be split. The message gives the reason."""
 
 
 @dataclass(frozen=True, slots=True)
 class Halves:
-    """Two calls that make one."""
+    """The two parts of a split call."""
 
     remote: bytes
-    """Plaintext of the server's part, the upper rows."""
+    """The packed input of the server's part, which has the upper rows."""
     local: bytes
-    """Plaintext of the device's part."""
+    """The packed input of the device's part."""
     share: float
-    """Of the rows that the server computes."""
+    """The fraction of the rows that the server computes."""
     merge: Callable[[bytes, bytes], bytes]
-    """The outputs of remote and local as the output of the whole. Raises WireError if they are not such outputs."""
+    """Joins the outputs of `remote` and `local` into the whole output. Raises WireError if they do not fit."""
 
 
 def splittable(kernel: str) -> bool:
-    """Whether calls of this kernel can be split at all."""
+    """Return whether calls of this kernel can be split."""
     return kernel in names() and load(kernel).manifest.splittable
 
 
 def split(kernel: str, plaintext: bytes, share: float) -> Halves:
-    """Give the server about this share of a call's rows, at least one, and leave the device at least one.
+    """Split a call so that the server gets about `share` of the rows. Each side gets at least one row.
 
-    Raises SplitRefused for a kernel or a call without parts.
+    Raises SplitRefused if the kernel cannot be split, or if the call has only one row.
     """
     if not splittable(kernel):
         raise SplitRefused(f"{kernel} cannot be split")
@@ -91,7 +91,7 @@ def _strips(manifest: Manifest, values: Mapping[str, int], data: bytes, cut: int
 
 
 def _body(output: bytes, header: bytes, octets: int) -> bytes:
-    """What follows the header of a part's output."""
+    """Check a part's output for the expected header and `octets` bytes after it, and return those bytes."""
     if not output.startswith(header) or len(output) != len(header) + octets:
         raise WireError(f"{len(output)} octets are not the output of a part of {octets}")
     return output[len(header) :]

@@ -1,10 +1,10 @@
-"""What a flow asks of the world, and what it is answered.
+"""The steps that a flow can yield, and the answer that it receives for each.
 
-A flow is a generator. It yields one of these steps and is sent the answer. It opens no socket, reads no clock, draws no
-randomness and writes no file; so the task protocol is written once, for both clients, and is tested without a server.
+A flow is a generator that yields a step and is sent the answer. It opens no socket, reads no clock, draws no random
+numbers and writes no file. So the task protocol is written once for both clients, and is tested without a server.
 
-A client (`sync`, `aio`) performs the steps and decides nothing. A request that fails is answered with `Unreachable`:
-whether to ask another node is the flow's decision.
+A client (`sync`, `aio`) only performs the steps. It answers a failed request with `Unreachable`, and the flow decides
+whether to ask another node.
 """
 
 from collections.abc import Generator, Mapping, Sequence
@@ -36,9 +36,9 @@ T = TypeVar("T")
 
 
 class Http(NamedTuple):
-    """One request to one node. Answer: Reply or Unreachable.
+    """Send one request to one node. Answer: Reply or Unreachable.
 
-    timeout_ms: until when the whole answer must be there.
+    `timeout_ms` limits the time until the whole reply has arrived.
     """
 
     method: str
@@ -56,19 +56,19 @@ class Reply(NamedTuple):
 
 
 class Unreachable(NamedTuple):
-    """No answer came. The request may have arrived all the same; each of ours can be sent again as it is."""
+    """No reply came. The request may still have arrived, but the client's requests are safe to send again."""
 
     reason: str
 
 
 class Race(NamedTuple):
-    """Requests to several nodes, of which the first good answers count.
+    """Send a hedged request to several nodes. Answer: the mapping from `race.Running.answers`.
 
-    Answer: what `race.Running.answers` says.
+    The first `enough` requests are sent at once, and one more for each that fails. While replies are late, more
+    requests are sent: the first after `apart_ms`, and the later ones at doubling intervals.
 
-    As many as are `enough` are sent at once, and another one for each that fails. While answers are late further ones are
-    sent, the first after apart_ms, each next one after twice the time. It is over when enough replies have a status below
-    300, half a second after the first of these, or when all have ended. `race.Running` says what to send when.
+    A reply is good if its status is below 300. The race ends with `enough` good replies, or half a second after the
+    first good reply, or when all requests have ended. `race.Running` implements this schedule.
     """
 
     requests: Sequence[Http]
@@ -77,7 +77,7 @@ class Race(NamedTuple):
 
 
 class Follow(NamedTuple):
-    """Wait for the next server-sent event after an id. Answer: Event, None after wait_ms of silence, or Unreachable."""
+    """Wait for the next server-sent event after id `after`. Answer: Event, Unreachable, or None after `wait_ms`."""
 
     url: str
     after: int
@@ -85,27 +85,27 @@ class Follow(NamedTuple):
 
 
 class Pause(NamedTuple):
-    """Let time pass. Answer: None."""
+    """Sleep. Answer: None."""
 
     ms: int
 
 
 class Now(NamedTuple):
-    """Milliseconds of a clock that never goes back, for durations. Answer: int."""
+    """Read the monotonic clock, for durations. Answer: milliseconds as an int."""
 
 
 class UnixTime(NamedTuple):
-    """Unix milliseconds of this machine's clock. Answer: int."""
+    """Read this machine's wall clock. Answer: Unix milliseconds as an int."""
 
 
 class Entropy(NamedTuple):
-    """Random octets. Answer: bytes."""
+    """Draw secure random bytes. Answer: bytes."""
 
     octets: int
 
 
 class Note(NamedTuple):
-    """Write to the journal. Answer: None, once a crash would not lose it."""
+    """Write to the journal. Answer: None, once the entry would survive a crash of the process."""
 
     task: bytes
     stage: str
@@ -117,9 +117,9 @@ class Recall(NamedTuple):
 
 
 class Turn(NamedTuple):
-    """Wait until no other flow of this client signs, and keep the turn until this flow is over. Answer: None.
+    """Acquire the client's signing mutex, and hold it until this flow ends. Answer: None.
 
-    Each transaction has the sequence number after the last one's, and each voucher includes the last one's amount.
+    Flows must sign one at a time, because each sequence number and each voucher total builds on the previous one.
     """
 
 
@@ -132,7 +132,7 @@ class OpenLock(NamedTuple):
 
 
 class Tell(NamedTuple):
-    """Progress for a person: a stage and one sentence. Answer: None."""
+    """Report progress to the user, as a stage and one sentence. Answer: None."""
 
     stage: str
     sentence: str
@@ -140,14 +140,17 @@ class Tell(NamedTuple):
 
 
 class Done(NamedTuple):
-    """A submission or a delivery is over: for whoever measures or traces. Times are Unix milliseconds. Answer: None."""
+    """Reports that a submission or a delivery has ended, for metrics and tracing. Times are Unix milliseconds.
+
+    The client passes it to `on_done`. As a step of a flow, its answer is None.
+    """
 
     verb: Literal["submit", "deliver"]
     task: bytes
     began_ms: int
     ended_ms: int
     error: str | None = None
-    """Why a delivery failed. A submission that fails is not reported: it may have no task yet."""
+    """Why a delivery failed. A failed submission is not reported, because it may have no task id yet."""
 
 
 Step = Http | Race | Follow | Pause | Now | UnixTime | Entropy | Note | Recall | Turn | OpenLock | Tell | Done

@@ -56,11 +56,15 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
     get = _method(session.get)
 
     def compute(self, order: Order, patience_ms: int = 600_000) -> Delivery:
-        """submit, then deliver. patience_ms: how long to wait for the ledger, and again for the result."""
+        """Submit an order and return its verified result. This is `submit` followed by `deliver`.
+
+        patience_ms: The timeout for each wait in `submit`, and again for the result.
+        """
         ticket = self.submit(order, patience_ms=patience_ms)
         return self.deliver(ticket, patience_ms)
 
     def close(self) -> None:
+        """Close the connections. An HTTP client that you passed as `http` stays open."""
         if self._owns_http:
             self._http.close()
 
@@ -110,14 +114,14 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
                 events.close()
 
     def _race(self, race: Race) -> Mapping[int, Reply | Unreachable | None]:
-        """Each request has a thread of its own. One that is given up ends with its next octets."""
+        """Send each request in its own thread. The thread of an abandoned request stops when more bytes arrive."""
         running, over = Running(race, now_ms()), threading.Event()
         answers = SimpleQueue[tuple[int, Reply | Unreachable | Exception]]()
 
         def send(place: int) -> None:
             try:
                 answers.put((place, self._send(race.requests[place], over)))
-            except Exception as error:  # no fault of the node: whoever called us must hear of it
+            except Exception as error:  # not a network error, so the calling thread raises it
                 answers.put((place, error))
 
         try:
@@ -147,7 +151,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
 
 
 def _events(http: httpx2.Client, step: Follow) -> Generator[rest.Event | Unreachable | None, None, None]:
-    """A node's event stream, which stays open from one event to the next. Its last item is None, for silence, or Unreachable."""
+    """Yield a node's events from one open stream. The last item is None after a timeout, or else Unreachable."""
     seconds = httpx2.Timeout(10.0, read=step.wait_ms / 1000)
     try:
         with http.sse(step.url, headers={"Last-Event-ID": str(step.after)}, timeout=seconds) as source:

@@ -1,4 +1,4 @@
-"""What a UE keeps of a task between its submission and its delivery, in memory and in the journal."""
+"""The data that a UE keeps about a task between submission and delivery, in memory and in the journal."""
 
 from dataclasses import dataclass
 from typing import Any
@@ -16,18 +16,19 @@ __all__ = ["Ticket", "ticket_of"]
 
 @dataclass(frozen=True, slots=True)
 class Ticket:
-    """An admitted task, and all that its UE needs to recognise and open the result."""
+    """A submitted task, with everything needed to verify and open its result. Pass it to `deliver`."""
 
     task: OfferId
+    """The task's id."""
     offer: Offer
     salt: bytes
-    """HMAC of the input's content key: makes the result digest checkable."""
+    """The salt of the result digest, needed to check an output against it. An HMAC of the input's content key."""
     tx_hash: bytes
     label: str
     fields: dict[str, Any]
-    """The journal's form of all this."""
+    """The ticket as it is stored in the journal."""
     secret: bytes | None = None
-    """Opens the sealed result (`crypto.results`). None in tickets of release 398c6e2."""
+    """The secret that opens the sealed result (`crypto.results`). None in tickets of release 398c6e2."""
 
     @property
     def body(self) -> bytes:
@@ -41,7 +42,7 @@ class Ticket:
 
 
 def ticket_of(task: bytes, fields: dict[str, Any]) -> Ticket:
-    """The ticket that a journal entry stands for. Raises Refused if the entry is from before the signature."""
+    """Rebuild a ticket from its journal entry. Raises Refused if the task was never signed."""
     if "submission" not in fields:
         raise Refused(f"task {hex0x(task)} was never signed; submit it again", field="task")
     submission = msgspec.json.decode(fields["submission"], type=rest.TaskSubmission)

@@ -1,4 +1,4 @@
-"""A picture that is too large for one task, as several tasks:
+"""Split a picture that is too large for one task into tiles, with one task per tile.
 
 tiles = Tiles("sobel", photo, {}, client.most_fuel())
 result = tiles.merge([client.compute(order).output for order in tiles])
@@ -20,50 +20,51 @@ __all__ = ["Place", "TileResults", "Tiles", "outputs_of"]
 
 
 _MOST_FUEL = 300_000_000
-"""Of one tile. Servers of the shipped scenarios can audit so much in time."""
+"""The most fuel for one tile. The servers of the bundled scenarios can audit this much in time."""
 
 
 class Place(msgspec.Struct, frozen=True):
-    """Where a tile lies in its picture. Kept in the journal, it is enough to put the results together after a crash."""
+    """The position of a tile in its picture. Saved in the journal, it is enough to merge the results after a crash."""
 
     picture: str
-    """A name that all tiles of the picture have, and no other ones."""
+    """An id that all tiles of this picture share, and that no other picture has."""
     number: int
-    """From 0 on."""
+    """The tile's index, from 0."""
     width: int
     cuts: tuple[int, ...]
-    """The first row of each tile, and the picture's height."""
+    """The first row of each tile, followed by the picture's height."""
     halo: int
-    """Further rows that a tile was computed with on each side."""
+    """The number of extra rows above and below each tile that the kernel reads."""
 
 
 class TileResults:
-    """Puts the results of a picture's tiles together."""
+    """Merges the results of a picture's tiles."""
 
     def __init__(self, place: Place) -> None:
-        """place: of any of the tiles."""
+        """`place` may be the `Place` of any tile of the picture."""
         self._strips = Strips(Raster(place.width, place.cuts[-1], 1, b""), place.cuts, place.halo)
 
     def __len__(self) -> int:
         return len(self._strips)
 
     def merge(self, outputs: Sequence[bytes]) -> bytes:
-        """The whole result, from the tiles' results in their order. Raises WireError if they are not that."""
+        """Join the tiles' outputs, given in order. Raises WireError if their number or sizes are wrong."""
         return self._strips.merge(outputs)
 
     def strip(self, number: int, output: bytes) -> Strip:
-        """Where a tile's result stands in the whole, for its proof."""
+        """Return the `Strip` for a tile's proof document, which relates the tile's output to the whole picture."""
         above, own, below = self._strips.result(number, output)
         return Strip(rows=own.height, above=above.samples, below=below.samples)
 
 
 class Tiles(TileResults):
-    """The orders for one picture, made one after the other. A small picture is a single tile."""
+    """The orders for one picture, built on demand as you iterate. A small picture is a single tile."""
 
     def __init__(self, kernel: str, file: bytes, options: Options, most_fuel: int = _MOST_FUEL) -> None:
-        """kernel: sobel or blur. most_fuel: what one task may ask for, as `client.most_fuel()` says.
+        """Decode a picture file and cut it into tiles for `kernel`, which is "sobel" or "blur".
 
-        Raises Refused if file or options are not as the kernel needs them.
+        `most_fuel` is the fuel limit of one task, as `client.most_fuel()` returns it. Raises Refused if the file or an
+        option does not suit the kernel.
         """
         self._kernel = kernel
         raster = Raster.from_file(file, MAX_PICTURE)
@@ -76,7 +77,7 @@ class Tiles(TileResults):
         self.fit(most_fuel)
 
     def fit(self, most_fuel: int) -> None:
-        """Cut the picture anew, so that no tile asks for more. Raises TooLarge if its rows are too long for that."""
+        """Recut the picture so that no tile needs more than `most_fuel`. Raises TooLarge if its rows are too long."""
         raster, halo = self._raster, self._options.get("radius", 1)
         sample = raster.rows(0, min(raster.height, 2 * halo + 64))
         fuel_of_a_row = -(-self._order(sample).fuel_limit // sample.height)
@@ -96,12 +97,15 @@ class Tiles(TileResults):
         return map(self._order, self._strips)
 
     def place(self, picture: str, number: int) -> Place:
-        """Where a tile lies. picture: as in `Place`."""
+        """Return the position of tile `number`. `picture` is the id that all tiles of this picture share."""
         return Place(picture, number, self._raster.width, self._cuts, self._halo)
 
 
 def outputs_of(strips: Sequence[Strip], picture: Raster) -> Sequence[bytes]:
-    """The tiles' results again, from the whole; nothing fits if it has another height."""
+    """Rebuild each tile's output from the merged picture.
+
+    If the picture's height differs from the strips' total, every output is empty, so that verification fails.
+    """
     if sum(strip.rows for strip in strips) != picture.height:
         return [b""] * len(strips)
     outputs, at = [], 0

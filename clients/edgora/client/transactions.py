@@ -1,4 +1,4 @@
-"""The transactions that a UE signs: the next one of a lane, and what it wants of a task of its own."""
+"""Build a UE's transactions, and send its cancellations and disputes."""
 
 import msgspec
 
@@ -15,9 +15,9 @@ from edgora.wire.market import Cancel, Dispute
 __all__ = ["next_seq", "next_tx", "own_task", "taken"]
 
 _VALID_BLOCKS = 2_000
-"""A transaction lives this many blocks; the ledger allows 5,000."""
+"""A transaction expires after this many blocks. The ledger allows up to 5,000."""
 _ATTEMPTS = 10
-"""How often a number of a lane may be taken by others."""
+"""The most attempts at a transaction whose sequence number other processes keep taking."""
 
 
 def next_seq(funds: rest.Account, lane: int) -> int:
@@ -29,13 +29,16 @@ def next_tx(session: Session, kind: Kind, lane: int, seq: int, payload: bytes, f
 
 
 def taken(refused: EdgoraError) -> bool:
-    """Whether another process with our key was faster with this number of the lane."""
+    """Return whether the error means a wrong sequence number, as when another process with our key used it first."""
     rule = refused.rule if isinstance(refused, RuleRefused) else ""
     return rule in {"DUPLICATE", "SEQ_GAP"} or (isinstance(refused, Conflict) and refused.field == "seq")
 
 
 def own_task(session: Session, verb: str, kind: Kind, wanted: Cancel | Dispute, lane: int) -> Flow[rest.Task]:
-    """Order what a UE wants of its task. Raises RuleRefused. verb: the last word of the route."""
+    """Sign and post a cancellation or dispute of the UE's own task, and return the task's new state.
+
+    `verb` is the last segment of the route. Raises RuleRefused if the ledger refuses the transaction.
+    """
     trust, _ = session.known()
     path = f"/v1/tasks/{hex0x(wanted.offer_id)}/{verb}"
     for left in reversed(range(_ATTEMPTS)):
@@ -54,6 +57,6 @@ def own_task(session: Session, verb: str, kind: Kind, wanted: Cancel | Dispute, 
                 raise
         else:
             return read(reply, rest.Task)
-        session.pass_on()  # the node that told the number may be behind
+        session.pass_on()  # the node that reported the sequence number may be behind
         yield Pause(250)
     raise AssertionError("the loop returns or raises")

@@ -1,9 +1,10 @@
-"""What a client believes, and why.
+"""Verify what nodes say against the consortium's certificates.
 
-Everything rests on the genesis id. It is given, or taken from the first node that answers. The genesis document hashes to
-it and names the first validators. Those of each epoch prove who comes next. A statement of the ledger is believed if a
-quorum of its epoch signed it. That holds for what a server asks and for the hash of its key document, too. So a dishonest
-node can keep something back, but it cannot make a client believe it.
+The root of trust is the genesis id. The user gives it, or the client takes it from the first node that answers. The
+genesis document hashes to this id and names the first validators. The validators of each epoch certify those of the
+next. The client accepts a statement about the ledger if a quorum of that epoch's validators signed it. This includes
+each server's ask and the hash of its key document. A dishonest node can therefore withhold such a statement, but cannot
+forge one.
 """
 
 from collections.abc import Iterable, Sequence
@@ -51,7 +52,7 @@ P = TypeVar("P", TxProof, ReceiptProof)
 
 
 class StatedProof(Protocol):
-    """A proof as REST or a saved document has it, in 0x-hex."""
+    """A proof in 0x-hex, as it appears in a REST reply or a saved proof document."""
 
     @property
     def name(self) -> str: ...
@@ -64,13 +65,13 @@ class StatedProof(Protocol):
 
 
 class Untrusted(BadSignature):
-    """A node said something that it cannot prove."""
+    """A node's answer failed verification."""
 
     code = "untrusted"
 
 
 class LaterEpoch(Untrusted):
-    """Something is certified by validators that are not known yet. Handovers up to this epoch prove who they are."""
+    """A certificate is from an epoch whose validators are not known yet. The handovers up to `epoch` name them."""
 
     def __init__(self, epoch: int) -> None:
         super().__init__(f"nobody proves who the validators of epoch {epoch} are", field="proof")
@@ -87,13 +88,13 @@ class CertifiedResult:
     cipher_digest: bytes
     fuel_used: int
     executor: int
-    """Server id."""
+    """The number of the server that computed the result."""
     height: int
-    """Of the block that certified it."""
+    """The height of the block that holds the result's transaction."""
 
 
 class Trust:
-    """A genesis document and what follows from it."""
+    """Verifies the ledger's proofs, starting from a genesis document. It remembers the validators of each epoch."""
 
     __slots__ = ("domain", "genesis", "handovers", "id", "market", "terms", "validators")
 
@@ -103,15 +104,15 @@ class Trust:
         self.domain = genesis.ledger_domain()
         self.market = genesis.market_domain()
         self.validators: tuple[bytes, ...] = genesis.addresses
-        """Of the newest epoch that is known."""
+        """The validators' addresses in the newest known epoch."""
         self.handovers: list[Handover] = []
-        """How each epoch before that one ended, from the first one on."""
+        """The handover that ended each earlier epoch, from epoch 0 on."""
         self.terms: dict[int, tuple[int, ServerTerms]] = {}
-        """What the ledger says of each server, and after which block: the newest that was ever proven here."""
+        """The newest proven terms of each server, with the block height of the proof."""
 
     @classmethod
     def from_document(cls, document: bytes, pinned: bytes | None) -> "Trust":
-        """Trust in a genesis document. Raises Untrusted if its hash is not the pinned genesis id; None accepts any."""
+        """Build a Trust from a genesis document. Raises Untrusted unless `pinned` is its hash or None."""
         trust = cls(Genesis.read(document))
         if pinned is not None and trust.id != pinned:
             raise Untrusted(
@@ -123,11 +124,11 @@ class Trust:
 
     @property
     def epoch(self) -> int:
-        """The newest one whose validators are known."""
+        """The newest epoch whose validators are known."""
         return len(self.handovers)
 
     def learn(self, proof: str) -> None:
-        """Know the validators of the next epoch, from a handover in 0x-hex. Raises Untrusted."""
+        """Verify a handover in 0x-hex and advance to the next epoch. Raises Untrusted if the handover is invalid."""
         handover = decode(unhex(proof), Handover)
         failure = check_handover(handover, self.validators, self.domain, self.epoch)
         if failure is not None:
@@ -136,7 +137,10 @@ class Trust:
         self.validators = handover.addresses
 
     def _signers(self, certificate: Certificate) -> tuple[tuple[bytes, ...], Domain, int]:
-        """By whom, for which domain and in which epoch this must be signed. Raises Untrusted."""
+        """Return the validators, domain and epoch to verify a certificate against.
+
+        Raises Untrusted if its epoch is not known yet, or ended before its height.
+        """
         epoch, height = certificate.vote.epoch, certificate.vote.height
         if epoch > self.epoch:
             raise LaterEpoch(epoch)
@@ -145,17 +149,17 @@ class Trust:
         return self.handovers[epoch - 1].addresses if epoch else self.genesis.addresses, self.domain, epoch
 
     def server_key(self, server: rest.Server) -> SealingPublicKey:
-        """The RSA key of a server. Raises Untrusted unless the hash of its key document is certified."""
+        """Return a server's RSA key. Raises Untrusted unless the hash of its key document is certified."""
         if server.keys is None:
             raise Refused(f"server {server.id} has published no key document yet", field="source")
         return public_key(_document(server.id, server.keys, self._known(server.id).meta_hash).rsa_spki)
 
     def signer(self, server: int) -> bytes:
-        """The address that a server signs with."""
+        """Return the address that a server signs with."""
         return self._known(server).signer
 
     def _known(self, server: int) -> ServerTerms | GenesisServer:
-        """What is certified of a server: by a certified read, else by the genesis document."""
+        """Return a server's newest proven terms, or else its entry in the genesis document."""
         if server in self.terms:
             return self.terms[server][1]
         for known in self.genesis.servers:
@@ -164,25 +168,25 @@ class Trust:
         raise Refused(f"no server {server} in the genesis document", field="server")
 
     def state(self, proof: str) -> StateProof:
-        """A proven value of the ledger's state, from its 0x-hex form. Raises Untrusted."""
+        """Decode and verify a proof of one value in the ledger's state, given in 0x-hex. Raises Untrusted."""
         found = decode(unhex(proof), StateProof)
-        self._hold(check_state_proof(found, *self._signers(found.certificate)))
+        self._raise_on_failure(check_state_proof(found, *self._signers(found.certificate)))
         return found
 
     def states(self, proof: str) -> Iterable[StateProof]:
-        """As `state`, for several values in one proof."""
+        """Like `state`, for a proof of several values."""
         found = decode(unhex(proof), StateProofs)
-        self._hold(check_state_proofs(found, *self._signers(found.certificate)))
+        self._raise_on_failure(check_state_proofs(found, *self._signers(found.certificate)))
         return found.each()
 
-    def _hold(self, failure: str | None) -> None:
+    def _raise_on_failure(self, failure: str | None) -> None:
         if failure is not None:
             raise Untrusted(f"state proof: {failure}", field="proof")
 
     def servers(self, listed: Sequence[rest.Server], proofs: Iterable[StateProof], now_ms: int) -> list[rest.Server]:
-        """The servers as a quorum certified them: terms, keys, URLs, and whether they are live.
+        """Return the listed servers with their terms, keys, URLs and liveness replaced by the certified values.
 
-        Load and reputation stay as the node tells them. Raises Untrusted if the node proves nothing of a server.
+        Load and reputation stay as the node reported them. Raises Untrusted if `proofs` lacks a server.
         """
         proven = {proof.key: proof for proof in proofs}
         for number in {*(s.id for s in listed), *(s.id for s in self.genesis.servers)}:
@@ -194,28 +198,28 @@ class Trust:
         return [_as_certified(server, self.terms[server.id][1], now_ms) for server in listed]
 
     def check_stored(self, offer: Offer, stored: bytes) -> None:
-        """Raises Untrusted unless the offer's source signed that it keeps the input."""
+        """Raise Untrusted unless `stored` is the source's signature that it keeps the offer's input."""
         digest = Stored(offer.digest(self.market)).digest(self.domain)
         if recover(digest, stored) != self.signer(offer.source):
             raise Untrusted(f"Stored is not signed by server {offer.source}", field="stored")
 
     def receipt(self, proof: ReceiptProof) -> None:
-        """Raises Untrusted unless a quorum certified the receipt."""
+        """Raise Untrusted unless a quorum certified the receipt."""
         failure = check_receipt_proof(proof, *self._signers(proof.certificate))
         if failure is not None:
             raise Untrusted(f"receipt proof: {failure}", field="proof")
 
     def transaction(self, proof: TxProof) -> None:
-        """Raises Untrusted unless a quorum certified the block that holds the transaction."""
+        """Raise Untrusted unless a quorum certified the block that holds the transaction."""
         failure = check_tx_proof(proof, *self._signers(proof.certificate))
         if failure is not None:
             raise Untrusted(f"transaction proof: {failure}", field="proof")
 
     def result(self, task: bytes, cipher_digest: bytes, proofs: Sequence[StatedProof]) -> CertifiedResult | None:
-        """The certified result of this task whose sealed form has this digest; None if the proofs hold none.
+        """Return the task's certified result whose ciphertext has `cipher_digest`, or None if `proofs` has none.
 
-        It takes two proofs: a transaction in a certified block says what was filed, and a receipt says that the ledger
-        accepted it. Results that auditors filed have another digest.
+        Two proofs are needed. The transaction proof shows what the executor filed, and the receipt proof shows that the
+        ledger accepted it. Results that auditors filed have a different cipher digest, so they do not match.
         """
         transactions = {p.tx_hash: p for p in proofs if p.kind == "tx" and p.name == "RESULT_HASH"}
         for item in proofs:
@@ -246,7 +250,7 @@ class Trust:
         return None
 
     def _server_of(self, signer: bytes) -> int | None:
-        """The server that signs with this address."""
+        """Return the number of the server that signs with this address, or None."""
         servers = {terms.signer: number for number, (_, terms) in self.terms.items()}
         servers |= {member.address: member.server for handover in self.handovers for member in handover.members}
         servers |= {server.signer: server.id for server in self.genesis.servers}
@@ -254,7 +258,7 @@ class Trust:
 
 
 def newest_epoch(proofs: Iterable[StatedProof]) -> int:
-    """The newest epoch whose validators certified one of these."""
+    """Return the newest epoch among the certificates of `proofs`."""
     found: list[ReceiptProof | TxProof] = [
         _proof(item, ReceiptProof) if item.kind == "receipt" else _proof(item, TxProof) for item in proofs
     ]
@@ -304,7 +308,7 @@ def hex0x(data: bytes) -> str:
 
 
 def unhex(text: str) -> bytes:
-    """Octets of a 0x-hex string. Raises WireError."""
+    """Decode a 0x-hex string. Raises WireError."""
     try:
         return bytes.fromhex(text.removeprefix("0x"))
     except ValueError:
@@ -312,14 +316,14 @@ def unhex(text: str) -> bytes:
 
 
 def offer_body(offer: Offer) -> rest.OfferBody:
-    """The offer in REST's form."""
+    """Convert an offer to its REST form."""
     fields: dict[str, Any] = msgspec.structs.asdict(offer)
     json: dict[str, Any] = {k: hex0x(v) if isinstance(v, bytes) else v for k, v in fields.items()}
     return rest.OfferBody(**json)
 
 
 def offer_of(body: rest.OfferBody) -> Offer:
-    """The offer that REST's form stands for."""
+    """Convert an offer from its REST form."""
     values: dict[str, Any] = {f: getattr(body, f) for f in Offer.__struct_fields__}
     fields: dict[str, Any] = {k: unhex(v) if isinstance(v, str) else v for k, v in values.items()}
     return Offer(**fields)

@@ -1,4 +1,4 @@
-"""The keys of a UE: one to sign with, one to open results with. Both stay on the device, in one file of mode 0600."""
+"""A UE's two keys: one signs, and one opens results. Both stay on the device, in one file of mode 0600."""
 
 import os
 from pathlib import Path
@@ -17,7 +17,7 @@ __all__ = ["Wallet", "read_private", "write_private"]
 
 
 def read_private(path: Path) -> bytes:
-    """The content of a key file. Refuses one that others can read."""
+    """Read a key file. Raises Refused if it is unreadable, or if other users have access to it."""
     try:
         mode, data = path.stat().st_mode & 0o777, path.read_bytes()
     except OSError as error:
@@ -28,7 +28,7 @@ def read_private(path: Path) -> bytes:
 
 
 def write_private(path: Path, data: bytes) -> None:
-    """Write a new file of mode 0600. Never overwrites: a lost key is a lost deposit."""
+    """Write a new file of mode 0600. Raises Refused if the file exists, because a lost key is a lost deposit."""
     try:
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
@@ -63,17 +63,21 @@ class Wallet:
         return self.signing.address
 
     def upload_query(self, domain: Domain, content: bytes) -> str:
-        """Says who uploads a module of this digest, or the input of this offer: nodes keep more for accounts they know."""
+        """Return a URL query parameter with a signature that identifies the uploader.
+
+        `content` is the digest of the uploaded module, or the id of the offer whose input is uploaded. Nodes store more
+        for known accounts than for strangers.
+        """
         return f"signature=0x{self.signing.sign(Upload(content).digest(domain)).hex()}"
 
     @classmethod
     def generate(cls) -> Self:
-        """Fresh keys from the system's entropy; RSA takes some 0.1 to 1 s."""
+        """Generate new random keys. The RSA key takes about 0.1 to 1 s."""
         return cls(SigningKey(os.urandom(32)), SealingKey.generate())
 
     @classmethod
     def load(cls, path: Path) -> Self:
-        """Keys from a file. Refuses a file that others can read, or that is not ours."""
+        """Load the keys from a file. Raises Refused if other users have access to it, or if it is not a wallet."""
         data = read_private(path)
         try:
             file = msgspec.json.decode(data, type=_KeyFile)
@@ -87,20 +91,20 @@ class Wallet:
         return wallet
 
     def save(self, path: Path) -> None:
-        """Write a new file of mode 0600. Never overwrites: a lost key is a lost deposit."""
+        """Write a new file of mode 0600. Raises Refused if the file exists, because a lost key is a lost deposit."""
         file = _KeyFile(1, "0x" + self.address.hex(), self.signing.secret.hex(), self.sealing.to_pem().decode())
         write_private(path, msgspec.json.format(msgspec.json.encode(file), indent=1))
 
     @classmethod
     def open(cls, path: Path) -> tuple[Self, bool]:
-        """The keys in the file, made first if there is none. The second value says whether they are new."""
+        """Load the wallet at `path`, or create it if the file is missing. Return the wallet and whether it is new."""
         if path.exists():
             return cls.load(path), False
         wallet = cls.generate()
         try:
             wallet.save(path)
         except Refused:
-            if path.exists():  # another program made one meanwhile
+            if path.exists():  # another process created the file meanwhile
                 return cls.load(path), False
             raise
         return wallet, True

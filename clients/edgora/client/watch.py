@@ -1,4 +1,4 @@
-"""Following a task on the ledger, though a node may be dead, behind, or lie."""
+"""Follow a task's state on the ledger, even if a node is down, behind or lying."""
 
 from collections.abc import Callable
 from typing import TypeVar
@@ -18,16 +18,17 @@ __all__ = ["FILED", "WITHOUT_RESULT", "Hearsay", "acknowledged", "finish", "has_
 T = TypeVar("T")
 
 FILED = frozenset(state.name for state in TaskState) - {"OPEN", "ASSIGNED"}
+"""The states after OPEN and ASSIGNED, in which the task no longer waits for an executor's result."""
 WITHOUT_RESULT = frozenset(("LATE", "FAILED", "DISPUTED", "EXPIRED", "CANCELLED", "REFUNDED"))
 _ENDS = frozenset(("SETTLED", "REFUNDED"))
 _BEHIND_MS = 20_000
-"""How long nodes may say that they know no such task before they are believed."""
+"""How long NotFound is retried for an accepted task, because the nodes may be behind."""
 
 
 class Hearsay:
-    """That a task ended without a result, which nobody can prove.
+    """Counts the nodes that report that a task ended without a result. Such a report comes without a proof.
 
-    It is believed when more nodes say so than may lie, or when all that answer do.
+    The client believes the report once f + 1 nodes make it, or all nodes that answer.
     """
 
     def __init__(self, session: Session) -> None:
@@ -36,10 +37,11 @@ class Hearsay:
         self._all_say = False
 
     def denied(self) -> None:
+        """Record that a node reported the task as still in progress."""
         self._all_say = False
 
     def believed(self) -> bool:
-        """Whether this is enough, now that the node asked last has said so, too."""
+        """Record the report of the node that answered last, and return whether the reports now suffice."""
         trust, _ = self._session.known()
         node = self._session.preferred
         everybody = self._all_say and node in self._said
@@ -49,7 +51,10 @@ class Hearsay:
 
 
 def acknowledged(steps: Callable[[], Flow[T]], patience_ms: int) -> Flow[T]:
-    """What nodes say of a task that the ledger took: the one that said so may be down, and the others behind."""
+    """Run `steps`, a query about an accepted task, and retry on NotFound for a while.
+
+    The node that accepted the task may be down, and the other nodes may be behind.
+    """
     since = yield Now()
     while True:
         try:
@@ -69,16 +74,19 @@ def too_late(state: rest.Task, patience_ms: int) -> Unknown:
 
 
 def finish(session: Session, task: bytes, patience_ms: int = 600_000) -> Flow[rest.Task]:
-    """Wait until the task is SETTLED or REFUNDED."""
+    """Wait until the task is paid (SETTLED) or REFUNDED, and return its final state.
+
+    Raises Unknown if that takes longer than `patience_ms`.
+    """
     state = yield from watch(session, task, _ENDS, patience_ms)
     yield Note(task, state.state.lower(), {"amount": state.amount})
     return state
 
 
 def watch(session: Session, task: bytes, done: frozenset[str], patience_ms: int) -> Flow[rest.Task]:
-    """Follow a task by its events until its state is in done, and tell why it waits.
+    """Follow a task's events until its state is in `done`, and report as progress why the task is waiting.
 
-    After a second of silence another node is asked, so that none can hold the task back.
+    After a second without an event another node is asked, so that no single node can hide the task's progress.
     """
     path, after, said = f"/v1/tasks/{hex0x(task)}", 0, ""
     start, feed, ended = (yield Now()), session.first, Hearsay(session)

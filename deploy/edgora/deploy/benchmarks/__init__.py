@@ -1,18 +1,20 @@
-"""Benchmarks of the whole platform: `edgora bench VERB`. Those of allocators and gas stand beside what they measure.
+"""Benchmarks of the whole platform: `edgora bench VERB`.
 
-One module for each verb:
+The benchmarks of allocators and gas are not here, but next to the code that they measure.
 
-spine, load     tasks from end to end: the time of each stage, and the rate under a steady load
-ledger          transactions that four nodes order in a second
-recovery        the gap when the primary is killed, and how fast a node catches up
-history         what a node's work costs after many tasks
-growth          more servers and phones; `growth_live`, `growth_parts` and `growth_prices` are its parts
+The modules behind the verbs:
 
-What they share:
+    spine, load     tasks from end to end: the latency of each stage, and the throughput under a steady load
+    ledger          the transactions per second that four nodes order
+    recovery        the outage after the primary is killed, and how fast a node catches up
+    history         the CPU time and storage that a node needs after many tasks
+    growth          scaling with servers and phones; uses `growth_live`, `growth_parts` and `growth_prices`
 
-nodes, etcd     the services that are measured, as processes
-transactions    signed transactions, which `load_generator` sends
-rates           the search for a service's best rate
-profile         where processor time went
-machine         what it all ran on
+Shared modules:
+
+    nodes, etcd     run the measured services as processes
+    transactions    builds signed transactions, which `load_generator` sends
+    rates           measures the peak throughput and the latency of a service
+    profile         breaks CPU time down by cause
+    machine         describes the machine that ran the benchmark
 """

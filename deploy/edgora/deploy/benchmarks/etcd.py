@@ -1,6 +1,6 @@
-"""Three etcd members on this machine, to compare with: Debian's package, each with a data folder of its own.
+"""A local three-member etcd cluster, as a baseline. It uses Debian's package, with one data folder per member.
 
-Puts go through etcd's JSON gateway, so both services answer the same load generator over the same protocol.
+Puts go through etcd's JSON gateway, so etcd and the ledger face the same load generator and the same protocol.
 """
 
 import asyncio
@@ -31,10 +31,10 @@ _UP_S = 30.0
 
 
 class Etcd:
-    """The members. One may be killed and started again over its folder."""
+    """The member processes. A member can be killed and restarted with its data."""
 
     def __init__(self, folder: Path, stack: ExitStack) -> None:
-        """Raises Refused where etcd is not installed."""
+        """Raises Refused if etcd is not installed."""
         program = shutil.which("etcd")
         if program is None:
             raise Refused("etcd is not installed", field="against", fix="apt-get install etcd-server")
@@ -64,13 +64,13 @@ class Etcd:
         self._running[member] = Program(process, self.urls[member])
 
     async def kill(self, member: int) -> None:
-        """End a member as a crash would."""
+        """Kill a member to simulate a crash."""
         running = self._running.pop(member)
         os.kill(running.pid, signal.SIGKILL)
         running.stop()
 
     async def leader(self) -> int:
-        """The member that orders puts."""
+        """Return the number of the leader. Raises Unavailable if there is no leader."""
         async with httpx2.AsyncClient(timeout=5, trust_env=False) as http:
             for member, url in enumerate(self.urls):
                 status = (await http.post(f"{url}/v3/maintenance/status", json={})).json()
@@ -105,7 +105,7 @@ class Etcd:
 
 @asynccontextmanager
 async def etcd_members() -> AsyncIterator[Etcd]:
-    """Three members with empty folders, once they answer."""
+    """Start three members with empty data folders, and yield them once they are healthy."""
     with tempfile.TemporaryDirectory(prefix="edgora-bench-etcd-") as name, ExitStack() as stack:
         etcd = Etcd(Path(name), stack)
         for member in range(_MEMBERS):
@@ -115,7 +115,7 @@ async def etcd_members() -> AsyncIterator[Etcd]:
 
 
 class Puts(Writes):
-    """Puts of new keys. Key and value together have `octets`."""
+    """Writes to etcd. Each put has a new key, and key and value together are `octets` bytes long."""
 
     goal_per_s = None
 
@@ -129,7 +129,7 @@ class Puts(Writes):
         return self._etcd.cpu_ms()
 
     def answered(self, used: Sequence[int]) -> None:
-        """Every key is new, so nothing goes on from here."""
+        """Do nothing: every key is new, so later requests do not depend on earlier ones."""
 
     def requests(self, each: int) -> Sequence[Sequence[bytes]]:
         def put() -> bytes:

@@ -1,8 +1,11 @@
-"""`edgora bench growth`: how the platform grows with servers and phones, live as far as this machine goes, then simulated.
+"""`edgora bench growth`: how the platform scales with servers and phones.
 
-The simulation runs the real ledger and the real market in virtual time (`simulation.town`). Each piece of work takes as long as
-it took here (`growth_prices`). First it repeats the live runs on the cores that these had, so one can see how far to trust it.
-Then each server gets a host of its own.
+The benchmark runs live consortia as large as this machine allows, and simulates larger ones. The simulation runs the
+real ledger and the real market in virtual time (`simulation.town`). Each simulated operation takes the CPU time that
+was measured on this machine; `growth_prices` calls that time its "price".
+
+The simulation first repeats the live runs with all servers on one core, as they ran live. That comparison shows how
+accurate the simulation is. Then it gives each server its own host.
 """
 
 import asyncio
@@ -29,33 +32,39 @@ from edgora.wire.settlement import MAX_VALIDATORS
 __all__ = ["Compared", "GrowthResult", "Many", "Wanted", "bench_growth"]
 
 _SIZES = (4, 7, 10, 13, 16, 22, 31, 43, 64)
-_LIVE_S, _FREE_MIB = 180.0, 1_024
-"""Growing live runs take so long in all at most, and leave so much memory free."""
+"""The numbers of servers in the live runs."""
+_LIVE_S = 180.0
+"""The time budget for all steady live runs together. A size that would exceed it is not started."""
+_FREE_MIB = 1_024
+"""No larger live run is started when less memory than this is free."""
 _CROWD_S = 90.0
-"""How long phones that all come at once may wait."""
+"""The timeout of each task when all phones submit at once."""
 _HOST_MS = 1
-"""How long a message takes from one host to another."""
+"""The one-way latency between simulated hosts."""
 _SHARED_TIMES = 4
-"""Servers that share a core are watched so many times as long, since they do little in that time."""
+"""Simulations on one shared core run this many times longer, because they finish few tasks per second."""
 _SERVERS = 100
+"""The total number of servers in the simulations of several consortia."""
 _TIMEOUT_MS = ConsensusParams().timeout_ms
 
 
 class _Scale(NamedTuple):
+    """The sizes and durations of a full or a quick benchmark."""
+
     seconds: float
-    """How long a live load is watched."""
+    """How long each live load is measured."""
     steady: int
-    """Phones that send without a pause, live."""
+    """The number of phones that submit tasks back to back in the live runs."""
     warm_ms: int
-    """Virtual time before anything is counted."""
+    """Virtual time of a simulation's warm-up."""
     watch_ms: int
-    """Virtual time in which it is."""
+    """Virtual time of a simulation's measurement."""
     hosts: Sequence[int]
-    """Servers of a simulated consortium that is alone: one run for each size."""
+    """The numbers of servers for the simulations of a single consortium."""
     phones: int
-    """Phones of such a consortium."""
+    """The number of phones in each of those simulations."""
     each: Sequence[int]
-    """Servers of a simulated consortium, where a hundred servers make up several: one run for each size."""
+    """The consortium sizes for the simulations that split 100 servers into several consortia."""
 
 
 _FULL = _Scale(6.0, 16, 1_000, 2_000, (4, 10, 16, 31, MAX_VALIDATORS), 200, (4, 10, 20, 50))
@@ -64,56 +73,57 @@ _QUICK = _Scale(0.5, 4, 300, 500, (4, 7), 16, (4,))
 
 class _LiveRuns(NamedTuple):
     idle_us: int
-    """Processor time of an idle server in a second."""
+    """The CPU microseconds that an idle server uses per second."""
     one: Live
-    """One phone, and the smallest consortium."""
+    """The run with one phone on the smallest consortium."""
     crowd: Live
-    """Many phones at once, and the smallest consortium."""
+    """The run with many phones at once on the smallest consortium."""
     steady: list[Live]
-    """A few phones, for each size."""
+    """One run with a few phones for each consortium size."""
     end: str
-    """Why no larger size follows."""
+    """Why no larger consortium was run."""
 
 
 class Compared(msgspec.Struct, kw_only=True):
-    """A live run, and the same one simulated."""
+    """A live run and its simulation."""
 
     live: Live
     simulated: Live
     rate: float | None
+    """Simulated throughput divided by live throughput."""
     latency: float | None
-    """Simulated, divided by live."""
+    """Simulated median latency divided by live median latency."""
 
 
 class Many(msgspec.Struct, kw_only=True):
-    """Simulated servers with a host each, in one or several equal consortia."""
+    """A simulation of one or several equal consortia in which every server has its own host."""
 
     consortia: int
     servers: int
-    """Of all together."""
+    """The total over all consortia, as is `phones`."""
     phones: int
     delivered_per_s: float
-    """By all together."""
+    """The total throughput of all consortia."""
     busy: float
-    """Share of the servers' cores that is in use, on average. Each server has two."""
+    """The mean utilization of the servers' cores. Each server has two cores."""
     one: Live
-    """One of the consortia."""
+    """The result for one consortium. Only one is simulated, and the totals are multiples of it."""
 
 
 class GrowthResult(msgspec.Struct, kw_only=True):
     machine: Machine
     prices: Prices
-    """Microseconds of a core, as measured in this run."""
+    """The CPU microseconds of each operation, as measured in this run."""
     steady: list[Compared]
-    """A few phones that send without a pause, for growing consortia."""
+    """For each consortium size, a few phones that submit tasks back to back."""
     live_end: str
     """Why no larger consortium was run live."""
     crowd: Compared
-    """Many phones with one task each, all at once, and four servers."""
+    """Many phones that each submit one task at the same time, on four servers."""
     hosts: list[Many]
-    """One consortium of growing size."""
+    """Simulations of a single consortium, one for each size."""
     many: list[Many]
-    """A hundred servers, as consortia of different sizes."""
+    """Simulations of 100 servers split into equal consortia, one for each consortium size."""
     growth: list[Growth]
 
 
@@ -123,7 +133,7 @@ class Wanted(NamedTuple):
 
 
 def bench_growth(wanted: Wanted, progress: Console) -> GrowthResult:
-    """Raises Refused for no phones, or for more than the market takes tasks."""
+    """Run the benchmark. Raises Refused unless there are 1 to 10,000 phones, the market's limit on tasks."""
     if not 1 <= wanted.phones <= 10_000:
         raise Refused(f"phones is {wanted.phones}; 1 to 10,000 can have a task at a time", field="phones")
     return _Growth(wanted, progress).run()
@@ -143,8 +153,8 @@ class _Growth:
         live = asyncio.run(self._live())
         self._prices = live_prices(self._prices, live.idle_us, live.one, live.steady[0])
         self._tell("simulating the same")
-        compared = list(map(self._beside, live.steady))
-        crowded = self._beside(live.crowd, once=True)
+        compared = list(map(self._compare, live.steady))
+        crowded = self._compare(live.crowd, once=True)
         self._prices = replace(self._prices, message=self._tls_us)
         hosts = [self._hosts(1, n, scale.phones) for n in scale.hosts]
         many = [self._hosts(_SERVERS // n, n, max(1, self._wanted.phones * n // _SERVERS)) for n in scale.each]
@@ -184,7 +194,10 @@ class _Growth:
         return _LiveRuns(idle_us, one, crowd, steady, end)
 
     def _end(self, last: Live, then_s: float) -> str:
-        """Why no larger consortium is run live; empty if one is. then_s: how long all would have taken with it."""
+        """Return the reason not to run a larger consortium live, or "" if there is none.
+
+        `then_s` is the estimated total time of the live runs, including that larger one.
+        """
         free_mib = psutil.virtual_memory().available // 2**20
         reasons = (
             (self._wanted.quick, "--quick runs one size only"),
@@ -198,10 +211,10 @@ class _Growth:
 
     # ---- simulated
 
-    def _beside(self, live: Live, *, once: bool = False) -> Compared:
-        """The same load on as many cores as it had: one, since the nodes share an interpreter."""
+    def _compare(self, live: Live, *, once: bool = False) -> Compared:
+        """Simulate a live run and compare the two. The servers share one core, as live nodes share one interpreter."""
         town = Town(plan(live.servers, live.phones, self._prices, shared=True, once=once))
-        simulated = self._watched(town, live.servers, live.phones, _SHARED_TIMES, once=once)
+        simulated = self._simulate(town, live.servers, live.phones, _SHARED_TIMES, once=once)
         return Compared(
             live=live,
             simulated=simulated,
@@ -210,9 +223,10 @@ class _Growth:
         )
 
     def _hosts(self, consortia: int, servers: int, phones: int) -> Many:
+        """Simulate one consortium with a host per server, and multiply the result by `consortia`."""
         self._tell(f"simulating {consortia * servers} servers with a host each, {phones * consortia:,} phones")
         town = Town(plan(servers, phones, self._prices, delay_ms=_HOST_MS, sync_ms=self._sync_ms))
-        one = self._watched(town, servers, phones)
+        one = self._simulate(town, servers, phones)
         return Many(
             consortia=consortia,
             servers=consortia * servers,
@@ -222,7 +236,8 @@ class _Growth:
             one=one,
         )
 
-    def _watched(self, town: Town, servers: int, phones: int, times: int = 1, *, once: bool = False) -> Live:
+    def _simulate(self, town: Town, servers: int, phones: int, times: int = 1, *, once: bool = False) -> Live:
+        """Run a simulation and report it in the form of a live run. `times` multiplies its duration."""
         town.start()
         if once:
             seen = town.watch(round(1_000 * _CROWD_S), tasks=phones)
@@ -252,7 +267,7 @@ def _ratio(simulated: float | None, live: float | None) -> float | None:
 
 
 def _messages(runs: Sequence[Live], hosts: Sequence[Many]) -> Growth:
-    """Messages of a block, and up to which size a consortium can bear them."""
+    """Report how the messages per block scale with the servers, and up to which size blocks come in time."""
     points = sorted({live.servers: live.messages for live in runs}.items())
     best = max(hosts, key=lambda many: many.delivered_per_s)
     late = next((many for many in hosts if many.one.views or many.one.block_ms > _TIMEOUT_MS), None)

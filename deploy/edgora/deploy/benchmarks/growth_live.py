@@ -1,8 +1,9 @@
-"""Live consortia for `edgora bench growth`: how the platform does with so many servers and phones.
+"""Live consortia for `edgora bench growth`, which measure the platform with a given number of servers and phones.
 
-All nodes are in this process and speak through memory, so that a machine holds many: as processes, each would take ten times
-the memory and half a minute of processor time to start. There are no allocators; rounds take the nodes' own greedy plan.
-Ledgers are in memory where the system has a folder for that: a node waits for its disk, and here all would wait with it.
+All nodes run in this process over in-memory links, so that one machine can hold many. As separate processes, each node
+would need ten times the memory and half a minute of CPU time to start. There are no allocators: rounds use the nodes'
+own greedy plan. The ledgers are kept in /dev/shm if possible, because one node that waits for the disk would block all
+nodes in the process.
 """
 
 import asyncio
@@ -41,16 +42,20 @@ from edgora.wire.pbft import TrafficClass
 __all__ = ["SLOTS", "Live", "LiveTown", "consortium", "live_town"]
 
 SLOTS = 16
-"""Tasks that each server takes side by side: so many that small ones do not wait for a place."""
+"""The number of tasks that a server runs concurrently. It is high enough that small tasks never wait for a slot."""
 _DEPOSIT = 10**15
-_TRIES, _ARRIVE_S = 3, 60
-"""How often deposits are sent that do not arrive, and how long each time is waited for them."""
+_TRIES = 3
+"""How often missing deposits are sent."""
+_ARRIVE_S = 60
+"""How long each try waits for the deposits to reach the ledger."""
 _PATIENCE_MS = 120_000
-_MEMORY, _LOG_OCTETS = Path("/dev/shm"), 256 * 2**20  # noqa: S108 - the folder is a private one in it
+_MEMORY = Path("/dev/shm")  # noqa: S108 - only a private subfolder is used
+_LOG_OCTETS = 256 * 2**20
+"""The free bytes that `_MEMORY` needs for each server's log."""
 
 
 class Live(msgspec.Struct, kw_only=True):
-    """A steady load, or its simulation."""
+    """The result of one load run, live or simulated."""
 
     servers: int
     phones: int
@@ -59,22 +64,22 @@ class Live(msgspec.Struct, kw_only=True):
     failed: int = 0
     delivered_per_s: float
     p50_ms: float | None
-    """From the picture to the opened result."""
+    """The median latency from submitting the picture to opening the result."""
     blocks: int
     block_ms: float
-    """From one to the next."""
+    """The mean time between blocks."""
     messages: float
-    """Between servers, for a block, without the gossip of transactions."""
+    """Messages between servers per block, excluding transaction gossip."""
     kib: float
-    """Between servers, for a block, with all."""
+    """KiB sent between servers per block, including gossip."""
     cpu_ms: float | None
-    """Processor time of a task: all servers, and its phone."""
+    """CPU milliseconds per delivered task, summed over all servers and the phone."""
     views: int
-    """How often a primary was replaced."""
+    """The number of view changes, each of which replaces the primary."""
 
 
 class _Counting(MemoryNetwork):
-    """Counts what its validators say to each other."""
+    """An in-memory network that counts the messages and bytes between validators."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -94,7 +99,7 @@ class _Counting(MemoryNetwork):
 
 
 def consortium(servers: int) -> Scenario:
-    """So many equal servers."""
+    """Return a scenario with `servers` identical servers."""
     file_ms = max(20_000, 10_000 * (faulty(servers) + 1))
     scenario = load(
         None, ["name=bench", "market.batch_ms=3000", f"market.file_ms={file_ms}", f"consortium.nodes={servers}"]
@@ -111,15 +116,16 @@ class LiveTown:
         self._order = replace_field(order_for_kernel("sobel", picture(), {}), patience_ms=_PATIENCE_MS)
 
     async def idle(self, seconds: float) -> int:
-        """Processor microseconds of a server in a second in which nobody wants anything."""
+        """Return the CPU microseconds per second that one server uses without any load."""
         began = time.process_time()
         await asyncio.sleep(seconds)
         return round(1e6 * (time.process_time() - began) / seconds / len(self._cluster.nodes))
 
     async def steady(self, phones: int, seconds: float) -> Live:
-        """Each of the first so many phones sends its next picture as soon as it has the last result.
+        """Measure a closed loop: each of `phones` phones submits its next picture as soon as it has a result.
 
-        It lasts so many seconds, and on a slow machine until one task has ended.
+        After a warm-up, the measurement lasts `seconds`. On a slow machine it goes on until at least one task has
+        ended.
         """
         took, going, warm, ended = list[float | None](), True, asyncio.Event(), asyncio.Event()
 
@@ -127,20 +133,20 @@ class LiveTown:
             while going:
                 took.append(await self._once(phone))
                 ended.set()
-                if len(took) >= 2 * phones:  # now they send at different times
+                if len(took) >= 2 * phones:  # by now the phones no longer send in lockstep
                     warm.set()
 
         working = [asyncio.create_task(repeat(phone)) for phone in self._phones[:phones]]
         await warm.wait()
         took.clear()
         ended.clear()
-        found = await self._watched(phones, took, asyncio.gather(asyncio.sleep(seconds), ended.wait()))
+        found = await self._measure(phones, took, asyncio.gather(asyncio.sleep(seconds), ended.wait()))
         going = False
         await asyncio.gather(*working)
         return found
 
     async def once(self, phones: int, seconds: float) -> Live:
-        """Each of so many phones has one task, all at the same time. One that has no result by then has failed."""
+        """Measure `phones` phones that each submit one task at the same time. A task fails after `seconds`."""
         took = list[float | None]()
 
         async def one(phone: AsyncClient) -> None:
@@ -150,10 +156,10 @@ class LiveTown:
             except TimeoutError:
                 took.append(None)
 
-        return await self._watched(phones, took, asyncio.gather(*map(one, self._phones[:phones])))
+        return await self._measure(phones, took, asyncio.gather(*map(one, self._phones[:phones])))
 
     async def _once(self, phone: AsyncClient) -> float | None:
-        """Milliseconds to the result; None if there is none."""
+        """Run one task. Return its latency in milliseconds, or None if it failed."""
         began = time.monotonic()
         try:
             await phone.compute(self._order, patience_ms=_PATIENCE_MS)
@@ -161,8 +167,8 @@ class LiveTown:
             return None
         return 1000 * (time.monotonic() - began)
 
-    async def _watched(self, phones: int, took: Sequence[float | None], span: Awaitable[object]) -> Live:
-        """What happens in this span. took: how long each task took that ended in it."""
+    async def _measure(self, phones: int, took: Sequence[float | None], span: Awaitable[object]) -> Live:
+        """Measure the platform until `span` completes. Meanwhile the caller appends task latencies to `took`."""
         network, node = self._network, self._cluster.nodes[0]
         messages, octets, height = network.messages, network.octets, node.consensus.store.height()
         views = (await node.consensus.consensus.status()).view
@@ -189,13 +195,13 @@ class LiveTown:
 
 
 def _folder(servers: int) -> TemporaryDirectory[str]:
-    """In memory, if there is room for the logs."""
+    """Create a temporary folder, in /dev/shm if that has enough space for the logs."""
     memory = _MEMORY.is_dir() and os.access(_MEMORY, os.W_OK) and disk_usage(_MEMORY).free > servers * _LOG_OCTETS
     return TemporaryDirectory(prefix="edgora-growth-", dir=_MEMORY if memory else None)
 
 
 async def _fund(cluster: Cluster, phones: Sequence[bytes]) -> None:
-    """Returns when all nodes know each phone's deposit. Raises Unavailable if some never come."""
+    """Make a deposit for each phone and wait until all nodes know them. Raises Unavailable on timeout."""
     followers = [node.api.follower for node in cluster.nodes]
     for _ in range(_TRIES):
         if missing := [phone for phone in phones if not followers[0].market.knows(phone)]:
@@ -210,7 +216,11 @@ async def _fund(cluster: Cluster, phones: Sequence[bytes]) -> None:
 
 
 async def _deposit(cluster: Cluster, phones: Sequence[bytes]) -> None:
-    """Send a deposit for each phone. The chain's own client asks ten questions for a transaction, which is slow for a thousand."""
+    """Send a deposit for each phone.
+
+    Over RPC the transactions are built here. The usual chain client makes ten RPC calls per transaction, which is too
+    slow for a thousand phones.
+    """
     chain, payer = cluster.chain, cluster.setup.deployer
     if chain.url is None:
         await asyncio.gather(*(chain.chain.deposit_for(payer, phone, _DEPOSIT) for phone in phones))
@@ -226,7 +236,7 @@ async def _deposit(cluster: Cluster, phones: Sequence[bytes]) -> None:
 
 @asynccontextmanager
 async def live_town(servers: int, phones: int) -> AsyncIterator[LiveTown]:
-    """So many equal servers, and phones that have a deposit."""
+    """Start `servers` identical servers, and `phones` connected phones with a deposit each."""
     network = _Counting()
     scenario = consortium(servers)
     with brief_searches(), _folder(servers) as name:
@@ -238,7 +248,7 @@ async def live_town(servers: int, phones: int) -> AsyncIterator[LiveTown]:
                 AsyncClient([*urls[i % servers :], *urls[: i % servers]], wallet) for i, wallet in enumerate(wallets)
             ]
             try:
-                for client in clients:  # what a phone learns and checks at first is no part of a task
+                for client in clients:  # keep the connection setup out of the task latencies
                     await client.connect()
                 yield LiveTown(cluster, network, clients)
             finally:

@@ -1,4 +1,4 @@
-"""How three parts of the platform grow, and where each gives out: messages, allocation, gas (`edgora bench growth`)."""
+"""How allocation time and gas scale, and where they reach their limits (`edgora bench growth`)."""
 
 import time
 from collections.abc import Callable, Sequence
@@ -17,32 +17,34 @@ from edgora.wire.settlement import Line, Payload, Section, ServerRow, fits, payl
 __all__ = ["Growth", "allocation", "exponent_of", "gas"]
 
 _ROUNDS = ((16, 4), (32, 8), (64, 16), (128, 32), (256, 64))
-"""Tasks and servers. The last one is the largest round that the ledger takes."""
+"""The measured round sizes, as (tasks, servers). The last is the largest round that the ledger accepts."""
 _BATCHES = (1, 10, 100, 1_000)
+"""The measured batch sizes, in tasks."""
 _POLICY = "greedy-global"
-"""What a server proposes with unless its scenario says otherwise."""
+"""The policy that a server uses unless its scenario names another."""
 _SERVERS = 4
 
 
 class Growth(msgspec.Struct, kw_only=True):
-    """One part of the platform against one size."""
+    """How one quantity (`what`) scales with one size (`against`)."""
 
     what: str
     against: str
     points: list[tuple[int, float]]
-    """Size and value."""
+    """Pairs of size and measured value."""
     exponent: float | None
-    """Of the size; null if there are too few points."""
+    """The fitted k in value ~ size^k. Null if there are too few points."""
     gives_out: str
-    """At which size, and by which criterion."""
+    """A sentence that says at which size this part reaches a limit, and which limit."""
 
 
 def exponent_of(points: Sequence[tuple[int, float]]) -> float | None:
+    """Fit value ~ size^k to the points with a positive value. Return k, or None for fewer than two such points."""
     return slope([(size, value) for size, value in points if value > 0])
 
 
 def allocation() -> list[Growth]:
-    """Processor time of a round: for the greedy plan that every replica makes itself, and for the usual policy."""
+    """Measure the CPU time of a round for the greedy plan that every replica computes, and for the default policy."""
     params = MarketParams()
     policy = live_policy(_POLICY)
 
@@ -60,6 +62,7 @@ def allocation() -> list[Growth]:
 
 
 def _timed(what: str, act: Callable[[RoundInstance], None], limit_ms: int, whose: str) -> Growth:
+    """Time `act` for each round size, and extrapolate the size at which it would take `limit_ms`."""
     points = []
     for tasks, servers in _ROUNDS:
         instance = _round(tasks, servers)
@@ -79,7 +82,7 @@ def _timed(what: str, act: Callable[[RoundInstance], None], limit_ms: int, whose
 
 
 def _round(tasks: int, servers: int) -> RoundInstance:
-    """A round in which the cheaper servers are wanted by all, and have room for a part."""
+    """Build a round in which all tasks compete for the cheaper servers, which have room for only some of them."""
     rng = Random(tasks)
     return RoundInstance(
         round=1,
@@ -107,7 +110,7 @@ def _round(tasks: int, servers: int) -> RoundInstance:
 
 
 def gas() -> Growth:
-    """Gas of a task when so many are paid together, each of another user, by the model that the ledger itself uses.
+    """Compute the gas per task for growing batches, with the ledger's own gas model. Each task has a different user.
 
     `edgora gas` measures the same on a chain.
     """

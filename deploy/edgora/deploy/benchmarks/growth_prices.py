@@ -1,7 +1,13 @@
-"""What each piece of a server's work costs here and now: prices for the simulation of `edgora bench growth`.
+"""Measure the CPU cost of each operation of a server, as input for the simulation of `edgora bench growth`.
 
-Signatures, messages, steps of a replica, and executed transactions are measured alone, in this process. The rest follows from a
-live consortium of four: what its blocks and tasks cost beyond that.
+A "price" here is a CPU cost in microseconds (`simulation.processors.Prices`), not money.
+
+The prices are found in two steps:
+
+1. `measured` times the operations that can run in isolation in this process: signing, verifying, sending a message,
+   a replica step, and executing a transaction.
+2. `live_prices` derives the rest from live runs of four servers. It attributes the CPU time that step 1 does not
+   explain to blocks and tasks.
 """
 
 import asyncio
@@ -33,17 +39,32 @@ from edgora.wire.pbft import TrafficClass
 
 __all__ = ["Measured", "live_prices", "measured", "plan", "sync_ms"]
 
-_SIGNATURES, _MESSAGES, _OCTETS, _TASKS, _SYNCS = 500, 2_000, 220, 150, 20
+_SIGNATURES = 500
+"""How many signatures are timed."""
+_MESSAGES = 2_000
+"""How many messages are timed."""
+_MESSAGE_BYTES = 220
+"""The size of a timed message in bytes, about that of a vote."""
+_TASKS = 150
+"""How many tasks are opened to time transactions. The first quarter is warm-up."""
+_SYNCS = 20
+"""How many fdatasync calls are timed."""
 _IN_FLIGHT = 2
-"""Votes come a few at a time."""
-_WARM_MS, _SEEN, _LONGEST_MS, _ROUNDS = 300, 24, 60_000, 2
-"""A simulated load is watched until so many tasks are delivered. On a machine with much else to do that may take long."""
+"""The most timed messages in flight at once. It is small because real votes arrive a few at a time."""
+_WARM_MS = 300
+"""Virtual milliseconds that a simulation runs before anything is counted."""
+_DELIVERED_TASKS = 24
+"""A simulated load runs until this many tasks are delivered."""
+_LONGEST_MS = 60_000
+"""The limit on that run, in virtual milliseconds. A busy machine measures high prices, which slow the run."""
+_ITERATIONS = 2
+"""How often `live_prices` simulates the loads and solves for the unknown prices."""
 _SHARES = {"request": 1.0, "run": 1.0, "phone": 1.0, "ask": 0.25}
-"""How the work for a task is divided, by a profile of the platform (benchmarks.md)."""
+"""The relative CPU cost of a task's operations, taken from a profile of the platform (benchmarks.md)."""
 
 
 def plan(servers: int, phones: int, prices: Prices, **more: Any) -> Plan:
-    """To simulate what `growth_live` runs. more: other fields of the plan."""
+    """Return the simulation settings that match the consortium of `growth_live`. `more` sets other `Plan` fields."""
     market = consortium(servers).market_params()
     return Plan(servers=servers, phones=phones, prices=prices, slots=SLOTS, market=market, **more)
 
@@ -51,18 +72,21 @@ def plan(servers: int, phones: int, prices: Prices, **more: Any) -> Plan:
 class Measured(NamedTuple):
     prices: Prices
     tls_us: int
-    """The price of a message between hosts: they speak TLS."""
+    """The CPU microseconds of one message over TLS, as between hosts. `prices.message` is for in-memory links."""
 
 
 def measured() -> Measured:
-    """Prices that can be measured alone. The others are guesses, which `live_prices` replaces."""
+    """Measure the prices of the operations that can run in isolation.
+
+    The prices `block`, `request`, `ask`, `run` and `phone` are initial guesses, which `live_prices` replaces.
+    """
     key, digests = SigningKey.derived("growth"), [keccak(b"%d" % i) for i in range(_SIGNATURES)]
     signatures = list(map(key.sign, digests))
     guess = Prices(
         message=60,
         step=25,
-        check=_us(lambda: list(map(recover, digests, signatures)), _SIGNATURES),
-        sign=_us(lambda: list(map(key.sign, digests)), _SIGNATURES),
+        check=_cpu_us_each(lambda: list(map(recover, digests, signatures)), _SIGNATURES),
+        sign=_cpu_us_each(lambda: list(map(key.sign, digests)), _SIGNATURES),
         execute=150,
         follow=60,
         block=1_000,
@@ -71,13 +95,13 @@ def measured() -> Measured:
         run=2_500,
         phone=2_500,
     )
-    execute, follow = _transactions()
-    memory, tls = asyncio.run(_messages())
-    return Measured(replace(guess, execute=execute, follow=follow, step=_step(guess), message=memory), tls)
+    execute, follow = _transaction_us()
+    memory, tls = asyncio.run(_memory_and_tls_us())
+    return Measured(replace(guess, execute=execute, follow=follow, step=_step_us(guess), message=memory), tls)
 
 
 def sync_ms() -> int:
-    """How long the disk takes to have a few octets, in the median; at least 1."""
+    """Return the median latency of fdatasync after a small write, in milliseconds and at least 1."""
     took = []
     with tempfile.TemporaryFile() as file:
         for _ in range(_SYNCS):
@@ -90,22 +114,25 @@ def sync_ms() -> int:
 
 
 def live_prices(prices: Prices, idle: int, one: Live, many: Live) -> Prices:
-    """The prices, completed by those that only a live consortium of four servers shows: of a second, a block and a task.
+    """Complete `prices` with the costs that only live runs show: an idle second, a block, and a task's operations.
 
-    idle: processor microseconds of an idle server in a second. one, many: how it did with one phone and with many.
+    `idle` is the CPU microseconds that an idle server uses per second. `one` and `many` are live runs of four servers,
+    with one phone and with many phones.
 
-    The simulation says how much of each work such a load is. What the known prices do not explain belongs to blocks and
-    tasks. These are two unknown prices, and the two loads give two equations.
+    Each run is simulated to count its operations per task. The live CPU time per task, minus the cost of the operations
+    with known prices, leaves a remainder. Two unknowns must explain that remainder: the price of a block, and a `unit`
+    that `_SHARES` scales into the prices of a task's operations. The two runs give two linear equations for them. The
+    counts depend on the prices, so the procedure is repeated with the new prices.
     """
     prices = replace(prices, second=idle)
     known = replace(prices, block=0, request=0, ask=0, run=0, phone=0)
-    for _ in range(_ROUNDS):
+    for _ in range(_ITERATIONS):
         rows = []
         for live in (one, many):
             town = Town(plan(live.servers, live.phones, prices, shared=True))
             town.start()
             town.watch(_WARM_MS)
-            seen = town.watch(_LONGEST_MS, tasks=_SEEN)
+            seen = town.watch(_LONGEST_MS, tasks=_DELIVERED_TASKS)
             done, tasks = seen.done, max(1, seen.delivered)
             rest = 1000 * (live.cpu_ms or 0) - sum(done.get(work, 0) * us for work, us in asdict(known).items()) / tasks
             shares = sum(done.get(work, 0) * share for work, share in _SHARES.items()) / tasks
@@ -117,15 +144,15 @@ def live_prices(prices: Prices, idle: int, one: Live, many: Live) -> Prices:
     return prices
 
 
-def _us(act: Callable[[], object], count: int) -> int:
-    """Processor microseconds of one of so many things that are done."""
+def _cpu_us_each(act: Callable[[], object], count: int) -> int:
+    """Run `act`, which performs `count` operations. Return the CPU microseconds per operation."""
     began = time.process_time()
     act()
     return round(1e6 * (time.process_time() - began) / count)
 
 
-def _transactions() -> tuple[int, int]:
-    """To execute and store a transaction, and to follow it."""
+def _transaction_us() -> tuple[int, int]:
+    """Return the CPU microseconds per transaction in the consensus half (execute, store) and in the API half."""
     with tempfile.TemporaryDirectory(prefix="edgora-growth-") as name, closing(Scribe(Path(name))) as scribe:
         while len(scribe.opened) < _TASKS // 4:
             scribe.advance()
@@ -137,8 +164,8 @@ def _transactions() -> tuple[int, int]:
         return round(each * (spent["execute"] + spent["store"])), round(each * spent["follow"])
 
 
-class _Timed:
-    """Counts the time that a replica takes for a message, unless it also executes a block."""
+class _TimedReplica:
+    """Wraps a replica and sums the CPU time of its steps on received messages, except steps that execute a block."""
 
     def __init__(self, replica: Any) -> None:
         self._replica, self.status = replica, replica.status
@@ -153,19 +180,20 @@ class _Timed:
         return effects
 
 
-def _step(prices: Prices) -> int:
+def _step_us(prices: Prices) -> int:
+    """Return the mean CPU microseconds that a replica needs per received message, in a simulation of seven servers."""
     town = Town(plan(7, 14, prices))
     town.start()
     town.watch(_WARM_MS)
-    timed = [_Timed(station.replica) for station in town.stations]
+    timed = [_TimedReplica(station.replica) for station in town.stations]
     for station, replica in zip(town.stations, timed, strict=True):
         station.replica = replica  # type: ignore[assignment]
     town.watch(_WARM_MS)
     return round(sum(replica.spent_ns for replica in timed) / sum(replica.steps for replica in timed) / 1000)
 
 
-class _Ear:
-    """Counts what arrives."""
+class _CountingReceiver:
+    """The receiving end of a link. It counts the messages that arrive."""
 
     def __init__(self) -> None:
         self.heard, self.arrived = 0, asyncio.Event()
@@ -180,25 +208,26 @@ class _Ear:
         return request
 
 
-async def _messages() -> tuple[int, int]:
-    """To send a message of a vote's size to another server, and to receive it: through memory, and by TLS."""
+async def _memory_and_tls_us() -> tuple[int, int]:
+    """Return the CPU microseconds to send and receive one vote-sized message: over in-memory links, and over TLS."""
     count = 4
     setup = draw_setup(consortium(count), [Endpoint("http://127.0.0.1:1", "http://127.0.0.1:1")] * count, 0)
     clock, network = SystemClock(), MemoryNetwork()
     endpoints = [LinkEndpoint("127.0.0.1", free_port()) for _ in range(count)]
     pair = [Identity(setup.genesis, i, setup.nodes[i].signing, setup.nodes[i].link) for i in range(2)]
     return (
-        await _message([network.links(identity, clock) for identity in pair]),
-        await _message([tls_links(identity, endpoints, clock) for identity in pair]),
+        await _message_us([network.links(identity, clock) for identity in pair]),
+        await _message_us([tls_links(identity, endpoints, clock) for identity in pair]),
     )
 
 
-async def _message(links: Sequence[Links]) -> int:
-    ears, data, sent = [_Ear(), _Ear()], bytes(_OCTETS), 0
+async def _message_us(links: Sequence[Links]) -> int:
+    """Send messages from the first link to the second. Return the CPU microseconds per message, for both ends."""
+    ears, data, sent = [_CountingReceiver(), _CountingReceiver()], bytes(_MESSAGE_BYTES), 0
     try:
         for number, (link, ear) in enumerate(zip(links, ears, strict=True), 1):
             await link.start(ear, number)
-        while not ears[1].heard:  # what is sent before the link is up is lost
+        while not ears[1].heard:  # messages sent before the link is up are lost
             links[0].send(1, TrafficClass.CONSENSUS, data)
             await asyncio.sleep(0.02)
         ears[1].heard, began = 0, time.process_time()

@@ -1,8 +1,9 @@
-"""`edgora bench history`: what one node's work costs on the first day, and after many tasks.
+"""`edgora bench history`: how one node's CPU time, memory and disk use change as tasks accumulate.
 
-One process writes the ledger of a consortium: it signs for all servers and users, and time is that of the block headers. So
-a hundred thousand tasks take minutes. Each block goes through a node's own parts: executed, stored, followed into the
-archive, and now and then a snapshot. There is no network, and no module is run.
+One process writes the ledger of a whole consortium. It signs for all servers and users, and time advances only in the
+block headers, so 100,000 tasks take minutes. Each block passes through a node's real components: the executor, the
+block store, and the follower with its archive. A snapshot is taken at each checkpoint. There is no network, and no WASM
+module runs.
 """
 
 import tempfile
@@ -39,33 +40,37 @@ from edgora.wire.market_events import TaskOpened, TaskSettled
 
 __all__ = ["Costs", "HistoryResult", "Scribe", "bench_history"]
 
-_UES, _BLOCK_MS = 64, 400
-"""Each has a task in every other block."""
+_UES = 64
+"""The number of UEs. Each submits a task in every second block."""
+_BLOCK_MS = 400
+"""The ledger time between blocks."""
 _SPAN = 1_000
-"""Tasks over which a cost is measured."""
-_ASKED = 200
-"""Requests of a kind."""
+"""The number of tasks over which each cost is averaged."""
+_QUERIES = 200
+"""How often each kind of query is timed."""
 _DEPOSIT = 10**20
 
 
 class Costs(msgspec.Struct, kw_only=True):
-    """After so many tasks: processor milliseconds, and sizes."""
+    """A node's costs after `tasks` settled tasks. All times are CPU milliseconds."""
 
     tasks: int
     execute_ms: float
+    """Executing one task's transactions in the consensus half."""
     store_ms: float
+    """Writing one task's transactions to the block store."""
     follow_ms: float
-    """Of a task, in the consensus half, the block store and the API half."""
+    """Applying one task's transactions in the API half."""
     snapshot_ms: float
-    """To make one and store it."""
+    """Taking and storing one snapshot."""
     find_ms: float
-    """One old task by its id."""
+    """Looking up one old task by its id."""
     list_ms: float
-    """The newest 50 tasks."""
+    """Listing the newest 50 tasks."""
     start_ms: float
-    """To follow again after a restart."""
+    """Restarting the follower and letting it catch up."""
     memory_mib: int
-    """Of both halves in one process."""
+    """The resident memory of this process, which holds both halves."""
     disk_mib: float
 
 
@@ -75,7 +80,7 @@ class HistoryResult(msgspec.Struct, kw_only=True):
 
 
 class Scribe:
-    """Writes blocks. Every server and user does what is due in the next block."""
+    """Writes a ledger block by block. Each block holds the transactions that servers and users are due to send."""
 
     def __init__(self, folder: Path) -> None:
         self.folder, self.consortium = folder, Consortium("history", time_ms=1_700_000_000_000)
@@ -93,9 +98,9 @@ class Scribe:
         self.parent = genesis_header(self.genesis.id, self.genesis.time_ms)
         self.opened, self.settled = list[bytes](), 0
         self.spent = defaultdict[str, float](float)
-        """Processor milliseconds by kind of work; beside them the numbers of `snapshots` and `transactions`."""
+        """CPU milliseconds by kind of work. The keys `snapshots` and `transactions` hold counts instead."""
         self._seen = 0
-        """Facts of the chain that all validators have told."""
+        """The number of chain facts, from the first on, that every validator has reported."""
         self._next = Counter[tuple[bytes, int]]()
 
     def followed(self) -> Follower:
@@ -106,7 +111,7 @@ class Scribe:
         self.store.close()
 
     def advance(self) -> None:
-        """The next block."""
+        """Build the next block, then execute, store and follow it."""
         now_ms = self.parent.time_ms + _BLOCK_MS
         txs = tuple(islice(self._txs(now_ms), self.params.block_txs))
         hashes = [tx_hash(signed.tx, self.consortium.ledger_domain) for signed in txs]
@@ -134,7 +139,7 @@ class Scribe:
 
     @contextmanager
     def timed(self, what: str) -> Iterator[None]:
-        """Count the processor milliseconds of what is done meanwhile."""
+        """Add the CPU milliseconds of the `with` block to `spent[what]`."""
         began = time.process_time()
         yield
         self.spent[what] += 1000 * (time.process_time() - began)
@@ -167,7 +172,7 @@ class Scribe:
         digest = vote.digest(self.consortium.ledger_domain)
         return Certificate(vote, 2**need - 1, tuple(key.sign(digest) for key in self.consortium.keys[:need]))
 
-    # ---- who sends what
+    # ---- the transactions of servers and users
 
     def _txs(self, now_ms: int) -> Iterator[SignedTx]:
         market, chain = self.market, self.chain
@@ -182,19 +187,21 @@ class Scribe:
             for fact in chain.facts[self._seen :]:
                 if not market.has_fact(fact, seller.id):
                     yield self._signed(seller.key, Kind.CHAIN_FACT, fact)
-            yield from self._serves(seller, now_ms)
+            yield from self._server_txs(seller, now_ms)
             if duty is not None and duty.certify:
                 yield self._signed(seller.key, Kind.SETTLEMENT, duty.payload)
         for place, ue in enumerate(self.ues):
-            if place % 2 == self.parent.height % 2 and market.account(ue.address) and self._sold(place % 4):
+            if place % 2 == self.parent.height % 2 and market.account(ue.address) and self._has_advert(place % 4):
                 offer = ue.offer(deadline_ms=now_ms + 30_000, source=place % len(self.consortium.sellers))
                 yield self._signed(ue.key, Kind.TASK, ue.task(offer, ue.voucher_for(market, offer)))
 
-    def _sold(self, server: int) -> bool:
+    def _has_advert(self, server: int) -> bool:
+        """Return whether the server has an advert."""
         own = self.market.server(server)
         return own is not None and own.advert is not None
 
-    def _serves(self, seller: Seller, now_ms: int) -> Iterator[SignedTx]:
+    def _server_txs(self, seller: Seller, now_ms: int) -> Iterator[SignedTx]:
+        """Yield the transactions that one server is due to send."""
         market, others = self.market, [s.id for s in self.consortium.sellers if s is not seller]
         own = market.server(seller.id)
         if own is None:
@@ -223,7 +230,7 @@ class Scribe:
 
 
 def bench_history(tasks: int, progress: Console) -> HistoryResult:
-    """Measure after a thousand tasks, after ten times as many, and so on up to `tasks`. Raises Refused for too few."""
+    """Measure after 1,000 tasks, after 10,000, and so on up to `tasks`. Raises Refused for fewer than 1,000."""
     if tasks < _SPAN:
         raise Refused(f"tasks is {tasks}; at least {_SPAN} are needed", field="tasks")
     found = HistoryResult(machine=Machine.now(), costs=[])
@@ -246,16 +253,16 @@ def _write(scribe: Scribe, settled: int) -> None:
 
 
 def _costs(scribe: Scribe) -> Costs:
-    """Write some more tasks and tell what they cost."""
+    """Write `_SPAN` more tasks, then time queries and a restart, and return the costs."""
     scribe.spent.clear()
     before = scribe.settled
     _write(scribe, before + _SPAN)
     scribe.snapshot()
     spent, count, archive = scribe.spent, scribe.settled - before, scribe.follower.archive
-    for offer_id in scribe.opened[:_ASKED]:
+    for offer_id in scribe.opened[:_QUERIES]:
         with scribe.timed("find"):
             archive.task(offer_id)
-    for _ in range(_ASKED):
+    for _ in range(_QUERIES):
         with scribe.timed("list"):
             list(islice(archive.listed(archive.tasks, None), 50))
     archive.close()
@@ -268,8 +275,8 @@ def _costs(scribe: Scribe) -> Costs:
         store_ms=round(spent["store"] / count, 2),
         follow_ms=round(spent["follow"] / count, 2),
         snapshot_ms=round(spent["snapshot"] / spent["snapshots"], 1),
-        find_ms=round(spent["find"] / _ASKED, 3),
-        list_ms=round(spent["list"] / _ASKED, 3),
+        find_ms=round(spent["find"] / _QUERIES, 3),
+        list_ms=round(spent["list"] / _QUERIES, 3),
         start_ms=round(spent["start"], 1),
         memory_mib=psutil.Process().memory_info().rss // 2**20,
         disk_mib=round(sum(file.stat().st_size for file in scribe.folder.iterdir()) / 2**20, 1),

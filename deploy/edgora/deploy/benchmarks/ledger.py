@@ -1,6 +1,6 @@
-"""`edgora bench ledger`: how many small signed transactions a second four nodes order, and how fast each is answered.
+"""`edgora bench ledger`: the throughput and latency of four nodes that order small signed transactions.
 
-The transactions do nothing, so the ledger alone is measured: HTTP, signatures, consensus, disk and receipts.
+The transactions are no-ops, so only the ledger is measured: HTTP, signatures, consensus, disk and receipts.
 """
 
 import asyncio
@@ -21,10 +21,13 @@ from edgora.wire.errors import Refused
 __all__ = ["LedgerResult", "bench_ledger"]
 
 _OCTETS = 150
+"""The size of one transaction or etcd put, in bytes."""
 _P99_MS = 100.0
-_MANY = 64
-_FEWER = 4
-"""Many a POST use one in so many connections: a node's pool takes 10,000 transactions."""
+"""The goal for the p99 latency."""
+_TXS_PER_POST = 64
+"""Transactions per POST in the batched runs."""
+_CONNECTION_DIVISOR = 4
+"""Batched runs divide the number of connections by this, because a node's pool holds 10,000 transactions."""
 
 
 class LedgerResult(msgspec.Struct, kw_only=True):
@@ -33,15 +36,15 @@ class LedgerResult(msgspec.Struct, kw_only=True):
     runs: int
     rates: list[Rates]
     causes: dict[str, dict[str, float]] | None
-    """Processor milliseconds of a transaction that comes alone, by cause and part; from a run of its own."""
+    """CPU milliseconds per unbatched transaction, by cause and part. A separate profiling run finds them."""
 
 
 def bench_ledger(
     connections: int, seconds: float, runs: int, progress: Console, *, against_etcd: bool = False, causes: bool = False
 ) -> LedgerResult:
-    """runs: of how many the medians are. causes: whether to find out where the time goes.
+    """Run the benchmark and report the medians of `runs` runs. `causes` adds a CPU profile.
 
-    Raises Refused for no connections, time or runs, or if etcd or py-spy is needed and missing.
+    Raises Refused if `connections`, `seconds` or `runs` is not positive, or if etcd or py-spy is needed but missing.
     """
     for name, value in (("connections", connections), ("seconds", seconds), ("runs", runs)):
         if value <= 0:
@@ -64,10 +67,10 @@ async def _measure(
         )
         progress.print("the senders make their deposits", highlight=False)
         senders = await Senders.with_deposits(list(nodes.urls.values()), connections)
-        fewer = -(-connections // _FEWER)
+        fewer = -(-connections // _CONNECTION_DIVISOR)
         subjects = [
             Transactions(nodes, senders, connections, octets=_OCTETS, goal_per_s=2_500),
-            Transactions(nodes, senders, fewer, octets=_OCTETS, each_post=_MANY, lanes=8, goal_per_s=6_000),
+            Transactions(nodes, senders, fewer, octets=_OCTETS, each_post=_TXS_PER_POST, lanes=8, goal_per_s=6_000),
             *subjects,
         ]
         rates = await measure_rates(subjects, machine, seconds, runs, _P99_MS, progress)

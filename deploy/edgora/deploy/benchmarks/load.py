@@ -1,6 +1,6 @@
-"""`edgora bench spine --clients N`: how fast the platform answers under a steady load, and what a task costs.
+"""`edgora bench spine --clients N`: the platform's throughput, latency and CPU time per task under a steady load.
 
-Each client has a key of its own, and sends its next small picture as soon as it has the last result.
+Each client has its own key, and submits its next small picture as soon as it has the previous result.
 """
 
 import asyncio
@@ -36,64 +36,72 @@ from edgora.wire.market_events import BatchFrozen, TaskSettled
 __all__ = ["LoadResult", "Overload", "Wanted", "bench_load", "paid_per_s", "picture"]
 
 _SIDE = 48
+"""The width and height of the picture, in pixels."""
 _SLOTS = 16
-"""Tasks that each server takes side by side: so many that these small ones do not wait for a place."""
+"""The number of tasks that a server runs concurrently. It is high enough that these tasks never wait for a slot."""
 _DEPOSIT = 10**15
 _PATIENCE_MS = 60_000
-"""Of a client under overload."""
+"""The client timeout in the overload run."""
 _TURNS = 3
-"""How often an old platform and a new one are measured, one after the other."""
-_AWAKE_S = 15.0
-"""How long each of them works before it is measured. After a rest the old one first forgets thousands of ended tasks."""
-_LOOK_S, _LOOK_CHECKS = 0.5, 20
-"""How often the machine's speed is measured under load, and by how many checks: that takes a fifth of a percent."""
+"""How often the old and the new platform are measured alternately."""
+_WARM_UP_S = 15.0
+"""The warm-up before each turn. After an idle period, the old platform first prunes thousands of ended tasks."""
+_SAMPLE_S = 0.5
+"""The interval at which the machine's speed is sampled under load."""
+_SAMPLE_CHECKS = 20
+"""Signature checks per sample. Sampling takes about 0.2 % of the time."""
 
 
 class Overload(msgspec.Struct, kw_only=True):
-    """Three times as many tasks as were delivered before, at fixed times."""
+    """The result of submitting tasks on a fixed schedule, at three times the steady throughput."""
 
     tasks_per_s: float
     delivered_per_s: float
     share: float
-    """Of the rate without overload; goal: 0.8."""
+    """`delivered_per_s` divided by the throughput without overload. Goal: 0.8."""
     given_up: int
-    """Tasks that their clients gave up, after a minute or a refusal for good."""
+    """Tasks that their clients gave up, after a timeout of one minute or a permanent refusal."""
     p99_ms: float | None
     memory_mib: tuple[int, int]
-    """Of the largest process of a node, before and after."""
+    """The largest resident memory of any node process, before and after the overload."""
 
 
 class Steady(msgspec.Struct, kw_only=True):
-    """What clients got who sent one task after the other."""
+    """The result of a closed loop, in which each client submits one task after another."""
 
     seconds: float
     delivered: int
-    """Results that came back, checked and opened."""
+    """The number of results that clients received, verified and opened."""
     failed: int
     delivered_per_s: float
     settled_per_s: float
-    """Tasks that were finished within a second and paid later: see `paid_per_s`."""
+    """Tasks per second that were finished and later paid; see `paid_per_s`."""
     p50_ms: float
+    """The median latency from submitting the picture to opening the result."""
     p99_ms: float
-    """From the picture to the opened result."""
+    """The p99 of the same latency."""
     cpu_ms: dict[str, float]
-    """Processor time of a delivered task, by part; `client` is that of this process."""
+    """CPU milliseconds per delivered task, by part. `client` is this process."""
     checks: float
-    """The nodes' time for a task, in checks of a signed transaction at the same time: the same on a slow machine."""
+    """The nodes' CPU time per task in signature checks, timed during the run: a unit independent of CPU speed."""
 
 
 class Aged(msgspec.Struct, kw_only=True):
-    """A platform with a history beside a new one. Both get the same load in turns, so the machine's changes meet both."""
+    """A comparison of an old platform, which has already run many tasks, with a new one.
+
+    The two get the same load alternately, so that noise on the machine affects both.
+    """
 
     tasks: int
-    """Of the history."""
+    """The number of tasks that the old platform had run before."""
     rate: float
-    """Its tasks a second, divided by those of the new one: the median of the turns. Goal: 0.9."""
+    """The old platform's throughput divided by the new one's, as the median over the turns. Goal: 0.9."""
     cost: float
-    """The same for the nodes' processor time of a task. Goal: 1.1."""
+    """The same ratio for the nodes' CPU time per task. Goal: 1.1."""
     old: list[Steady]
+    """The old platform's result in each turn."""
     new: list[Steady]
-    """By turn."""
+    """The new platform's result in each turn."""
 
 
 class LoadResult(Steady, kw_only=True):
@@ -101,22 +109,25 @@ class LoadResult(Steady, kw_only=True):
     clients: int
     aged: Aged | None
     causes: dict[str, dict[str, float]] | None
-    """The nodes' time by cause and part; from a run of its own."""
+    """The nodes' CPU milliseconds per task, by cause and part. A separate profiling run finds them."""
     overload: Overload | None
 
 
 class Wanted(NamedTuple):
-    """What to measure beside the steady load."""
+    """Options for measurements in addition to the steady load."""
 
     history: int = 0
-    """So many tasks are delivered before anything is measured."""
+    """The number of tasks to run before measuring. Above 0, the platform is also compared with a new one."""
     causes: bool = False
     overload: bool = False
     allocators: bool = True
 
 
 def bench_load(clients: int, seconds: float, progress: Console, wanted: Wanted) -> LoadResult:
-    """Raises Refused for no clients or no time, or if py-spy is needed and missing."""
+    """Run the benchmark.
+
+    Raises Refused if `clients` or `seconds` is not positive, or if py-spy is needed but missing.
+    """
     for name, value in (("clients", clients), ("seconds", seconds)):
         if value <= 0:
             raise Refused(f"{name} is {value}; it must be above 0", field=name)
@@ -135,9 +146,9 @@ async def _measure(clients: int, seconds: float, progress: Console, wanted: Want
                 turns = []
                 for turn in range(_TURNS):
                     progress.print(f"bench spine: old and new platform, turn {turn + 1} of {_TURNS}", highlight=False)
-                    await _until(ues, order, time.monotonic() + _AWAKE_S)
+                    await _until(ues, order, time.monotonic() + _WARM_UP_S)
                     old = await _steady(nodes, ues, order, seconds / _TURNS)
-                    await _until(new_ues, order, time.monotonic() + _AWAKE_S)
+                    await _until(new_ues, order, time.monotonic() + _WARM_UP_S)
                     turns.append((old, await _steady(new_nodes, new_ues, order, seconds / _TURNS)))
             aged = _aged(wanted.history, turns)
         progress.print(f"bench spine: measuring for {seconds:g} s", highlight=False)
@@ -160,7 +171,7 @@ async def _measure(clients: int, seconds: float, progress: Console, wanted: Want
 async def _platform(
     clients: int, order: Order, progress: Console, wanted: Wanted
 ) -> AsyncIterator[tuple[NodeProcesses, Sequence[AsyncClient]]]:
-    """A new platform, and clients that have had a task each."""
+    """Start a new platform and funded clients, and warm them up with as many tasks as there are clients."""
     scenario = load(None, ["name=bench", "market.batch_ms=3000"])
     servers = (replace(scenario.server(i), slots=_SLOTS) for i in range(scenario.consortium.nodes))
     scenario = replace(scenario, servers=tuple(servers))
@@ -192,11 +203,11 @@ def _aged(tasks: int, turns: Sequence[tuple[Steady, Steady]]) -> Aged:
 
 
 async def _steady(nodes: NodeProcesses, ues: Sequence[AsyncClient], order: Order, seconds: float) -> Steady:
-    """Raises Refused if no task was delivered."""
+    """Measure a closed loop for `seconds`. Raises Refused if no task was delivered."""
     first_ms, start = time.time_ns() // 1_000_000, time.monotonic()
     before, own = nodes.cpu_ms(), time.process_time()
     checks: list[float] = []
-    looking = asyncio.create_task(_look(checks))
+    looking = asyncio.create_task(_sample_speed(checks))
     took = await _until(ues, order, start + seconds)
     looking.cancel()
     elapsed, own = time.monotonic() - start, time.process_time() - own
@@ -217,19 +228,20 @@ async def _steady(nodes: NodeProcesses, ues: Sequence[AsyncClient], order: Order
     )
 
 
-async def _look(found: list[float]) -> None:
-    """How long a check of a signature takes, again and again."""
+async def _sample_speed(found: list[float]) -> None:
+    """Append the CPU microseconds of a signature check to `found` at regular intervals, until cancelled."""
     while True:
-        found.append(check_us(_LOOK_CHECKS))
-        await asyncio.sleep(_LOOK_S)
+        found.append(check_us(_SAMPLE_CHECKS))
+        await asyncio.sleep(_SAMPLE_S)
 
 
 def paid_per_s(events: Iterable[TimedEvent], first_ms: int, last_ms: int) -> float:
-    """How many tasks a second are paid while this lasts.
+    """Return the rate of paid tasks between `first_ms` and `last_ms`.
 
-    They are paid in batches, some seconds after they were finished, and each batch takes all that wait. So the tasks of
-    a batch were finished since the one before was frozen. We count those of the batches that are frozen and paid within
-    this time. If there are too few, we count whatever is paid.
+    Tasks are paid in batches, some seconds after they finish. A batch takes all waiting tasks, so it holds the tasks
+    that finished since the previous batch was frozen. The rate is therefore measured from the first to the last batch
+    that was both frozen and paid in the interval. With fewer than two such batches, all payments in the interval are
+    divided by its length.
     """
     events = [timed for timed in events if first_ms <= timed.time_ms < last_ms]
     paid = Counter(settled.batch_id for _, settled in of_kind(events, TaskSettled))
@@ -240,7 +252,7 @@ def paid_per_s(events: Iterable[TimedEvent], first_ms: int, last_ms: int) -> flo
 
 
 async def _history(ues: Sequence[AsyncClient], order: Order, count: int, progress: Console) -> None:
-    """Have so many tasks done."""
+    """Run `count` tasks, spread over the clients."""
     numbers = iter(range(count))
 
     async def some(ue: AsyncClient) -> None:
@@ -253,14 +265,14 @@ async def _history(ues: Sequence[AsyncClient], order: Order, count: int, progres
 
 
 async def _until(ues: Sequence[AsyncClient], order: Order, end: float) -> Sequence[float | None]:
-    """Milliseconds of each task; None for one that failed."""
+    """Run a closed loop on all clients until `end`. Return each task's latency in ms, or None if it failed."""
     return [ms for each in await asyncio.gather(*(_repeat(ue, order, end) for ue in ues)) for ms in each]
 
 
 async def _overload(
     nodes: NodeProcesses, ues: Sequence[AsyncClient], order: Order, best_per_s: float, seconds: float
 ) -> Overload:
-    """Tasks fall due at three times the best rate, whatever becomes of those before them."""
+    """Submit tasks at three times `best_per_s`, without waiting for earlier tasks (an open loop)."""
     memory, start, per_s = nodes.memory_mib(), time.monotonic(), 3 * best_per_s
     done: list[tuple[float, float]] = []
 
@@ -286,7 +298,7 @@ async def _overload(
 
 
 async def _repeat(ue: AsyncClient, order: Order, end: float) -> Sequence[float | None]:
-    """Milliseconds of each task until then; None for one that failed."""
+    """Run tasks back to back on one client until `end`. Return each task's latency in ms, or None if it failed."""
     took: list[float | None] = []
     while (start := time.monotonic()) < end:
         try:
@@ -299,7 +311,7 @@ async def _repeat(ue: AsyncClient, order: Order, end: float) -> Sequence[float |
 
 
 def picture() -> bytes:
-    """A small one, as a PNG file."""
+    """Return a small test picture as a PNG file."""
     file = io.BytesIO()
     Image.radial_gradient("L").resize((_SIDE, _SIDE)).save(file, "PNG")
     return file.getvalue()

@@ -1,8 +1,8 @@
-"""A load generator that costs little: it writes HTTP requests that were prepared before, and counts the answers.
+"""An HTTP load generator with little CPU overhead. It sends prebuilt requests and times the replies.
 
-Each connection has one request under way. In a closed loop it sends the next one as soon as it has an answer. In an open
-loop requests fall due at fixed times, whatever the server does; one that finds no free connection waits, and its time
-counts from when it was due.
+Each connection has at most one request in flight. In a closed loop, a connection sends its next request as soon as it
+has a reply. In an open loop, requests are due at fixed times, however slow the server is. A request that finds no free
+connection is queued, and its latency counts from the time when it was due.
 """
 
 import asyncio
@@ -20,12 +20,14 @@ from edgora.wire.errors import Unavailable
 __all__ = ["Driven", "Expected", "drive", "post"]
 
 _LENGTH = re.compile(rb"\r\ncontent-length: *(\d+)", re.IGNORECASE)
-_AGAIN_S = 0.05
+_RETRY_S = 0.05
+"""The delay before a retry."""
 _LAST_ANSWERS_S = 120.0
+"""How long to wait for outstanding replies after the run."""
 
 
 class Expected(NamedTuple):
-    """A good answer has status 200 and holds this text so many times."""
+    """Defines a good reply: it has status 200 and contains `text` exactly `times` times."""
 
     text: bytes
     times: int
@@ -33,20 +35,20 @@ class Expected(NamedTuple):
 
 class Driven(NamedTuple):
     answers: Sequence[tuple[float, float]]
-    """Of each good answer: seconds after the start, and how long it took since its request was due."""
+    """For each good reply: its arrival in seconds after the start, and its latency in seconds."""
     repeated: int
-    """Requests that were sent again, because the answer was not the expected one."""
+    """The number of retries after an unexpected reply or a lost connection."""
     used: Sequence[int]
-    """By connection: how many of its requests were answered."""
+    """The number of answered requests on each connection."""
 
     @property
     def per_s(self) -> float:
-        """Good answers a second, until the last one."""
+        """Good replies per second, from the start to the last reply."""
         return len(self.answers) / max(at for at, _ in self.answers)
 
 
 def post(path: str, body: bytes, content_type: str) -> bytes:
-    """The octets of a POST."""
+    """Build the raw bytes of an HTTP POST request."""
     head = f"POST {path} HTTP/1.1\r\nHost: localhost\r\nContent-Type: {content_type}\r\n"
     return f"{head}Content-Length: {len(body)}\r\n\r\n".encode() + body
 
@@ -58,12 +60,12 @@ async def drive(
     seconds: float,
     per_s: float | None = None,
 ) -> Driven:
-    """Send requests for so long, or until a connection has none left; then wait for the answers.
+    """Send requests for `seconds`, or until one connection runs out of requests. Then wait for outstanding replies.
 
-    requests: of each connection, in order. Connections are spread over the URLs.
-    per_s: how many fall due a second, in an open loop; None for a closed one.
+    `requests` holds one sequence per connection. The connections are spread evenly over `urls`. `per_s` is the request
+    rate of an open loop; None selects a closed loop.
 
-    This takes place in a thread with uvloop, where a request costs a third of what it does in asyncio's own loop.
+    The load runs in a separate thread on uvloop, where a request needs a third of the CPU time of asyncio's own loop.
     """
     loop = uvloop.new_event_loop()
     thread = threading.Thread(target=loop.run_forever, daemon=True)
@@ -93,7 +95,7 @@ async def _drive(
 
 
 class _Load:
-    """What is due, and which connection takes it."""
+    """Schedules requests and assigns them to free connections."""
 
     def __init__(self, expected: Expected, *, closed: bool) -> None:
         self.expected, self.closed = expected, closed
@@ -101,7 +103,7 @@ class _Load:
         self.answers: list[tuple[float, float]] = []
         self.repeated = 0
         self._late: deque[float] = deque()
-        """When the requests were due that no connection was free for."""
+        """The due times of the requests that wait for a free connection."""
         self._start = 0.0
         self._under_way = 0
         self._all_answered, self._one_empty = asyncio.Event(), asyncio.Event()
@@ -160,7 +162,7 @@ class _Load:
 
 
 class _Connection(asyncio.Protocol):
-    """Opens itself again when the server has closed it, and sends a request until it has a good answer."""
+    """One connection. It reconnects when the server closes it, and retries a request until the reply is good."""
 
     def __init__(self, load: _Load, url: str, requests: Sequence[bytes]) -> None:
         self._load, self._requests = load, requests
@@ -169,7 +171,7 @@ class _Connection(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._opening: asyncio.Task[None] | None = None
         self._due: float | None = None
-        """When the request under way was due; None: there is none."""
+        """The due time of the request in flight, or None if there is no such request."""
         self._received = b""
         self.used = 0
 
@@ -182,7 +184,7 @@ class _Connection(asyncio.Protocol):
             try:
                 await asyncio.get_running_loop().create_connection(lambda: self, self._host, self._port)
             except OSError:
-                await asyncio.sleep(_AGAIN_S)
+                await asyncio.sleep(_RETRY_S)
 
     def close(self) -> None:
         if self._opening is not None:
@@ -234,7 +236,7 @@ class _Connection(asyncio.Protocol):
         self._load.answered(self, due)
 
     def _ask_again(self) -> None:
-        """Over a new connection, because more of this answer may come."""
+        """Retry over a new connection, because the rest of the bad reply may still arrive on this one."""
         assert self._transport is not None
         self._transport.pause_reading()
-        asyncio.get_running_loop().call_later(_AGAIN_S, self._transport.abort)
+        asyncio.get_running_loop().call_later(_RETRY_S, self._transport.abort)

@@ -1,4 +1,4 @@
-"""What a benchmark ran on, and how fast that was. It allows to compare figures of two machines, or of two hours."""
+"""The machine that ran a benchmark and its speed, to compare results across machines or times of day."""
 
 import os
 import platform
@@ -17,9 +17,9 @@ class Machine(msgspec.Struct, kw_only=True):
     what: str
     date: str
     load_average: float
-    """When the run began: other work on the machine makes figures worse."""
+    """The load average at the start of the run. Other work on the machine makes the results worse."""
     check_us: float
-    """Processor time of one check of a signature: libsecp256k1 recovers the signer of a digest."""
+    """The CPU microseconds of one signature check, in which libsecp256k1 recovers the signer of a digest."""
 
     @classmethod
     def now(cls) -> "Machine":
@@ -31,12 +31,15 @@ class Machine(msgspec.Struct, kw_only=True):
         )
 
     def checks(self, cpu_ms: Mapping[str, float], *, own: str) -> float:
-        """How many checks of a signature take as long as all parts together, without the benchmark's `own`."""
+        """Express the total of `cpu_ms` as a number of signature checks, leaving out the benchmark's part `own`."""
         return round(1000 * sum(ms for part, ms in cpu_ms.items() if part != own) / self.check_us, 1)
 
 
 def check_us(count: int = _CHECKS) -> float:
-    """Processor time of one check in this thread, now. It is longer under load, when others use the caches, too."""
+    """Measure the CPU microseconds of one signature check in this thread.
+
+    The result is higher under load, when other processes share the CPU caches.
+    """
     digest = bytes(range(32))
     signature = coincurve.PrivateKey(digest).sign_recoverable(digest, hasher=None)
     start = time.thread_time()

@@ -1,4 +1,4 @@
-"""Nodes as processes, for benchmarks and chaos: started, killed, started again, and the processor time of each part."""
+"""Run nodes as processes for benchmarks and chaos runs: start, kill and restart them, and read their CPU time."""
 
 import asyncio
 import tempfile
@@ -30,28 +30,34 @@ from edgora.wire.errors import Unavailable
 
 __all__ = ["NodeProcesses", "node_processes", "processor_ms"]
 
-_BACK_S, _LOOK_S = 300.0, 0.05
+_CATCH_UP_TIMEOUT_S = 300.0
+"""How long a restarted node may take to catch up."""
+_POLL_S = 0.05
+"""The interval at which the nodes' status is polled."""
 
 
 class NodeProcesses:
-    """A platform in a folder. `start` and `kill` take a node's number."""
+    """The node and allocator processes of one platform, which keep their data in `folder`.
+
+    `start` takes names such as "node 0". The other methods identify a node by its number.
+    """
 
     def __init__(
         self, setup: Setup, folder: Path, services: Services, settings: Mapping[str, str], *, logs: bool = False
     ) -> None:
-        """logs: whether each process writes to a file in the folder, not to our stderr."""
+        """With `logs`, each process's stderr goes to a file in `folder` instead of this process's stderr."""
         self.genesis = setup.genesis
         self.urls = {i: endpoint.public_url for i, endpoint in enumerate(setup.endpoints)}
         self.places = {i: (server.x_m, server.y_m) for i, server in enumerate(map(setup.scenario.server, self.urls))}
         self.chain_url = services.chain_url
         self._folder, self._services, self._settings = folder, services, settings
         self._running: dict[str, Process] = {}
-        """By name, such as node0.api."""
+        """The running processes by name, such as "node0.api"."""
         self._logs, self._writing = logs, Background()
         self._http = httpx2.AsyncClient(timeout=5, trust_env=False)
 
     async def start(self, *parts: str) -> None:
-        """Start nodes and allocators, by their names in `Services.parts`."""
+        """Start nodes and allocators by their names in `Services.parts`, such as "node 0" or "allocator 1"."""
         children = [
             replace(child, environment={**child.environment, **self._settings})
             for part in parts
@@ -61,19 +67,19 @@ class NodeProcesses:
         for child, process in zip(children, await start_children(children, errors=errors), strict=True):
             self._running[child.name] = process
             if process.stderr is not None:
-                self._writing.start(_keep(process.stderr, self._folder / f"{child.name}.log"))
+                self._writing.start(_append_to_log(process.stderr, self._folder / f"{child.name}.log"))
 
     def halves(self, index: int) -> Mapping[str, Process]:
-        """The processes of a node, by name; empty if it was killed."""
+        """Return the two processes of a node by name, or an empty mapping if the node was killed."""
         names = [f"node{index}.{half}" for half in ("consensus", "api")]
         return {name: self._running[name] for name in names if name in self._running}
 
     async def kill(self, index: int) -> None:
-        """End a node as a crash would."""
+        """Kill both processes of a node to simulate a crash."""
         ended = self.halves(index)
         for name, process in ended.items():
             del self._running[name]
-            with suppress(ProcessLookupError):  # it has ended by itself
+            with suppress(ProcessLookupError):  # the process has already exited
                 process.kill()
         for process in ended.values():
             await process.wait()
@@ -84,16 +90,16 @@ class NodeProcesses:
         await self._writing.stop()
 
     def store_of(self, index: int) -> SqliteReader:
-        """Blocks of a node, to read."""
+        """Open a node's block store for reading."""
         return SqliteReader(self._folder / f"node{index}" / "consensus" / "blocks.sqlite", self.genesis.id)
 
     @cached_property
     def store(self) -> SqliteReader:
-        """Blocks of node 0."""
+        """The block store of node 0."""
         return self.store_of(0)
 
     def pids(self) -> Mapping[str, Sequence[int]]:
-        """Processes by part: consensus, api, sandbox, allocators."""
+        """Return the process ids, grouped by part: consensus, api, sandbox, allocators."""
         found = defaultdict[str, list[int]](list)
         for name, process in self._running.items():
             part = name.partition(".")[2] or "allocators"
@@ -103,35 +109,38 @@ class NodeProcesses:
         return found
 
     def cpu_ms(self) -> Mapping[str, float]:
-        """Processor time so far, by part."""
+        """Return the CPU milliseconds used so far, by part (see `pids`)."""
         return {part: sum(map(processor_ms, pids)) for part, pids in self.pids().items()}
 
     def memory_mib(self) -> int:
-        """Of the largest process of a node."""
+        """Return the largest resident memory of any node process."""
         pids = [pid for part, pids in self.pids().items() if part != "allocators" for pid in pids]
         return max(int(psutil.Process(pid).memory_info().rss) for pid in pids) // 2**20
 
     async def primary(self) -> int:
-        """The node that proposes blocks now."""
+        """Wait until a node reports an active view, and return the number of that view's primary."""
         while True:
             for status in await self.statuses():
                 if status.view_active:
                     return status.primary
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_POLL_S)
 
     async def start_again(self, index: int) -> float:
-        """Start a killed node. Returns after how many seconds it answers with all blocks that the others had before."""
+        """Restart a killed node and return the seconds that it takes to catch up.
+
+        The node has caught up when its API serves every block that the others had committed at the restart.
+        """
         height = max(status.committed_height for status in await self.statuses())
         began = time.monotonic()
         await self.start(f"node {index}")
         while all(s.server != index or s.follower_height < height for s in await self.statuses()):
-            if time.monotonic() - began > _BACK_S:
-                raise Unavailable(f"node {index} has not come back after {_BACK_S:.0f} s")
-            await asyncio.sleep(_LOOK_S)
+            if time.monotonic() - began > _CATCH_UP_TIMEOUT_S:
+                raise Unavailable(f"node {index} has not come back after {_CATCH_UP_TIMEOUT_S:.0f} s")
+            await asyncio.sleep(_POLL_S)
         return round(time.monotonic() - began, 2)
 
     async def statuses(self) -> Sequence[rest.Status]:
-        """What each node that answers says of itself."""
+        """Return the status of every node that answers."""
         found = []
         for url in self.urls.values():
             try:
@@ -143,20 +152,23 @@ class NodeProcesses:
         return found
 
 
-async def _keep(written: asyncio.StreamReader, path: Path) -> None:
-    """Append what a process writes to a file. It reaches us even if the process may write no file any more."""
+async def _append_to_log(written: asyncio.StreamReader, path: Path) -> None:
+    """Append a child process's output to a log file.
+
+    The output comes through a pipe, so logging still works when the child itself can no longer write files.
+    """
     with path.open("ab", buffering=0) as file:
         while data := await written.read(2**16):
             file.write(data)
 
 
 def processor_ms(pid: int) -> float:
-    """Processor time of a process so far, with its children that have ended; 0 if it is gone."""
+    """Return the CPU milliseconds of a process and its exited children, or 0 if the process is gone."""
     try:
         times = psutil.Process(pid).cpu_times()
     except psutil.Error:
         return 0.0
-    ended = getattr(times, "children_user", 0.0) + getattr(times, "children_system", 0.0)  # not on every system
+    ended = getattr(times, "children_user", 0.0) + getattr(times, "children_system", 0.0)  # missing on some systems
     return float(1000 * (times.user + times.system + ended))
 
 
@@ -170,11 +182,15 @@ async def node_processes(
     folder: Path | None = None,
     wires: Wires | None = None,
 ) -> AsyncIterator[NodeProcesses]:
-    """The scenario's platform on free ports, once every server is live.
+    """Start the scenario's platform on free ports, and yield it once every server is live.
 
-    settings: of the nodes, as environment variables, where they differ from the defaults. allocators: whether to start
-    them; no task is allocated better than by the nodes themselves without. folder: keeps ledgers and logs; None: a
-    temporary one. wires: what links between nodes go through; None: they are direct.
+    `settings` holds environment variables that override the defaults of the started processes.
+
+    With `allocators=False` no allocator is started, and every round uses the nodes' own greedy plan.
+
+    `folder` keeps the ledgers and logs. With None, the ledgers go to a temporary folder and the logs to stderr.
+
+    `wires` relays the connections between nodes; None connects them directly.
     """
     kept = tempfile.TemporaryDirectory(prefix="edgora-bench-") if folder is None else nullcontext(str(folder))
     with kept as name, ExitStack() as stack:

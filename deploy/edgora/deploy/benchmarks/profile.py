@@ -1,10 +1,11 @@
-"""Where processor time went, by cause.
+"""Break CPU time down by cause, such as signatures, hashing or HTTP.
 
-The system tells how much each thread used. py-spy looks at the threads a hundred times a second and says what they were
-doing, as a stack of functions. The cause is that of the innermost function that the table knows.
+The operating system reports the CPU time of each thread. py-spy samples the threads' stacks 100 times per second, and
+each thread's time is divided in proportion to its samples. A sample's cause is given by the innermost frame that
+matches a pattern in `_CAUSES`.
 
-py-spy takes a thread that waits for a sync of the disk for one at work. Such waits are left out, and with them the little
-that a sync costs.
+py-spy counts a thread that waits in fsync as running. Those samples are dropped, so the small CPU cost of fsync does
+not appear under "disk".
 """
 
 import asyncio
@@ -39,13 +40,14 @@ _CAUSES = {
     "duties, queries": r"edgora/node/",
 }
 _WAITS = "adapters/durable.py"
+"""A sample whose innermost frame is in this file is waiting in fsync."""
 _LOOP = "asyncio/runners.py"
-"""Below it on a stack is only what started the event loop."""
+"""The search for a cause stops at this file. The frames outside it only started the event loop."""
 _PATTERNS = {cause: re.compile(pattern) for cause, pattern in _CAUSES.items()}
 
 
 class Causes:
-    """Processor milliseconds by part of the platform and cause. There when `sampled` has ended."""
+    """CPU milliseconds by part of the platform and by cause. `sampled` fills it when its `with` block ends."""
 
     def __init__(self) -> None:
         self._spent = defaultdict[str, dict[str, float]](dict)
@@ -54,12 +56,15 @@ class Causes:
         return bool(self._spent)
 
     def add(self, part: str, stacks: str, thread_ms: Mapping[int, float]) -> None:
-        """stacks: py-spy's lines `thread (id): name;frame;frame count`, the innermost frame last."""
+        """Divide the CPU time of each thread in `thread_ms` among the causes of its samples.
+
+        `stacks` holds py-spy's lines `thread (id): name;frame;frame count`, with the innermost frame last.
+        """
         seen = defaultdict[int, Counter[str]](Counter)
         for line in stacks.splitlines():
             stack, _, count = line.rpartition(" ")
             thread, *frames = stack.split(";")
-            if frames and _WAITS not in frames[-1]:  # a thread that has just begun has none
+            if frames and _WAITS not in frames[-1]:  # a thread that has just started has no frames
                 seen[int(thread.partition("(")[2].partition(")")[0])][_cause(frames)] += int(count)
         for number, causes in seen.items():
             for cause, samples in causes.items():
@@ -67,7 +72,7 @@ class Causes:
                 self._spent[part][cause] = self._spent[part].get(cause, 0.0) + ms
 
     def split(self, cpu_ms: Mapping[str, float]) -> dict[str, dict[str, float]]:
-        """Each part's processor time, by cause: those first that take most."""
+        """Divide each part's time in `cpu_ms` in the sampled proportions. Key the result by cause, largest first."""
         found = defaultdict[str, dict[str, float]](dict)
         for part, spent in self._spent.items():
             total = sum(spent.values()) or 1.0
@@ -77,7 +82,7 @@ class Causes:
 
 
 def spy_program() -> str:
-    """Where py-spy is. Raises Refused if it is not installed."""
+    """Return the path of py-spy. Raises Refused if it is not installed."""
     found = shutil.which("py-spy", path=str(Path(sys.executable).parent)) or shutil.which("py-spy")
     if found is None:
         raise Refused("py-spy is not installed", field="causes", fix="pip install py-spy")
@@ -86,7 +91,10 @@ def spy_program() -> str:
 
 @asynccontextmanager
 async def sampled(parts: Mapping[str, Sequence[int]]) -> AsyncIterator[Causes]:
-    """Look at processes until the block ends. parts: their ids, by part. Raises Refused if that is not allowed."""
+    """Profile processes until the `with` block ends. `parts` maps each part of the platform to its process ids.
+
+    Raises Refused if py-spy collected no samples, as when it lacks the permission to attach.
+    """
     causes, program = Causes(), spy_program()
     options = f"--format raw --threads --full-filenames --nonblocking --rate {_PER_S} --duration unlimited".split()
     with tempfile.TemporaryDirectory(prefix="edgora-causes-") as name:
@@ -104,7 +112,7 @@ async def sampled(parts: Mapping[str, Sequence[int]]) -> AsyncIterator[Causes]:
         finally:
             for *_, spy in spies:
                 if spy.returncode is None:
-                    spy.send_signal(signal.SIGINT)  # it writes what it has
+                    spy.send_signal(signal.SIGINT)  # makes py-spy write its samples and exit
             said = [(await spy.communicate())[0].decode() for *_, spy in spies]
         for part, pid, file, _ in spies:
             if file.exists():
@@ -119,7 +127,7 @@ async def sampled(parts: Mapping[str, Sequence[int]]) -> AsyncIterator[Causes]:
 
 
 def _thread_ms(pid: int) -> Mapping[int, float]:
-    """Processor time of each thread so far."""
+    """Return the CPU milliseconds of each thread so far."""
     return {thread.id: 1000 * (thread.user_time + thread.system_time) for thread in psutil.Process(pid).threads()}
 
 

@@ -1,6 +1,6 @@
-"""The best rate of a service under small writes, and how fast it answers at half of that rate.
+"""Measure a service's peak throughput of small writes, and its latency at half of that throughput.
 
-What is compared is measured in turns (A B A B …), so that a disturbance of the machine meets all of it alike.
+Compared services are measured alternately (A B A B …), so that noise on the machine affects them equally.
 """
 
 import statistics
@@ -18,9 +18,9 @@ from edgora.deploy.reports.run import percentile
 __all__ = ["Rates", "Run", "Writes", "closed_loop", "measure_rates"]
 
 _WARM_UP = 4_000
-"""Writes before anything is measured."""
-_MORE = 1.5
-"""So many times the requests that the last run needed are prepared: the next one may be faster."""
+"""The number of writes before the measurement begins."""
+_HEADROOM = 1.5
+"""A run prepares this multiple of the requests that it is expected to need, in case it is faster than the last."""
 
 
 class Writes(Protocol):
@@ -30,45 +30,46 @@ class Writes(Protocol):
     connections: int
     urls: Sequence[str]
     expected: Expected
-    """Of the answer to a POST; `times` is how many writes it has."""
+    """The expected reply to a POST. `expected.times` is the number of writes per POST."""
     goal_per_s: float | None
 
     def requests(self, each: int) -> Sequence[Sequence[bytes]]:
-        """So many new POSTs for each connection. Those of the call before that were not sent are void."""
+        """Build `each` new POSTs per connection. Unsent POSTs from the previous call become invalid."""
         ...
 
     def answered(self, used: Sequence[int]) -> None:
-        """How many of them were answered, by connection."""
+        """Record how many of the last `requests` were answered on each connection."""
         ...
 
     def cpu_ms(self) -> Mapping[str, float]:
-        """Processor time of the service so far, by part."""
+        """Return the service's CPU milliseconds so far, by part."""
         ...
 
 
 class Rates(msgspec.Struct, kw_only=True):
-    """Medians of the runs."""
+    """The results for one kind of writes, as medians over the runs."""
 
     what: str
     connections: int
     per_s: float
-    """Answered writes a second in a closed loop: each connection sends as soon as it has its last answer."""
+    """Writes per second in a closed loop, where each connection sends again as soon as it has a reply."""
     goal_per_s: float | None
     half_p50_ms: float
+    """The median latency in an open loop at half of `per_s`, from a POST's scheduled time to its reply."""
     half_p99_ms: float
-    """In an open loop at half of that rate: from when a POST was due to its answer."""
+    """The p99 of the same latency."""
     goal_p99_ms: float | None
     cpu_ms: dict[str, float]
-    """Processor time of a write in the closed loop, by part of the service; `generator` is that of this process."""
+    """CPU milliseconds per write in the closed loop, by part of the service. `generator` is this process."""
     checks: float
-    """The service's time for a write, in checks of a signed transaction (`machine`): the same on a slow machine."""
+    """The service's CPU time per write in signature checks (see `machine`), a unit independent of CPU speed."""
     repeated: int
-    """POSTs that were sent again, because the answer was not the expected one."""
+    """The total of POSTs that were retried after an unexpected reply or a lost connection."""
 
 
 class Run(NamedTuple):
     per_s: float
-    """Writes, not POSTs."""
+    """Writes per second. One POST may carry several writes."""
     times_ms: Sequence[float]
     cpu_ms: Mapping[str, float]
     repeated: int
@@ -77,13 +78,13 @@ class Run(NamedTuple):
 async def measure_rates(
     subjects: Sequence[Writes], machine: Machine, seconds: float, runs: int, goal_p99_ms: float, progress: Console
 ) -> list[Rates]:
-    """Of each subject: a warm-up, so many closed loops of so many seconds, and as many open ones."""
+    """Measure each subject with a warm-up, `runs` closed loops and `runs` open loops. Each loop lasts `seconds`."""
     closed: list[list[Run]] = [[] for _ in subjects]
     half: list[list[Run]] = [[] for _ in subjects]
     warm = []
     for subject in subjects:
         progress.print(f"{subject.what}: warming up", highlight=False)
-        warm.append(await _run(subject, seconds, _enough(subject, _WARM_UP)))
+        warm.append(await _run(subject, seconds, _posts_needed(subject, _WARM_UP)))
     for number in range(runs):
         progress.print(f"closed loop {number + 1} of {runs}", highlight=False)
         for subject, before, runs_of in zip(subjects, warm, closed, strict=True):
@@ -93,17 +94,22 @@ async def measure_rates(
     for number in range(runs):
         progress.print(f"open loop at half the rate {number + 1} of {runs}", highlight=False)
         for subject, rate, runs_of in zip(subjects, best, half, strict=True):
-            runs_of.append(await _run(subject, seconds, _enough(subject, _MORE * rate / 2 * seconds), rate / 2))
+            runs_of.append(
+                await _run(subject, seconds, _posts_needed(subject, _HEADROOM * rate / 2 * seconds), rate / 2)
+            )
     return [_rates(*each, machine, goal_p99_ms) for each in zip(subjects, closed, half, strict=True)]
 
 
 async def closed_loop(subject: Writes, seconds: float, expected_per_s: float) -> Run:
-    """Each connection sends as soon as it has its last answer. It ends early if the rate is far above the expected one."""
-    return await _run(subject, seconds, _enough(subject, _MORE * expected_per_s * seconds))
+    """Run one closed loop: each connection sends again as soon as it has a reply.
+
+    The run ends early if the rate is far above `expected_per_s`, because the prepared requests run out.
+    """
+    return await _run(subject, seconds, _posts_needed(subject, _HEADROOM * expected_per_s * seconds))
 
 
-def _enough(subject: Writes, writes: float) -> int:
-    """How many POSTs each connection needs for them."""
+def _posts_needed(subject: Writes, writes: float) -> int:
+    """Return how many POSTs each connection needs for a total of `writes` writes."""
     return 2 + int(writes / subject.expected.times / subject.connections)
 
 

@@ -1,7 +1,7 @@
-"""`edgora bench recovery`: how long no transaction commits when the primary is killed, and how fast nodes come back.
+"""`edgora bench recovery`: how long commits stop when the primary is killed, and how fast a node restarts.
 
-Requests go to the other nodes and fall due all the time, so the longest time between two answers is the gap. The same is
-done with etcd's leader.
+Requests go to the surviving nodes at a fixed rate. The "gap" is the longest time between two replies. For comparison,
+the same can be done with etcd's leader.
 """
 
 import asyncio
@@ -26,15 +26,23 @@ __all__ = ["Gaps", "RecoveryResult", "bench_recovery"]
 
 _OCTETS = 150
 _PER_S = 50.0
-"""Requests that fall due a second: gaps are exact to 20 ms."""
+"""The request rate. It gives the gaps a resolution of 20 ms."""
 _CONNECTIONS = 200
-"""Many, because etcd lets a request hang for seconds that was on its way to the killed leader."""
-_KILL_S, _END_S = 0.5, 5.5
-_LARGE, _LARGE_EACH = 15_000, 16
-"""Octets of a transaction that fills the log, and how many go into a POST."""
+"""Many are needed, because etcd lets a request hang for seconds if it was on its way to the killed leader."""
+_KILL_S = 0.5
+"""The primary is killed this many seconds after the load starts."""
+_END_S = 5.5
+"""The duration of the load around each kill."""
+_LARGE = 15_000
+"""The size in bytes of the transactions that fill the log."""
+_LARGE_EACH = 16
+"""Large transactions per POST."""
 _MANY = 64
-_PORTION, _PORTION_S = 8, 600.0
-"""So many POSTs a connection are signed at a time, and how long they may take."""
+"""Small transactions per POST while a node is down."""
+_PORTION = 8
+"""The most POSTs per connection that are signed in advance."""
+_PORTION_S = 600.0
+"""The time limit for sending one such portion."""
 
 
 class Gaps(msgspec.Struct, kw_only=True):
@@ -48,19 +56,21 @@ class RecoveryResult(msgspec.Struct, kw_only=True):
     machine: Machine
     gaps: list[Gaps]
     ratio: float | None
-    """Median gap of the ledger to that of etcd; goal: 1.5 at most."""
+    """The ledger's median gap divided by etcd's. Goal: at most 1.5."""
     start_s: float | None
+    """Seconds until a restarted node serves all of its `log_mib` MiB of blocks. Goal for 1 GiB: 15 s."""
     log_mib: int
-    """A killed node with so many MiB of blocks, from its start until it answers with all of them; goal for 1 GiB: 15 s."""
+    """The MiB of transactions that were written before `start_s` was measured."""
     caught_up_s: float | None
+    """Seconds until a restarted node has the transactions that it missed. Goal for 10,000: 10 s."""
     missed: int
-    """A killed node that missed so many transactions, until it has them; goal for 10,000: 10 s."""
+    """The number of transactions that were ordered while that node was down."""
 
 
 def bench_recovery(
     kills: int, log_mib: int, missed: int, progress: Console, *, against_etcd: bool = False
 ) -> RecoveryResult:
-    """Raises Refused for a number below 0, or if etcd is missing."""
+    """Run the benchmark. Raises Refused for a negative number, or if etcd is needed but missing."""
     for name, value in (("kills", kills), ("log_mib", log_mib), ("missed", missed)):
         if value < 0:
             raise Refused(f"{name} is {value}; it must not be below 0", field=name)
@@ -80,12 +90,12 @@ async def _measure(kills: int, log_mib: int, missed: int, progress: Console, *, 
         if missed:
             progress.print(f"a node misses {missed:,} transactions", highlight=False)
             small = Transactions(nodes, senders, _CONNECTIONS // 4, octets=_OCTETS, each_post=_MANY, lanes=8)
-            caught_up_s = await _return(nodes, small, missed)
+            caught_up_s = await _restart_backup(nodes, small, missed)
         if log_mib:
             progress.print(f"the log grows to {log_mib:,} MiB", highlight=False)
             large = Transactions(nodes, senders, _CONNECTIONS // 4, octets=_LARGE, each_post=_LARGE_EACH, lanes=4)
             await _order(large, log_mib * 2**20 // _LARGE, large.urls)
-            start_s = await _return(nodes, large, 0)
+            start_s = await _restart_backup(nodes, large, 0)
     medians = [gap.median_ms for gap in gaps]
     return RecoveryResult(
         machine=machine,
@@ -102,7 +112,7 @@ async def _measure(kills: int, log_mib: int, missed: int, progress: Console, *, 
 
 
 async def _gaps(nodes: NodeProcesses, senders: Senders, etcd: Etcd | None, kills: int, progress: Console) -> list[Gaps]:
-    """In turns: the primary, etcd's leader, the primary …"""
+    """Kill the primary and etcd's leader alternately, `kills` times each, and summarize the gaps."""
     if not kills:
         return []
     found: dict[str, list[float]] = {}
@@ -127,7 +137,7 @@ async def _gaps(nodes: NodeProcesses, senders: Senders, etcd: Etcd | None, kills
 
 
 async def _gap(subject: Writes, leader: int, kill: Callable[[int], Awaitable[None]]) -> float:
-    """Milliseconds without an answer to anybody, around the leader's end."""
+    """Kill `leader` under load, and return the longest time between two replies in milliseconds."""
     others = [url for i, url in enumerate(subject.urls) if i != leader]
     requests = subject.requests(2 + int(2 * _PER_S * _END_S / subject.connections))
     driving = asyncio.create_task(drive(others, requests, subject.expected, _END_S, _PER_S))
@@ -135,16 +145,16 @@ async def _gap(subject: Writes, leader: int, kill: Callable[[int], Awaitable[Non
     await kill(leader)
     driven = await driving
     subject.answered(driven.used)
-    # Nothing falls due after the end, so what is answered later tells of no gap.
+    # No request is due after _END_S, so a pause between later replies is not a gap.
     answered = sorted(min(at, _END_S) for at, _ in driven.answers)
     return 1000 * max(after - before for before, after in pairwise(answered))
 
 
-# ---- coming back
+# ---- restarts
 
 
-async def _return(nodes: NodeProcesses, subject: Transactions, missed: int) -> float:
-    """Kill a node that is not the primary, order so many transactions, and start it again. Returns as `start_again`."""
+async def _restart_backup(nodes: NodeProcesses, subject: Transactions, missed: int) -> float:
+    """Kill a backup, order `missed` transactions and restart the backup. Return the seconds it takes to catch up."""
     backup = (await nodes.primary() + 1) % len(nodes.urls)
     await nodes.kill(backup)
     await _order(subject, missed, [url for i, url in nodes.urls.items() if i != backup])
@@ -152,7 +162,7 @@ async def _return(nodes: NodeProcesses, subject: Transactions, missed: int) -> f
 
 
 async def _order(subject: Transactions, count: int, urls: Sequence[str]) -> None:
-    """Have at least so many transactions ordered."""
+    """Send transactions until at least `count` are ordered."""
     while count > 0:
         needed = -(-count // subject.expected.times // subject.connections)
         driven = await drive(urls, subject.requests(min(needed, _PORTION)), subject.expected, _PORTION_S)

@@ -1,8 +1,10 @@
-"""`edgora bench spine`: tasks per second and the time of each stage, beside the same kernels called directly.
+"""`edgora bench spine`: tasks per second and the latency of each stage, compared with calling the kernels directly.
 
-The simulated UEs have a very fast radio, so that the platform is what is measured. Where each time comes from: admit,
-order and deliver from the UE; allocate, certify and settle from ledger time; transfer, run and hold from the executors'
-histograms, whose percentiles are interpolated within a bucket.
+The simulated UEs have a very fast radio, so that only the platform is measured. The latencies have three sources:
+
+    admit, order, deliver       measured by the UE
+    allocate, certify, settle   taken from ledger time
+    transfer, run, hold         taken from the executors' histograms; percentiles are interpolated within a bucket
 """
 
 import asyncio
@@ -39,7 +41,7 @@ __all__ = ["Direct", "ModeResult", "SpineResult", "bench_spine"]
 _REPEATS = 5
 _WALL_MS = 60_000
 _RATE_PER_S = 200.0
-"""Tasks arrive faster than the platform completes them, so the rate that is found is the platform's own."""
+"""The arrival rate of tasks. It exceeds what the platform completes, so the platform limits the throughput."""
 
 
 class ModeResult(msgspec.Struct, kw_only=True):
@@ -48,13 +50,16 @@ class ModeResult(msgspec.Struct, kw_only=True):
     tasks_per_s: float
     """Delivered and verified results per second, from the first arrival to the last delivery."""
     settled_per_s: float
-    """Until the last payment was seen on the chain by a quorum."""
+    """Paid tasks per second, from the first arrival until a quorum saw the last payment on the chain."""
     failed: int
     latency_ms: list[Latency]
 
 
 class Direct(msgspec.Struct, kw_only=True):
-    """Medians, milliseconds. platform: arrival to verified result, under the benchmark's load."""
+    """One kernel's median latency when it is called directly, and when it runs through the platform.
+
+    `platform_ms` counts from a task's arrival to its verified result, under the benchmark's load.
+    """
 
     kernel: str
     direct_ms: float
@@ -67,7 +72,7 @@ class SpineResult(msgspec.Struct, kw_only=True):
     machine: str
     date: str
     load_average: float
-    """When the run began: other work on the machine makes figures worse."""
+    """The load average at the start of the run. Other work on the machine makes the results worse."""
     modes: list[ModeResult]
     direct: list[Direct]
 
@@ -155,7 +160,7 @@ _WORDS = {
 
 
 async def _executor_stages(urls: Sequence[str]) -> list[Latency]:
-    """p50 and p99 of the executors' stages, over the histograms of all nodes."""
+    """Return p50 and p99 of the executors' stages, from the merged histograms of all nodes."""
     cumulative: dict[str, dict[float, float]] = defaultdict(lambda: defaultdict(float))
     async with httpx2.AsyncClient(timeout=10.0) as http:
         for url in urls:
@@ -167,8 +172,8 @@ async def _executor_stages(urls: Sequence[str]) -> list[Latency]:
         Latency(
             stage=stage,
             tasks=int(max(cumulative[stage].values())),
-            p50=_within(cumulative[stage], 0.5),
-            p99=_within(cumulative[stage], 0.99),
+            p50=_quantile_ms(cumulative[stage], 0.5),
+            p99=_quantile_ms(cumulative[stage], 0.99),
             what=words,
         )
         for stage, words in _WORDS.items()
@@ -176,15 +181,15 @@ async def _executor_stages(urls: Sequence[str]) -> list[Latency]:
     ]
 
 
-def _within(cumulative: Mapping[float, float], share: float) -> float:
-    """Milliseconds below which this share lies, linear within a bucket."""
-    *edges, most = sorted(cumulative)  # the last one is infinite
+def _quantile_ms(cumulative: Mapping[float, float], share: float) -> float:
+    """Return the `share` quantile of a cumulative histogram in milliseconds, interpolated linearly within a bucket."""
+    *edges, most = sorted(cumulative)  # the last bucket edge is infinite
     counts = [cumulative[edge] for edge in edges]
     return round(1000 * float(np.interp(share * cumulative[most], [0.0, *counts], [0.0, *edges])), 1)
 
 
 def _direct(records: Sequence[TaskRecord]) -> list[Direct]:
-    """Each kernel of the run, called directly on one of its own inputs: median of a few calls, compiled already."""
+    """Time each kernel of the run directly in the sandbox: the median of a few precompiled calls on a demo input."""
     sandbox, found = Sandbox(), []
     delivered: dict[str, list[float]] = defaultdict(list)
     for record in records:

@@ -1,7 +1,7 @@
-"""Signed transactions of strangers, for load on the ledger alone.
+"""Signed transactions that put load on the ledger alone.
 
-Each does nothing (NOOP) and has a chosen size. Its sender has a deposit, for else no pool would take it. All are signed
-before they are sent.
+Each transaction is a NOOP of a chosen size. Its sender has a deposit, because the pools would refuse it otherwise. All
+transactions of a run are signed before the run begins.
 """
 
 import asyncio
@@ -23,30 +23,32 @@ __all__ = ["UNLIMITED", "Senders", "Transactions"]
 UNLIMITED = {
     f"EDGORA_LIMITS__{name}": "1000000000" for name in ("TX_PER_S", "TX_BURST", "REQUESTS_PER_S", "REQUEST_BURST")
 }
-"""Settings of nodes that take any load from one address."""
-_TOGETHER = 4
-"""So many connections share a sender, if each needs one lane. With a deposit for each of 200 it would take long to begin."""
+"""Node settings that lift the rate limits per address."""
+_CONNECTIONS_PER_SENDER = 4
+"""The number of single-lane connections that share a sender. One deposit per connection would slow the start."""
 
 
 class Senders:
-    """Keys with a deposit. They give away lanes that nobody else uses."""
+    """Keys that have a deposit. Every call of `lanes` hands out lanes that are still unused."""
 
     def __init__(self, keys: Sequence[SigningKey]) -> None:
         self._keys, self._first = keys, 0
 
     @classmethod
     async def with_deposits(cls, urls: Sequence[str], connections: int) -> "Senders":
-        """As many as so many connections need."""
+        """Create and fund enough senders for `connections` single-lane connections."""
         sealing = SealingKey.generate()
-        wallets = [Wallet(SigningKey(os.urandom(32)), sealing) for _ in range(-(-connections // _TOGETHER))]
+        wallets = [
+            Wallet(SigningKey(os.urandom(32)), sealing) for _ in range(-(-connections // _CONNECTIONS_PER_SENDER))
+        ]
         clients = [AsyncClient(urls, wallet) for wallet in wallets]
         await asyncio.gather(*(client.fund(1) for client in clients))
         await asyncio.gather(*(client.aclose() for client in clients))
         return cls([wallet.signing for wallet in wallets])
 
     def lanes(self, connections: int, each: int) -> Sequence[Sequence[tuple[SigningKey, int]]]:
-        """Of each connection: a key with the numbers of so many lanes."""
-        together = _TOGETHER if each == 1 else 1
+        """Reserve `each` new lanes for every connection. Return each connection's pairs of key and lane number."""
+        together = _CONNECTIONS_PER_SENDER if each == 1 else 1
         first, self._first = self._first, self._first + together * each
         return [
             [(self._keys[i // together], first + i % together * each + lane) for lane in range(each)]
@@ -55,7 +57,7 @@ class Senders:
 
 
 class Transactions(Writes):
-    """Each connection has lanes of its own, and divides its transactions among them."""
+    """Writes to the ledger. Each connection has its own lanes and spreads its transactions evenly over them."""
 
     def __init__(
         self,
@@ -68,7 +70,7 @@ class Transactions(Writes):
         lanes: int = 1,
         goal_per_s: float | None = None,
     ) -> None:
-        """octets: of a signed transaction. each_post: how many go into a POST. lanes: of a connection."""
+        """Prepare POSTs of `each_post` signed transactions of `octets` bytes, on `lanes` lanes per connection."""
         self.what = "one transaction a POST" if each_post == 1 else f"{each_post} transactions a POST"
         self.connections, self.goal_per_s = connections, goal_per_s
         self.urls = list(nodes.urls.values())
@@ -76,7 +78,7 @@ class Transactions(Writes):
         self._nodes, self._octets, self._in_lane = nodes, octets, each_post // lanes
         self._lanes = senders.lanes(connections, lanes)
         self._next = [0] * connections
-        """The next sequence number in the lanes of each connection."""
+        """For each connection, the next sequence number, which is the same in all of its lanes."""
 
     def cpu_ms(self) -> Mapping[str, float]:
         return self._nodes.cpu_ms()
