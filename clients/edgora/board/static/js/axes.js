@@ -1,4 +1,4 @@
-// Scales, ticks and figures of the plots, and CSV: arithmetic only, nothing of the page.
+// Scales, ticks and number formats for the plots, and CSV output. Nothing here touches the DOM.
 
 const plain = new Intl.NumberFormat("en", { maximumSignificantDigits: 5 });
 const compact = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 4 });
@@ -13,15 +13,16 @@ const hours = new Intl.DateTimeFormat(undefined, CLOCK);
 const seconds = new Intl.DateTimeFormat(undefined, { ...CLOCK, second: "2-digit" });
 const fractions = new Intl.DateTimeFormat(undefined, { ...CLOCK, second: "2-digit", fractionalSecondDigits: 3 });
 
-// A number for people, four or five significant digits: 1,234 or 12.35K or 1.5E-7.
+// Format a number with four or five significant digits: 1,234 or 12.35K or 1.5E-7.
 export function figure(value) {
   const size = Math.abs(value);
   if (size >= 100_000) return compact.format(value);
   return size !== 0 && size < 0.001 ? tiny.format(value) : plain.format(value);
 }
 
-// Lowest and highest of some numbers, with zero among them where `zero` is set; never less than a thousandth of what they
-// are: finer would be a picture of rounding, and its marks would need more digits than a figure has.
+// Return the axis range [low, high] for `values`. If `zero` is set, the range includes 0. The range is at least a
+// thousandth of the values' magnitude: a narrower one would show rounding noise, and its ticks would need more digits
+// than `figure` prints.
 export function span(values, zero) {
   let low = zero ? 0 : Infinity;
   let high = zero ? 0 : -Infinity;
@@ -35,7 +36,8 @@ export function span(values, zero) {
   return lack > 0 ? [low - lack / 2, high + lack / 2] : [low, high];
 }
 
-// Round numbers from low to high, at most `most`, at steps of 1, 2 or 5 times a power of ten.
+// Return round tick values from `low` to `high`. The step is 1, 2 or 5 times a power of ten, chosen so that the range
+// spans at most `most` steps.
 export function ticks(low, high, most) {
   const rough = (high - low) / Math.max(1, most);
   const power = 10 ** Math.floor(Math.log10(rough));
@@ -45,7 +47,7 @@ export function ticks(low, high, most) {
   return Array.from({ length: last - first + 1 }, (_, index) => (first + index) * step);
 }
 
-// Instants at full steps of the clock, in the viewer's zone, with their text.
+// Return [time in ms, label] for each tick of a time axis. Ticks fall on round clock times in the viewer's time zone.
 export function timeTicks(low, high, most) {
   const step = TIME_STEPS.find((candidate) => (high - low) / candidate <= most) ?? TIME_STEPS.at(-1);
   const shift = new Date(low).getTimezoneOffset() * MINUTE;
@@ -55,14 +57,15 @@ export function timeTicks(low, high, most) {
   return found;
 }
 
-// An instant with its seconds, in the viewer's zone.
+// Format a time to the second, in the viewer's time zone.
 export function clockText(at) {
   return seconds.format(at);
 }
 
 const NUMBER = /^-?[0-9]+(\.[0-9]+)?([eE][+-]?[0-9]+)?$/;
 
-// One cell (RFC 4180). Text that a spreadsheet would take for a formula is made text: names come from strangers.
+// Format one CSV cell (RFC 4180). Text that a spreadsheet would run as a formula gets a leading apostrophe, because
+// names come from untrusted sources.
 function cell(value) {
   if (value === null || value === undefined) return "";
   const text = String(value);
@@ -70,7 +73,7 @@ function cell(value) {
   return /[",\r\n]/.test(safe) ? `"${safe.replaceAll('"', '""')}"` : safe;
 }
 
-// A whole document, a heading line first.
+// Return a CSV document: the heading line, then the rows.
 export function csvText(headings, rows) {
   return [headings, ...rows].map((row) => row.map(cell).join(",")).join("\r\n") + "\r\n";
 }

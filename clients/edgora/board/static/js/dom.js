@@ -1,9 +1,10 @@
-// Elements, and text for people: the only place where the board builds nodes of its page.
+// Helpers that build DOM elements and format text. The board creates all its elements through this module.
 //
-// Rule 1: nothing from outside is ever parsed as HTML. Children that are no nodes become text nodes; there is no way to
-//   hand markup in. A task or a policy named with a script tag is shown with its angle brackets.
-// Rule 2: no style attribute (the page's policy forbids it); `style` in attrs is an object that goes through the CSSOM.
-// Rule 3: money is exact: wei are decimal strings or BigInt, never a Number.
+// Rule 1: external data is never parsed as HTML. A child that is not a Node becomes a text node, and there is no way
+//   to pass markup. A task or policy with a script tag in its name is shown with the angle brackets.
+// Rule 2: no style attributes, because the Content Security Policy forbids them. `style` in attrs is an object that is
+//   applied through the CSSOM.
+// Rule 3: money is exact. Amounts in wei are decimal strings or BigInt, never Number.
 
 const SVG = "http://www.w3.org/2000/svg";
 
@@ -18,7 +19,7 @@ function dress(element, attrs) {
   }
 }
 
-// Children: nodes, strings, numbers, BigInts, lists of these; null, undefined and false are left out.
+// Append nodes, strings, numbers, BigInts or arrays of these. null, undefined and false are skipped.
 export function append(element, ...children) {
   for (const child of children.flat(Infinity)) {
     if (child === null || child === undefined || child === false) continue;
@@ -27,34 +28,35 @@ export function append(element, ...children) {
   return element;
 }
 
-// An HTML element. attrs: names to values; `on<event>` takes a function, true makes a bare attribute, false none.
+// Create an HTML element. `attrs` maps attribute names to values. `on<event>` takes a listener, true sets an empty
+// attribute, and false omits the attribute.
 export function h(tag, attrs, ...children) {
   const element = document.createElement(tag);
   dress(element, attrs);
   return append(element, ...children);
 }
 
-// An SVG element, by the same rules.
+// Create an SVG element. The arguments are the same as for `h`.
 export function svg(tag, attrs, ...children) {
   const element = document.createElementNS(SVG, tag);
   dress(element, attrs);
   return append(element, ...children);
 }
 
-// Takes out all that an element holds; with children, puts them in its place.
+// Remove all children of an element, then append `children`.
 export function clear(element, ...children) {
   element.replaceChildren();
   return append(element, ...children);
 }
 
-// Sets text only where it differs, so that what a reader has selected, or a screen reader reads, is not torn away.
+// Set an element's text only if it differs, so that a text selection or a screen reader is not disturbed.
 export function say(element, text) {
   const words = String(text);
   if (element.textContent !== words) element.textContent = words;
   return element;
 }
 
-// A link within the board: link("#/task/0x...", "text").
+// Create a link within the board: link("#/task/0x...", "text").
 export function link(hash, text, attrs) {
   return h("a", { href: hash, ...attrs }, text);
 }
@@ -63,8 +65,8 @@ export function taskLink(id) {
   return link(`#/task/${id}`, short(id), { title: id, class: "mono" });
 }
 
-// A table. headings: strings or {text, class}; rows: lists of cells, each a string, a node, or {cell, class, ...attrs}.
-// A heading's class stands on its cells, too; "num" aligns figures to the right.
+// Create a table. A heading is a string or {text, class}. A row is an array of cells, each a string, a node or {cell,
+// class, ...attrs}. A heading's class also applies to the cells of its column; "num" aligns them to the right.
 export function table(caption, headings, rows, attrs) {
   const heads = headings.map((heading) => (typeof heading === "string" ? { text: heading } : heading));
   const body = h("tbody", {}, rows.map((row) => tableRow(heads, row)));
@@ -74,7 +76,7 @@ export function table(caption, headings, rows, attrs) {
       body));
 }
 
-// One row of such a table.
+// Create one table row. `heads` are the headings as {text, class}; `row` is as for `table`.
 export function tableRow(heads, row) {
   return h("tr", {}, row.map((entry, column) => {
     const whole = entry !== null && typeof entry === "object" && !(entry instanceof Node) && !Array.isArray(entry);
@@ -84,13 +86,13 @@ export function tableRow(heads, row) {
   }));
 }
 
-// Names with values, as a description list: pairs of [name, node or text]; pairs with a null value are left out.
+// Create a description list from [name, node or text] pairs. Pairs with a null or undefined value are skipped.
 export function facts(pairs, attrs) {
   const shown = pairs.filter(([, value]) => value !== null && value !== undefined);
   return h("dl", { class: "facts", ...attrs }, shown.map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value))));
 }
 
-// A button that puts text on the clipboard and says so.
+// Create a button that copies `text` to the clipboard and confirms the copy.
 function copyButton(text, what = "text") {
   const button = h("button", { type: "button", class: "quiet copy", "aria-label": `copy ${what}`, onclick: copy }, "copy");
   async function copy() {
@@ -107,18 +109,18 @@ function copyButton(text, what = "text") {
   return button;
 }
 
-// A digest, address or signature: short, whole in its title, with a button that copies the whole.
+// Show a digest, address or signature in short form, with the full value as tooltip and a button to copy it.
 export function digest(hex, what = "digest") {
   if (hex === null || hex === undefined) return h("span", { class: "muted" }, "none");
   return h("span", { class: "digest" }, h("code", { title: hex, "data-full": hex }, short(hex)), " ", copyButton(hex, what));
 }
 
-// A shell command to copy.
+// Show a shell command with a copy button.
 export function command(text, what = "command") {
   return h("div", { class: "command" }, h("pre", {}, h("code", {}, text)), copyButton(text, what));
 }
 
-// Has the browser save text or a Blob under a name, as a file.
+// Make the browser save text or a Blob as the file `name`.
 export function download(name, content, type = "application/json") {
   const url = URL.createObjectURL(new Blob([content], { type }));
   const anchor = h("a", { href: url, download: name });
@@ -128,7 +130,7 @@ export function download(name, content, type = "application/json") {
   setTimeout(() => URL.revokeObjectURL(url), 10_000);
 }
 
-// One tab stop for a group of buttons; arrow keys, Home and End go round in it (WAI-ARIA: roving tabindex).
+// Make a group of buttons a single tab stop (WAI-ARIA roving tabindex). Arrow keys, Home and End move within the group.
 export function roving(group) {
   const buttons = () => [...group.querySelectorAll("button")];
   const rest = (chosen) => { for (const button of buttons()) button.tabIndex = button === chosen ? 0 : -1; };
@@ -150,24 +152,24 @@ export function roving(group) {
 
 const grouped = (digits) => digits.replace(/\B(?=(\d{3})+(?!\d))/g, ",");
 
-// An integer with thousands separators: number, BigInt or decimal string.
+// Format a number, BigInt or decimal string as an integer with thousands separators.
 export function integer(value) {
   const text = String(value);
   return text.startsWith("-") ? `-${grouped(text.slice(1))}` : grouped(text);
 }
 
-// The ends of a long hex value: 0x1234..cdef.
+// Shorten a long hex value to its two ends: 0x123456..cdef.
 export function short(hex, head = 6, tail = 4) {
   if (!hex) return "";
   return hex.length <= head + tail + 4 ? hex : `${hex.slice(0, 2 + head)}..${hex.slice(-tail)}`;
 }
 
-// Money to the wei.
+// Format an amount in wei.
 export function wei(dec) {
   return dec === null || dec === undefined ? "none" : `${integer(dec)} wei`;
 }
 
-// Money exactly, in gwei with as many decimals as it takes.
+// Format an amount of wei in gwei, with as many decimals as it needs to be exact.
 export function gwei(dec) {
   if (dec === null || dec === undefined) return "none";
   const value = BigInt(dec);
@@ -176,13 +178,13 @@ export function gwei(dec) {
   return `${value < 0n ? "-" : ""}${integer(size / 1_000_000_000n)}${rest ? `.${rest}` : ""} gwei`;
 }
 
-// Money as a price: whole gwei, rounded up, once there are a hundred of them.
+// Format an amount of wei as a price: exact below 100 gwei, otherwise rounded up to whole gwei.
 export function price(dec) {
   const value = BigInt(dec);
   return value < 100_000_000_000n ? gwei(value) : `${integer((value + 999_999_999n) / 1_000_000_000n)} gwei`;
 }
 
-// A duration in ms.
+// Format a duration given in ms, in the unit that suits its length.
 export function ms(n) {
   if (n === null || n === undefined) return "none";
   const size = Math.abs(n);
@@ -213,12 +215,12 @@ export function clock(at) {
   return local.format(at);
 }
 
-// An instant of the ledger in UTC, to the ms.
+// Format a ledger time in UTC, to the millisecond.
 export function utc(at) {
   return `${new Date(at).toISOString().slice(11, 23)} UTC`;
 }
 
-// An instant: <time> in the viewer's zone, with the day where it is not today; the ledger's own time is its title.
+// Create a <time> element in the viewer's time zone, with the date unless it is today. The tooltip has the ledger time.
 export function time(at) {
   if (at === null || at === undefined) return h("span", { class: "muted" }, "not yet");
   const date = new Date(at);
@@ -227,18 +229,18 @@ export function time(at) {
     today ? clock(at) : `${localDay.format(date)} ${clock(at)}`);
 }
 
-// Whether the viewer's clock shows the ledger's time.
+// Whether the viewer's time zone equals UTC, the ledger's zone, at time `at`.
 export const inUtc = (at) => new Date(at).getTimezoneOffset() === 0;
 
-// An instant in the viewer's zone with the ledger's beside it, both visible; once where they are the same.
+// Show a time in the viewer's time zone, followed by the UTC time if that differs.
 export function times(at) {
   const same = at === null || at === undefined || inUtc(at);
   return h("span", { class: "times" }, time(at), same ? null : [" ", h("small", { class: "muted ledger-time" }, utc(at))]);
 }
 
-// ---- saying things aloud
+// ---- screen readers
 
-// Says a sentence to screen readers without moving the focus.
+// Announce a sentence to screen readers without moving the focus.
 export function announce(text) {
   const region = document.getElementById("announcer");
   if (region) region.textContent = text;

@@ -1,14 +1,14 @@
-// Questions to every node by itself: what each saw, as against what all of them agree on.
+// Request helpers: query every node for its own local data, retry a request, and poll periodically.
 
 import { parse } from "./exact.js";
 import { Unreachable, isSilence } from "./platform.js";
 
 const TIMEOUT_MS = 2_500;
 const AGAIN_MS = 1_000;
-const UNSEEN = 5; // times slower while nobody sees the page
+const UNSEEN = 5; // polling is this many times slower while the page is hidden
 
-// JSON of a path from each node that answers in time: [{index, value}], ascending. Nodes that do not are left out;
-// platform.statuses says which.
+// Fetch `path` from every node. Return [{index, value}] in node order, where `value` is the parsed JSON. Nodes that
+// time out or return an error are left out; `platform.statuses` shows which nodes are down.
 export async function askEach(platform, path, signal) {
   const asked = platform.nodes.map(async ({ index, url }) => {
     const response = await fetch(url + path, { signal: AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]), cache: "no-store" });
@@ -18,7 +18,7 @@ export async function askEach(platform, path, signal) {
   return answers.flatMap(({ status, value }) => (status === "fulfilled" && value ? [value] : []));
 }
 
-// JSON of a path that somebody has asked for with a button: asked again each second while no node answers.
+// Fetch JSON, and retry every second while no node answers. Meant for requests that the user starts with a button.
 export async function insist(platform, path) {
   for (;;) {
     try {
@@ -30,8 +30,9 @@ export async function insist(platform, path) {
   }
 }
 
-// A view's clock: calls `work(signal)` now and again `every` ms after it ended, never twice at a time. A failure to
-// reach a node is the shell's to tell; the next turn tries again. `stop()` ends it, `now()` has it work at once.
+// A view's polling loop. It calls `work(signal)` at once, and again `every` ms after each call ends, so calls never
+// overlap. A failed request is ignored: the banner reports unreachable nodes, and the next call tries again. `stop()`
+// ends the loop, and `now()` skips the wait.
 export class Repeat {
   #stop = new AbortController();
   #wake = null;

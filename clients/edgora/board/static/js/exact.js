@@ -1,6 +1,6 @@
-// JSON without loss: integers that a Number cannot hold (an offer's nonce has 64 bits) come as decimal strings.
+// Lossless JSON parsing. Integers too large for a Number, such as an offer's 64-bit nonce, become decimal strings.
 
-// Strings and numbers are matched whole, so that digits within either are left alone.
+// Strings and numbers are matched whole, so a run of digits inside either one is left unchanged.
 const TOKEN = /"(?:[^"\\]|\\.)*"|-?\d+(?:\.\d+)?(?:[eE][-+]?\d+)?/g;
 const LONG = /^-?\d{16,}$/;
 

@@ -1,15 +1,16 @@
-// A node's event stream, read by hand: every event of the ledger in order, resumed at the last id that was seen.
+// A reader for a node's server-sent events. It delivers every ledger event in order and can resume after a given id.
 //
-// EventSource is not used, for two reasons: it stays with one URL, while this page goes on at the next node, and it has
-// no way to hear every event name. Ids are the ledger's, equal at all nodes, so `?after=` (the query form of
-// Last-Event-ID, which needs no CORS preflight) resumes anywhere without a gap or a repetition.
+// EventSource is not used, for two reasons: it is tied to one URL, while this page fails over to other nodes, and it
+// cannot listen for all event names. Event ids come from the ledger and are the same on all nodes, so `?after=` resumes
+// at any node without gaps or duplicates. `?after=` is the query form of Last-Event-ID and needs no CORS preflight.
 
 import { parse } from "./exact.js";
 
-const SILENT_MS = 40_000; // the node sends a comment each 15 s; nothing at all for so long is a dead connection
+// The node sends a keep-alive comment every 15 s, so this much silence means a dead connection.
+const SILENT_MS = 40_000;
 
-// Reads the stream until it ends; calls onOpen once it is there and onEvent with each parsed event. Throws on network
-// failure and on answers other than 200.
+// Read the stream until it ends. Call `onOpen` once it is connected, and `onEvent` with each parsed event. Throw on a
+// network failure or an HTTP error status.
 export async function readEvents(url, { after, signal, onOpen, onEvent }) {
   const stop = new AbortController();
   const abort = () => stop.abort(signal.reason);
@@ -43,13 +44,13 @@ export async function readEvents(url, { after, signal, onOpen, onEvent }) {
   } finally {
     clearTimeout(silence);
     signal.removeEventListener("abort", abort);
-    stop.abort(); // a caller that left early (an exception in onEvent) leaves no connection behind
+    stop.abort(); // close the connection, also if onEvent threw
   }
 }
 
-// The last five minutes: events in ledger order, the oldest dropped as the newest come.
+// The events of the last five minutes, in ledger order. Old events are dropped as new ones arrive.
 export class History extends Array {
-  static get [Symbol.species]() { return Array; } // filter and map give plain lists
+  static get [Symbol.species]() { return Array; } // filter and map return plain arrays
 
   static SPAN_MS = 5 * 60_000;
   static MOST = 60_000;
@@ -57,7 +58,7 @@ export class History extends Array {
   add(event) {
     this.push(event);
     const horizon = event.time_ms - History.SPAN_MS;
-    if (this.length <= History.MOST && this[0].time_ms >= horizon - 5_000) return; // drops in slices, not one by one
+    if (this.length <= History.MOST && this[0].time_ms >= horizon - 5_000) return; // drop in batches, not one by one
     let stale = Math.max(0, this.length - History.MOST);
     while (stale < this.length && this[stale].time_ms < horizon) stale += 1;
     this.splice(0, stale);

@@ -1,10 +1,10 @@
-// Names of the kernels that ship with Edgora, by module digest: the ledger knows digests only.
+// Names of the bundled kernels by module digest. The ledger knows only the digests.
 
 import { short } from "./dom.js";
 
 const names = new Map();
 
-// kernels: [{digest, name, title}] of /board.json.
+// `kernels` is the [{digest, name, title}] list from /board.json.
 export function learnKernels(kernels) {
   for (const { digest, name } of kernels ?? []) names.set(digest, name);
 }

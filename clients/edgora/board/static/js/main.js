@@ -1,8 +1,8 @@
-// The page's entry: reads which nodes there are, connects, and mounts the view that the address names.
+// The page's entry point. It loads the list of nodes, connects, and mounts the view that the URL names.
 //
-// An address is #/<view>, #/<view>/<id>, either with ?key=value pairs of the view's own. A view is a module with
-// `mount(root, platform, params)`, which gives back what takes it down again; it is loaded when it is first asked for.
-// params: {route, id, query: URLSearchParams, setQuery(pairs)}.
+// The URL fragment is #/<view> or #/<view>/<id>, optionally followed by ?key=value pairs for that view. A view is a
+// module that is loaded on demand. Its `mount(root, platform, params)` returns a function that unmounts the view.
+// `params` is {route, id, query: URLSearchParams, setQuery(pairs)}.
 
 import { announce, clear, h, link } from "./dom.js";
 import { learnKernels } from "./kernels.js";
@@ -24,13 +24,14 @@ const VIEWS = {
   faults: { title: "Faults", load: () => import("./views/faults.js"), when: (config) => config.faults },
 };
 
-const FIRST = matchMedia("(max-width: 46rem)").matches ? "try" : "city"; // who opens this on a phone has a camera at hand
+// The default view. A phone has a camera, so it starts on "Try it".
+const FIRST = matchMedia("(max-width: 46rem)").matches ? "try" : "city";
 
 function unescaped(text) {
   try {
     return decodeURIComponent(text);
   } catch {
-    return text; // an address that somebody mistyped: the view says that it knows no such thing
+    return text; // a mistyped URL: the view will report an unknown id
   }
 }
 
@@ -40,7 +41,7 @@ function readAddress() {
   return { route: route || FIRST, id: unescaped(rest.join("/")) || null, query: new URLSearchParams(query ?? "") };
 }
 
-// Keeps a view's own settings in the address, so that it can be sent to somebody, without a new entry in the history.
+// Store a view's settings in the URL, so that it can be shared. This adds no entry to the browser history.
 function setQuery(pairs) {
   const { query } = readAddress();
   for (const [name, value] of Object.entries(pairs)) {
@@ -74,7 +75,7 @@ class Router {
     try {
       if (!view) throw new Error(`there is no view named ${params.route} here`);
       const module = await view.load();
-      if (turn !== this.#turn) return; // the viewer has gone on while it was loading
+      if (turn !== this.#turn) return; // the user navigated away while the view was loading
       clear(this.root);
       const unmount = await module.mount(this.root, this.platform, params);
       if (turn === this.#turn) this.#unmount = unmount;
@@ -109,12 +110,12 @@ class Router {
 async function start() {
   const root = document.getElementById("view");
   themeButton(document.getElementById("theme"));
-  document.querySelector(".skip").addEventListener("click", (event) => { // the hash is the router's
+  document.querySelector(".skip").addEventListener("click", (event) => { // the router owns the URL fragment
     event.preventDefault();
     root.focus();
   });
   let config;
-  let unknown = false; // no node was known when this page's policy was written
+  let unknown = false; // true if the server knew no node yet when it wrote this page's Content Security Policy
   for (let shown = false; !config; ) {
     try {
       const answer = await fetch("board.json", { cache: "no-store" });
@@ -129,7 +130,7 @@ async function start() {
       await new Promise((done) => { setTimeout(done, 1_000); });
     }
   }
-  if (unknown) return location.reload(); // the policy that comes with the page now names them
+  if (unknown) return location.reload(); // get a Content Security Policy that allows the nodes
   document.getElementById("scenario").textContent = config.scenario;
   const nav = document.getElementById("nav");
   for (const [route, view] of Object.entries(VIEWS)) {
@@ -141,7 +142,7 @@ async function start() {
   connectionBanner(platform, document.getElementById("link-state"), document.getElementById("banner"));
   footer(platform, document.getElementById("foot"));
   await new Router(platform, root, nav).show(false);
-  // The other views now, too: they come up at once when asked for, and without the board's server if that is gone by then.
+  // Preload the other views, so that they open at once and still work if the board's server goes away.
   for (const view of Object.values(VIEWS)) if (!view.when || view.when(config)) view.load().catch(() => {});
 }
 

@@ -1,10 +1,11 @@
-// Canonical MessagePack as the ledger writes it (ledger.md 2): arrays, integers, strings, octets, nil, booleans. Read only.
+// A decoder for the ledger's canonical MessagePack (ledger.md 2): arrays, integers, strings, bytes, nil and booleans.
 //
-// Octets become 0x-hex, integers beyond a Number's exact range BigInt. No maps, floats or extensions: the ledger has none.
+// Bytes become 0x-hex strings. Integers beyond the safe range of a Number become BigInt. Maps, floats and extensions
+// are not supported, because the ledger uses none.
 
 export class Malformed extends Error {}
 
-// The value that 0x-hex octets encode. Throws Malformed if they are not exactly one value.
+// Decode a 0x-hex string. Throw Malformed unless it holds exactly one value.
 export function decode(hex) {
   const reader = new Reader(hex);
   const value = reader.value();

@@ -1,14 +1,14 @@
-// The platform as this page sees it: one current node to read from, all nodes watched, one stream of events.
+// The page's connection to the platform. It reads from one node, watches all nodes, and follows one event stream.
 //
-// Theory of operation. Every node answers the same public REST and streams the same events under the same ids, so it does
-// not matter which one is read. `node` is the one read now. Each node's /v1/status is asked once a second; when the
-// current one does not answer, or falls behind the others, the page goes on at the best of the rest, from the last event
-// id that it saw, and says so. It stays there until that one fails: a node that comes back is told of, not jumped to.
+// Every node serves the same public REST API and streams the same events with the same ids, so any node will do. `node`
+// is the current one. The page polls each node's /v1/status once a second. If the current node stops answering or falls
+// behind, the page switches to the best other node, resumes after the last event id, and shows a notice. It stays with
+// the new node until that node fails too. When a node recovers, the page reports it but does not switch back.
 //
 //   const platform = connect(config);                     // config: /board.json
-//   await platform.get("/v1/servers");                    // parsed JSON; throws Problem (an answer) or Unreachable (none)
-//   const off = platform.on("event", (event) => ...);     // each ledger event, once, in order; off() ends it
-//   platform.on("status", (statuses) => ...);             // Map: index -> {index, url, ok, status, error, since_ms, gone_ms}
+//   await platform.get("/v1/servers");                    // parsed JSON; throws Problem or Unreachable
+//   const off = platform.on("event", (event) => ...);     // each ledger event, once, in order; off() unsubscribes
+//   platform.on("status", (statuses) => ...);             // Map of {index, url, ok, status, error, since_ms, gone_ms}
 //   platform.on("node", ({kind, node, sentence}) => ...); // kind: connecting, connected, lost, switched, back
 //   platform.history                                      // array of the events of the last 5 minutes
 //   platform.now()                                        // the nodes' clock, ms
@@ -19,13 +19,13 @@ import { clock } from "./dom.js";
 
 const TIMEOUT_MS = 4_000;
 const POLL_MS = 1_000;
-const BEHIND_MS = 5_000; // ledger time that the current node may lack of the others' before the page leaves it
+const BEHIND_MS = 5_000; // the page leaves a node whose ledger time lags the best other node's by more than this
 const RETRY_MS = 500;
 const RETRY_MOST_MS = 4_000;
 const PAGE = 200;
-const PAGES = 10; // of tasks, looked through for the start of the history
+const PAGES = 10; // by default, `list` fetches at most this many pages
 
-// An answer that is an error, as problem+json says it.
+// An error response from a node, with its problem+json body.
 export class Problem extends Error {
   constructor(status, body) {
     super(body?.detail ?? `the node answered ${status}`);
@@ -38,8 +38,8 @@ export class Problem extends Error {
 // No node answered.
 export class Unreachable extends Error {}
 
-// Whether an error means that there is no answer to be had (yet), or that nobody waits for it any more; all else is a
-// mistake of this page.
+// Whether an error is an expected request failure: an error response, no reachable node, or an aborted request. Any
+// other error is a bug in this page.
 export function isSilence(error) {
   return error instanceof Problem || error instanceof Unreachable || error.name === "AbortError";
 }
@@ -71,17 +71,17 @@ class Platform {
     ]));
     for (const node of this.nodes) this.#watch(node);
     this.#follow();
-    // Browsers open six connections to an origin, for all tabs together: a tab that nobody sees leaves its own to others.
+    // Browsers allow six connections per origin across all tabs, so a hidden tab closes its event stream.
     document.addEventListener("visibilitychange", () => document.hidden && this.#stream?.abort(), { signal: this.#stop.signal });
     this.#keepTime();
   }
 
-  // What the nodes' clock shows now.
+  // Return the current time on the nodes' clock, in ms.
   now() {
     return Date.now() + this.#offset;
   }
 
-  // JSON from the current node; from another if that one gives no answer, or says that it cannot serve (503).
+  // Fetch JSON from the current node. Try the other nodes if it does not answer or returns 503.
   async get(path, { signal } = {}) {
     const order = [this.node, ...this.#others()];
     let last = null;
@@ -101,7 +101,7 @@ class Platform {
     throw new Unreachable(`no node answers: tried ${order.map((node) => `node ${node.index}`).join(", ")}`);
   }
 
-  // All items of a paged list, newest first, until `enough(item)` says so of one or `most` are there.
+  // Fetch the items of a paged list, newest first. Stop after `most` items, or once `enough(item)` returns true.
   async list(path, { enough = () => false, most = PAGE * PAGES, signal } = {}) {
     const found = [];
     let cursor = null;
@@ -127,18 +127,19 @@ class Platform {
     this.#stream?.abort();
   }
 
-  // ---- asking
+  // ---- requests
 
   async #ask(node, path, signal) {
     const signals = [this.#stop.signal, AbortSignal.timeout(TIMEOUT_MS), ...(signal ? [signal] : [])];
     const response = await fetch(node.url + path, { signal: AbortSignal.any(signals), cache: "no-store" });
-    if (response.status === 502) throw new TypeError("it does not answer"); // says the board, through which phones ask
+    // Phones reach the nodes through the board's proxy, which returns 502 for an unreachable node.
+    if (response.status === 502) throw new TypeError("it does not answer");
     const text = await response.text();
     if (response.ok) return parse(text);
     let body = null;
     try {
       body = parse(text);
-    } catch { /* not problem+json: the status alone has to do */ }
+    } catch { /* not problem+json: use the status code alone */ }
     throw new Problem(response.status, body);
   }
 
@@ -175,7 +176,7 @@ class Platform {
       this.#mark(known, true, { status, error: null });
     } catch (error) {
       if (this.#stop.signal.aborted) return;
-      // an answer is an answer: a node whose consensus half is down still serves what it has
+      // An error response still counts as reachable: a node whose consensus half is down serves the data that it has.
       if (error instanceof Problem) this.#mark(known, true, { status: null, error: error.message });
       else this.#mark(known, false, { status: null, error: "it does not answer" });
     }
@@ -194,7 +195,7 @@ class Platform {
     Object.assign(known, { ok }, rest);
   }
 
-  // Leaves the current node if it is gone or behind, and there is a better one.
+  // After a poll of `node`: switch to a better node if the current one is unreachable or behind.
   #judge(node) {
     if (node !== this.node) return this.#welcome(node);
     const mine = this.statuses.get(node.index);
@@ -212,7 +213,7 @@ class Platform {
     }
   }
 
-  // A node that was left because it was behind, and is not any more.
+  // Report when the node that the page last switched away from has caught up.
   #welcome(node) {
     const [mine, theirs] = [this.statuses.get(this.node.index).status, this.statuses.get(node.index).status];
     if (this.notice.kind !== "switched" || node !== this.#left || !mine || !theirs) return;
@@ -244,7 +245,7 @@ class Platform {
           onOpen: () => { delay = RETRY_MS; this.#connected(node); },
           onEvent: (event) => this.#take(event),
         });
-      } catch { /* whatever it was: the loop opens the next stream, and the watch says in words what is wrong */ }
+      } catch { /* on any error the loop reconnects; #watch reports the problem */ }
       this.streaming = false;
       if (this.node !== node) continue;
       await sleep(delay);
@@ -266,8 +267,9 @@ class Platform {
     this.#tell("event", event);
   }
 
-  // The id before the first event of the last five minutes: that of the youngest task that is older. No route gives an
-  // id for an instant, but each task's stream begins with the id of its opening.
+  // Return the event id after which the page's history starts. No route maps a time to an event id, but a task's stream
+  // begins with its opening event. So start just before the opening of the newest task that is older than five minutes,
+  // or of the oldest task listed if none is that old.
   async #beginning() {
     const horizon = this.now() - History.SPAN_MS;
     const tasks = await this.list("/v1/tasks", { enough: (task) => task.opened_ms < horizon });
@@ -288,12 +290,12 @@ class Platform {
         const info = await this.get("/v1/info");
         this.info = info;
         this.#offset = info.time_ms - (sent + Date.now()) / 2;
-      } catch { /* the watch tells */ }
+      } catch { /* #watch reports unreachable nodes */ }
       await sleep(this.info ? 15_000 : 1_000);
     }
   }
 
-  // ---- telling
+  // ---- notifying listeners
 
   #say(kind, sentence) {
     if (this.notice.kind === kind && this.notice.sentence === sentence) return;
@@ -306,7 +308,7 @@ class Platform {
       try {
         listener(value);
       } catch (error) {
-        console.error(error); // one view's mistake must not end the stream for the others
+        console.error(error); // a bug in one listener must not stop the stream for the others
       }
     }
   }

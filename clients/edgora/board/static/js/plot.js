@@ -1,19 +1,20 @@
-// Plots as SVG: lines over time or number, and bars over names.
+// SVG plots: line plots over time or numbers, and bar charts over names.
 //
 //   const plot = lines({ title, xLabel, yLabel, series: [{ name, points: [[x, y], ...] }], csv, time, zero, unit, empty });
 //   const plot = bars({ title, xLabel, yLabel, names: [...], series: [{ name, values: [...] }], csv, unit, empty });
 //   root.append(plot.element); plot.update({ series });
 //
-// `time`: x are instants in ms. `zero: false`: the y axis need not begin at 0. `whole`: y are whole numbers. `step`: a value
-// stands until the next one. A series may carry `style`, so that it looks the same whichever others are there.
+// With `time`, x values are times in ms. With `zero: false`, the y axis need not include 0. With `whole`, the y axis
+// has only integer ticks. With `step`, a value holds until the next one. A series may set `style`, so that it keeps its
+// look when other series come and go.
 //
-// Rule 1: a series is told by dash and marker, or by its hatching, as well as by its colour.
-// Rule 2: what the pointer shows the keyboard shows: the drawing is a slider over the x values, whose value text names
-//   every series there. A pointer that passes leaves the keyboard's place as it was. The same figures stand in a table
-//   and in a CSV file.
-// Rule 3: a plot draws numbers; exact ones (wei) belong in `csv`, whose rows the table shows, too:
-//   csv = { name: "rounds.csv", headings: [...], rows: () => [[...], ...] }. Without it, the points themselves are told.
-// Rule 4: it is drawn in pixels of its own width and drawn anew when that changes, so text keeps its size on a phone.
+// Rule 1: series differ in dash and marker, or in hatching, as well as in colour.
+// Rule 2: the keyboard reaches everything that the pointer does. The drawing is an ARIA slider over the x values, and
+//   its value text lists every series at that x. Hovering does not move the keyboard's position. The same data is
+//   available as a table and as a CSV file.
+// Rule 3: a plot draws Numbers. Exact values (wei) belong in `csv`, which feeds both the table and the file:
+//   csv = { name: "rounds.csv", headings: [...], rows: () => [[...], ...] }. The default is the plotted points.
+// Rule 4: a plot is drawn at its real pixel width and redrawn when that changes, so text keeps its size on a phone.
 
 import { clear, h, say, svg } from "./dom.js";
 import { clockText, csvText, figure, span, ticks, timeTicks } from "./axes.js";
@@ -24,8 +25,8 @@ const TOP = 12;
 const RIGHT = 14;
 const LEFT = 64;
 const TABLE_ROWS = 200;
-const LONELY_MS = 5_000; // around a single instant
-const MARKERS = 40; // a line with more points than this is marked at some of them only
+const LONELY_MS = 5_000; // padding on each side of a time axis that has only one x value
+const MARKERS = 40; // maximum number of markers per line
 const DASHES = [null, "7 4", "2 3", "10 3 2 3", "5 2", "1 5"];
 const SHAPES = [
   "M-4 0a4 4 0 1 0 8 0a4 4 0 1 0 -8 0", "M-3.5 -3.5h7v7h-7z", "M0 -4.5L4.5 3.5H-4.5z", "M0 -5L5 0L0 5L-5 0z",
@@ -34,12 +35,12 @@ const SHAPES = [
 const STYLES = 6;
 let made = 0;
 
-// What both kinds share: caption, drawing with keyboard, legend, table, CSV.
+// The base class of line plots and bar charts: caption, keyboard-accessible drawing, legend, table and CSV.
 class Plot {
   constructor(spec) {
     this.spec = spec;
-    this.at = null; // the value that is told
-    this.held = null; // the one that the keyboard holds, while it has the focus
+    this.at = null; // index of the selected x value, or null
+    this.held = null; // index selected by keyboard, while the plot has the focus
     this.id = `plot${(made += 1)}`;
     this.canvas = h("div", {
       class: "plot-canvas", role: "slider", tabindex: "0", "aria-label": this.#named(),
@@ -65,7 +66,7 @@ class Plot {
     this.draw();
   }
 
-  // Takes new data (any part of the spec) and draws it.
+  // Merge `changes` into the spec and redraw.
   update(changes) {
     Object.assign(this.spec, changes);
     say(this.title, this.spec.title);
@@ -82,7 +83,7 @@ class Plot {
     return this.spec.csv ?? this.points();
   }
 
-  // The link's file is made when somebody reaches for it.
+  // Rebuild the CSV file behind the link. Called when the link is hovered, focused or clicked.
   refresh() {
     if (this.url) URL.revokeObjectURL(this.url);
     const { headings, rows } = this.csv();
@@ -122,7 +123,7 @@ class Plot {
     this.tell();
   }
 
-  // Axes with their labels and the horizontal grid, from tick to tick. Returns y(value).
+  // Draw the axes, their labels and the horizontal grid. The y range is widened to whole ticks. Return the y scale.
   frame(least, most) {
     const bottom = HEIGHT - this.bottom;
     const all = ticks(least, most, 5);
@@ -165,20 +166,20 @@ class Plot {
     this.tell();
   }
 
-  // Says the values under the cursor, or what there is to do.
+  // Update the readout below the plot: the selected values or, with no selection, the last values or a usage hint.
   tell() {
     this.cursor.replaceChildren();
     const at = this.at ?? this.count() - 1;
     const words = at < 0 ? (this.spec.empty ?? "nothing yet") : this.words(at);
     this.canvas.setAttribute("aria-valuenow", Math.max(0, at));
     this.canvas.setAttribute("aria-valuetext", words);
-    // The line never gets lower: what stands below would move between the press and the release of a click.
+    // Never let the readout shrink. The content below it could move between the press and the release of a click.
     if (this.says.offsetHeight) this.says.style.minHeight = `${this.says.getBoundingClientRect().height}px`;
     say(this.says, at < 0 || this.at !== null ? words : this.resting(words));
     if (this.at !== null) this.mark(at);
   }
 
-  // Which of the dashes, markers and hatchings a series has.
+  // Return the index of a series' dash, marker and hatching.
   style(index) {
     return (this.spec.series[index].style ?? index) % STYLES;
   }
@@ -308,7 +309,7 @@ class BarPlot extends Plot {
     });
   }
 
-  // Hatching of a series: plain, then lines at ever other angles.
+  // Return the fill pattern of a style. Style 0 is plain; each other style is hatched at its own angle.
   hatch(style, id = `${this.id}-hatch${style}`) {
     return svg("pattern", { id, width: 6, height: 6, patternUnits: "userSpaceOnUse", patternTransform: `rotate(${[0, 45, -45, 90, 0, 20][style]})` },
       svg("rect", { width: 6, height: 6, class: `plot-ground series-${style}` }),

@@ -1,14 +1,14 @@
-// A table that changes while people read it: rows are kept by key, so a focus or a selection in one of them stays.
+// A table that updates while it is being read. Rows are kept by key, so an unchanged row keeps its focus and selection.
 //
 //   const list = new LiveTable("Blocks", ["Height", ...]);      // caption and headings as for dom.table
-//   list.show([{ key: 17, sign: "17 certified", cells: () => [...] }, ...]);   // cells are made anew where sign differs
+//   list.show([{ key: 17, sign: "17 certified", cells: () => [...] }, ...]);   // a row is rebuilt if its sign changes
 
 import { clear, h, say, table, tableRow } from "./dom.js";
 
 export class LiveTable {
   #rows = new Map();
 
-  // empty: what is said instead of rows.
+  // `empty` is the text shown when there are no rows.
   constructor(caption, headings, { empty = "nothing yet", ...attrs } = {}) {
     this.heads = headings.map((heading) => (typeof heading === "string" ? { text: heading } : heading));
     this.element = table(caption, this.heads, [], attrs);

@@ -1,4 +1,4 @@
-// Which tasks the city shows: by UE, server, kernel and phase. The choice stands in the address, so it can be sent on.
+// The city's task filters: by UE, server, kernel and phase. They are kept in the URL, so a filtered view can be shared.
 
 import { append, h, roving, say, short, svg } from "../dom.js";
 import { PHASES } from "./phases.js";
@@ -14,7 +14,7 @@ export class Filters {
     this.#build();
   }
 
-  // A test of (track, pose); a null pose is not asked for its phase.
+  // A predicate of (track, pose) for the current filters. A null pose skips the phase filter.
   get fits() {
     const { ue, server, kernel, state } = this.chosen;
     const number = server === "" ? null : Number(server);
@@ -34,12 +34,12 @@ export class Filters {
     this.onChange();
   }
 
-  // Picks what is picked already: off.
+  // Set the filter `name` to `value`, or clear the filter if it already has that value.
   toggle(name, value) {
     this.set(name, this.chosen[name] === value ? "" : value);
   }
 
-  // What there is to choose from now, and how many tasks are in each phase.
+  // Update the options of the drop-down lists and the task count of each phase.
   offer({ ues, servers, kernels, counts }) {
     this.#fill(this.selects.ue, "every UE", ues.map((ue) => [ue, short(ue)]));
     this.#fill(this.selects.server, "every server", servers.map((id) => [String(id), `server ${id}`]));

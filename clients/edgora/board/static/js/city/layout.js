@@ -1,26 +1,27 @@
-// Where things are drawn: metres to points of the picture, and a place for each task at an instant.
+// The city's layout: converts positions in metres to picture coordinates, and places each task at a given time.
 //
-// Servers and UEs stand where they say. A task is at a place (its UE, its source, its executor) or on the way between
-// two. Tasks that rest at one place lie side by side in a small grid of their own for what they wait for: those without
-// a server on the left of theirs, running ones on the right, filed ones below; a UE's own below it.
+// Servers and UEs are drawn at their reported positions. A task either rests at its UE, source or executor, or moves
+// between two of them. Resting tasks form small grids. Around a server, waiting tasks are on the left, running tasks on
+// the right and filed tasks below. Tasks that are back at their UE are below the UE.
 
-const MOST = { ordered: 12, allocated: 12, running: 12, filed: 8, ue: 6 }; // more than that is told as "+n"
-const CLEAR = { x: 105, y: 82 }; // half axes of the room that a server and its tasks take
-const ABREAST = 3; // UEs at one place that stand beside each other; more stand in further rows
-const ROOM = { x: 60, y: 58 }; // what each of those takes with its name and its tasks
-const RING = 0.34; // radius of the ring of UEs that told no position, as a share of the servers' spread
+// Tasks drawn per grid. The rest are shown as "+n".
+const MOST = { ordered: 12, allocated: 12, running: 12, filed: 8, ue: 6 };
+const CLEAR = { x: 105, y: 82 }; // semi-axes of the ellipse kept free for a server and its tasks
+const ABREAST = 3; // UEs per row when several share a position
+const ROOM = { x: 60, y: 58 }; // space for each UE in such a row, with its name and its tasks
+const RING = 0.34; // UEs without a position go on a ring with this radius, as a share of the servers' spread
 
 export class Places {
   servers = new Map(); // id -> {x, y} in points
   ues = new Map();
-  guessed = false; // some UE stands on a ring, because it told no position
+  guessed = false; // true if some UE reported no position and was placed on a ring
 
   constructor() {
     this.world = { servers: new Map(), ues: new Map(), sources: new Map() };
     this.size = { width: 800, height: 480 };
   }
 
-  // Metres, as the nodes tell them. sources: ue -> the server that it uploads to.
+  // Set the positions of servers and UEs, in metres. `sources` maps each UE to the server that it uploads to.
   tell({ servers, ues, sources }) {
     this.world = { servers, ues, sources };
     this.#draw();
@@ -40,7 +41,7 @@ export class Places {
     const known = new Map();
     const bare = [...servers].filter(([, at]) => at === null).map(([id]) => id);
     for (const [id, at] of servers) if (at !== null) known.set(id, at);
-    bare.forEach((id, index) => { // servers that told nothing: a circle
+    bare.forEach((id, index) => { // servers without a position go on a circle
       const angle = (2 * Math.PI * index) / bare.length - Math.PI / 2;
       known.set(id, [500 + 350 * Math.cos(angle), 500 + 350 * Math.sin(angle)]);
     });
@@ -69,14 +70,14 @@ export class Places {
     const pad = { x: this.size.width < 560 ? 46 : 84, top: 44, bottom: 64 };
     const [left, top] = [Math.min(...all.map((at) => at[0])), Math.min(...all.map((at) => at[1]))];
     const [wide, high] = [Math.max(1, span(all.map((at) => at[0]))), Math.max(1, span(all.map((at) => at[1])))];
-    // The picture is filled both ways: a map of links, not a survey; the scale bar tells metres across.
+    // The two axes are scaled independently to fill the picture. The scale bar shows both scales.
     this.scale = { x: (this.size.width - 2 * pad.x) / wide, y: (this.size.height - pad.top - pad.bottom) / high };
     const draw = ([x, y]) => ({ x: pad.x + (x - left) * this.scale.x, y: pad.top + (y - top) * this.scale.y });
     this.servers = new Map([...known].map(([id, at]) => [id, draw(at)]));
     this.ues = this.#apart([...homes].map(([ue, at]) => [ue, this.#beside(draw(at))]));
   }
 
-  // A UE that stands on a server's doorstep is drawn beside it: both, and their tasks, stay legible.
+  // Move a UE that is too close to a server out of that server's area, so that both and their tasks stay legible.
   #beside(at) {
     for (const server of this.servers.values()) {
       const [dx, dy] = [(at.x - server.x) / CLEAR.x, (at.y - server.y) / CLEAR.y];
@@ -89,7 +90,7 @@ export class Places {
     return at;
   }
 
-  // UEs that told the same place stand side by side there, so that each can be read and picked.
+  // Spread out UEs that share a position, so that each can be read and clicked.
   #apart(homes) {
     const groups = new Map();
     for (const [ue, at] of homes) {
@@ -108,8 +109,9 @@ export class Places {
     return placed;
   }
 
-  // Where each task is drawn: {spots: [{track, pose, x, y, fade, moving}], more: [{x, y, count}], links: Map}.
-  // links: "u<ue>" or "s<id>" of both ends, to what goes over it now.
+  // Place the tasks at time `t`. Return {spots: [{track, pose, x, y, fade, moving}], more: [{x, y, count}], links}.
+  // `more` holds the "+n" labels. `links` maps a key such as "s0>s1" to {from, to, phase} for each link that carries a
+  // task. Each end in the key is "u<ue>" or "s<id>".
   spots(tasks, t) {
     const spots = [];
     const links = new Map();

@@ -1,4 +1,4 @@
-// The tasks in view as a table: what the picture shows, in words, for whoever reads rather than looks.
+// The table of the tasks in view: the text equivalent of the city's picture.
 
 import { h, ms, say, short, taskLink } from "../dom.js";
 import { PHASE } from "./phases.js";
@@ -17,7 +17,7 @@ export class TaskList {
       h("table", { id: "city-tasks" }, this.caption, h("thead", {}, h("tr", {}, HEADINGS.map((text) => h("th", { scope: "col" }, text)))), this.body));
   }
 
-  // Rows are kept and changed in place: a reader's cursor in one of them stays where it is.
+  // Rows are updated in place, so a row keeps the reader's cursor.
   show(tasks, t, live) {
     const newest = [...tasks].sort((one, other) => other.track.first - one.track.first);
     const shown = newest.slice(0, MOST);

@@ -1,9 +1,9 @@
-// Tasks as the city sees them: the ledger's events folded into one track a task, from which any instant can be shown.
+// The city's model of tasks. Ledger events are folded into one track per task, from which any instant can be shown.
 //
-// A track is a list of marks, each an instant with the phase that begins there. Ledger events give most of them; three
-// are set by this page, because the ledger has no event for them, and the legend says so: the upload of the sealed input
-// (shown over UPLOAD_MS before its TASK), the end of a forward (by the source's advertised uplink) and the way home of a
-// result. `at(t)` is a pure function of the marks, so pausing and stepping back need nothing else.
+// A track is a list of marks. A mark is a time and the phase that begins then. Most marks come from ledger events. The
+// page estimates three steps for which the ledger has no event: the upload of the sealed input (the UPLOAD_MS before
+// its TASK), the forwarding (from the source's advertised uplink) and the result's return to the UE. `at(t)` is a pure
+// function of the marks, so pausing and stepping back need no other state.
 
 import { isSilence } from "../platform.js";
 import { OF_STATE, OVER, STATES } from "./phases.js";
@@ -13,7 +13,7 @@ const ALLOCATED_MS = 350;
 const HOME_MS = 900;
 const FORWARD_LEAST_MS = 500;
 const FORWARD_MOST_MS = 3_000;
-const LINGER_MS = 6_000; // so long a paid or ended task stays in sight
+const LINGER_MS = 6_000; // how long a paid or ended task stays visible
 const KEEP_MS = 5 * 60_000;
 
 export class Track {
@@ -25,7 +25,7 @@ export class Track {
     this.octets = offer.input_octets;
     this.executor = null;
     this.expected = null;
-    this.end = null; // the ledger's state name, once it ended without pay
+    this.end = null; // the ledger's state name, if the task ended without pay
     this.why = "";
     this.marks = [];
   }
@@ -35,7 +35,7 @@ export class Track {
     this.marks.sort((one, other) => one.at - other.at);
   }
 
-  // Takes back what was only expected to begin after `at`.
+  // Drop the predicted marks that lie after `at`.
   #cut(at) {
     this.marks = this.marks.filter((mark) => mark.at <= at || !mark.expected);
   }
@@ -59,7 +59,8 @@ export class Track {
     this.mark(start, "running", { expected: true });
   }
 
-  // The run was over sooner than the forward was thought to take: what lies between shares the time that there was.
+  // Record that the result was filed. If that happened before the predicted start of the run, spread the predicted
+  // marks evenly between allocation and filing.
   filed(at) {
     const from = this.marks.findLast((mark) => mark.phase === "allocated");
     const late = this.marks.filter((mark) => mark.expected && mark.at > from?.at);
@@ -99,7 +100,8 @@ export class Track {
     return last && OVER.has(last.phase) ? last.at + LINGER_MS : Infinity;
   }
 
-  // Where the task is at an instant: {phase, since, progress (0..1, of what moves), executor, before}, or null.
+  // Return the task's pose at time `t`, {phase, since, progress, executor, before}, or null if the task is not visible.
+  // `progress` runs from 0 to 1 while the task moves. `before` is the previous phase.
   at(t) {
     let found = null;
     let before = null;
@@ -115,7 +117,7 @@ export class Track {
 }
 
 export class CityModel {
-  #asked = new Set(); // tasks that a node was asked for, each once
+  #asked = new Set(); // ids of tasks already requested from a node; each is requested only once
   #certified = new Set();
 
   constructor(platform) {
@@ -126,7 +128,7 @@ export class CityModel {
     this.newest = 0;
   }
 
-  // One event of the ledger.
+  // Apply one ledger event.
   take(event) {
     this.newest = Math.max(this.newest, event.time_ms);
     const fold = FOLDS[event.type];
@@ -139,7 +141,7 @@ export class CityModel {
     }
   }
 
-  // Tasks in sight at an instant: [{track, pose}], oldest first.
+  // Return the tasks visible at time `t` as [{track, pose}], oldest first.
   at(t, fits = () => true) {
     const found = [];
     for (const track of this.tracks.values()) {
@@ -154,7 +156,7 @@ export class CityModel {
     return this.rounds.findLast((round) => round.at <= t) ?? null;
   }
 
-  // The nearest instant at which something begins, before (-1) or after (+1) t.
+  // Return the time of the nearest phase change before (`direction` -1) or after (+1) `t`, or null if there is none.
   neighbour(t, direction, fits) {
     let best = null;
     for (const track of this.tracks.values()) {
@@ -173,7 +175,7 @@ export class CityModel {
     this.rounds = this.rounds.filter((round, index) => round.at >= horizon || index === this.rounds.length - 1);
   }
 
-  // A task that was under way before the page's history began.
+  // Build a track from the REST record of a task that opened before the page's event history begins.
   adopt(task) {
     if (this.tracks.has(task.id)) return;
     const phase = OF_STATE[task.state] ?? "ended";
@@ -195,11 +197,11 @@ export class CityModel {
     try {
       this.adopt(await this.platform.get(`/v1/tasks/${id}`));
     } catch (error) {
-      if (!isSilence(error)) throw error; // it is too old for the node, too: it stays out of the picture
+      if (!isSilence(error)) throw error; // if the request fails, the task stays out of the picture
     }
   }
 
-  // Which tasks a batch holds is in no event.
+  // Mark the tasks of a batch as certified. No event lists those tasks, so the batch is fetched.
   async certify(batch, at) {
     if (this.#certified.has(batch)) return;
     this.#certified.add(batch);
@@ -210,7 +212,9 @@ export class CityModel {
         if (track && !track.marks.some((mark) => mark.phase === "certified" || mark.phase === "paid" && mark.at <= at)) track.mark(at, "certified");
       }
     } catch (error) {
-      if (!isSilence(error)) throw error; // the batch left the node's archive: its tasks stay final until they are paid
+      // If the request fails, for example because the batch has left the node's archive, its tasks stay "final" until
+      // they are paid.
+      if (!isSilence(error)) throw error;
     }
   }
 }

@@ -1,18 +1,19 @@
-// The papers at work: what each did lately, by its name, with a link to where that is seen.
+// The "Papers at work" list: the recent activity of each paper's algorithms, with a link to the view that shows it.
 //
-// A fleet tells the nodes what the papers did that its UEs follow. Who won the market's rounds and the work rounds is on
-// the ledger; that is asked for once, and now and then while there are such rounds.
+// There are two sources. A fleet reports to the nodes what the papers used by its UEs did. The ledger records the
+// winners of allocation rounds and work rounds. The winners are fetched at the start, and again after a new win, at
+// most once per ASK_MS.
 
 import { clear, h, link } from "../dom.js";
 
-const PAPERS = ["privacy", "tcr", "dpe", "mta", "baas"]; // in the order in which a task meets them
+const PAPERS = ["privacy", "tcr", "dpe", "mta", "baas"]; // in the order in which they act on a task
 const OWN = new Set(["greedy", "greedy-global", "associated"]); // the platform's own policies
 const ROUNDS = 20;
 const ASK_MS = 15_000;
 
 export class Papers {
   #rounds = new Map();
-  #seen = null; // id of the newest such event when the ledger was asked
+  #seen = null; // id of the newest win event at the last fetch
   #asked_ms = -Infinity;
   #shown = "[]";
 
@@ -22,7 +23,7 @@ export class Papers {
     this.element = h("div", { class: "papers", hidden: true }, "Papers at work:", this.list);
   }
 
-  // told: what a fleet said of its papers. read(path): JSON, or null where no node answers.
+  // `told` is the fleet's report on its papers. `read(path)` returns JSON, or null if no node answers.
   async refresh(told, read) {
     const newest = this.platform.history.findLast(isWon)?.id ?? 0;
     if (newest !== this.#seen && performance.now() - this.#asked_ms > ASK_MS) {
@@ -57,7 +58,7 @@ function ledgerParts(rounds, miners) {
   const closed = rounds.filter((round) => round.closed_ms !== null);
   for (const { winner } of closed) {
     const [prefix, solver] = winner.split(":", 2);
-    const paper = solver ? prefix : "mta"; // whose solvers are named without it
+    const paper = solver ? prefix : "mta"; // the names of mta's solvers have no prefix
     if (PAPERS.includes(paper) && !OWN.has(winner)) parts.set(paper, (parts.get(paper) ?? 0) + 1);
   }
   for (const [paper, won] of parts) parts.set(paper, `${won} of ${closed.length} rounds allocated`);

@@ -1,7 +1,7 @@
-// The phases of a task as the city shows them: name, words, and a shape of its own, so that nothing hangs on colour.
+// The phases of a task in the city. Each has a name, a description and its own shape, so colour is never the only cue.
 //
-// They are finer than the ledger's states where something moves (an OPEN task that was just sealed and uploaded, an
-// ASSIGNED one on its way to its executor). Shapes are paths around 0,0 within 8 units; `solid` fills them.
+// Phases are finer than the ledger's states where a task moves: an OPEN task that was just sealed and uploaded, or an
+// ASSIGNED task on its way to the executor. A shape is an SVG path within 8 units of 0,0; `solid` fills it.
 
 export const PHASES = [
   { name: "sealed", words: "sealed input on its way to the source", shape: "M-5-1h10v7h-10zM-3-1v-2.5a3 3 0 0 1 6 0v2.5", tone: "move" },
@@ -19,12 +19,12 @@ export const PHASES = [
 export const PHASE = Object.fromEntries(PHASES.map((phase) => [phase.name, phase]));
 export const OVER = new Set(["paid", "ended"]);
 
-// The phase that a ledger state is shown as, for tasks whose events are older than the page's history.
+// The phase shown for each ledger state. Used for tasks whose events are older than the page's history.
 export const OF_STATE = {
   OPEN: "ordered", ASSIGNED: "running", DONE: "filed", FINAL: "final", CERTIFIED: "certified", SETTLED: "paid",
 };
 
-// The ledger's states by their number (wire.market.TaskState), as events name them.
+// The ledger's task states, indexed by the number that events carry (wire.market.TaskState).
 export const STATES = [
   "OPEN", "ASSIGNED", "DONE", "FINAL", "CERTIFIED", "SETTLED", "EXPIRED", "CANCELLED", "LATE", "FAILED", "DISPUTED",
   "UNPAYABLE", "REFUNDED",

@@ -1,14 +1,15 @@
-// The picture: servers, UEs, links and tasks as SVG, drawn anew for an instant by `draw`.
+// The city's SVG picture of servers, UEs, links and tasks. `draw` updates it for a given time.
 //
-// Elements are kept from frame to frame and touched only where something differs. What moves, moves by its place at the
-// instant; what rests and gets another place (its neighbour left) glides there. With reduced motion nothing glides.
-// The picture is an image to assistive technology (the table below it is its equivalent); the pointer may pick in it.
+// Elements persist between frames and are changed only where they differ. A moving task follows its computed position.
+// A resting task whose position changes, because a neighbour left, glides to the new one. With reduced motion nothing
+// glides. Assistive technology sees a single image, and the table below the picture is its text equivalent. Servers,
+// UEs and tasks can be clicked.
 
 import { clear, fuel, h, say, short, svg } from "../dom.js";
 import { PHASE } from "./phases.js";
 
 const GLIDE_MS = 110; // time constant of gliding
-const SNAP = 0.4; // points
+const SNAP = 0.4; // a gliding task snaps to its target within this distance, in points
 
 export class Scene {
   #tokens = new Map(); // task id -> {element, x, y, phase, ...}
@@ -23,7 +24,7 @@ export class Scene {
   constructor(places, { onPick, still }) {
     this.places = places;
     this.onPick = onPick;
-    this.still = still; // () => whether motion is unwanted
+    this.still = still; // returns true if the viewer prefers reduced motion
     this.layers = {
       base: svg("g", { class: "city-base" }), links: svg("g", { class: "city-links" }), ues: svg("g", { class: "city-ues" }),
       servers: svg("g", { class: "city-servers" }), tokens: svg("g", { class: "city-tokens" }), more: svg("g", { class: "city-more" }),
@@ -51,7 +52,7 @@ export class Scene {
     this.#drawScale();
   }
 
-  // Servers and UEs as they are now: facts is a map id -> {live, reachable, ask, speed, slots}.
+  // Draw the servers and UEs. `facts` maps a server's id to its REST record (`live`, `advert`) plus `reachable`.
   stand(facts) {
     const { servers, ues } = this.places;
     keep(this.#servers, servers, this.layers.servers, (id) => this.#newServer(id));
@@ -72,8 +73,8 @@ export class Scene {
     this.#drawScale();
   }
 
-  // The picture at an instant. frame_ms: since the last frame, for what glides. Whether the next frame differs visibly:
-  // something is on its way; fading and running alone are slow.
+  // Draw the picture at time `t`. `frame_ms` is the time since the last frame and sets how far tasks glide. Return true
+  // if a task is moving or gliding. Fading and progress rings do not count: they need no high frame rate.
   draw({ tasks, t, round, frame_ms }) {
     const { spots, more, links } = this.places.spots(tasks, t);
     const glide = this.still() || frame_ms > 400 ? 1 : 1 - Math.exp(-frame_ms / GLIDE_MS);
@@ -93,7 +94,7 @@ export class Scene {
     return moves;
   }
 
-  // Whether it is on its way.
+  // Draw one task. Return true if it is moving or gliding.
   #drawToken(spot, t, glide, seen) {
     const { track, pose } = spot;
     let token = this.#tokens.get(track.id);
@@ -111,7 +112,7 @@ export class Scene {
       token.title.textContent = `task ${short(track.id)}: ${phase.words}${track.end ? ` (${track.end})` : ""}; pick to open`;
     }
     if (!token.placed || glide === 1) [token.x, token.y, token.placed] = [spot.x, spot.y, true];
-    else if (spot.moving) { // on its way: it follows closely, but does not jump onto the way
+    else if (spot.moving) { // follow closely, but do not jump onto the path
       const near = Math.max(glide, 0.35);
       token.x += (spot.x - token.x) * near;
       token.y += (spot.y - token.y) * near;
@@ -151,7 +152,7 @@ export class Scene {
     return { element };
   }
 
-  // The statuses of all nodes come each second, and seldom move anything: lines are drawn anew only where they differ.
+  // Draw the static lines. Node statuses arrive every second but seldom move anything, so redraw only after a change.
   #drawBase() {
     const wanted = [];
     const servers = [...this.places.servers.values()];
@@ -210,7 +211,7 @@ export class Scene {
     }
   }
 
-  // The picture is stretched to its frame, so the same distance is drawn once across and once down.
+  // Draw the scale bar. The axes are scaled independently, so the bar shows the same distance along both.
   #drawScale() {
     if (!this.places.scale) return;
     const { scale: { x, y }, size: { height } } = this.places;
@@ -224,7 +225,7 @@ export class Scene {
   }
 }
 
-// ---- small things of SVG
+// ---- SVG helpers
 
 function keep(known, wanted, layer, make) {
   for (const [id, item] of known) {
@@ -261,7 +262,7 @@ function ends(element, from, to) {
   set(element, "y2", to.y.toFixed(1));
 }
 
-// An arrow ends beside its goal, not under it.
+// Return an end point just short of `to`, so that the target does not hide the arrowhead.
 function shorten(from, to) {
   const length = Math.hypot(to.x - from.x, to.y - from.y) || 1;
   const share = Math.max(0, length - 30) / length;

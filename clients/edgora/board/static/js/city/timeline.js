@@ -1,7 +1,7 @@
-// The instant that the city shows: live, or any one of the last five minutes.
+// The time that the city shows: live, or any instant of the last five minutes.
 //
-// Live runs DELAY_MS behind the nodes' clock: the ledger tells of a block's tasks all at once and a moment after, and a
-// scene that lags by a constant shows each in its place without ever jumping back.
+// Live mode runs DELAY_MS behind the nodes' clock. The events of a block arrive all at once and slightly late. With a
+// constant delay, each task is drawn in the right place and never jumps back.
 
 import { announce, append, clock, h, inUtc, ms, say, utc } from "../dom.js";
 
@@ -26,10 +26,10 @@ export class Timeline {
     return this.platform.now() - DELAY_MS;
   }
 
-  // The instant to show now.
+  // Return the time to show now.
   at() {
     if (this.#at === null) return this.newest;
-    this.#at = Math.max(this.#at, this.newest - SPAN_MS); // what is older is forgotten
+    this.#at = Math.max(this.#at, this.newest - SPAN_MS); // older data is dropped
     return this.#at;
   }
 
@@ -49,7 +49,7 @@ export class Timeline {
     announce(clock(this.at()));
   }
 
-  // To the instant at which something begins, before (-1) or after (+1) the one shown.
+  // Jump to the previous (`direction` -1) or next (+1) phase change of any task.
   hop(direction) {
     const from = this.at();
     const found = this.neighbour(from, direction);
@@ -62,7 +62,7 @@ export class Timeline {
     announce(clock(found));
   }
 
-  // Keys of the view; true if the key was one of them.
+  // Handle a key press. Return true if the key is one of the timeline's shortcuts.
   key(event) {
     const act = {
       " ": () => (this.live ? this.pause() : this.resume()),
@@ -75,7 +75,7 @@ export class Timeline {
     return act !== undefined;
   }
 
-  // Once a second: what changes although nobody touched anything.
+  // Update the slider and the clocks. The view calls this periodically, because they change without user input.
   tick() {
     const at = this.at();
     const behind = this.newest - at;

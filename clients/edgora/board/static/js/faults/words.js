@@ -1,4 +1,4 @@
-// What the fault panel says: states, what an act will do, and what the others made of a liar. Text only, no DOM.
+// The texts of the fault panel: node states, the effects of each action, and faults that other nodes detected. No DOM.
 
 export const STATES = {
   up: { mark: "●", tone: "good", words: "up" },
@@ -35,13 +35,13 @@ const ACTS = {
 
 export const ACT_NAMES = { kill: "Kill", pause: "Pause", cut: "Cut off", lie: "Make it lie", heal: "Heal" };
 
-// What will happen, before it is done.
+// Return the confirmation dialog's paragraphs, which say what an action will do.
 export function consequences(index, act, lie, nodes) {
   const first = act === "lie" ? `Node ${index} lies under its own key. ${LIES[lie].does}` : ACTS[act](index);
   return [first, quorumForecast(index, act, nodes)];
 }
 
-// How many faulty nodes that makes, and whether the rest are enough.
+// Say how many nodes will be faulty after the action, and whether the rest still form a quorum.
 function quorumForecast(index, act, nodes) {
   const n = nodes.length;
   const f = Math.floor((n - 1) / 3);
@@ -68,12 +68,12 @@ export function stateWords(node) {
 const DISPUTED = new Set(["LOST_DISPUTE", "NO_VERDICT", "NO_KEY"]);
 const nodesOf = (indexes) => `node${indexes.length === 1 ? "" : "s"} ${indexes.join(", ")}`;
 
-// What a ledger event tells of a fault, as {text, task}; null for all other events.
+// Describe a ledger event that points to a fault, as {text, task}. Return null for any other event.
 export function noticed(event) {
   const { data } = event;
   switch (event.type) {
     case "ProposalRefused":
-      if (data.reason.code === "DUPLICATE_PLAN") return null; // two honest servers may think alike
+      if (data.reason.code === "DUPLICATE_PLAN") return null; // two honest servers may propose the same plan
       return { text: `round ${data.round}: the plan "${data.policy}" of node ${data.server} was refused: ${data.reason.sentence}` };
     case "Verdict":
       if (!data.against.length) return null;

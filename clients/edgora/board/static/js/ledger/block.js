@@ -1,4 +1,4 @@
-// One block: its header, who certified it, and its transactions by kind with what became of them.
+// The page of one block: its header, its certificate's signers, and its transactions by kind with their outcomes.
 
 import { append, clear, digest, facts, h, integer, link, table, times } from "../dom.js";
 import { Repeat } from "../each.js";
@@ -27,7 +27,7 @@ export function mountBlock(root, platform, params) {
     if (sign === shown) return;
     shown = sign;
     clear(body, block.missing ? h("p", {}, block.missing) : content(block, info));
-    if (block.signers?.length) repeat.stop(); // nothing of it will change any more
+    if (block.signers?.length) repeat.stop(); // a block with its own certificate no longer changes
   });
   return () => repeat.stop();
 }

@@ -1,7 +1,7 @@
-// The newest blocks as they are committed, older ones on demand; by block who voted and who did not.
+// The block list: new blocks as they are committed and older ones on demand, each with the validators that voted.
 //
-// A certificate holds the first q votes that came and no more, so a validator outside it was late or silent: the list
-// says "not in it", and the bars over many blocks show the difference.
+// A certificate holds only the first quorum of votes to arrive, so a missing validator was either late or silent. The
+// list just says "Not in it". The bar chart over many blocks tells the two cases apart.
 
 import { append, h, link, say, times } from "../dom.js";
 import { insist } from "../each.js";
@@ -12,7 +12,7 @@ const NEWEST = 40;
 const OLDER = 100;
 const COUNTED = 200;
 
-// "3 TASK, 1 ALLOCATION"
+// Format transaction counts by kind: "3 TASK, 1 ALLOCATION".
 export function kindWords(kinds) {
   return Object.entries(kinds).map(([name, count]) => `${count} ${name}`).join(", ") || "none";
 }
@@ -40,12 +40,13 @@ export class BlockList {
     this.element = append(h("div", {}), h("div", { class: "tools" }, this.hold, this.older), this.note, this.table.element, this.votes.element);
   }
 
-  // Takes in what was committed since the last time.
+  // Fetch the blocks committed since the last refresh.
   async refresh(signal) {
     const { items, cursor } = await this.platform.get(`/v1/blocks?limit=${NEWEST}`, { signal });
     const newest = items[0]?.height ?? 0;
-    if (newest < this.#shown - NEWEST) this.#blocks.clear(); // another ledger under the same address
-    if (this.#blocks.size && items.length && items.at(-1).height > Math.max(...this.#blocks.keys()) + 1) this.#blocks.clear(); // we were away
+    if (newest < this.#shown - NEWEST) this.#blocks.clear(); // a different ledger now runs at this URL
+    // Start over if blocks were missed since the last refresh.
+    if (this.#blocks.size && items.length && items.at(-1).height > Math.max(...this.#blocks.keys()) + 1) this.#blocks.clear();
     if (!this.#blocks.size) this.#cursor = cursor;
     for (const block of items) this.#blocks.set(block.height, block);
     this.#validators ||= (await this.platform.get("/v1/info", { signal })).validators.length;
@@ -55,7 +56,7 @@ export class BlockList {
 
   async #more() {
     if (this.#asking) return;
-    this.#asking = true; // not disabled, which would take the focus away
+    this.#asking = true; // a flag, because disabling the button would take its focus away
     try {
       const { items, cursor } = await insist(this.platform, `/v1/blocks?limit=${OLDER}${this.#cursor ? `&cursor=${this.#cursor}` : ""}`);
       for (const block of items) this.#blocks.set(block.height, block);

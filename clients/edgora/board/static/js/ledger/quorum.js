@@ -1,17 +1,17 @@
-// Who takes part in consensus, and whether that is enough: what each reachable node says of the others, together with
-// what this page itself sees.
+// Works out which validators take part in consensus and whether they form a quorum. It combines what each reachable
+// node reports about its peers with what this page observes.
 //
-// A validator is *heard* if some other validator that answers this page has heard from it in the last two seconds over a
-// live link (nodes speak twice a second), or, where no other one can be asked, if it answers this page itself. So a node
-// that was stopped, paused or cut off from the others is silent, whichever way it fails, and one whose REST alone is
-// out of reach is not.
+// A validator is *heard* if another validator, one that answers this page, has received a message from it over a live
+// connection in the last two seconds (nodes send twice a second). If no other validator answers this page, a validator
+// is heard if it answers the page itself. So a node that is stopped, paused or cut off from its peers counts as silent.
+// A node whose REST API alone is unreachable does not.
 
 import { clock, ms } from "../dom.js";
 
 const QUIET_MS = 2_000;
-const STALE_MS = 2_500; // a status older than that is no witness any more
+const STALE_MS = 2_500; // older statuses are ignored
 
-// Remembers when each node's last status came, since a status says "so many ms ago".
+// Keeps each node's last status with its arrival time, because the times in a status are relative ("n ms ago").
 export class Hearing {
   #seen = new Map();
 
@@ -23,7 +23,7 @@ export class Hearing {
     }
   }
 
-  // How consensus stands at this moment; null before any node has answered.
+  // Return the current state of consensus, or null if no node has a recent status.
   quorum(statuses, now = Date.now()) {
     const witnesses = [...this.#seen].filter(([, { at }]) => now - at <= STALE_MS).map(([index, { status, at }]) => ({ index, status, age: now - at }));
     if (!witnesses.length) return null;
@@ -61,7 +61,7 @@ function silence({ index, since_ms }) {
   return since_ms === null ? `node ${index} is silent and was never heard` : `node ${index} is silent since ${clock(since_ms)}`;
 }
 
-// The quorum in words, without anything that changes while it stays the same.
+// Describe the quorum. The text has no running timers, so it changes only when the state does.
 export function quorumWords(found) {
   const needed = `${found.quorum} of ${found.validators} votes are needed to commit a block`;
   const silent = found.silent.map(silence).join(", ");
@@ -73,7 +73,7 @@ export function quorumWords(found) {
 
 const capital = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 
-// A node's own sentence; its "since N ms" as a duration.
+// Return a node's status sentence, with "since N ms" rewritten as a readable duration.
 export function nodeWords({ sentence, status }) {
   return sentence === null ? null : sentence.replace(/; since \d+ ms$/, `, for ${ms(status.waiting_since_ms)}`);
 }

@@ -1,9 +1,9 @@
-// What seldom happens: view changes with their reasons, checkpoints, evidence.
+// Tables of the ledger's rare events: view changes with their reasons, checkpoints and evidence.
 
 import { digest, h, link, say, table, clear, times } from "../dom.js";
 import { LiveTable } from "../rows.js";
 
-// The validators' own steps between views, all nodes' together, newest first.
+// A table of the views that each validator left and entered, merged over all nodes, newest first.
 export class ViewTable {
   constructor() {
     this.now = h("p", {}, "");

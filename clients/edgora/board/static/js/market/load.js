@@ -1,13 +1,13 @@
-// How many tasks each server held at each moment of the last five minutes, from the ledger's events: the present counts
-// are known, and each event says by how much they differed before it.
+// The number of tasks that each server held over the last five minutes. It is reconstructed from the current counts by
+// undoing the ledger's events.
 
 const ENDS = new Set(["ResultFiled", "TaskReopened", "TaskEnded"]);
 
-// events: in ledger order. servers: rest.Server list. height: what that list speaks of. now: the ledger's clock, ms.
-// Returns for each server [[ms, tasks], ...], a step function.
+// Return [{id, points: [[ms, tasks], ...]}], one step function per server. `events` are in ledger order. `servers` is a
+// list of rest.Server as of block `height`. `now` is the ledger's time in ms.
 export function loadOver(events, servers, height, now) {
   const held = new Map(); // task -> server
-  const ended = new Set(); // a result that is not accepted is followed by another end of the same task
+  const ended = new Set(); // count each task's end once: a rejected result is followed by a second end event
   const changes = new Map(servers.map(({ id }) => [id, []]));
   const change = (event, server, by) => changes.get(server)?.push({ at: event.time_ms, by, counted: event.height <= height });
   for (const event of events) {
@@ -17,7 +17,7 @@ export function loadOver(events, servers, height, now) {
       change(event, event.data.executor, 1);
     } else if (ENDS.has(event.type) && !ended.has(event.task)) {
       const server = held.get(event.task) ?? event.data.executor ?? event.data.server;
-      if (server === undefined) continue; // it ended without ever having been assigned
+      if (server === undefined) continue; // the task ended without being assigned
       ended.add(event.task);
       held.delete(event.task);
       change(event, server, -1);

@@ -1,5 +1,5 @@
-// One round: who won and why, every proposal, where each task went and what made the alternatives worse, and the
-// instance that all allocators were given.
+// The page of one round: the winner and why it won, all proposals, each task's server and the alternatives to it, and
+// the instance that the allocators were given.
 
 import { append, clear, digest, facts, fuel, gwei, h, integer, link, ms, octets, table, taskLink, times, wei } from "../dom.js";
 import { Repeat, askEach } from "../each.js";

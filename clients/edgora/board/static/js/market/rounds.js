@@ -1,4 +1,4 @@
-// The rounds that have closed: kept by number, asked for again while they are open.
+// The market view's allocation rounds: a cache of recent rounds, and the plots and tables that show them.
 
 import { gwei, h, link, times } from "../dom.js";
 import { askEach } from "../each.js";
@@ -11,7 +11,7 @@ const ASKED = 20;
 const LISTED = 50;
 const MOST_POLICIES = 4;
 
-// What all parts of the view read: rounds by number, and which allocators of which node made no proposal.
+// The cache that the plots and tables share: rounds by number, and the allocators that made no proposal in them.
 export class Rounds {
   #rounds = new Map();
   skipped = new Map(); // "round node policy" -> {round, node, policy, reason}
@@ -23,7 +23,8 @@ export class Rounds {
   async refresh(signal) {
     const first = this.#rounds.size === 0;
     const items = first ? await this.platform.list("/v1/allocations", { most: KEPT, signal }) : (await this.platform.get(`/v1/allocations?limit=${ASKED}`, { signal })).items;
-    if (!first && items.length && items.at(-1).round > Math.max(...this.#rounds.keys()) + 1) { // the page was away: fill the gap
+    // Rounds were missed since the last refresh: fill the gap.
+    if (!first && items.length && items.at(-1).round > Math.max(...this.#rounds.keys()) + 1) {
       items.push(...await this.platform.list("/v1/allocations", { most: KEPT, enough: ({ round }) => this.#rounds.has(round), signal }));
     }
     for (const round of items) this.#rounds.set(round.round, round);
@@ -31,7 +32,7 @@ export class Rounds {
     for (const number of stale) this.#rounds.delete(number);
   }
 
-  // A node tells of its own allocators only, so each is asked.
+  // Fetch the allocators that made no proposal. A node reports only its own, so every node is queried.
   async askSkipped(signal) {
     for (const { index, value } of await askEach(this.platform, `/v1/allocations?limit=${ASKED}`, signal)) {
       for (const { round, skipped } of value.items) {
@@ -41,7 +42,7 @@ export class Rounds {
     for (const key of [...this.skipped.keys()].slice(0, -KEPT)) this.skipped.delete(key);
   }
 
-  // Closed ones, oldest first.
+  // The closed rounds, oldest first.
   get closed() {
     return [...this.#rounds.values()].filter(({ closed_ms }) => closed_ms !== null).sort((a, b) => a.round - b.round);
   }
@@ -53,14 +54,14 @@ export class Rounds {
 
 const accepted = ({ proposals }) => proposals.filter((proposal) => proposal.accepted);
 
-// The policies that most proposals came from; the rest would share their marks.
+// Return the MOST_POLICIES policies with the most accepted proposals. The plot has no distinct line styles for more.
 function policiesOf(rounds) {
   const counts = new Map();
   for (const round of rounds) for (const { policy } of accepted(round)) counts.set(policy, (counts.get(policy) ?? 0) + 1);
   return [...counts].sort((a, b) => b[1] - a[1] || (a[0] < b[0] ? -1 : 1)).slice(0, MOST_POLICIES).map(([policy]) => policy);
 }
 
-// A policy's best accepted proposal of a round, in wei; null if it had none.
+// Return the value in wei of a policy's best accepted proposal in a round, or null if it had none.
 function best(round, policy) {
   return accepted(round).filter((proposal) => proposal.policy === policy)
     .reduce((most, { value }) => (most === null || BigInt(value) > BigInt(most) ? value : most), null);
@@ -107,7 +108,7 @@ export class UtilityPlots {
   }
 }
 
-// One line a round, and why its winner won.
+// A table with one row per round, which also says why the winner won.
 export class RoundTable {
   constructor(rounds) {
     this.rounds = rounds;
@@ -142,7 +143,7 @@ function roundCells(round) {
   ];
 }
 
-// Who proposed in vain, and who did not propose, with the reason.
+// A table of refused proposals and of allocators that made no proposal, each with the reason.
 export class RefusedTable {
   constructor(rounds) {
     this.rounds = rounds;

@@ -1,4 +1,4 @@
-// What UEs pay, and what settling costs in gas: from the tasks and batches that the nodes still know.
+// Plots of UEs' spending and of settlement gas, from the tasks and batches that the nodes still hold.
 
 import { short } from "../dom.js";
 import { askEach } from "../each.js";
@@ -36,9 +36,9 @@ export class Spending {
 
   async refresh(signal) {
     const tasks = this.#tasks.size ? (await this.platform.get(`/v1/tasks?limit=${AGAIN}`, { signal })).items : await this.platform.list("/v1/tasks", { most: TASKS, signal });
-    // what a batch cost on the chain only the node that settled it knows
+    // Only the node that settled a batch knows the gas that it used, so query every node.
     const lists = await askEach(this.platform, `/v1/batches?limit=${this.#batches.size ? 20 : BATCHES}`, signal);
-    // kept only when all is there: the CSV must never be ahead of the picture
+    // Store the data only after both requests are done, so that the CSV is never newer than the plot.
     for (const task of tasks) this.#tasks.set(task.id, task);
     for (const batch of lists.flatMap(({ value }) => value.items)) {
       const known = this.#batches.get(batch.id);
@@ -65,7 +65,7 @@ export class Spending {
     });
   }
 
-  // UEs by what they were charged, the largest first; sums in wei as BigInt.
+  // Return each UE's totals in wei as BigInt, largest charge first.
   #ues() {
     const found = new Map();
     for (const { offer, state, amount, maximum } of this.#tasks.values()) {

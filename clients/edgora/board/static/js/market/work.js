@@ -1,4 +1,4 @@
-// Work rounds: the race for the right to publish a batch. The page shows them only where the consortium has them.
+// Work rounds: the race for the right to publish a batch. The section is hidden unless the consortium uses them.
 
 import { gwei, h } from "../dom.js";
 import { LiveTable } from "../rows.js";

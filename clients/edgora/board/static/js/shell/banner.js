@@ -1,16 +1,17 @@
-// What the shell says of the connection and of consensus, in words, on every view.
+// The connection and consensus status that every view shows.
 //
-// Two places: a mark in the page's head (always there: which node is read, and whether events flow) and a banner below it
-// (only when something is wrong, or has just come right again).
+// An indicator in the page header always shows the current node and the state of the connection. A banner below the
+// header appears only when something is wrong or has just recovered.
 
 import { announce, clock, h, say } from "../dom.js";
 import { Hearing, quorumWords } from "../ledger/quorum.js";
 
-const GOOD_NEWS_MS = 8_000; // so long "is back" stays
-const SAYS_IT_ITSELF = new Set(["ledger"]); // views that begin with how consensus stands
-const WORTH_SAYING_MS = 3_000; // a view change or a catch-up shorter than this is consensus's ordinary life
+const GOOD_NEWS_MS = 8_000; // how long the "is back" notice stays
+const SAYS_IT_ITSELF = new Set(["ledger"]); // views that show the state of consensus themselves
+const WORTH_SAYING_MS = 3_000; // a shorter view change or catch-up is normal and is not reported
 
-// What is wrong with consensus: a sentence, or null if nothing is. quorum: ledger/quorum.js; status: the current node's.
+// Return a sentence on what is wrong with consensus, or null if nothing is. `quorum` comes from `Hearing.quorum`, and
+// `status` is the current node's status.
 function consensusTrouble(quorum, status, now) {
   if (quorum && (!quorum.enough || quorum.newest.alarm)) return quorumWords(quorum);
   const waits = status !== null && (status.waiting === "VIEW_CHANGE" || status.waiting === "SYNCING");

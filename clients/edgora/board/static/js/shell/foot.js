@@ -1,4 +1,4 @@
-// The page's foot: how far the ledger is, its time, and the viewer's beside it.
+// The page footer: the ledger's height, the time of its last block, the viewer's time and the node's status.
 
 import { append, clock, h, integer, say, utc, zone } from "../dom.js";
 

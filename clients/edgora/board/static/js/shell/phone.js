@@ -1,8 +1,8 @@
-// The button that shows how a phone opens this page: a code to scan, and what the phone will ask.
+// The "Open on a phone" button. Its dialog shows a QR code and explains the phone's certificate warning.
 
 import { clear, h } from "../dom.js";
 
-// phones: {url, code} of /board.json, code being a picture as a data: URL; null if phones are not let in.
+// `phones` is {url, code} from /board.json, or null if phone access is off. `code` is the QR code as a data: URL.
 export function phoneButton(place, phones) {
   if (!phones) return;
   const dialog = h("dialog", { class: "phone", "aria-label": "Open on a phone" });

@@ -1,4 +1,4 @@
-// The button that turns dark to light and back, and remembers it.
+// The button that switches between the dark and light themes and saves the choice.
 
 import { announce, say } from "../dom.js";
 
@@ -19,7 +19,7 @@ export function themeButton(button) {
     document.documentElement.dataset.theme = next;
     try {
       localStorage.setItem("edgora.theme", next);
-    } catch { /* not remembered, but shown */ }
+    } catch { /* storage is blocked: the theme applies but is not saved */ }
     show();
     announce(`${next} colours`);
   });

@@ -1,13 +1,13 @@
-// Why this server: the pairs of the task in its round, and what made the others worse (market.md 4).
+// The "Why this server" section: the task's candidate servers in its round, and why the others lost (market.md 4).
 //
-// The three best alternatives and their reasons are the ledger's words. Time and value of each pair follow from the
-// round's instance by the formulas that every replica applies; they are computed here in the same integers.
+// The three best alternatives, with their values and reasons, come from the ledger. Each pair's time and the chosen
+// pair's value are computed here from the round's instance, with the same integer formulas that the replicas use.
 
 import { gwei, h, integer, link, ms, table, wei } from "../dom.js";
 
 const up = (numerator, denominator) => (numerator + denominator - 1n) / denominator;
 
-// T in ms and W in wei of one pair, as market.md 4 defines them.
+// Return the time T in ms and the value W in wei of a task-server pair, as market.md 4 defines them.
 function pairOf(task, server, source) {
   const [limit, price, input, output] = [task.fuel_limit, task.price, task.input_octets, task.output_octets].map(BigInt);
   const local = server.id === task.source;

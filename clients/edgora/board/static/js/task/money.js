@@ -1,4 +1,4 @@
-// Fuel and money of a task, to the wei, with the arithmetic beside the ledger's own figures (market.md 6).
+// The "Fuel and money" section of a task: the ledger's exact amounts, and how each is calculated (market.md 6).
 
 import { facts, fuel, gwei, h, integer, wei } from "../dom.js";
 
@@ -11,7 +11,8 @@ export function drawMoney({ task, events, round, info }) {
   const refunded = events.find((event) => event.type === "TaskRefunded")?.data;
   const price = BigInt(offer.price);
   const most = BigInt(offer.fuel_limit) * price * PER_GWEI_MFUEL;
-  const gas = BigInt(info?.params.gas_price ?? 0) ? BigInt(task.maximum) - most : 0n; // for being settled alone
+  // Wei reserved for gas, in case the task is settled in a batch of its own.
+  const gas = BigInt(info?.params.gas_price ?? 0) ? BigInt(task.maximum) - most : 0n;
   const used = task.result?.fuel_used ?? null;
   const asked = round?.instance?.servers.find((server) => server.id === task.executor)?.ask;
   const money = (value) => [h("b", { "data-wei": String(value) }, wei(value)), h("br"), h("span", { class: "muted" }, gwei(value))];
@@ -29,7 +30,7 @@ export function drawMoney({ task, events, round, info }) {
   ], { id: "money" });
 }
 
-// The arithmetic, and whether it comes out as the ledger says.
+// Show the formula `words`, with a warning if its result `mine` differs from the ledger's amount.
 function sum(words, mine, ledgers) {
   const agrees = mine === BigInt(ledgers);
   return [h("br"), h("small", { class: agrees ? "muted" : "disagrees" }, `= ${words}${agrees ? "" : `, which is ${wei(mine)} here: the figures disagree`}`)];

@@ -1,21 +1,22 @@
-// The offline proof: a file that `edgora verify` checks with nothing but the genesis id to trust.
+// The offline proof: a file that `edgora verify` checks while trusting only the genesis id.
 //
-// This page shows the proof and does not check it: whoever serves a false proof could serve a false check with it.
+// This page offers the proof but does not verify it. A server that sends a forged proof could also send a forged check.
 
 import { clear, command, digest, download, facts, h, short } from "../dom.js";
 import { insist } from "../each.js";
 
 const NAMES = ["TASK", "RESULT_HASH", "SETTLEMENT"];
 
-// The document that clients/edgora/client/proofs.py reads. Throws if there is nothing to prove yet.
+// Return the proof file's JSON text, as clients/edgora/client/proofs.py reads it. Throw if there is no result yet.
 export function proofDocument({ info, task, proofs, handovers }) {
-  const offer = JSON.stringify(task.offer).replace(/"nonce":"(\d+)"/, '"nonce":$1'); // 64 bits, which a Number does not hold
+  // The 64-bit nonce may have been parsed as a string (exact.js). Write it as a JSON integer again.
+  const offer = JSON.stringify(task.offer).replace(/"nonce":"(\d+)"/, '"nonce":$1');
   const items = proofs.items.filter((item) => NAMES.includes(item.name)).map(({ name, kind, tx_hash, proof }) => ({ name, kind, tx_hash, proof }));
   const rest = { version: 1, genesis: info.genesis, task: task.id, offer: "OFFER", cipher_digest: task.result.cipher_digest, salt: null, proofs: items, ...(handovers.length ? { handovers } : {}) };
   return JSON.stringify(rest, null, 2).replace('"OFFER"', offer);
 }
 
-// How each epoch ended before the one whose validators certified the newest of these proofs.
+// Fetch the handover of every epoch before the newest epoch that certified one of `proofs`.
 async function handoversOf(platform, proofs) {
   const newest = Math.max(0, ...proofs.items.map(({ epoch }) => epoch));
   const epochs = await Promise.all(Array.from({ length: newest }, (_, ended) => insist(platform, `/v1/epochs/${ended + 1}`)));
@@ -38,7 +39,7 @@ export class ProofPanel {
     const info = this.platform.info;
     const ready = Boolean(info && task.result?.cipher_digest && names.includes("TASK") && names.includes("RESULT_HASH"));
     const key = JSON.stringify([names, ready, proofs === null, task.result?.cipher_digest]);
-    if (key === this.shown) return; // the buttons stay where they are, and keep the focus
+    if (key === this.shown) return; // no redraw, so the buttons keep the focus
     this.shown = key;
     const save = h("button", {
       type: "button", class: "primary", disabled: !ready, id: "proof-save",

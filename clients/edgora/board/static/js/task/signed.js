@@ -1,11 +1,12 @@
-// Who signed what for a task, read out of the transactions and certificates themselves (wire.market, wire.ledger).
+// The signatures of a task, decoded from its transactions and certificates (wire.market, wire.ledger).
 //
-// Nothing is verified here. It shows what the offline check then checks (task/proof.js).
+// Nothing is verified here. The page only shows the signatures; the offline check verifies them (task/proof.js).
 
 import { decode } from "../msgpack.js";
 import { h, digest, integer, link, table, times, wei } from "../dom.js";
 
-// {task, stored, voucher, result, held, settlement, certificates} as far as they are known; each signature 0x-hex.
+// Return {task, stored, voucher, result, held, settlement, certificates}. Parts that are not known yet are null or
+// empty. Signatures are 0x-hex.
 export function signedOf({ tx, proofs }) {
   const found = { task: null, stored: null, voucher: null, result: null, held: [], settlement: null, certificates: [] };
   if (tx?.tx) {
@@ -60,7 +61,7 @@ export function drawSigned(signed, offer) {
     : h("p", { class: "muted" }, "No node has told this task's transactions yet.");
 }
 
-// told: whether a node has told its proofs.
+// `told` is true once a node has returned the task's proofs.
 export function drawCertificates(signed, told) {
   if (!signed.certificates.length) return h("p", { class: "muted" }, told ? "None yet: the block of its TASK is not certified." : "No node has told its certificates yet.");
   const rows = signed.certificates.map((one) => [

@@ -1,7 +1,7 @@
-// Everything that the nodes tell of one task, kept fresh while the task lives.
+// Fetches all data about one task from the nodes, and keeps it current until the task is finished.
 //
-// The task's own event stream says when something happened; then the resources that it changed are asked again. Why it
-// waits depends on more than events (elapsed fuel, votes, holders), so that is asked each second while it waits.
+// An event on the task's stream triggers a refetch of the task and its related resources. The reason why the task waits
+// also changes without events (fuel used, votes, holders), so it is polled every second.
 
 import { readEvents } from "../feed.js";
 import { isSilence } from "../platform.js";
@@ -28,7 +28,7 @@ export class TaskSource {
     this.settlement = null; // {height, time_ms} of the SETTLEMENT transaction's block
     this.proofs = null;
     this.events = [];
-    this.missing = null; // what a node says if it does not know the task
+    this.missing = null; // the node's error message if it does not know the task
   }
 
   start() {
@@ -42,7 +42,7 @@ export class TaskSource {
     for (const timer of this.#timers) clearTimeout(timer);
   }
 
-  // No further news is to be expected of it.
+  // Whether the task is settled or refunded, so that it will not change any more.
   get settled() {
     return this.task !== null && FINISHED.has(this.task.state);
   }
@@ -62,13 +62,13 @@ export class TaskSource {
           },
         });
         await this.#askTask();
-        if (this.settled) return; // the stream ends with the task
-      } catch { /* the node is gone, or does not know the task yet: the shell says the one, `missing` the other */ }
+        if (this.settled) return; // the stream ends when the task is finished
+      } catch { /* the banner reports an unreachable node, and `missing` an unknown task */ }
       await new Promise((done) => { this.#timers.push(setTimeout(done, 1_000)); });
     }
   }
 
-  // Several events of one block: one round of questions.
+  // Schedule a refetch. The short delay merges the events of one block into a single refetch.
   #soon() {
     if (this.pending) return;
     this.pending = setTimeout(() => {
@@ -85,7 +85,7 @@ export class TaskSource {
       this.missing = null;
       const first = this.task === null;
       this.task = task;
-      if (first) this.#askProofs(); // and not only with the next turn
+      if (first) this.#askProofs(); // do not wait for the next poll
       if (this.tx === null && task.tx_hash) this.tx = await this.#read(`/v1/tx/${task.tx_hash}`);
       if (task.round !== null && this.round?.round !== task.round) this.round = await this.#read(`/v1/allocations/${task.round}`);
       if (task.batch !== null && this.batch?.state !== "SETTLED") await this.#askBatch(task.batch);

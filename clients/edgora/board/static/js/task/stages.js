@@ -1,12 +1,13 @@
-// The life of a task as one list of stages, each with its instant, its block and what was said and signed there.
+// A task's timeline: a list of stages, each with its time, its block, and notes on what happened and who signed.
 //
-// Instants are the ledger's: header times of the blocks that made it so, but for "run ended", which is when the executor
-// and the holders of the result signed (market.md 5). Steps that leave no mark on the ledger are named without one.
+// A stage's time is the header time of its block. The exception is "Run ended", which is when the executor and the
+// result's holders signed (market.md 5). Steps that the ledger does not record are listed without a time.
 
 import { digest, fuel, gwei, h, integer, link, ms, wei } from "../dom.js";
 import { kernelName } from "../kernels.js";
 
-// [{key, title, at, height, notes: [node or text], kind}] in order; `at` null: the ledger has no instant for it.
+// Return the stages in order, as [{key, title, at, height, notes: [node or text], kind}]. `at` is null if the ledger
+// has no time for the stage.
 export function stagesOf(source, signed) {
   const { task, events, round, batch, settlement } = source;
   const stages = [];
@@ -138,7 +139,7 @@ function servers(ids) {
   return `servers ${ids.slice(0, -1).join(", ")} and ${ids.at(-1)}`;
 }
 
-// By instant; a stage without one stays behind the one that it was told after.
+// Sort the stages by time. A stage without a time takes that of the last timed stage added before it.
 function inOrder(stages) {
   const known = [];
   let anchor = -1;
@@ -152,7 +153,7 @@ function inOrder(stages) {
 
 // ---- drawing
 
-// The list, with bars that show how the whole time was spent.
+// Draw the list of stages, with bars that show each stage's share of the total time.
 export function drawStages(stages, { times }) {
   const timed = stages.filter((stage) => stage.at !== null);
   const first = timed[0]?.at ?? 0;

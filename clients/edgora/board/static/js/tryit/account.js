@@ -1,4 +1,4 @@
-// The visitor's key and money: saved, restored, moved to a terminal, and filled from a wallet.
+// The visitor's key and balance: save or restore the key, use it in a terminal, deposit from a wallet, and withdraw.
 
 import { clear, command, digest, download, h, price, say, time } from "../dom.js";
 
@@ -29,14 +29,15 @@ export class Account {
 
   async refresh() {
     const { address } = await this.desk.ready;
-    const { free } = await this.desk.call("balance").catch(() => ({})); // the banner says that no node answers
+    // If the request fails, the banner reports it.
+    const { free } = await this.desk.call("balance").catch(() => ({}));
     if (free === undefined) return;
     say(this.free, !this.play ? price(free) : free ? `${price(free)} of play money` : "play money comes by itself");
     if (!this.address.hasChildNodes()) this.address.append(digest(address, "address"));
     if (this.element.open) await this.#stand();
   }
 
-  // What is on the chain, and the next step of taking it out.
+  // Show the deposit on the chain and the next step to withdraw it.
   async #stand() {
     const { deposit, freeAtMs } = await this.desk.call("standing").catch(() => ({ deposit: 0n, freeAtMs: null }));
     this.next = freeAtMs === null ? "leave" : "withdraw";
@@ -45,7 +46,7 @@ export class Account {
     clear(this.leaving, ...(freeAtMs === null ? [] : ["Your deposit pays no new task. It is free from ", time(freeAtMs), " on."]));
   }
 
-  // Gives whether there is a deposit now.
+  // Deposit `wei` from the browser's wallet. Resolve to true on success.
   deposit(wei) {
     return this.#try("deposit", wei);
   }
@@ -72,7 +73,7 @@ export class Account {
     if (!file) return;
     try {
       await this.desk.call("restore", await file.text());
-      location.reload(); // the other key's tasks and money
+      location.reload(); // show the restored key's tasks and balance
     } catch (error) {
       say(this.fault, [error.message, error.fix].filter(Boolean).join(": "));
     }

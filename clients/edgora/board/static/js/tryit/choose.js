@@ -1,13 +1,13 @@
-// What a visitor wants computed: a picture or another file, a kernel, its options. It shows the price; one button sends it.
+// The form on which a visitor chooses a file, a kernel and its options, sees the price, and submits the task.
 
 import { clear, command, h, price, say } from "../dom.js";
 import { optionFault, resultName, submitCommand } from "./command.js";
 
-const OWN = "own"; // a module of the visitor's
+const OWN = "own"; // the kernel option for the visitor's own WASM module
 const OWN_FUEL = 100_000_000;
-const QUICK_SIDE = 1_280; // pixels: one task of a few seconds
-const SETTLE_MS = 250; // after the last keystroke
-const AGAIN_MS = 2_000; // after a failure that may pass by itself
+const QUICK_SIDE = 1_280; // longer side, in pixels, of a "quick" picture: one task of a few seconds
+const SETTLE_MS = 250; // debounce delay between the last change and the quote
+const AGAIN_MS = 2_000; // retry delay after a transient failure
 
 export class Chooser {
   #file = null;
@@ -15,7 +15,7 @@ export class Chooser {
   #later = 0;
   #missing = 0n;
 
-  // sent: called with the id of what was sent.
+  // `sent` is called with the id of each submission.
   constructor(platform, desk, account, sent) {
     Object.assign(this, { platform, desk, account, sent });
     const order = (name) => ["blur", "sobel"].indexOf(name);
@@ -72,7 +72,7 @@ export class Chooser {
     this.take(this.#file);
   }
 
-  // A file that was picked or dropped; null takes it out again.
+  // Use a picked or dropped file as the input. null clears the input.
   async take(file) {
     this.#file = file ?? null;
     this.camera.value = this.input.value = "";
@@ -86,7 +86,7 @@ export class Chooser {
     this.preview.hidden = kind !== "picture";
     if (file && kind === "picture") {
       this.preview.src = URL.createObjectURL(file);
-      await this.preview.decode().catch(() => {}); // the quote says what is wrong
+      await this.preview.decode().catch(() => {}); // the quote reports an unreadable picture
       if (file !== this.#file) return;
       this.#sizes(this.preview.naturalWidth, this.preview.naturalHeight);
     }
@@ -100,7 +100,7 @@ export class Chooser {
     this.sizes.hidden = scale >= 1;
   }
 
-  // What the form says, as the worker takes it; null while something is missing. Throws where it cannot be meant.
+  // Return the form's content as a job for the worker, or null if a file is still missing. Throw on an invalid option.
   #job() {
     const { file: kind, name, options } = this.#known;
     const file = kind === "nothing" ? null : this.#file;
@@ -160,7 +160,7 @@ export class Chooser {
     }
   }
 
-  // Enough for ten like this one: each deposit costs a fee.
+  // Deposit ten times the missing amount, because each deposit costs a fee.
   async #deposit() {
     this.deposit.disabled = true;
     if (await this.account.deposit(10n * this.#missing)) this.#changed();

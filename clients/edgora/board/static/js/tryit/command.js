@@ -1,26 +1,27 @@
-// The command that does the same as the page: `edgora submit`, quoted so that a POSIX shell hands on exactly these words.
+// Builds the `edgora submit` command that does the same as the form, quoted for a POSIX shell.
 
 const PLAIN = /^[A-Za-z0-9_@%+=:,./-]+$/;
 const PICTURES = new Set(["sobel", "blur"]);
 
-// One word for sh. Single quotes keep everything but themselves; a control character in a name is refused, since a
-// terminal would act on it while it is being pasted.
+// Quote one word for sh. Throw if it contains a control character, because a terminal would act on that character when
+// the command is pasted.
 export function quoted(word) {
   if (/[\u0000-\u001f\u007f-\u009f\u2028\u2029]/.test(word)) throw new Error("the name holds a control character: rename the file");
   return PLAIN.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }
 
-// A path that no program takes for an option.
+// Prefix a name that starts with "-", so that it is not parsed as an option.
 const asPath = (name) => (name.startsWith("-") ? `./${name}` : name);
 
-// Where the result goes: beside the input, never over it.
+// Return the result's file name: next to the input, and never the input's own name.
 export function resultName(kernel, path) {
   const suffix = PICTURES.has(kernel) ? ".png" : ".json";
   const bare = path.replace(/\.[^./]*$/, "");
   return `${path ? bare : "result"}-${kernel}${suffix}`;
 }
 
-// kernel: of /board.json; path: of the input, "" for none; options: {name: value}; nodes: base URLs, the nearby one first.
+// Return the command line. `kernel` is an entry from /board.json. `path` is the input file, or "" for none. `options`
+// is {name: value}. `nodes` are base URLs, the nearest first.
 export function submitCommand({ kernel, path, options, nodes, out }) {
   const words = ["edgora", "submit"];
   if (kernel.file !== "nothing" && path) words.push(asPath(path));
@@ -31,7 +32,7 @@ export function submitCommand({ kernel, path, options, nodes, out }) {
   return words.map(quoted).join(" ");
 }
 
-// Whether an option's text is a whole number within its bounds: null if it is, else what is wrong.
+// Return an error message unless `text` is empty or a whole number within the option's bounds. Otherwise return null.
 export function optionFault({ name, least, most }, text) {
   if (text === "") return null;
   if (!/^[0-9]{1,20}$/.test(text)) return `${name}: a whole number is needed`;

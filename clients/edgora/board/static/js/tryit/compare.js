@@ -1,4 +1,4 @@
-// Two pictures over each other, and a slider between them.
+// A before-and-after comparison: two overlaid pictures and a slider that moves the boundary between them.
 
 import { h } from "../dom.js";
 

@@ -1,4 +1,5 @@
-// The page's side of the client: calls to the worker, and the slips that it tells of. It lives as long as the page.
+// The page's handle on the client, which runs in worker.js. It forwards calls to the worker and keeps the slips
+// (submission records) that the worker sends. One Desk exists for the lifetime of the page.
 
 import { line } from "./line.js";
 
@@ -22,18 +23,18 @@ class Desk {
         return window.ethereum.request(request);
       },
     });
-    // {address, development, checks}, once a node has answered
+    // Resolves to {address, development, checks} once a node has answered.
     this.ready = this.call("start", platform.nodes);
     this.recall();
   }
 
-  // Has the worker tell of everything that this key asked for, in another tab, too.
+  // Ask the worker for the slips of all this key's submissions, including those made in other tabs.
   async recall() {
     await this.ready;
     await this.call("recall");
   }
 
-  // Tells of each slip that there is, and of each that changes. Gives what ends it.
+  // Call `listener` with every existing slip, then with each new or changed one. Return a function that unsubscribes.
   listen(listener) {
     for (const slip of [...this.slips.values()].sort((one, other) => one.beganMs - other.beganMs)) listener(slip);
     this.#listeners.add(listener);

@@ -1,10 +1,11 @@
-// Calls between the page and its worker, in both directions.
+// Remote calls between the page and its worker, in both directions.
 
-// What an error of the client says, as an object that can be sent.
+// Convert a client error to a plain object that postMessage can send.
 const told = (error) => ({ detail: error.detail ?? error.message, fix: error.fix ?? null, field: error.field ?? null, passing: error.passing ?? false });
 
-// Serves calls that come through `port`, a worker or a worker's own scope. Gives the function that calls the other side:
-// `call("quote", job)` is answered by what its `quote(job)` gives, or throws an Error with `fix` and `field`.
+// Answer calls that arrive on `port`, a Worker or a worker's global scope, with the functions in `serves`. Return a
+// function that calls the other side: `call("quote", job)` resolves to the result of the other side's `quote(job)`, or
+// rejects with an Error that has `fix` and `field`.
 export function line(port, serves) {
   const waiting = new Map();
   let last = 0;

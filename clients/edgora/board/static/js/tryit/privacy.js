@@ -1,19 +1,21 @@
-// Whether to compute on this device or to send: what a curious server learns, and what it costs, for one task.
+// Decides whether to compute a task on this device or to send it, by weighing privacy from a curious server against
+// cost.
 //
-// The model is that of docs/allocators/privacy.md for one UE with one stream and nothing waiting. Over a good connection a task
-// that is sent tells how much one does; over a bad one, being silent tells where one is.
+// The model is that of docs/allocators/privacy.md, for one UE with one stream and no backlog. Sending over a good
+// connection reveals the user's usage pattern. Staying silent over a bad connection reveals the user's location.
 
 const REFERENCE_BITS = 100_000;
 const REFERENCE_MJ = 32.5;
 const REFERENCE_MS = 47.5;
 const DEVICE = { msPerBit: 4.75e-4, mjPerBit: 3.25e-4 };
 const SERVER = { cyclesPerBit: 2_250, cyclesPerMs: 1e7, watts: 1 };
-const RADIO = { good: 20_000, bad: 1_500, watts: 0.5 }; // bits a ms
+const RADIO = { good: 20_000, bad: 1_500, watts: 0.5 }; // rates in bits per ms
 const [PRIVACY, LOCATION, SCALE, ENERGY] = [50, 0.35, 20, 0.5]; // weights
 
 const cost = (mj, ms) => SCALE * ((ENERGY * mj) / REFERENCE_MJ + ((1 - ENERGY) * ms) / REFERENCE_MS);
 
-// What sending, and what staying, is worth.
+// Return the model's rewards for sending `bits` (`send`) and for computing them locally (`stay`). `good` is true for a
+// good connection.
 export function rewards(bits, good) {
   const upload = bits / (good ? RADIO.good : RADIO.bad);
   const work = (bits * SERVER.cyclesPerBit) / SERVER.cyclesPerMs;
@@ -23,7 +25,8 @@ export function rewards(bits, good) {
   };
 }
 
-// {send, why}. mbits: how quick the connection is, in Mbit/s; undefined where the browser does not say.
+// Return {send, why} for an input of `octets` bytes. `mbits` is the connection's speed in Mbit/s, or undefined if the
+// browser does not report it.
 export function advise(octets, mbits) {
   const good = (mbits ?? Infinity) ** 2 > (RADIO.good * RADIO.bad) / 1e6;
   const { send, stay } = rewards(8 * octets, good);

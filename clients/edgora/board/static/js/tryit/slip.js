@@ -1,4 +1,4 @@
-// One submission on the page: how far it is and why, then its result with what was checked.
+// The card of one submission: its progress and status, then its result and the checks that the result passed.
 
 import { announce, clear, clock, download, gwei, h, link, ms, price, say, time } from "../dom.js";
 import { compare } from "./compare.js";
@@ -9,7 +9,7 @@ export class SlipCard {
   #urls = [];
   #shown = "";
 
-  // checks: each check's name with its sentence. again: takes a slip's file back into the form.
+  // `checks` maps each check's name to its description. `again(file)` puts a slip's file back into the form.
   constructor(slip, checks, again) {
     this.checks = checks;
     this.again = again;
@@ -52,7 +52,7 @@ export class SlipCard {
   }
 
   #pictures({ name, before, result }) {
-    if (result?.picture && this.picture.querySelector(".compare")) return; // somebody may be moving its slider
+    if (result?.picture && this.picture.querySelector(".compare")) return; // the user may be dragging the slider
     const after = result?.picture && result.file;
     clear(this.picture, after && before ? compare(this.#url(before), this.#url(after), name) : after || before ? h("img", { src: this.#url(after || before), alt: name }) : null);
   }
@@ -64,7 +64,7 @@ export class SlipCard {
     ];
   }
 
-  // One whose pictures are not kept any more.
+  // Summarize a submission that has ended and whose result is not stored.
   #past({ beganMs, ended, kernel, name, tasks }) {
     return h("p", {}, `${name || kernel || "own module"}: ${ended}, `, time(beganMs), ". ", tasks.length ? link(`#/task/${tasks[0]}`, "On the ledger") : null);
   }

@@ -1,25 +1,26 @@
-// The client of this page's key. It works in a worker, so that sealing a large photo never holds up the page.
+// The Edgora client for this page's key. It runs in a Web Worker, so that sealing a large photo never blocks the page.
 //
-// A slip is what the page shows of one submission: its file, how far it is, and its result. Slips are kept with their pictures,
-// because the client forgets a result once it is paid for. What must not be lost is in the client's own journal.
+// A slip is the page's record of one submission: its file, its progress and its result. Slips are stored with their
+// pictures, because the client discards a result once it is paid for. Essential state is in the client's own journal.
 
 import { CHECKS, connect, pageStorage, readPicture, toPng } from "../../edgora/page.js";
 import { line } from "./line.js";
 import { advise } from "./privacy.js";
 
-const KEPT = 20; // slips with pictures
+const KEPT = 20; // number of recent slips that stay stored with their pictures
 const RETRY_MS = 1_000;
-const DONE = { stored: 1, ordered: 2, open: 2, assigned: 2, done: 3, verified: 4 }; // steps behind a task, by the stage it is in
+// The number of completed steps (STEPS in slip.js) for each stage of a task.
+const DONE = { stored: 1, ordered: 2, open: 2, assigned: 2, done: 3, verified: 4 };
 
 const album = pageStorage("edgora-album");
 const slips = new Map();
 let ue = null;
 let reach = null; // connects to the page's nodes
-let prepared = null; // what `send` sends
+let prepared = null; // the last quoted job, which `send` submits
 let asked = 0;
 
 const page = line(self, {
-  // Connects with the key that the page has, or with a new one. nodes: of /board.json.
+  // Connect with the browser's stored key, or with a new key. `nodes` comes from /board.json.
   async start(nodes) {
     const urls = Object.fromEntries(nodes.map(({ index, url }) => [index, url]));
     reach = (settings) => connect(Object.values(urls), { urls, ...settings });
@@ -28,13 +29,13 @@ const page = line(self, {
         ue = await reach();
       } catch (error) {
         if (!error.passing) throw error;
-        await new Promise((done) => { setTimeout(done, RETRY_MS); }); // the page says that no node answers
+        await new Promise((done) => { setTimeout(done, RETRY_MS); }); // meanwhile the banner reports the outage
       }
     }
     return { address: ue.address, development: ue.development, checks: CHECKS };
   },
   key: () => ue.key,
-  // Has the browser go on with a saved key, from the next load on. The present one is kept, too.
+  // Switch to a saved key, starting with the next page load. The current key stays stored too.
   async restore(key) {
     await reach({ key });
   },
@@ -43,7 +44,7 @@ const page = line(self, {
   standing: () => ue.standing(),
   leave: () => ue.leave(),
   withdraw: () => ue.withdraw(),
-  // Reads the file and asks what it would cost. `send` takes what was asked for last.
+  // Read the file and return a price quote. `send` submits the job that was quoted last.
   async quote(job) {
     const turn = (asked += 1);
     const source = await sourceOf(job);
@@ -70,7 +71,7 @@ const page = line(self, {
     }
     return slip.id;
   },
-  // Everything that this key asked for. What did not end goes on where it was.
+  // Send the page a slip for each of this key's submissions, and resume the unfinished ones.
   async recall() {
     const open = new Map((await ue.resume()).map((ticket) => [ticket.id, ticket]));
     const past = await ue.tasks();
@@ -84,7 +85,7 @@ const page = line(self, {
   },
 });
 
-// A picture as pixels, no larger than asked for; any other file as it is.
+// Return a job's input: a picture as pixels, with its longer side scaled to `side` if set, or any other file unchanged.
 async function sourceOf({ file, picture, side }) {
   if (!picture) return file ?? undefined;
   if (!side) return readPicture(file);
@@ -105,10 +106,10 @@ function tell(slip) {
 
 async function keep(slip) {
   tell(slip);
-  await album.set(slip.id, slip).catch(() => {}); // no room: the page has it until it is closed
+  await album.set(slip.id, slip).catch(() => {}); // if storage is full, the slip lasts until the page closes
 }
 
-// Has this device compute it: the same WASM, so the same octets, and nobody learns of it.
+// Run the kernel on this device. The same WASM module gives the same bytes as on a server, and nothing is sent.
 async function compute(slip, source, options) {
   tell(slip);
   const beganMs = performance.now();
@@ -136,12 +137,12 @@ async function follow(ticket, slip) {
     await heard;
     Object.assign(slip, { done: 5, ended: state.toLowerCase() });
   } catch (error) {
-    if (!slip.result) fail(slip, error); // else only the payment is not known yet
+    if (!slip.result) fail(slip, error); // with a result, only the state of the payment is unknown
   }
   await keep(slip);
 }
 
-// Notes what happens to a ticket's tasks.
+// Record the events of a ticket's tasks in its slip, and send each update to the page.
 async function listen(ticket, slip) {
   const done = new Map();
   for await (const { stage, sentence, task } of ticket.events) {
@@ -158,13 +159,13 @@ async function listen(ticket, slip) {
   }
 }
 
-// A result as the page shows it.
+// Convert a client result to the form in which a slip holds it.
 const resultOf = async (result, slip) => {
   const { log, code, cost, executors, tasks, checks, proof } = result;
   return { ...await fileOf(result, slip), code, log, cost, executors, tasks, proof, checks: Object.keys(checks) };
 };
 
-// An output as a file to save, with words where it has any.
+// Wrap an output as a file to save, with a text preview if the output is JSON or text.
 async function fileOf({ output, picture, value }, { name, kernel }) {
   const named = (content, type, suffix) => ({
     file: new Blob([content], { type }), fileName: `${name.replace(/\.[^.]*$/, "") || "result"}-${kernel || "own"}${suffix}`,
@@ -175,7 +176,7 @@ async function fileOf({ output, picture, value }, { name, kernel }) {
   return { ...named(text, "application/json", ".json"), text };
 }
 
-// Octets as text, if they are some.
+// Decode the first 4,000 bytes as text. Return null if they are not UTF-8 or contain control characters.
 function readable(octets) {
   try {
     const text = new TextDecoder("utf-8", { fatal: true }).decode(octets.subarray(0, 4_000));

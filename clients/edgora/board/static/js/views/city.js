@@ -1,8 +1,8 @@
-// The city: servers and UEs where they stand, links as they are used, tasks as they move from seal to payment.
+// The city view: a map of servers and UEs, the links in use, and the tasks as they move from sealing to payment.
 //
-// Theory of operation: ledger events are folded into tracks (city/model), an instant of which (city/timeline) is placed
-// (city/layout) and drawn (city/scene), filtered (city/filters); a table says the same in words (city/list). Frames are
-// drawn while the page is visible: each of the screen's while something is on its way, ten a second while nothing is.
+// city/model folds ledger events into tracks, city/timeline picks the time to show, and city/filters selects the tasks.
+// city/layout places those tasks, city/scene draws them, and city/list shows them as a table. While the page is
+// visible, it draws at the screen's refresh rate if a task is moving, and at ten frames a second otherwise.
 
 import { append, h, say } from "../dom.js";
 import { kernelName } from "../kernels.js";
@@ -18,11 +18,12 @@ import { Timeline } from "../city/timeline.js";
 const LIST_MS = 500;
 const PLACES_MS = 5_000;
 const TASKS_MS = 3_000;
-const LISTED = 60; // tasks whose "why" is asked for: as many as the table lists
-const STILL_MS = 500; // between frames where motion is unwanted
-const CALM_MS = 100; // and where nothing is on its way
-const FRAME_MS = 17; // of a screen that draws sixty a second
-const KEYS_STAY = "input, select, textarea, button, a, summary, .table-frame"; // these have uses of their own for the keys
+const LISTED = 60; // number of tasks whose "why" is fetched: as many as the table lists
+const STILL_MS = 500; // frame interval with reduced motion
+const CALM_MS = 100; // frame interval while nothing moves
+const FRAME_MS = 17; // frame interval of a 60 Hz screen
+// These elements handle keys themselves, so the timeline's shortcuts do not apply in them.
+const KEYS_STAY = "input, select, textarea, button, a, summary, .table-frame";
 
 export async function mount(root, platform, params) {
   const view = new CityView(root, platform, params);
@@ -33,7 +34,7 @@ export async function mount(root, platform, params) {
 class CityView {
   #off = [];
   #timers = [];
-  #cancel = null; // of the frame that is due
+  #cancel = null; // cancels the scheduled frame
   #moves = false;
   #last = 0;
   #stopped = new AbortController();
@@ -86,7 +87,7 @@ class CityView {
     for (const off of this.#off) off();
   }
 
-  // ---- time
+  // ---- the frame loop
 
   #run() {
     if (this.#stopped.signal.aborted) return;
@@ -94,7 +95,7 @@ class CityView {
     this.#next(this.#moves && !this.motion.matches);
   }
 
-  // The next frame: with the screen's next one, or after a while.
+  // Schedule the next frame: at the next screen refresh if `soon` is set, otherwise on a timer.
   #next(soon) {
     this.#cancel?.();
     const run = () => this.#run();
@@ -107,15 +108,15 @@ class CityView {
     }
   }
 
-  // Whether something is on its way.
+  // Draw one frame. Return true if a task is moving.
   #draw(now) {
     if (document.hidden || (!this.timeline.live && !this.#dirty)) return false;
     const t = this.timeline.at();
-    // a paused scene is still while nothing is changed; gliding ends within half a second of the last change
+    // A paused scene is redrawn only for half a second after a change, which is enough for gliding to end.
     this.#dirty = this.#dirty && now - this.changed < STILL_MS;
     const since = now - this.#last;
     this.#last = now;
-    const frame_ms = !this.#moves && since < STILL_MS ? FRAME_MS : since; // what starts after a rest starts gently
+    const frame_ms = !this.#moves && since < STILL_MS ? FRAME_MS : since; // no jump after an idle period
     return this.scene.draw({ tasks: this.model.at(t, this.filters.fits), t, round: this.model.roundAt(t), frame_ms });
   }
 
@@ -123,7 +124,7 @@ class CityView {
     this.#dirty = true;
     this.changed = performance.now();
     if (this.list) this.#second();
-    if (this.#cancel) this.#next(true); // somebody waits for it
+    if (this.#cancel) this.#next(true); // show the change at once
   }
 
   #second() {
@@ -147,7 +148,7 @@ class CityView {
     if (this.timeline.key(event)) event.preventDefault();
   }
 
-  // ---- what is shown
+  // ---- data
 
   #take(event) {
     const before = this.model.tracks.size;
@@ -177,7 +178,7 @@ class CityView {
     }
   }
 
-  // What a node answers, or null if none does: the shell says so, the picture stays as it is.
+  // Fetch JSON. Return null if the request fails or the page is hidden; the picture then stays as it is.
   async #read(path) {
     if (document.hidden) return null;
     try {
@@ -208,7 +209,7 @@ class CityView {
     else this.filters.toggle(kind, id);
   }
 
-  // Does it now and then again and again, never twice at a time.
+  // Call `act` now and then every `period` ms. Skip a call while the previous one is still running.
   #every(period, act) {
     let busy = false;
     const turn = async () => {

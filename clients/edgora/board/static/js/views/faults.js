@@ -1,14 +1,14 @@
-// The fault panel: break nodes on purpose, and see what that does to consensus and to paying users' tasks.
+// The fault panel: break nodes on purpose, and watch the effect on consensus and on paying users' tasks.
 //
-// Theory of operation. GET /faults of the board's own server says what was done to each node; everything else comes from
-// the nodes' public REST and events. An act is asked for in a dialog that says first what will happen. Elements are kept
-// and only their text changes, so that focus and selection stay where they are.
+// GET /faults on the board's own server returns the faults applied to each node. All other data comes from the nodes'
+// public REST API and events. Each action needs confirmation in a dialog that explains its effect. Elements are updated
+// in place, so that focus and selection are kept.
 
 import { announce, append, clear, clock, h, integer, link, ms, say, short, taskLink, time, wei } from "../dom.js";
 import { ACT_NAMES, LIES, STATES, consequences, isFaulty, noticed, stateWords } from "../faults/words.js";
 
 const POLL_MS = 1_000;
-const TIMEOUT_MS = 40_000; // a container that starts again on a busy machine takes its time
+const TIMEOUT_MS = 40_000; // restarting a container on a busy machine is slow
 const STAYS_MS = 60_000; // how long a task that has ended stays in the list
 const TASKS = 50;
 const NOTED = 30;
@@ -93,7 +93,7 @@ class FaultView {
     }
   }
 
-  // ---- what was done to the nodes
+  // ---- the nodes' current faults
 
   async #ask(options = {}) {
     const signal = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(TIMEOUT_MS)]);
@@ -113,7 +113,8 @@ class FaultView {
     this.#draw();
   }
 
-  // What went wrong with the last act stays until the next one; what kept us from reading, until we can read again.
+  // Set or clear an error message. An "act" error stays until the next action, and a "reading" error until a read
+  // succeeds. If both are set, the "act" error is shown.
   #complain(what, text) {
     this.problems[what] = text;
     const shown = this.problems.act ?? this.problems.reading;
@@ -137,7 +138,7 @@ class FaultView {
     say(this.count, bad.length === 0 ? "No node is broken on purpose." : `Broken on purpose: node${bad.length === 1 ? "" : "s"} ${bad.join(", ")}.`);
   }
 
-  // ---- acts
+  // ---- actions
 
   #confirm(index, act, lie) {
     const title = act === "lie" ? `Make node ${index} lie: ${LIES[lie].name.toLowerCase()}?` : `${ACT_NAMES[act]} node ${index}?`;
@@ -202,7 +203,7 @@ class FaultView {
     try {
       page = await this.platform.get(`/v1/tasks?limit=${TASKS}`, { signal: this.#stopped.signal });
     } catch {
-      return; // the connection banner says that nobody answers
+      return; // the connection banner reports unreachable nodes
     }
     const now = Date.now();
     const kept = [];
@@ -223,7 +224,7 @@ class FaultView {
     this.noTask.hidden = kept.length > 0;
   }
 
-  // ---- what the others noticed
+  // ---- faults that other nodes detected
 
   #event(event) {
     const found = noticed(event);
@@ -264,7 +265,7 @@ class NodeCard {
       h("div", { class: "fault-buttons" }, this.lie, lie));
   }
 
-  // While an act is under way; null when it is over.
+  // Show that the action `name` is in progress and disable the buttons. null means that the action has ended.
   busy(name) {
     this.#busy = name;
     if (name !== null) say(this.state, `${name.toLowerCase()}: under way`);
@@ -296,7 +297,7 @@ class NodeCard {
   }
 }
 
-// Without the count of milliseconds of a wait that is over before it can be read.
+// Remove "; since N ms" for waits under a second, which end before anyone can read the number.
 function steady(sentence) {
   return sentence.replace(/; since \d{1,3} ms$/, "");
 }

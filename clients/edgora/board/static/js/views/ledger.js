@@ -1,5 +1,5 @@
-// The ledger: who takes part and who is silent, blocks with who voted, view changes and why, checkpoints, evidence; and
-// a page for each block.
+// The ledger view: active and silent validators, blocks with their voters, view changes, checkpoints and evidence. This
+// module also mounts the page of a single block.
 
 import { announce, append, h, say } from "../dom.js";
 import { Repeat, askEach } from "../each.js";
@@ -51,7 +51,7 @@ function mountLedger(root, platform) {
   };
 }
 
-// The sentence on the quorum, and a row for each node.
+// The consensus section: a sentence about the quorum, and a table with one row per node.
 class Consensus {
   constructor(platform, hearing) {
     this.platform = platform;
@@ -92,7 +92,8 @@ class Consensus {
   }
 }
 
-// What a node has to do with the next block: its vote as the newest node holds it, and whether it proposes.
+// Describe a node's part in the next block: whether it proposes, and whether it has voted. `newest` is the status of
+// the node with the greatest height.
 function part({ index }, { newest }) {
   const voter = newest.voters.find((one) => one.index === index);
   const proposes = newest.primary === index ? "proposes; " : "";

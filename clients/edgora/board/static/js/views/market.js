@@ -1,5 +1,5 @@
-// The market: what each round's winner was worth against greedy and the proven bound, what was refused and why, what
-// UEs spend and what settling costs; and a page for each round.
+// The market view: each round's winning value against greedy and the proven bound, refused proposals, UEs' spending and
+// settlement costs. This module also mounts the page of a single round.
 
 import { append, h, link } from "../dom.js";
 import { Repeat } from "../each.js";

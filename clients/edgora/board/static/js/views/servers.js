@@ -1,4 +1,4 @@
-// Servers: what each offers, holds, has earned, and how it kept its promises.
+// The servers view: each server's advert, load, earnings and reputation.
 
 import { append, digest, gwei, h, integer, say, times } from "../dom.js";
 import { Repeat } from "../each.js";
@@ -16,7 +16,7 @@ export function mount(root, platform) {
   return () => repeat.stop();
 }
 
-// Of what a server may hold at once (market.md 4): the part that its tasks take, in percent.
+// Return a server's load: its fuel in use, in percent of the smaller of its capacity and its credit (market.md 4).
 function loadOf({ advert, credit, used }) {
   const room = advert ? Math.min(advert.capacity, credit) : 0;
   return room > 0 ? (100 * used) / room : used > 0 ? 100 : 0;

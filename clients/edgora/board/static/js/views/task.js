@@ -1,7 +1,7 @@
-// A task's page: what it waits for, its life from offer to payment, who signed, why that server, what it costs, its proof.
+// The page of one task: what it waits for, its timeline, signatures, choice of server, cost and proof.
 //
-// Sections are drawn anew only when what they show has changed, so that what a reader opened, selected or has the focus on
-// stays. The sentence on top follows the state live.
+// A section is redrawn only when its data changes, so that open details, selection and focus are kept. The status
+// sentence at the top updates live.
 
 import { announce, append, clear, clock, digest, facts, fuel, h, integer, link, ms, octets, say, short, time, times } from "../dom.js";
 import { kernelName } from "../kernels.js";
@@ -28,7 +28,7 @@ export async function mount(root, platform, params) {
   };
 }
 
-// Instants in a reason's sentence are Unix ms (market.reasons): said in the viewer's zone here.
+// Replace the Unix times in ms in a reason's sentence (market.reasons) with clock times in the viewer's time zone.
 export function readable(sentence) {
   return sentence.replace(/\b1\d{12}\b/g, (at) => clock(Number(at)));
 }
@@ -88,7 +88,7 @@ class TaskView {
     this.proof.show(source);
   }
 
-  // A screen reader is told when the state or the reason is another one, not each second of a run.
+  // Notify screen readers only when the state or the reason codes change. The sentence changes every second of a run.
   #tellReader(why) {
     const told = why && [why.state, ...why.reasons.map(({ code }) => code)].join(" ");
     if (!why || told === this.told) return;

@@ -1,4 +1,4 @@
-// Try it: a picture is sealed in this page, computed by a server, and comes back proven and paid.
+// The "Try it" view: the page seals a picture, a server processes it for pay, and the page verifies the result's proof.
 
 import { append, h } from "../dom.js";
 import { Account } from "../tryit/account.js";
