@@ -1,23 +1,25 @@
-"""Who computes what: problems, their solvers, and the service that allocates live rounds.
+"""Task allocation: the papers' problems, their solvers, and the service that allocates live rounds.
 
-    papers, registry        the registered papers, one folder each; solve their problems by names
-    solvers, decisions      what the papers' problems share; what those share that give each user a server and its shares
+    papers, registry        the registered papers, one folder each; solving a problem by name
+    solvers                 base classes for all problems and solvers
+    decisions               base classes for problems that give each user a server and resource shares
     table, greedy           the assignment table, and the policies that need no paper
-    conic, compiled         tools of solvers: convex programs, compiled loops
+    conic, compiled         tools for solvers: convex programs, loops compiled with numba
 
-    live, policies          a live round as a table; its policy by name
-    radio_plan              plans for fleets: servers, bands, powers, clocks; their data are in plan_files, plan_arrays, plan_met
-    mining                  what a UE that mines asks a paper
+    live, policies          a live round as an assignment table; looking up its policy by name
+    radio_plan              plans for fleets: servers, bandwidth, transmit powers, clock rates
+    plan_files, plan_arrays, plan_met    a fleet plan's JSON types, its request as arrays, its measured objective
+    mining                  the interface between a mining UE and a paper
     allocd                  the service
 
-    arrays, files, tables   numbers with ranges; instances and solutions as JSON, as CSV or Parquet
-    claims                  a solution's numbers beside the recomputed ones
-    radio, places, traces   rates and path loss; real stations and users; the public files that have them
-    learn, envs             learners; the problems as environments for learners of others
+    arrays, files, tables   range-checked numbers; instances and solutions as JSON; instances as CSV or Parquet
+    claims                  checking a solution's claimed numbers against recomputed ones
+    radio, places, traces   rates and path loss; real positions of stations and users; public trace files
+    learn, envs             reinforcement learning; the problems as Gymnasium environments
     experiment              sweeps over settings and seeds
-    goals, reproduce, growth    the papers' goals, figures and times, measured
+    goals, reproduce, growth    measuring the papers' goals, figures and solver times
 
-`solve` is looked up on first use, so importing the package loads neither NumPy nor a solver.
+`solve` is imported on first use, so importing the package loads neither NumPy nor a solver.
 """
 
 from typing import TYPE_CHECKING

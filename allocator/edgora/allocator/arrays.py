@@ -1,4 +1,4 @@
-"""Numbers in files and settings by their ranges, and arrays of them, checked by name: shape, range, finite entries."""
+"""Range-checked number types for files and settings, and checks of an array's shape and range."""
 
 from collections.abc import Mapping
 from dataclasses import fields
@@ -36,9 +36,9 @@ __all__ = [
 T = TypeVar("T")
 
 SMALLEST = 1e-15
-"""Least positive quantity that a file may hold."""
+"""The smallest positive quantity that a file may hold."""
 LARGEST = 1e15
-"""Greatest quantity that a file may hold."""
+"""The largest quantity that a file may hold."""
 
 Seed = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
 Count = Annotated[int, msgspec.Meta(ge=1, le=10**9)]
@@ -50,35 +50,38 @@ NotNegative = Annotated[float, msgspec.Meta(ge=0, le=LARGEST)]
 Decibels = Annotated[float, msgspec.Meta(ge=-400, le=400)]
 Switch = Annotated[int, msgspec.Meta(ge=0, le=1)]
 Settings = Mapping[str, object]
-"""What `--set` takes: a value for each name."""
+"""Values by name, as given with `--set`."""
 Floats = NDArray[np.float64]
 Ints = NDArray[np.int64]
 Bools = NDArray[np.bool_]
 
 
 class Strict(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What files and settings hold: a field that it does not know is refused."""
+    """Base class for the contents of files and settings. Unknown fields are refused."""
 
 
 class Field(NamedTuple):
-    """What one field of an instance may hold."""
+    """The allowed shape and range of one field of an instance."""
 
     shape: str
-    """Length of each axis: N users, M servers, or 2 coordinates; "" is a single number."""
+    """One character per axis: N for users, M for servers, 2 for coordinates. "" means a scalar."""
     low: float
     high: float
     zero: bool = False
-    """Whether 0 is allowed below `low`."""
+    """Whether 0 is allowed even though it is below `low`."""
     default: float | None = None
     whole: bool = False
-    """Whether a list holds integers."""
+    """Whether the values must be integers."""
 
 
 _FINITE = Field("N", -1e300, 1e300)
 
 
 def checked(name: str, values: ArrayLike, rule: Field, sizes: Mapping[str, int], *, fill: bool = False) -> Floats:
-    """The values as a read-only array of the field's shape. fill: one number stands for every entry. Raises Refused."""
+    """Check `values` against `rule` and return them as a read-only array.
+
+    `sizes` gives the length of each axis. With `fill`, a scalar is repeated to the full shape. Raises Refused.
+    """
     shape, what = tuple(sizes[axis] for axis in rule.shape), "integers" if rule.whole else "numbers"
     try:
         array = np.array(values, dtype=np.float64)
@@ -103,9 +106,10 @@ def checked(name: str, values: ArrayLike, rule: Field, sizes: Mapping[str, int],
 
 
 def decided(kind: type[T], source: object, users: int, servers: int) -> T:
-    """Read a paper's decision from an object or a mapping. It has one array for each field, with one entry a user.
+    """Build a decision of the dataclass `kind` from an object or a mapping.
 
-    `assoc` must hold existing servers, all others finite numbers. Raises Refused.
+    Each field is an array with one entry per user. `assoc` must hold valid server indices, and all other fields finite
+    numbers. Raises Refused.
     """
     taken, rules = {}, {"assoc": Field("N", 0, servers - 1, whole=True)}
     for name in (field.name for field in fields(kind)):  # type: ignore[arg-type]  # kind is a dataclass
@@ -114,5 +118,5 @@ def decided(kind: type[T], source: object, users: int, servers: int) -> T:
 
 
 def part(source: object, name: str) -> Any:
-    """What an object or a mapping has under this name, or None."""
+    """Return the attribute or mapping entry `name` of `source`, or None if there is none."""
     return source.get(name) if isinstance(source, Mapping) else getattr(source, name, None)

@@ -1,4 +1,4 @@
-"""What a solution claims, against what its plan is worth: the same documents and rules for every paper."""
+"""The solution and score documents that all papers share, and checks of a solution's claimed numbers."""
 
 import math
 from collections.abc import Mapping, Sequence
@@ -19,7 +19,7 @@ Name = TypeVar("Name")
 class Solution(
     msgspec.Struct, Generic[Name], frozen=True, forbid_unknown_fields=True, omit_defaults=True, kw_only=True
 ):
-    """What every solution's JSON document has; a paper adds its plan and what else it claims."""
+    """The fields of every solution's JSON document. A paper adds its plan and any further claims."""
 
     problem: Name
     """The paper's name, as a `Literal`."""
@@ -37,32 +37,34 @@ class Solution(
 
 
 class Score(msgspec.Struct, frozen=True, kw_only=True):
-    """What `edgora score` says about every solution; a paper adds terms of its own."""
+    """The fields that `edgora score` reports for every solution. A paper adds its own."""
 
     problem: str
     solver: str
     feasible: bool
     holds: bool
-    """Feasible, and every claimed number is right: exit code 0."""
+    """Whether the plan is feasible and every claimed number is correct. If so, the command exits with 0."""
     objective: float | None
-    """Recomputed; null where the plan is not feasible."""
+    """The recomputed objective, or null if the plan is infeasible."""
     bound: float | None
-    """As claimed."""
+    """The bound that the solution claims."""
     slack: Mapping[str, Sequence[float | None]]
-    """What is left of each constraint, in its own unit."""
+    """The slack of each constraint, in the constraint's own unit."""
     problems: Sequence[str]
     """One sentence for each broken constraint and each wrong claim."""
 
 
 def dump(solution: Solution[Any]) -> bytes:
-    """The solution as a file's bytes."""
+    """Encode the solution as JSON."""
     return write_json(solution)
 
 
 def proven(found: Found, objective: float | None, tolerance: float) -> tuple[float | None, dict[str, object]]:
-    """Bound and info of a solution.
+    """Return the `bound` and `info` fields for a solution.
 
-    A bound below its own plan's worth, by a user policy's mistake, is dropped and told.
+    An upper bound cannot be below the plan's objective. If it is below by no more than the relative `tolerance`, it is
+    raised to the objective. Otherwise it is wrong, as a user policy's bound may be: it is dropped and recorded in
+    `info["bound_dropped"]`.
     """
     bound, info = found.bound, {"status": found.status, **found.info}
     if bound is None or objective is None or bound >= objective:
@@ -75,7 +77,7 @@ def proven(found: Found, objective: float | None, tolerance: float) -> tuple[flo
 def wrong(
     name: str, claimed: float | None, true: float | None, tolerance: float, *, absolute: float = 0.0
 ) -> list[str]:
-    """A sentence if a claimed number is not the recomputed one."""
+    """Return one error sentence if `claimed` differs from the recomputed value `true`, else an empty list."""
     if claimed is None or true is None:
         same = claimed is true
     else:
@@ -84,7 +86,10 @@ def wrong(
 
 
 def differences(claimed: Any, true: Any, tolerance: float, at: str = "") -> list[str]:
-    """A sentence for each number in a document that is not the recomputed one; `true` is a part of such a document."""
+    """Compare two JSON documents recursively and return one error sentence for each number that differs.
+
+    `true` holds the recomputed values; keys that only `claimed` has are ignored. `at` is the path within the document.
+    """
     if isinstance(true, dict) and isinstance(claimed, dict):
         places = [(f"{at}.{name}".lstrip("."), claimed.get(name), value) for name, value in true.items()]
     elif isinstance(true, list) and isinstance(claimed, list) and len(true) == len(claimed):
@@ -95,12 +100,12 @@ def differences(claimed: Any, true: Any, tolerance: float, at: str = "") -> list
 
 
 def finite(value: float) -> float | None:
-    """The value, or null in JSON."""
+    """Return the value if it is finite, else None, because JSON has no infinity or NaN."""
     return value if math.isfinite(value) else None
 
 
 def slacks(arrays: Mapping[str, NDArray[Any]]) -> dict[str, list[float | None]]:
-    """Each constraint's slack, for a `Score`."""
+    """Convert the slack arrays to the lists of `Score.slack`."""
     return {name: [finite(x) for x in array.tolist()] for name, array in arrays.items()}
 
 

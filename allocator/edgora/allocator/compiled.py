@@ -1,15 +1,18 @@
-"""Hot loops of the solvers: compiled where numba is installed (the `fast` extra), else run as plain Python.
+"""A decorator that compiles the solvers' hot loops with numba, if numba is installed (the `fast` extra).
 
     @compiled
-    def kernel(...): ...
+    def loop(...): ...
 
-A kernel gives the same digits either way. So it uses only float64, int64, bool and arrays of them, and operations that
-both evaluate in the same order. Chance comes from a `numpy.random.Generator` that the caller passes: numba draws the
-same numbers from it. `kernel.py_func` is the plain form; tests compare the two.
+Without numba the function runs as plain Python, and both forms must give bit-identical results. So the function may use
+only float64, int64, bool and arrays of these types, and only operations that numba and Python evaluate in the same
+order. Random numbers come from a `numpy.random.Generator` that the caller passes in; numba draws the same sequence as
+NumPy. `loop.py_func` is the plain Python form, and tests compare it with the compiled one.
 
-Machine code is cached beside the source or in numba's folder, so only the first run on a machine compiles. A solver
-calls its kernels once when it is made, before its clock starts. After an edit of a kernel that kernels in other files
-call, remove the `*.nbi` files of those: numba looks at the caller's own file only.
+Machine code is cached next to the source or in numba's cache folder, so only the first run on a machine compiles. A
+solver calls its compiled functions once when it is constructed, so that compilation is not timed.
+
+Numba invalidates a function's cache only when that function's own file changes. If you edit a compiled function that
+compiled functions in other files call, delete the callers' `*.nbi` cache files.
 """
 
 import importlib
@@ -28,26 +31,26 @@ except ModuleNotFoundError:
     _numba = None
 
 COMPILED = _numba is not None
-"""Whether kernels run compiled."""
+"""Whether numba is installed, so that `@compiled` functions run as machine code."""
 
 
 def compiled(kernel: Callable[P, T]) -> Callable[P, T]:
-    """The kernel, compiled on its first call if numba is there."""
+    """Return the function wrapped so that its first call compiles it. Without numba, return it unchanged."""
     if _numba is None:
         return kernel
     fast: Callable[P, T]
     try:
         fast = _numba.njit(cache=True)(kernel)
-    except RuntimeError:  # no folder to keep machine code in: compile anew in each process
+    except RuntimeError:  # no writable cache folder: compile again in each process
         fast = _numba.njit(kernel)
-    _by_types_alone(fast)
+    _ignore_literal_values(fast)
     return fast
 
 
-def _by_types_alone(fast: Any) -> None:
-    """Compile this kernel once for each type that callers pass.
+def _ignore_literal_values(fast: Any) -> None:
+    """Make numba compile `fast` once per combination of argument types.
 
-    Without this, numba compiles it anew for each constant.
+    By default, numba compiles a separate version for each literal value that a compiled caller passes.
     """
     of_types, plain = fast.get_call_template, _numba.types.unliteral
 

@@ -1,4 +1,4 @@
-"""Problems whose plan is a decision: a server for each user, and its share of every resource."""
+"""Shared code for problems whose plan is a "decision": a server and resource shares for each user."""
 
 import math
 from dataclasses import dataclass, replace
@@ -19,30 +19,30 @@ T = TypeVar("T")
 
 class Solver(solvers.Solver, Protocol):
     def solve(self, given: Any, search: Search) -> Found:
-        """The best decision within the search's limits; offers better ones to `search.keep` as it finds them."""
+        """Return the best decision found within the search's limits. Pass each improvement to `search.keep`."""
         ...
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Resources:
-    """What each user gets; arrays (N,). Clocks are in cycle/s, or in fuel/s for a live fleet."""
+    """The resources of each user, as arrays of shape (N,). Clock rates are in cycles/s, or fuel/s for a live fleet."""
 
     assoc: Ints
-    """Index of its server."""
+    """The index of the user's server."""
     phi: Floats
-    """Share of its data that the server processes."""
+    """The share of the user's data that the server processes."""
     gamma: Floats
-    """Share of fs that processes data; the rest makes blocks."""
+    """The share of `fs` that processes data. The rest generates blocks."""
     b: Floats
-    """Hz."""
+    """Bandwidth in Hz."""
     pu: Floats
-    """W, up."""
+    """The user's transmit power (uplink) in watts."""
     ps: Floats
-    """W, down."""
+    """The server's transmit power for this user (downlink) in watts."""
     fu: Floats
-    """Clock of the user."""
+    """The user's own clock rate."""
     fs: Floats
-    """Clock that the server gives it."""
+    """The clock rate that the server allocates to the user."""
 
 
 class DecisionProblem(PaperProblem):
@@ -52,14 +52,17 @@ class DecisionProblem(PaperProblem):
         return solver.solve(self.own(instance), search)
 
     def foreign(self, answer: object, instance: object) -> Found:
-        """What a user's policy answered: a decision, a Solution, a mapping of arrays, or `plan` and `bound`."""
+        """Convert a user policy's answer to a `Found`.
+
+        The answer may be a decision, a Solution, a mapping of arrays, or anything with `plan` and `bound`.
+        """
         own, (plan, bound) = self.own(instance), answered(answer)
         plan = decided(self.decision, plan, own.N, own.M)
         return replace(answer, plan=plan) if isinstance(answer, Found) else Found(plan, bound)
 
 
 def read_solution(data: bytes, kind: type[T], what: str, decision: type[Any], instance: Any) -> T:
-    """The solution in a file's bytes, or Refused: unknown or missing field, wrong shape, index out of range."""
+    """Parse a solution. Raises Refused for an unknown or missing field, a wrong shape, or a value out of range."""
     solution = read_json(data, kind, what)
     decided(decision, solution, instance.N, instance.M)
     for name in ("objective", "bound"):
@@ -70,7 +73,7 @@ def read_solution(data: bytes, kind: type[T], what: str, decision: type[Any], in
 
 
 def spread(gain: Floats) -> Ints:
-    """GUCAA's association: in index order the server with fewest users so far, ties by larger gain."""
+    """Return GUCAA's association: in index order, each user joins the least loaded server; ties go to higher gain."""
     loads, assoc = np.zeros(gain.shape[1], dtype=np.int64), np.empty(len(gain), dtype=np.int64)
     for n, own in enumerate(gain):
         fewest = np.flatnonzero(loads == loads.min())
@@ -80,14 +83,15 @@ def spread(gain: Floats) -> Ints:
 
 
 def capped(amount: Floats, most: Floats) -> Floats:
-    """What is left of a cap; -inf where the amount is not positive."""
+    """Return the slack `most - amount`, or -inf where the amount is not positive."""
     return np.where(amount > 0.0, most - amount, -np.inf)
 
 
 def audited(*checks: tuple[str, str, Floats, Floats | float | None]) -> tuple[dict[str, Floats], tuple[str, ...]]:
-    """The slack of each constraint, and a sentence for each broken one. A slack that is not a number counts as broken.
+    """Return the slack of each constraint, and one sentence for each broken constraint.
 
-    checks: name, what is limited, slack, and how far below 0 it may be; None where 0 itself is no value.
+    Each check is (constraint name, noun for the thing limited, slack, tolerance). The slack may be as low as
+    -tolerance. If the tolerance is None, the slack must be strictly positive. A NaN slack counts as broken.
     """
     sentences = []
     for name, what, slack, allowed in checks:

@@ -1,9 +1,9 @@
-"""Strict reading of instances, solutions and settings.
+"""Strict reading of instances, solutions and settings, and atomic writing of files.
 
-Whatever is read becomes a value of the type that was asked for, or a `Refused` in one line: the field with its index,
-what was met, and what is expected. msgspec parses; `arrays.checked` looks at shape and range. Positive quantities of all
-problems lie within 1e-15 .. 1e15, so that no product in a model overflows or vanishes and no solver has to guard
-against it.
+A reader returns a value of the requested type, or raises a one-line `Refused` that names the field with its index, the
+value found, and what was expected. msgspec does the parsing, and `arrays.checked` checks shape and range. In all
+problems, positive quantities must lie within 1e-15 .. 1e15. No product in a model can then overflow or underflow, so
+solvers need not guard against that.
 """
 
 import os
@@ -45,7 +45,7 @@ _NAMED = re.compile(r"field `(?P<name>[^`]+)`")
 
 
 def read_json(data: bytes, kind: type[T], what: str) -> T:
-    """The `kind` in a JSON document; `what` names the document in refusals."""
+    """Decode a JSON document as `kind`. `what` names the document in error messages."""
     text = text_of(data, what)
     try:
         return msgspec.json.decode(text, type=kind)
@@ -57,9 +57,9 @@ def read_json(data: bytes, kind: type[T], what: str) -> T:
 
 
 def read_instance(data: bytes, kind: type[T], what: str, sizes: Mapping[str, str] | None = None) -> T:
-    """The instance in a JSON document or a table (`tables`); `what` names it in refusals.
+    """Decode an instance from JSON, CSV or Parquet (see `tables`). `what` names it in error messages.
 
-    sizes: fields of `params` that are lengths of lists, so that a table need not say them.
+    `sizes` maps a field of `params` to the list whose length it holds. A CSV or Parquet table may omit these fields.
     """
     text = parquet_rows(data, what) if data[:4] == b"PAR1" else text_of(data, what)
     if text.lstrip()[:1] in {"{", "[", ""}:
@@ -74,7 +74,7 @@ def read_instance(data: bytes, kind: type[T], what: str, sizes: Mapping[str, str
 
 
 def read_settings(settings: Settings, kind: type[T], what: str) -> T:
-    """The `kind` that `--set key=value` pairs describe; unknown keys, wrong types and ranges are refused by name."""
+    """Convert `--set key=value` pairs to `kind`. Raises Refused naming a key that is unknown or has a bad value."""
     try:
         return msgspec.convert(dict(settings), type=kind)
     except msgspec.ValidationError as error:
@@ -83,22 +83,22 @@ def read_settings(settings: Settings, kind: type[T], what: str) -> T:
 
 
 class Format:
-    """The JSON document of a paper's instances: problem, version, seed, params, then the fields in their order."""
+    """The JSON format of a paper's instances: problem, version, seed, params, then `fields` in order."""
 
     def __init__(self, problem: str, params: Any, fields: Mapping[str, Field], **sizes: str) -> None:
-        """sizes: as for `read_instance`."""
+        """`sizes` is passed to `read_instance`."""
         self._problem, self._fields, self._sizes = problem, fields, sizes
         head = [("problem", Literal[problem]), ("version", Literal[1]), ("seed", Seed | None), ("params", params)]
         body = [(name, _KINDS[rule.whole, len(rule.shape)]) for name, rule in fields.items()]
         self._kind: Any = msgspec.defstruct("InstanceFile", [*head, *body], frozen=True, forbid_unknown_fields=True)
 
     def read(self, data: bytes) -> tuple[int | None, Any, dict[str, Any]]:
-        """Seed, params, and the fields by name. Raises Refused."""
+        """Decode an instance and return its seed, its params, and its fields by name. Raises Refused."""
         found = read_instance(data, self._kind, f"{self._problem} instance", self._sizes)
         return found.seed, found.params, {name: getattr(found, name) for name in self._fields}
 
     def write(self, instance: Any) -> bytes:
-        """The instance as a file's bytes; `read` gives back the same doubles."""
+        """Encode the instance as JSON. `read` restores every float exactly."""
         fields = {name: np.asarray(getattr(instance, name)).tolist() for name in self._fields}
         return write_json(self._kind(self._problem, 1, instance.seed, instance.params, **fields))
 
@@ -110,22 +110,22 @@ _KINDS: Mapping[tuple[bool, int], Any] = {
     (True, 0): int,
     (True, 1): list[int],
 }
-"""What JSON has for a field, by whether it holds integers, and how many axes it has."""
+"""The type of a field in JSON, keyed by (holds integers, number of axes)."""
 
 
 def write_json(value: object) -> bytes:
-    """The value as one line of JSON with a line end; floats read back to the same doubles."""
+    """Encode the value as one newline-terminated line of JSON. Floats round-trip exactly."""
     return msgspec.json.encode(value) + b"\n"
 
 
 @contextmanager
 def replaced(path: Path) -> Iterator[BinaryIO]:
-    """A file that takes the place of this one once it is whole and on disk."""
+    """Yield a temporary file. When the block succeeds, fsync the file and atomically rename it to `path`."""
     if path.exists() and not path.is_file():  # a device or a pipe: nothing to replace
         with path.open("wb") as device:
             yield device
         return
-    path = path.resolve()  # a link stays, and what it names is replaced
+    path = path.resolve()  # keep a symlink and replace its target
     temporary = path.with_name(f".{path.name}.{os.getpid()}.tmp")  # several runs may write to one folder
     try:
         with temporary.open("wb") as file:
@@ -138,13 +138,13 @@ def replaced(path: Path) -> Iterator[BinaryIO]:
 
 
 def write_whole(path: Path, data: bytes) -> None:
-    """The file whole or not at all, and on disk."""
+    """Write the file atomically, with fsync."""
     with replaced(path) as file:
         file.write(data)
 
 
 def written_later(path: Path, field: str) -> Path:
-    """Check that a file can be written before long work begins. Returns its path, raises Refused."""
+    """Check that `path` is writable, before long work begins, and return it. Raises Refused."""
     try:
         if path.is_file() or path.is_dir():
             with path.open("ab"):
@@ -160,14 +160,14 @@ def written_later(path: Path, field: str) -> Path:
 
 
 def number(name: str, value: float, low: float, high: float) -> float:
-    """A scalar within low..high."""
+    """Return `value` as a float. Raises Refused if it is outside low..high."""
     if not low <= value <= high:
         raise Refused(f"{name} is {value!r}: must be within {low:g}..{high:g}", field=name)
     return float(value)
 
 
 def numbers(name: str, values: Sequence[float], length: int, *, zero: bool) -> Floats:
-    """A read-only array of `length` quantities, each within the magnitude window, or 0 where `zero` allows it."""
+    """Return a read-only array of `length` floats within SMALLEST..LARGEST, or within 0..LARGEST if `zero` is set."""
     return checked(name, values, Field("m", 0.0 if zero else SMALLEST, LARGEST), {"m": length})
 
 
@@ -190,5 +190,5 @@ def _refused(message: str, what: str, hint: str = "") -> Refused:
 
 
 def _line(text: str) -> str:
-    """One printable line of bounded length, whatever a file put into a message."""
+    """Replace unprintable characters and truncate the text, because a message may quote untrusted file contents."""
     return "".join(c if c.isprintable() else "?" for c in text)[:400]

@@ -1,4 +1,4 @@
-"""Policies for live rounds that need no paper. Both end at once and draw nothing."""
+"""Policies for live rounds that need no paper. Both are deterministic and fast enough to ignore the deadline."""
 
 from collections.abc import Callable
 
@@ -12,17 +12,18 @@ __all__ = ["Associated", "GreedyGlobal", "in_order"]
 
 
 class GreedyGlobal(Options, frozen=True):
-    """Pairs of task and server, the most valuable first, as they fit."""
+    """Assigns (task, server) pairs in order of decreasing value, skipping pairs that no longer fit."""
 
     def on_table(self, table: Table, search: Search) -> Found:  # noqa: ARG002  # ends at once and draws nothing
         return Found(table.fill(table.rejected()))
 
 
 class Associated(Options, frozen=True):
-    """Each task at the server that its UE sent it to, in order of arrival; what does not fit there as `GreedyGlobal`.
+    """Assigns each task, in order of arrival, to the server that its UE uploaded it to.
 
-    A fleet with a plan sends each task to the server that the plan chose, so this policy carries the plan out. In a
-    paper's instance no task has been sent anywhere, and only the greedy is left.
+    Tasks that do not fit there are assigned as by `GreedyGlobal`. A fleet that follows a plan uploads each task to the
+    planned server, so this policy carries out that plan. In a paper's instance no task has been uploaded, so the result
+    equals that of `GreedyGlobal`.
     """
 
     def on_table(self, table: Table, search: Search) -> Found:  # noqa: ARG002  # ends at once and draws nothing
@@ -33,7 +34,7 @@ class Associated(Options, frozen=True):
 
 
 def in_order(table: Table, allowed: Bools, choose: Callable[[int, Ints], int]) -> Plan:
-    """Give each task, in order of arrival, to the server that `choose` takes of the allowed ones with room for it."""
+    """Assign tasks in order of arrival. `choose(task, servers)` picks among the allowed servers that have room."""
     plan, left = table.rejected(), table.room.copy()
     allowed, weights = np.ascontiguousarray(allowed.T), table.weights().T
     for j in range(table.m):

@@ -1,9 +1,9 @@
-"""Time against size for every solver, beside the times that the papers print.
+"""Measures how each solver's CPU time grows with instance size, next to the times that the papers report.
 
-Each solver runs on one instance of each size, smallest first, and ends after the size that took longer than `CAP_S`.
-The growth exponent is the slope of log CPU time over log(users x servers), by least squares over the sizes that took
-at least `LEAST_S`; shorter times are overhead. The papers' times are of their machines and solvers: compare the
-slopes only.
+Each solver runs on one instance of each size, smallest first, and stops after the first size that takes longer than
+`CAP_S`. The growth exponent is the least-squares slope of log(CPU time) against log(users x servers). Times below
+`LEAST_S` are mostly overhead and are left out of the fit. The papers used other machines and solvers, so compare only
+the slopes.
 """
 
 import math
@@ -32,20 +32,20 @@ class Point(msgspec.Struct, frozen=True):
 class Curve(msgspec.Struct, frozen=True, kw_only=True):
     problem: str
     solver: str
-    """A solver's name, or whose printed times these are."""
+    """A solver's name, or the label of the times that a paper reports."""
     points: Sequence[Point]
     exponent: float | None
-    """Of users x servers; null where fewer than two sizes took long enough."""
+    """The growth exponent in users x servers, or null if fewer than two sizes took at least `LEAST_S`."""
     ended: str = ""
     """Why larger sizes are missing."""
 
 
 def measure_growth(problems: Sequence[str], note: Callable[[str], None]) -> list[Curve]:
-    """One curve a solver, and the papers' own."""
+    """Measure one curve per solver, and add the curves that the papers report."""
     curves = []
     for problem in problems:
         growth = papers.paper(problem).growth
-        if growth is None:  # learners' times are goals of their own
+        if growth is None:  # the times of learners are measured as goals instead
             continue
         curves += [_curve(problem, growth, solver, note) for solver in registry.problem(problem).solvers]
         if growth.printed is not None:
@@ -63,7 +63,7 @@ def _curve(problem: str, growth: Growth, solver: str, note: Callable[[str], None
         instance = paper_problem.draw(0, {growth.users: users, growth.servers: servers})
         try:
             solution = registry.solve(problem, solver, instance, time_limit_s=limit_s)
-        except Refused as refused:  # an enumeration that does not fit says so
+        except Refused as refused:  # for example, an exhaustive solver refuses a large instance
             ended = refused.detail
             break
         points.append(Point(users, servers, solution.cpu_s))
@@ -79,7 +79,7 @@ def _exponent(points: Sequence[Point]) -> float | None:
 
 
 def slope(pairs: Sequence[tuple[float, float]]) -> float | None:
-    """The exponent with which the second number grows with the first one, by least squares; None for fewer than two."""
+    """Return the least-squares slope of log y against log x for (x, y) pairs, or None for fewer than two pairs."""
     if len(pairs) < 2:
         return None
     logs = [(math.log(size), math.log(value)) for size, value in pairs]
@@ -87,7 +87,7 @@ def slope(pairs: Sequence[tuple[float, float]]) -> float | None:
 
 
 def draw_growth(curves: Sequence[Curve], out: Path) -> list[str]:
-    """growth.csv, growth.png and growth.svg in `out`."""
+    """Write growth.csv, growth.png and growth.svg into `out`, and return their names."""
     from edgora.allocator.reproduce.item import lines, written
 
     points = []

@@ -1,6 +1,7 @@
-"""From a round of the market to the assignment table, and from a policy's plan to a proposal (market.md 4).
+"""Converts a market round to an assignment table, and a policy's plan to a proposal (market.md 4).
 
-What the ledger will check is computed here as the ledger does it, in integers:
+Everything that the ledger will check is computed in integers, exactly as the ledger computes it. Below, i is a server,
+j is a task, and o is the task's source server:
 
     weight_ij = max(fuelLimit_j, ceil(min(capacity_i, credit_i) / slots_i))     room_i = min(capacity_i, credit_i) - used_i
     T_ij      = ceil(1000 fuelLimit_j / speed_i) + (i != o) ceil(1000 inputOctets_j / uplink_o)
@@ -9,11 +10,11 @@ What the ledger will check is computed here as the ledger does it, in integers:
                 o live where i != o, and i not excluded for j
     W_ij      = 1000 fuelLimit_j (price_j - ask_i) - (i != o) forward_o ceil(inputOctets_j / 1024)                 wei
 
-These are the formulas of `market.rules.round_table` as array operations: a full round of 256 tasks and 64 servers
-would otherwise take the whole budget. A test holds the two together.
+These are the formulas of `market.rules.round_table` as array operations. Without them, a full round of 256 tasks
+and 64 servers would use up the time budget. A test checks that both implementations agree.
 
-A policy sees W / max W in floats. Its plan is completed with the pairs that still fit, and valued in integers. A
-proposal that the ledger would refuse is not made; the answer is then the reason.
+A policy sees W / max W in floats. Its plan is completed with the pairs that still fit, and valued in integers. If the
+ledger would refuse the proposal, `propose` returns a `Reason` instead.
 """
 
 import time
@@ -40,15 +41,15 @@ __all__ = ["LivePolicy", "LiveRound", "propose", "propose_grants"]
 
 
 _BOUND_UP = Fraction(1_000_000_001, 1_000_000_000)
-"""Factor on a float bound before it is rounded up to wei (market.md 4)."""
+"""A safety factor applied to a float bound before it is rounded up to wei (market.md 4)."""
 _RESOLUTION = 10**9
-"""A solver in floats cannot tell two plans apart whose values differ by a smaller share."""
+"""A floating-point solver cannot distinguish plans whose values differ by less than one part in this many."""
 _OVERHEAD = 0.15
-"""Share of the budget that is kept for sending the answer."""
+"""The share of the time budget that is reserved for sending the answer."""
 
 
 class LivePolicy(Protocol):
-    """A policy as `registry.policy` gives it."""
+    """A policy as returned by `registry.policy`."""
 
     name: str
 
@@ -56,7 +57,7 @@ class LivePolicy(Protocol):
 
 
 class LiveRound:
-    """A round's instance as arrays: servers i by id, tasks j in arrival order."""
+    """A round's instance as arrays, with n servers (index i, ordered by id) and m tasks (index j, in arrival order)."""
 
     def __init__(self, instance: RoundInstance) -> None:
         tasks, servers = instance.tasks, instance.servers
@@ -67,7 +68,7 @@ class LiveRound:
         self.instance = instance
         self.digest: Digest = keccak(encode(instance))
         index = {server.id: i for i, server in enumerate(servers)}
-        # Of tasks (m,), and of servers (n,1): so one with the other gives (n,m).
+        # Task arrays have shape (m,) and server arrays (n,1), so that they broadcast to (n,m).
         fuel, price, deadline, inputs, outputs = (
             np.array([getattr(task, name) for task in tasks], dtype=np.int64)
             for name in ("fuel_limit", "price", "deadline_ms", "input_octets", "output_octets")
@@ -78,16 +79,16 @@ class LiveRound:
         )
         held = np.minimum(capacity, credit)
         self.weight: Ints = np.maximum(fuel, _ceil(held, slots))
-        """Fuel that the pair takes of the server's room (n,m)."""
+        """The fuel that the task would take from the server's room (n,m)."""
         self.room: Ints = (held - used)[:, 0]
         """Fuel each server can still take on (n,); negative after a loss of credit."""
         self.home: Plan = np.array([index.get(task.source, REJECTED) for task in tasks], dtype=np.int64)
-        """Server that holds each task's input (m,), REJECTED where it is not in the round."""
+        """The server that holds each task's input (m,), or REJECTED if that server is not in the round."""
         known, own = self.home != REJECTED, np.arange(len(servers))[:, None] == self.home
         forward = np.zeros(len(tasks), dtype=np.int64)
         forward[known] = _ceil(1000 * inputs[known], uplink[self.home[known], 0])
         self.time_ms: Ints = _ceil(1000 * fuel, speed) + np.where(own, 0, forward) + _ceil(1000 * outputs, uplink)
-        """T_ij (n,m); of a remote pair whose source is not live, without the forwarding."""
+        """T_ij (n,m). It omits the forwarding time if the task's source is not live."""
         in_time = instance.now_ms + self.time_ms + instance.slack_ms <= deadline
         fits = self.weight <= self.room[:, None]
         self.ok: Bools = (price >= ask) & fits & in_time & (own | known)
@@ -102,7 +103,7 @@ class LiveRound:
         kind: type[Any] = np.int64 if most + max(cost, default=0) < 2**63 else np.object_
         margin = 1000 * fuel.astype(kind) * (price.astype(kind) - ask.astype(kind))
         self.worth: Ints | NDArray[np.object_] = margin - np.where(own, 0, np.array(cost, dtype=kind))
-        """W_ij in wei (n,m), exact: Python integers where 64 bits do not hold them."""
+        """The exact W_ij in wei (n,m). The array holds Python integers if int64 could overflow."""
 
     @cached_property
     def wanted(self) -> Bools:
@@ -112,46 +113,47 @@ class LiveRound:
 
     @cached_property
     def scale(self) -> int:
-        """Max W over the wanted pairs, in wei; 1 if it is 0."""
+        """The largest W of any wanted pair, in wei, but at least 1."""
         wanted = self.worth[self.wanted]
         return max(1, int(wanted.max())) if len(wanted) else 1
 
     @cached_property
     def table(self) -> Table:
-        """What solvers see: W / max W in floats, weights and room in exact integers."""
+        """The table for solvers: values are W / max W as floats; weights and room stay exact integers."""
         value = self.worth.astype(np.float64) / float(self.scale)
-        room = np.maximum(self.room, 0)  # below 0, too, nothing fits
+        room = np.maximum(self.room, 0)  # negative room is the same as none: nothing fits
         return Table(value, self.weight, room, self.wanted, self.home)
 
     @cached_property
     def greedy(self) -> Plan:
-        """The market's built-in plan, the floor of every proposal: all wanted pairs, best first, what fits."""
+        """The market's built-in greedy plan: wanted pairs by decreasing value. It sets the floor for proposals."""
         return self.complete(np.full(len(self.instance.tasks), REJECTED, dtype=np.int64))
 
     def complete(self, plan: Plan) -> Plan:
-        """The plan with every rejected task served that still can be, by the rule of the built-in greedy."""
+        """Return the plan with as many of its rejected tasks added as the built-in greedy rule can fit."""
         return completed(plan, self.worth, self.weight, self.table.left(plan), self.wanted)
 
     def value(self, plan: Plan) -> int:
-        """Wei that the plan is worth, exactly."""
+        """Return the exact value of the plan in wei."""
         tasks = np.flatnonzero(plan != REJECTED)
         return sum(self.worth[plan[tasks], tasks].tolist())
 
     def pairs(self, plan: Plan) -> tuple[tuple[int, int], ...]:
-        """(task index, server id), ascending."""
+        """Return the plan as (task index, server id) pairs in ascending order."""
         return tuple((j, self.instance.servers[i].id) for j, i in enumerate(plan.tolist()) if i != REJECTED)
 
     def bound(self, found: float, value: int) -> int:
-        """A float bound of the table in wei, rounded up, never below a value that was reached."""
+        """Convert a solver's float bound to wei, rounding up. The result is never below the achieved `value`."""
         return max(value, -int(-Fraction(found) * self.scale * _BOUND_UP // 1))
 
 
 def propose(
     instance: RoundInstance, policy: LivePolicy, budget_s: float, *, floor_bps: int = 10_000
 ) -> Allocation | Reason:
-    """One policy's proposal for a round, or why it makes none. Takes about budget_s seconds of wall time, or less.
+    """Return the policy's proposal for a round, or the reason why there is none.
 
-    floor_bps is the market's: a proposal worth less than this share of the built-in greedy's would be refused.
+    The call takes at most about `budget_s` seconds of wall time. `floor_bps` is the market's parameter: the ledger
+    refuses a proposal worth less than this share (in basis points) of the built-in greedy plan.
     """
     started = time.monotonic()
     if len(policy.name.encode()) > MAX_POLICY_OCTETS:
@@ -162,7 +164,7 @@ def propose(
             return Reason("EMPTY", policy.name, (instance.round, len(instance.tasks), len(instance.servers)))
         begun = time.monotonic()
         floor = live.value(live.greedy)
-        # What follows the policy's answer costs about what greedy did: one more pass over the pairs.
+        # Completing the policy's plan is one more pass over the pairs, so it takes about as long as greedy did.
         reserve_s = budget_s * _OVERHEAD + (time.monotonic() - begun)
         left_s = started + budget_s - reserve_s - time.monotonic()
         found = policy.propose(live, max(left_s, 0.0))
@@ -172,7 +174,7 @@ def propose(
         return Reason("NOT_ALLOWED", policy.name, (instance.round,))
     plan = live.complete(found.plan)
     value = live.value(plan)
-    if 0 < floor - value <= floor // _RESOLUTION:  # a solver in floats cannot tell the two apart
+    if 0 < floor - value <= floor // _RESOLUTION:  # the shortfall is within float rounding error
         plan, value = live.greedy, floor
     if value * 10_000 < floor * floor_bps:
         return Reason("BELOW_FLOOR", policy.name, (instance.round, value * 1_000_000 // floor, floor_bps * 100))
@@ -198,13 +200,16 @@ def _ceil(a: Ints, b: Ints) -> Ints:
 
 
 def propose_grants(instance: GrantsInstance, policy: LivePolicy, budget_s: float) -> GrantsPayload:
-    """Raises Refused for a policy that grants no hash power, or grants what the ledger would refuse."""
+    """Return the policy's proposal of hash power grants for a work round.
+
+    Raises Refused if the policy does not produce grants, or if the ledger would refuse them.
+    """
     found = policy.propose(instance, budget_s).plan
     if not isinstance(found, tuple):
         raise Refused(f"{policy.name} grants no hash power")
     miners = instance.trusted
     most = [grants.limit(instance.params, trust) for _, trust in miners]
-    powers = [min(power, limit) for power, limit in zip(found, most, strict=True)]  # floats may be one above
+    powers = [min(power, limit) for power, limit in zip(found, most, strict=True)]  # rounding can add 1
     proposal = GrantsPayload(
         instance.round, tuple((server, power) for (server, _), power in zip(miners, powers, strict=True)), policy.name
     )

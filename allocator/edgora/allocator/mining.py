@@ -1,4 +1,4 @@
-"""What a UE that mines asks a paper, slot by slot (`ue.miner`)."""
+"""The interface through which a mining UE (`ue.miner`) uses a paper's model and policies in each time slot."""
 
 from typing import NamedTuple, Protocol
 
@@ -8,21 +8,21 @@ __all__ = ["Miner", "Miners", "Payoff", "Seen"]
 
 
 class Seen(NamedTuple):
-    """What is known when a slot is decided."""
+    """The observation on which the decision for a slot is based."""
 
     new_kb: float
     waiting_kb: float
     good: bool
-    """Whether the radio has its full rate."""
+    """Whether the radio channel is in the good state, with its full rate."""
     level: int
-    """Of the server's load, 0..2."""
+    """The server's load level, from 0 to 2."""
 
 
 class Payoff(NamedTuple):
-    """What the decision brings, by the paper's model."""
+    """The result of a slot's decision, according to the paper's model."""
 
     left_kb: float
-    """What waits after the slot."""
+    """The data still queued after the slot."""
     privacy: float
     cost: float
     reward: float
@@ -35,19 +35,19 @@ class Miner(Protocol):
 
     @property
     def bad_rate(self) -> float:
-        """Share of its rate that the radio has in the bad state."""
+        """The radio's rate in the bad state, as a share of its full rate."""
         ...
 
     def new_kb(self, rng: np.random.Generator) -> float:
-        """Draw what comes in during a slot."""
+        """Draw the amount of data that arrives during a slot."""
         ...
 
     def turns(self, rng: np.random.Generator) -> bool:
-        """Draw whether the radio changes its state after a slot."""
+        """Draw whether the radio switches between the good and the bad state after a slot."""
         ...
 
     def sends(self, seen: Seen) -> bool:
-        """Decide whether everything goes to a server or stays."""
+        """Return True to offload all data to a server, or False to keep it on the UE."""
         ...
 
     def outcome(self, seen: Seen, *, sent: bool) -> Payoff: ...
@@ -56,9 +56,9 @@ class Miner(Protocol):
 class Miners(Protocol):
     @property
     def compared(self) -> tuple[str, ...]:
-        """Policies that a run's own is shown beside."""
+        """The names of the baseline policies that a run's policy is compared with."""
         ...
 
     def miner(self, policy: str, beta: float) -> Miner:
-        """A miner with the policy of this name; beta weighs energy against latency. Raises NotFound, Refused."""
+        """Return a miner with the named policy. `beta` weighs energy against latency. Raises NotFound or Refused."""
         ...

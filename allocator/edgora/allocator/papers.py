@@ -1,13 +1,13 @@
 """The papers that are installed, and what each of them offers the platform.
 
-A paper is an entry point of the group `edgora.papers` that names a `Paper`. The folders beside this file register in
-our pyproject.toml, a package of yours registers in its own:
+A paper is an entry point of the group `edgora.papers` that points to a `Paper` object. The bundled papers are
+registered in Edgora's pyproject.toml. Your own package registers a paper in its pyproject.toml:
 
     [project.entry-points."edgora.papers"]
     auction = "my_auction.paper:PAPER"
 
-The platform imports no paper itself: it asks here, by name. Names come from the metadata of the installed packages,
-so listing them imports nothing. A paper that cannot be imported does not affect the others.
+The platform never imports a paper directly; it looks papers up here by name. The names come from package metadata, so
+listing them imports nothing. A paper that cannot be imported does not affect the others.
 """
 
 import importlib
@@ -45,26 +45,26 @@ Part = Literal["problem", "rounds", "plans", "mining", "learners", "goals", "rep
 
 
 def find_own() -> None:
-    """Let a user's package or policy be found from the working directory, as `python` itself does."""
+    """Put the working directory on `sys.path`, as `python -m` does, so that a user's modules can be imported."""
     if "" not in sys.path:
         sys.path.insert(0, "")
 
 
 class Unusable(Refused):
-    """A registered paper cannot be imported; says why."""
+    """A registered paper cannot be imported. The message gives the cause."""
 
 
 class Growth(NamedTuple):
     """Sizes at which `edgora bench allocator` times every solver of a problem."""
 
     users: str
-    """Name of the setting that is the number of users or tasks."""
+    """The name of the setting that holds the number of users or tasks."""
     servers: str
     sizes: Sequence[tuple[int, int]]
     limited: Mapping[str, float] = {}
-    """Solvers that take all the time they get -> their time limit, seconds."""
+    """The time limit in seconds for each solver that would otherwise use all the time it is given."""
     printed: tuple[str, Sequence[tuple[int, int, float]]] | None = None
-    """Whose times the paper prints, and (users, servers, seconds) as printed."""
+    """The times that the paper reports: a label, and rows of (users, servers, seconds)."""
 
 
 class Environment(NamedTuple):
@@ -77,25 +77,25 @@ class Environment(NamedTuple):
     settings: dict[str, object]
     batch: int
     goal: float | None = None
-    """Slots per second."""
+    """The target speed in slots per second."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Paper:
-    """What a paper offers. A part is `module:object`, imported when it is asked for; empty: the paper has none."""
+    """The parts that a paper offers. Each part is a `module:object` path, imported on demand, or "" if absent."""
 
     problem: str
     """`registry.Problem`: draws, reads, solves and scores instances."""
     rounds: str = ""
     """`registry.Solvers` that take a `live.LiveRound`: policies for live rounds."""
     plans: str = ""
-    """`radio_plan.Plans`: a fleet's resources as an instance of the problem, and back."""
+    """`radio_plan.Plans`: converts a fleet's plan request to an instance, and the solution to resource shares."""
     mining: str = ""
     """`mining.Miners`: policies for UEs that mine."""
     learners: str = ""
-    """`learn.Learning`: train and evaluate."""
+    """`learn.Learning`: trains and evaluates policies."""
     goals: str = ""
-    """`goals.Measure`: yields each goal's figure."""
+    """`goals.Measure`: yields the measured value of each goal."""
     reproduction: str = ""
     """A module with one `reproduce.Make` for each name in `items`."""
     items: tuple[str, ...] = ()
@@ -106,7 +106,7 @@ class Paper:
 
 @cache
 def _registered() -> Mapping[str, str]:
-    """Name -> where its `Paper` is. Of two with one name the first on the path counts, as for modules."""
+    """Map each paper's name to the import path of its `Paper`. Among duplicates, the first on `sys.path` wins."""
     found = reversed(importlib.metadata.entry_points(group=GROUP))
     return {entry.name: entry.value.partition("[")[0].strip() for entry in found}
 
@@ -117,15 +117,15 @@ def names() -> tuple[str, ...]:
 
 
 def split(name: str, unprefixed: str) -> tuple[str, str]:
-    """`PAPER:POLICY` taken apart. Where no registered paper stands in front, the policy is one of `unprefixed`."""
+    """Split `PAPER:POLICY` into (paper, policy). If the prefix is not a registered paper, return (unprefixed, name)."""
     found, _, policy = name.partition(":")
     return (found, policy) if policy and found in names() else (unprefixed, name)
 
 
 def paper(name: str, field: str = "problem") -> Paper:
-    """The paper of this name. Raises NotFound if none is registered, Unusable if it cannot be imported.
+    """Return the named paper. Raises NotFound if it is not registered, and Unusable if it cannot be imported.
 
-    `field` is where the name was given; errors name it.
+    `field` is the option or field that the name came from, for error messages.
     """
     place = _registered().get(name)
     if place is None:
@@ -138,7 +138,7 @@ def paper(name: str, field: str = "problem") -> Paper:
 
 
 def part(name: str, kind: Part, field: str = "problem") -> Any:
-    """What the paper offers of this kind. Raises NotFound, Unusable, or Refused if it offers none."""
+    """Import and return one part of a paper. Raises NotFound, Unusable, or Refused if the paper lacks that part."""
     place = getattr(paper(name, field), kind)
     if not place:
         raise Refused(f"{name} has no {kind}: use {' or '.join(offering(kind)) or 'another paper'}", field=field)
@@ -146,7 +146,7 @@ def part(name: str, kind: Part, field: str = "problem") -> Any:
 
 
 def offering(kind: Part | Literal["items", "growth", "environments"]) -> tuple[str, ...]:
-    """The papers that offer this; one that cannot be imported is passed over with a warning."""
+    """Return the names of the papers that offer `kind`. Papers that cannot be imported are skipped with a warning."""
     found = []
     for name in names():
         try:
@@ -158,7 +158,7 @@ def offering(kind: Part | Literal["items", "growth", "environments"]) -> tuple[s
 
 
 def _imported(name: str, place: str, field: str) -> Any:
-    """The object at `module:object`, or the module, of the paper of this name."""
+    """Import `place`, a module or `module:object`, for the paper `name`. Raises Unusable."""
     module, _, attribute = place.partition(":")
     own = module.partition(".")[0]
     try:

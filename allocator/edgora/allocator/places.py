@@ -1,7 +1,8 @@
-"""Places of real stations and users, from which a seed chooses those that take part.
+"""Samples a neighbourhood of real base stations and users from traces.
 
-A seed draws a station. Of a square around it, which doubles until it holds enough, as many stations and users are drawn
-as are asked for. Degrees become metres around that station; in a city the error is far below one metre.
+A random station becomes the centre of a square. The side of the square doubles until it holds enough stations and
+users, and the requested numbers are then sampled from it. Degrees are projected to metres around the centre. Within a
+city, the projection error is far below one metre.
 """
 
 from collections.abc import Sequence
@@ -17,19 +18,22 @@ from edgora.wire.errors import Refused
 __all__ = ["Places", "places_of"]
 
 _EARTH_M = 6_371_008.8
-"""Mean radius."""
+"""The Earth's mean radius in metres."""
 
 
 @dataclass(frozen=True, eq=False)
 class Places:
-    """What the traces hold, in degrees (k,2). Users without a trace are drawn within the square."""
+    """Positions from traces, as (latitude, longitude) in degrees, shape (k,2).
+
+    If `users` is None, users are drawn uniformly within the square.
+    """
 
     stations: Floats
     users: Floats | None = None
     sources: Sequence[Source] = ()
 
     def choose(self, rng: np.random.Generator, stations: int, users: int, side_m: float) -> tuple[Floats, Floats]:
-        """So many stations and users, in metres, of one neighbourhood. Raises Refused if there are fewer."""
+        """Sample station and user positions, in metres, from one neighbourhood. Raises Refused if there are too few."""
         _expect("stations", stations, self.stations)
         if self.users is not None:
             _expect("users", users, self.users)
@@ -47,7 +51,10 @@ class Places:
 
 
 def places_of(traces: Sequence[Trace]) -> Places:
-    """Stations, and perhaps users, of traces. Raises Refused for what is no place, and for two of a kind."""
+    """Combine a trace of stations and an optional trace of users.
+
+    Raises Refused for a trace of arrivals, for two traces of the same kind, and if there are no stations.
+    """
     found: dict[Kind, Floats] = {}
     for source, values in traces:
         if source.kind == "arrivals":
@@ -69,14 +76,14 @@ def _expect(what: Kind, asked: int, known: Floats) -> None:
 
 
 def _metres(degrees: Floats, centre: Floats) -> Floats:
-    """East and north of the centre."""
+    """Convert (latitude, longitude) to metres east and north of the centre."""
     north, east = np.deg2rad(degrees - centre).T
     east = (east + np.pi) % (2.0 * np.pi) - np.pi  # the shorter way around
     return _EARTH_M * np.stack((east * np.cos(np.deg2rad(centre[0])), north), axis=1)
 
 
 def _inside(places: Floats, side_m: float) -> Ints:
-    """Which of the places are in the square."""
+    """Return the indices of the places inside the square around the origin."""
     return np.flatnonzero(np.abs(places).max(axis=1) <= side_m / 2.0)
 
 

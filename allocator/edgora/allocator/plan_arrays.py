@@ -1,13 +1,14 @@
-"""A plan request as arrays, in the terms of papers that model users, servers, radio and clocks.
+"""A plan request as arrays, in the notation of the papers that model users, servers, radio links and clock rates.
 
-    user n, data d_n      a UE; the mean work of its next tasks, in bits of the fleet's mean work a bit
-    eta                   total fuel / total bits of the UEs' next tasks; 1 fuel is 1 cycle
-    F_m                   speed x slots of the advert
-    kappa                 power at full clock / clock^3
-    gain                  path loss over the distance, and the link's fading
+    user n    a UE
+    d_n       the UE's data in bits: the mean fuel of its next tasks / eta
+    eta       total fuel / total bits of the UEs' next tasks; 1 fuel is 1 cycle
+    F_m       speed x slots of the server's advert
+    kappa     power at full clock / clock^3
+    gain      path loss over the distance, times the link's fading
 
-The models know one work per bit, while kernels differ a thousandfold in it. With d_n as above the work of each UE is
-exact, and so are the bits of the whole fleet.
+The models assume the same work per bit for all users, but real kernels differ in this by a factor of a thousand. With
+d_n defined as above, each UE's work is exact, and so is the fleet's total number of bits.
 """
 
 from collections.abc import Sequence
@@ -22,16 +23,16 @@ __all__ = ["Floats", "PlanArrays", "chain_s"]
 
 
 class PlanArrays:
-    """Users n by servers m, in the request's order."""
+    """The request's numbers as arrays over n users and m servers, in the request's order."""
 
     def __init__(self, request: PlanRequest) -> None:
         users, servers, radio = request.users, request.servers, request.radio
         self.distance: Floats = distances([u.position_m for u in users], [s.position_m for s in servers])
-        """Metres (n,m)."""
+        """The distance from each user to each server in metres (n,m)."""
         self.gain: Floats = LogDistance(radio.pl0_db, radio.pl1_db, radio.nearest_m).gain(self.distance)
         self.gain *= [user.fading or (1.0,) * len(servers) for user in users]
         self.eta = sum(u.fuel for u in users) / sum(u.bits for u in users)
-        """fuel per bit."""
+        """The fleet's mean fuel per bit."""
         self.data = _column(users, "fuel") / self.eta
         self.user_clock, self.user_power = _column(users, "clock"), _column(users, "power_w")
         self.user_kappa = _column(users, "compute_w") / self.user_clock**3
@@ -40,13 +41,16 @@ class PlanArrays:
         self.bandwidth = _column(servers, "bandwidth_hz")
         uplink = 8.0 * _column(servers, "uplink")
         self.wire: Floats = np.minimum(uplink[:, None], uplink[None, :])
-        """bit/s between two servers: what the slower uplink carries (m,m); 0 on the diagonal."""
+        """The rate between two servers in bit/s, which is the slower of their uplinks (m,m). The diagonal is 0."""
         np.fill_diagonal(self.wire, 0.0)
         self.chain_s = chain_s(self.wire, 8.0 * request.costs.block_octets, request.costs.verify_fuel / self.clock)
 
 
 def chain_s(wire: Floats, block_bits: float, verify_s: Floats) -> Floats:
-    """Until the slowest other server has a server's block and has verified it (m,); 0 for a server alone."""
+    """Return the seconds needed to propagate and verify each server's block (m,), or 0 if there is only one server.
+
+    This is the transfer time over the server's slowest link, plus the longest verification time of any other server.
+    """
     if len(verify_s) == 1:
         return np.zeros(1)
     alone = np.eye(len(verify_s), dtype=bool)

@@ -1,10 +1,10 @@
-"""A plan for a fleet, as it is asked for and as it is answered: plain data, JSON on the wire.
+"""The request and response types for planning a fleet. Both are plain data, sent as JSON.
 
-    PlanRequest   where UEs and servers stand, what each UE will send, what servers and the channel have
-    RadioPlan     for each UE a server, a split, radio resources and computing speeds, in integers (market.md 4)
+    PlanRequest   the positions of UEs and servers, each UE's workload, and the resources of servers and channel
+    RadioPlan     each UE's server, offloaded share, radio resources and computing speeds, in integers (market.md 4)
 
-Every list and number is bounded, so a service may decode whatever it is sent. 1 fuel is 1 cycle of the papers'
-clocks.
+Every list and number in a request is bounded, so a service can safely decode untrusted input. 1 fuel corresponds to 1
+CPU cycle in the papers.
 """
 
 from collections.abc import Sequence
@@ -42,47 +42,47 @@ Policy = Annotated[str, msgspec.Meta(min_length=1, max_length=200)]
 
 
 class PlanUser(Strict, frozen=True, kw_only=True, omit_defaults=True):
-    """A UE and the mean of its next tasks."""
+    """A UE, with the mean size of its next tasks."""
 
     ue: Address
     position_m: tuple[Metres, Metres]
     bits: Positive
-    """Input that the server would need if it did everything."""
+    """The input size of one task, if the whole task is offloaded."""
     fuel: Positive
-    """Work of one task."""
+    """The work of one task."""
     output_bits: NotNegative
     splittable: bool
     """Whether a part of each task can be computed on the UE; if not, everything goes to the server."""
     clock: Fuel
-    """fuel/s of the UE."""
+    """The UE's computing speed in fuel/s."""
     compute_w: Positive
-    """What the UE's processor takes at full clock; with clock^3 (the papers' kappa)."""
+    """The power draw of the UE's processor at full clock. It scales with clock^3 (the papers' kappa)."""
     power_w: Positive
-    """Most that it transmits with."""
+    """The UE's maximum transmit power."""
     fading: Annotated[tuple[NotNegative, ...], msgspec.Meta(max_length=MAX_SERVERS)] = ()
-    """Factors on the power of its links, in the order of the servers; empty: all are 1."""
+    """The power fading factor of the link to each server, in the order of the servers. If empty, all factors are 1."""
 
 
 class PlanServer(Strict, frozen=True, kw_only=True):
     id: Annotated[int, msgspec.Meta(ge=0, le=2**16 - 1)]
     position_m: tuple[Metres, Metres]
     speed: Fuel
-    """fuel/s of one slot: the most that one task is run at."""
+    """The speed of one slot in fuel/s. No task runs faster than this."""
     slots: Annotated[int, msgspec.Meta(ge=1, le=2**16 - 1)]
     uplink: Annotated[int, msgspec.Meta(ge=1, le=2**40 - 1)]
-    """octets/s towards the other servers."""
+    """The rate towards the other servers in bytes/s."""
     bandwidth_hz: Positive
-    """Shared by its UEs."""
+    """The radio bandwidth, shared by the server's UEs."""
     power_w: Positive
-    """Transmit power, shared by its UEs."""
+    """The transmit power, shared by the server's UEs."""
     compute_w: Positive
-    """What its processors take with all slots at full speed."""
+    """The power draw of the server's processors with all slots at full speed."""
     score: Share = 0.0
-    """History score, q_m of tcr."""
+    """The server's history score (q_m in the tcr paper)."""
 
     @property
     def clock(self) -> int:
-        """fuel/s of all slots together: what its UEs share."""
+        """The combined speed of all slots in fuel/s, which the server's UEs share."""
         return self.speed * self.slots
 
 
@@ -93,32 +93,35 @@ class RadioLink(Strict, frozen=True, kw_only=True):
     pl0_db: Annotated[float, msgspec.Meta(ge=0, le=300)] = 128.1
     """Path loss at 1 km."""
     pl1_db: Annotated[float, msgspec.Meta(ge=0, le=100)] = 37.6
-    """Path loss a decade of distance."""
+    """Additional path loss per tenfold increase in distance."""
     nearest_m: Positive = 1.0
 
 
 class Costs(Strict, frozen=True, kw_only=True):
-    """Weights, and what keeping the chain costs, as tcr.md 1 and dpe.md 1 name them."""
+    """Objective weights and blockchain costs, named as in tcr.md 1 and dpe.md 1.
+
+    `w_t` and `w_e` weigh delay and energy. `v1` and `v2` are the constants of tcr's trust score.
+    """
 
     w_t: Positive = 0.5
     w_e: Positive = 0.5
     v1: Positive = 1.0
     v2: Positive = 5.0
     c: Positive = 1e-6
-    """Preference of dpe, per bit."""
+    """The preference weight per bit in the dpe paper."""
     block_octets: Positive = 4096.0
-    """What travels between servers for one task: its transactions."""
+    """The bytes sent between servers for one task, which are the task's transactions."""
     omega_b: Positive = 0.01
     """Block bits per bit of data."""
     eta_b: Positive = 1.0
-    """fuel per block bit."""
+    """Fuel per block bit."""
     verify_fuel: NotNegative = 100_000.0
-    """To verify a block."""
+    """The fuel needed to verify a block."""
 
 
 class PlanRequest(Strict, frozen=True, kw_only=True):
     policy: Policy
-    """`PAPER:SOLVER`, as `tcr:priced`; SOLVER may be a user's `module:object`."""
+    """`PAPER:SOLVER`, for example `tcr:priced`. SOLVER may be a user's `module:object`."""
     users: Annotated[tuple[PlanUser, ...], msgspec.Meta(min_length=1, max_length=MAX_USERS)]
     servers: Annotated[tuple[PlanServer, ...], msgspec.Meta(min_length=1, max_length=MAX_SERVERS)]
     radio: RadioLink = RadioLink()
@@ -127,11 +130,11 @@ class PlanRequest(Strict, frozen=True, kw_only=True):
     phi_max: Share = 1.0
     seed: Seed = 0
     budget_s: Annotated[float, msgspec.Meta(gt=0, le=60)] = 5.0
-    """Wall seconds for the solver."""
+    """The solver's time limit in seconds of wall time."""
     valid_s: Annotated[float, msgspec.Meta(gt=0, le=3600)] = 300.0
-    """How long servers keep to the plan's shares."""
+    """The number of seconds for which servers apply the plan's shares."""
     settings: dict[str, bool | int | float | str] = {}
-    """The solver's own, as `--set`."""
+    """The solver's options, as for `--set`."""
 
     def __post_init__(self) -> None:
         for field, ids in (("users", [u.ue for u in self.users]), ("servers", [s.id for s in self.servers])):
@@ -144,23 +147,23 @@ class PlanRequest(Strict, frozen=True, kw_only=True):
 
 
 class Delays(NamedTuple):
-    """Where the time of a task goes, ms."""
+    """The parts of a task's latency, in milliseconds."""
 
     upload: float
     run: float
     download: float
     local: float
     chain: float
-    """Making and spreading its block, as the model has it."""
+    """The time to generate and propagate the task's block, according to the model."""
 
     @property
     def total(self) -> float:
-        """The UE computes its part while the rest is uploaded, run, sent back and recorded (tcr.md 1, profile `chain`)."""
+        """The total latency. Local computing runs in parallel with all other parts (tcr.md 1, profile `chain`)."""
         return max(self.local, self.upload + self.run + self.download + self.chain)
 
 
 class UeShare(Strict, frozen=True, kw_only=True):
-    """What a plan gives one UE. Rounded down, so that shares of integers never exceed what is shared."""
+    """The resources that a plan gives one UE. They are rounded down, so that their sums stay within capacity."""
 
     ue: Address
     server: int
@@ -170,27 +173,27 @@ class UeShare(Strict, frozen=True, kw_only=True):
     power_up_uw: int
     power_down_uw: int
     rate_up: int
-    """bit/s"""
+    """The uplink rate in bit/s. `rate_down` has the same unit."""
     rate_down: int
     speed: int
-    """fuel/s that the server runs this UE's tasks at: the data part of its clock share, at most a slot's speed."""
+    """The speed in fuel/s at which the server runs this UE's tasks: the data part of `clock`, at most one slot."""
     local_speed: int
-    """fuel/s of the UE's own part."""
+    """The speed in fuel/s at which the UE computes its own part."""
     chain_us: int
-    """Block work and propagation of its mean task, by the model."""
+    """The modelled time to generate and propagate the block of the UE's mean task."""
     clock: int = 0
-    """fuel/s of the server that it has in all, for data and blocks."""
+    """The UE's total share of the server's speed in fuel/s, for data and blocks together."""
     expected_ms: Delays
-    """Of the mean of its next tasks, at these shares."""
+    """The expected delays of the UE's mean task with these shares."""
     reasons: tuple[str, ...] = ()
-    """Where the plan could not be taken as it was solved."""
+    """One sentence for each adjustment that had to be made to the solver's result."""
 
     @property
     def phi(self) -> float:
         return self.phi_ppm / PPM
 
     def delays(self, bits: float, fuel: float, output_bits: float, phi: float | None = None) -> Delays:
-        """Of a task of this size; phi: what was really split off, if the planned share is not what a split gave."""
+        """Return the delays of a task of this size. `phi` is the share actually offloaded, if not the planned one."""
         share = self.phi if phi is None else phi
         return Delays(
             upload=1000.0 * share * bits / self.rate_up,
@@ -204,21 +207,21 @@ class UeShare(Strict, frozen=True, kw_only=True):
 class RadioPlan(Strict, frozen=True, kw_only=True):
     policy: str
     ues: tuple[UeShare, ...]
-    """In the request's order."""
+    """One share per UE, in the request's order."""
     objective: float | None
-    """TCR or DPE of what was solved, as the problem's own model values it."""
+    """The solution's objective (TCR or DPE), according to the paper's model."""
     bound: float | None
-    """Proven, or null."""
+    """A proven upper bound on the objective, or null."""
     status: str
     """How the solver ended."""
     wall_s: float
     fallback: str = ""
-    """Why this is not the policy's plan but the nearest server and equal shares; empty: it is the policy's."""
+    """Why the fallback (nearest server, equal shares) replaced the policy's plan. Empty if it did not."""
     untold: str = ""
-    """Why servers were not told their computing shares, and so pace as before; empty: they were."""
+    """Why the computing shares could not be sent to the servers, which then keep their old pacing. Empty if sent."""
 
     def of(self, ue: str) -> UeShare | None:
-        """The share of this address."""
+        """Return the share of the UE with this address, or None."""
         return next((share for share in self.ues if share.ue == ue), None)
 
     def at(self, server: int) -> Sequence[UeShare]:
@@ -227,12 +230,12 @@ class RadioPlan(Strict, frozen=True, kw_only=True):
 
 
 def policies_of(allocation: str) -> tuple[str, ...]:
-    """The policies that a fleet's `allocation` names, in the order of their turns."""
+    """Split a fleet's comma-separated `allocation` setting into policy names, in the order in which they take turns."""
     return tuple(name.strip() for name in allocation.split(",") if name.strip())
 
 
 def read_request(data: bytes) -> PlanRequest:
-    """The request in a JSON document. Raises Refused naming the first field at fault."""
+    """Decode a plan request from JSON. Raises Refused naming the first invalid field."""
     request = read_json(data, PlanRequest, "plan request")
     if not all(request.policy.partition(":")):
         raise Refused(f"policy is {request.policy!r}: must be PAPER:SOLVER, as tcr:priced", field="policy")

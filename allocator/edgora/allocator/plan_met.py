@@ -1,7 +1,7 @@
-"""What a plan came to: the paper's objective once more, from the delays that tasks had.
+"""Recomputes a paper's objective from the delays that tasks had under a fleet plan.
 
-The same formulas take planned delays and measured ones, so that the two can be compared. Joules are the model's in both:
-what radios and processors take at a share's powers and clocks, for as long as they were busy.
+The same formulas accept planned and measured delays, so that the two can be compared. In both cases the energy is
+modelled: the power draw of radios and processors at the planned powers and clock rates, times their busy time.
 """
 
 from collections.abc import Mapping, Sequence
@@ -15,7 +15,7 @@ __all__ = ["Ran", "reached"]
 
 
 class Ran(NamedTuple):
-    """A UE's tasks under one plan, as their mean."""
+    """The mean of one UE's tasks under one plan."""
 
     user: PlanUser
     server: PlanServer
@@ -23,13 +23,13 @@ class Ran(NamedTuple):
     phi: float
     """Share of the work that the server did."""
     ms: Mapping[str, float]
-    """upload, run, download, local, total; a part that was not there is missing."""
+    """Milliseconds by part: upload, run, download, local and total. A part that did not occur is omitted."""
 
     def seconds(self, part: str) -> float:
         return self.ms.get(part, 0.0) / 1000.0
 
     def joules(self, *parts: str) -> float:
-        """What these parts took."""
+        """Return the modelled energy of these parts."""
         share, user, server = self.share, self.user, self.server
         watts = {
             "upload": share.power_up_uw / 1e6,
@@ -41,10 +41,10 @@ class Ran(NamedTuple):
 
 
 def reached(request: PlanRequest, ran: Sequence[Ran]) -> float | None:
-    """The objective of the policy's paper; None without tasks, or if the paper cannot say."""
+    """Return the objective that the tasks achieved, or None if there are none or the paper cannot compute it."""
     try:
         plans = papers.part(request.policy.partition(":")[0], "plans", "policy")
-    except EdgoraError:  # then the wave is a fallback, and says so
+    except EdgoraError:  # the plan was then a fallback, which already reports the error
         return None
     value = getattr(plans, "reached", None)
     return None if value is None or not ran else float(value(request, ran))

@@ -1,13 +1,13 @@
-"""The policy that a server proposes with in live rounds, by the name that its scenario gives.
+"""Looks up a server's policy for live rounds by the name in its scenario.
 
-    greedy-global, associated    the platform's own (`greedy`)
+    greedy-global, associated    the built-in policies (`greedy`)
     SOLVER                       a solver of the paper mta
-    PAPER:SOLVER                 a solver of another paper that plays rounds, as baas:pair-q
+    PAPER:SOLVER                 a solver of another paper that supports live rounds, for example baas:pair-q
     module:object                a user's policy
-    PAPER:module:object          a user's policy that is asked as that paper's own are
+    PAPER:module:object          a user's policy with the same interface as that paper's policies
 
-A server whose paper cannot be used still serves. In each round it says why it proposes nothing, and the market's own
-greedy plan is what remains.
+A server keeps running if its paper cannot be used. In each round it reports why it proposes nothing, and the market's
+built-in greedy plan remains as the fallback.
 """
 
 from collections.abc import Mapping
@@ -24,15 +24,15 @@ from edgora.wire.errors import Refused
 __all__ = ["live_policy"]
 
 _UNPREFIXED = "mta"
-"""The paper whose solvers are named without it."""
-_OWN: Mapping[str, type[Any]] = {"greedy-global": GreedyGlobal, "associated": Associated}
+"""The paper whose solvers need no `PAPER:` prefix."""
+_BUILT_IN: Mapping[str, type[Any]] = {"greedy-global": GreedyGlobal, "associated": Associated}
 
 
-class _Own:
-    """The platform's own solvers, as `registry.Solvers`."""
+class _BuiltInSolvers:
+    """The built-in solvers. Implements `registry.Solvers`."""
 
     def solver(self, name: str, settings: Settings) -> Any:
-        return solver_of("the platform", _OWN, name, settings)
+        return solver_of("the platform", _BUILT_IN, name, settings)
 
     def search(self, solver: Any, instance: object, search: Search) -> Found:
         found: Found = solver.on_table(table_of(instance), search)
@@ -42,8 +42,8 @@ class _Own:
         return table_answer(answer, table_of(instance))
 
 
-class _Absent:
-    """Takes the place of a solver whose paper cannot be used."""
+class _UnavailablePolicy:
+    """A placeholder for a solver whose paper cannot be used. It refuses every round with the reason."""
 
     def __init__(self, name: str, why: str) -> None:
         self.name, self._why = name, why
@@ -53,15 +53,15 @@ class _Absent:
 
 
 def live_policy(name: str, *, seed: int = 0) -> LivePolicy:
-    """The policy of this name. Raises NotFound or Refused for a name that leads nowhere."""
-    if name in _OWN:
-        return Chosen(_Own(), name, seed, {}, None)
+    """Return the named policy. Raises NotFound or Refused if the name is invalid."""
+    if name in _BUILT_IN:
+        return Chosen(_BuiltInSolvers(), name, seed, {}, None)
     paper, inner = papers.split(name, _UNPREFIXED)
     if ":" in name and inner == name:
-        return Chosen(_Own(), name, seed, {}, user_policy(name))
+        return Chosen(_BuiltInSolvers(), name, seed, {}, user_policy(name))
     if paper not in papers.names():
-        return _Absent(name, f"{paper} is not installed")
+        return _UnavailablePolicy(name, f"{paper} is not installed")
     try:
         return policy(_UNPREFIXED, name, seed=seed)
     except papers.Unusable as error:
-        return _Absent(name, error.detail)
+        return _UnavailablePolicy(name, error.detail)

@@ -1,11 +1,11 @@
-"""The one radio model of all problems: Shannon rates, path loss, fading, positions.
+"""The radio model that all problems share: Shannon rates, path loss, fading and positions.
 
-Papers that give the gain as a number (mta) use `shannon` alone; those with places on a map (the UE fleet, tcr, dpe,
-baas) combine `Channel(path_loss, fading)` with `shannon`. Powers in watts, bandwidth in hertz and gains as power
-ratios give bits per second; `octets_per_s` turns them into what adverts carry. In mta's abstract units the same
-formula gives data units per time unit.
+Papers that give the gain as a number (mta) use only `shannon`. Models with positions on a map (the UE fleet, tcr, dpe,
+baas) combine `Channel(path_loss, fading)` with `shannon`. With powers in watts, bandwidth in hertz and gains as power
+ratios, rates are in bits per second; `octets_per_s` converts them to the unit of adverts. In mta's abstract units, the
+same formula gives data units per time unit.
 
-Everything is vectorised: scalars and arrays of any matching shape go in, arrays come out.
+All functions are vectorised: they take scalars or arrays of matching shapes, and return arrays.
 """
 
 from dataclasses import dataclass, field
@@ -39,7 +39,7 @@ def shannon(bandwidth: ArrayLike, snr: ArrayLike) -> Floats:
 
 
 def octets_per_s(bits_per_s: ArrayLike) -> Ints:
-    """Whole octets per second, rounded down: what a link surely carries, in the unit of adverts."""
+    """Convert bit/s to whole bytes per second, the unit of adverts, rounding down."""
     return np.floor(np.asarray(bits_per_s, dtype=np.float64) / 8.0).astype(np.int64)
 
 
@@ -64,18 +64,18 @@ def uniform_disc(rng: np.random.Generator, count: int, radius_m: float) -> Float
 
 class PathLoss(Protocol):
     def gain(self, distance_m: ArrayLike) -> Floats:
-        """Mean power gain over this distance; positive and never rising with it."""
+        """Return the mean power gain at this distance. It is positive and never increases with distance."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class LogDistance:
-    """Loss in dB = pl0 + pl1 log10(distance in km): macro cells; the defaults are those of tcr.md 2."""
+    """Path loss of macro cells: pl0 + pl1 log10(distance in km) dB. The defaults are from tcr.md 2."""
 
     pl0_db: float = 128.1
     pl1_db: float = 37.6
     nearest_m: float = 1.0
-    """Closer devices count as this far: the formula has no meaning near the antenna."""
+    """Shorter distances are raised to this one, because the formula is not valid near the antenna."""
 
     def gain(self, distance_m: ArrayLike) -> Floats:
         far = np.maximum(np.asarray(distance_m, dtype=np.float64), self.nearest_m)
@@ -104,7 +104,7 @@ class Fading(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class NoFading:
-    """Every draw is 1 and the generator is left alone."""
+    """Every factor is 1. No random numbers are consumed."""
 
     def factor(self, rng: np.random.Generator, shape: tuple[int, ...]) -> Floats:  # noqa: ARG002 - the Protocol's signature
         return np.ones(shape)
@@ -112,7 +112,7 @@ class NoFading:
 
 @dataclass(frozen=True, slots=True)
 class RayleighFading:
-    """No line of sight: the power factor is exponential."""
+    """Fading without line of sight: the power factor is exponentially distributed."""
 
     def factor(self, rng: np.random.Generator, shape: tuple[int, ...]) -> Floats:
         return rng.exponential(size=shape)
@@ -120,7 +120,7 @@ class RayleighFading:
 
 @dataclass(frozen=True, slots=True)
 class Channel:
-    """One kind of link: how gains follow from distances, and rates from gains."""
+    """A link model that computes gains from distances, and rates from gains."""
 
     bandwidth_hz: float = 10e6
     noise_w_per_hz: float = 10.0**-20.4
@@ -134,7 +134,7 @@ class Channel:
         return mean * self.fading.factor(rng, mean.shape)
 
     def rate(self, power_w: ArrayLike, gain: ArrayLike, share: ArrayLike = 1.0) -> Floats:
-        """Bits per second at this transmit power over `share` (0..1] of the band; 0 share carries nothing."""
+        """Return the rate in bit/s at this transmit power, using `share` (0..1) of the band. A share of 0 gives 0."""
         band = self.bandwidth_hz * np.asarray(share, dtype=np.float64)
         received = np.asarray(power_w, dtype=np.float64) * np.asarray(gain, dtype=np.float64)
         noise = self.noise_w_per_hz * band

@@ -1,11 +1,10 @@
-"""Plans for a fleet: to which server each UE sends which part of a task, over which band, at which powers and clocks.
+"""Plans a fleet: each UE's server, offloaded share, bandwidth, transmit powers and clock rates.
 
-A request comes in and a plan goes out, both plain data (`plan_files`). Between them the policy `PAPER:SOLVER`
-decides: the paper's `Plans` makes an instance of the request, the registry solves it, the problem's own score audits
-the answer.
+The request and the plan are plain data (`plan_files`). The request names a policy as `PAPER:SOLVER`. The paper's
+`Plans` converts the request to an instance, the registry solves it, and the problem's `score` checks the solution.
 
-A policy may fail, or its answer may break a constraint. Then each UE is sent to its nearest server, where everything is
-shared equally, and `fallback` says why.
+If the policy fails or its solution breaks a constraint, each UE is assigned to its nearest server, and each server's
+resources are shared equally. `RadioPlan.fallback` then gives the reason.
 """
 
 import time
@@ -27,21 +26,21 @@ _MICRO = 1_000_000
 
 
 class Plans(Protocol):
-    """How a paper plans for a fleet."""
+    """The conversions that a paper provides so that its solvers can plan a fleet."""
 
     def instance(self, request: PlanRequest) -> Any:
-        """The request as an instance of the paper's problem. Raises Refused for numbers that its model cannot take."""
+        """Convert the request to an instance of the paper's problem. Raises Refused for values outside the model."""
         ...
 
     def resources(self, request: PlanRequest, solution: Any) -> Resources:
-        """A solution of that instance as what each UE gets."""
+        """Convert a solution of that instance to the resources of each UE."""
         ...
 
-    # It may also have `reached(request, ran)`: the objective of tasks that ran (`plan_met`).
+    # An optional method `reached(request, ran)` returns the objective that finished tasks achieved (`plan_met`).
 
 
 def instance_of(request: PlanRequest) -> Any:
-    """The instance that the policy is given. Raises NotFound, Refused."""
+    """Return the instance that the request's policy would solve. Raises NotFound or Refused."""
     return _plans(request).instance(request)
 
 
@@ -51,10 +50,10 @@ def _plans(request: PlanRequest) -> Plans:
 
 
 def solve_plan(request: PlanRequest) -> RadioPlan:
-    """The policy's plan, or the fallback with its reason.
+    """Return the policy's plan, or the fallback plan with its reason.
 
-    Raises Refused or NotFound for a request that is wrong in itself: no such policy or setting, numbers that no model
-    takes.
+    Raises Refused or NotFound if the request itself is invalid: it names an unknown policy or setting, or has values
+    outside the paper's model.
     """
     problem, _, solver = request.policy.partition(":")
     begun = time.monotonic()
@@ -87,12 +86,12 @@ def solve_plan(request: PlanRequest) -> RadioPlan:
 
 
 def nearest_equal(request: PlanRequest, reason: str, wall_s: float = 0.0) -> RadioPlan:
-    """The plan without a policy: each UE at its nearest server (ties by id), everything there shared equally."""
+    """Return the fallback plan: each UE uses its nearest server (ties by id), whose resources are shared equally."""
     arrays, costs = PlanArrays(request), request.costs
     by_id = np.argsort([s.id for s in request.servers], kind="stable")
     assoc = by_id[np.argmin(arrays.distance[:, by_id], axis=1)].astype(np.int64)
     users, there = len(assoc), np.bincount(assoc, minlength=len(request.servers))[assoc]
-    # Of all splits of a server's clock between data and blocks, this one takes the least time for both.
+    # This split of a server's clock between data and blocks minimises the sum of the two times.
     gamma = 1.0 / (1.0 + np.sqrt(costs.omega_b * costs.eta_b / arrays.eta))
     shares = Resources(
         assoc=assoc,

@@ -1,6 +1,7 @@
-"""Solve a problem by names: of the problem, and of a solver or of a user's policy.
+"""Looks up problems, solvers and user policies by name, and solves instances with them.
 
-A user's policy is `module:object`, where the object, or what the class makes without arguments, has
+A user's policy is named as `module:object`. If the object is a class, it is instantiated without arguments. The policy
+must have the method
 
     propose(instance, budget_s) -> solution
 
@@ -46,14 +47,14 @@ __all__ = [
 PROBLEMS = papers.names()  # released name
 
 FOREIGN_BUDGET_S = 60.0
-"""budget_s of a user's policy in `solve` where no time limit is given."""
+"""The `budget_s` that a user's policy gets when no time limit is given."""
 
 Instance = Any
-"""A problem's own instance, solution or score: the registry hands them through and looks at none of their fields."""
+"""A problem's own instance, solution or score type. The registry passes these through without reading their fields."""
 
 
 class PolicyError(EdgoraError):
-    """A user's policy raised, or answered something that is not a solution."""
+    """A user's policy raised an exception, or returned something that is not a solution."""
 
     code = "policy_failed"
 
@@ -63,14 +64,14 @@ class Policy(Protocol):
 
 
 class Solvers(Protocol):
-    """Solvers by name, and users' policies beside them, for one kind of instance.
+    """Creates and runs the solvers for one kind of instance, and interprets the answers of user policies.
 
-    Where instances have several slots, an optional method `ask(policy, instance, budget_s)` asks a user's policy for one
-    slot at a time; without it the policy is given the whole instance.
+    If instances span several time slots, an optional method `ask(policy, instance, budget_s)` calls a user's policy
+    once per slot. Without that method, the policy receives the whole instance.
     """
 
     def solver(self, name: str, settings: Settings) -> Any:
-        """The solver of this name with its options. Raises NotFound, Refused."""
+        """Create the named solver with these options. Raises NotFound or Refused."""
         ...
 
     def search(self, solver: Any, instance: Instance, search: Search) -> Found:
@@ -78,12 +79,12 @@ class Solvers(Protocol):
         ...
 
     def foreign(self, answer: object, instance: Instance) -> Found:
-        """A user policy's answer as a plan. Raises Refused."""
+        """Convert a user policy's answer to a `Found`. Raises Refused."""
         ...
 
 
 class Problem(Solvers, Protocol):
-    """A problem with files: instances and solutions can be drawn, stored and scored."""
+    """A problem whose instances can be drawn at random, and whose instances and solutions can be stored and scored."""
 
     name: str
     solvers: tuple[str, ...]
@@ -96,19 +97,19 @@ class Problem(Solvers, Protocol):
     def score(self, instance: Instance, solution: Any) -> Any: ...
 
     def nothing(self, instance: Instance) -> Found:
-        """A plan that is always allowed: what is left of a search that was cut off before it had one."""
+        """Return a trivial feasible plan, for a search that was interrupted before it found any."""
         ...
 
     def solution(self, instance: Instance, solver: str, seed: int, found: Found, wall_s: float, cpu_s: float) -> Any:
-        """Audit and value a plan."""
+        """Check the plan's constraints, compute its objective, and return the solution document."""
         ...
 
 
 class Chosen:
-    """A solver with its options, or a user's policy; itself a `Policy`, whose answers are plans."""
+    """Wraps a configured solver or a user's policy as a `Policy` that returns a `Found`."""
 
     def __init__(self, room: Solvers, name: str, seed: int, settings: Settings, user: Policy | None) -> None:
-        """room: the solvers of a problem (released name)."""
+        """`room` is the problem's `Solvers` (released name). If `user` is None, `name` selects one of its solvers."""
         self._solvers, self._seed, self._user = room, seed, user
         self.name = name
         self._solver: Solver | None = None
@@ -120,7 +121,7 @@ class Chosen:
 
     @property
     def stoppable(self) -> bool:
-        """Whether it looks at the search's stop and deadline; a user's policy knows its budget only."""
+        """Whether the search honours a stop request and a deadline. A user's policy only receives its time budget."""
         return self._solver is not None
 
     def limit_s(self, asked: float | None) -> float | None:
@@ -141,25 +142,25 @@ class Chosen:
             raise PolicyError(f"policy {self.name} raised {type(error).__name__}: {error}") from error
 
     def _asked(self, user: Policy, instance: Instance, budget_s: float) -> object:
-        """The user's answer; a problem whose instances have several slots asks for one slot at a time."""
+        """Call the user's policy, through the problem's `ask` method if it has one."""
         ask: Callable[[Policy, Instance, float], object] | None = getattr(self._solvers, "ask", None)
         return user.propose(instance, budget_s) if ask is None else ask(user, instance, budget_s)
 
     def propose(self, instance: Instance, budget_s: float) -> Found:
-        """A plan within about budget_s of wall time. Raises PolicyError, Refused."""
+        """Return a plan within about `budget_s` seconds of wall time. Raises PolicyError or Refused."""
         return self.search(instance, Search(self._seed, time.monotonic() + budget_s))
 
 
 def problem(name: str) -> Problem:
-    """The problem of this name. Raises NotFound, or Refused where it cannot be imported."""
+    """Return the named problem. Raises NotFound, or Refused if it cannot be imported."""
     found: Problem = papers.part(name, "problem")
     return found
 
 
 def policy(problem_name: str, name: str, *, seed: int = 0, settings: Settings | None = None) -> Chosen:
-    """A solver by its name, or a user's `module:object`.
+    """Return the named solver, or the user's policy `module:object`.
 
-    `PAPER:` before either takes what another paper offers for live rounds, as `baas:exact`.
+    With a `PAPER:` prefix, as in `baas:exact`, the name refers to that paper's policies for live rounds.
     """
     paper, inner = papers.split(name, problem_name)
     solvers: Solvers = problem(problem_name) if inner == name else papers.part(paper, "rounds")
@@ -179,10 +180,12 @@ def solve(
 ) -> Any:
     """Solve an instance and return the audited solution.
 
-    `stopped` is asked now and then; once it says True, the best plan so far is the solution. Only with `stopped` does
-    Ctrl-C end the search in the same way; without it, KeyboardInterrupt passes on, so that a sweep ends and takes no
-    half-done search for a result. `report` hears worth and bound of each improvement. Raises NotFound for a name,
-    Refused for a setting or an instance that does not fit, PolicyError for a user's policy.
+    The solver polls `stopped`. Once it returns True, the best plan so far becomes the solution. If `stopped` is given,
+    Ctrl-C ends the search in the same way. Otherwise KeyboardInterrupt propagates, so that a sweep does not record an
+    unfinished search as a result. `report` is called with the objective and the bound of each improvement.
+
+    Raises NotFound for an unknown name, Refused for an invalid setting or instance, and PolicyError if a user's policy
+    fails.
     """
     paper_problem = problem(problem_name)
     if not 0 <= seed < 2**63:
@@ -214,17 +217,17 @@ def draw(paper_problem: Problem, seed: int, settings: Settings, places: Places |
     if not getattr(paper_problem, "mapped", False):
         able = " or ".join(name for name in papers.names() if getattr(problem(name), "mapped", False))
         raise Refused(f"{paper_problem.name} has no places", field="--data", fix=f"use {able}")
-    return paper_problem.draw(seed, settings, places)  # type: ignore[call-arg]  # of those that are mapped
+    return paper_problem.draw(seed, settings, places)  # type: ignore[call-arg]  # mapped problems only
 
 
 def learning(problem_name: str) -> Learning:
-    """The learners of a problem. Raises NotFound, or Refused where the problem has none."""
+    """Return the learners of a problem. Raises NotFound, or Refused if the problem has none."""
     found: Learning = papers.part(problem_name, "learners")
     return found
 
 
 def shipped() -> dict[str, Path]:
-    """The trained policies that come with the papers, by `PROBLEM:FILE`."""
+    """Return the files of the trained policies that ship with the papers, keyed by `PROBLEM:FILE`."""
     folders = {name: getattr(learning(name), "weights", None) for name in papers.offering("learners")}
     return {
         f"{name}:{file.stem}": file
@@ -243,7 +246,7 @@ def evaluate(
     trace: Path | None = None,
     note: Note = silent,
 ) -> Evaluation:
-    """Play a policy, named as a file, a solver or `module:object`, on one environment for each seed."""
+    """Evaluate a policy on one environment per seed. `name` is a file, a solver's name, or `module:object`."""
     learners = learning(problem_name)
     if trace is not None:
         written_later(trace, "--trace")
@@ -252,19 +255,19 @@ def evaluate(
 
 
 def versions(libraries: tuple[str, ...]) -> dict[str, str]:
-    """Versions that a result depends on: ours and those of the solver's libraries."""
+    """Return the installed versions of edgora and of these libraries."""
     return {name: importlib.metadata.version(name) for name in ("edgora", *libraries)}
 
 
 def user_policy(name: str) -> Policy:
-    """The policy at `module:object`. Raises NotFound if it cannot be imported, Refused if it is no policy."""
+    """Load the policy `module:object`. Raises NotFound if that fails, and Refused if it has no `propose` method."""
     module, _, attribute = name.partition(":")
     try:
         found: Any = importlib.import_module(module)
         for part in attribute.split("."):
             found = getattr(found, part)
         made = found() if isinstance(found, type) else found
-    except Exception as error:  # so may a user's module while it is imported
+    except Exception as error:  # importing a user's module may raise anything
         raise NotFound(f"no policy {name!r}: {type(error).__name__}: {error}", field="solver") from error
     if not callable(getattr(made, "propose", None)):
         raise Refused(f"policy {name} has no method propose(instance, budget_s)", field="solver")

@@ -1,7 +1,7 @@
-"""What all problems do alike: search for a plan, make a solver from its name, and read a user policy's answer.
+"""Shared by all problems: the state of a search, creating a solver by name, and reading a user policy's answer.
 
-A solver asks `Search.over` between its steps, offers better plans to `Search.keep`, and returns a `Found`. A caller
-who stops it (Ctrl-C, a closing round) still has the best plan so far.
+A solver checks `Search.over` between its steps, passes each better plan to `Search.keep`, and returns a `Found`. So a
+caller that stops the search (on Ctrl-C, or when a round closes) still has the best plan so far.
 """
 
 import importlib
@@ -36,7 +36,7 @@ __all__ = [
 
 
 Status = Literal["done", "optimal", "time_limit", "interrupted", "numerical"]
-"""Why a search ended: by its own rule, by a proof, by the clock, by its caller, or because its arithmetic gave up."""
+"""Why a search ended: its own stopping rule, a proof of optimality, the deadline, the caller, or numerical failure."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,12 +44,12 @@ class Found:
     """A plan and what is known about it."""
 
     plan: Any
-    """The problem's own decisions: a plan of mta, a `Decision` of tcr and dpe."""
+    """The plan in the problem's own type: a `Plan` for mta, a `Decision` for tcr and dpe."""
     bound: float | None = None
-    """Proven upper bound on the worth of any plan, or None."""
+    """A proven upper bound on the objective of any plan, or None."""
     status: Status = "done"
     info: Mapping[str, object] = field(default_factory=dict)
-    """Anything else: iterations, curves. JSON values only."""
+    """Further details, such as iteration counts and curves. The values must be JSON-serialisable."""
 
 
 def _silently(worth: float, bound: float | None) -> None:
@@ -58,67 +58,67 @@ def _silently(worth: float, bound: float | None) -> None:
 
 @dataclass(slots=True)
 class Search:
-    """One call of a solver."""
+    """The seed, limits and best result so far of one solver call."""
 
     seed: int = 0
     deadline: float | None = None
-    """Instant of `clock` at which to end; None: by the solver's own rule."""
+    """The time on `clock` at which the search must end. With None, only the solver's own stopping rule applies."""
     stopped: Callable[[], bool] = bool
-    """Whether the caller wants it to end; `bool()` is False, so by default nobody does."""
+    """Returns True once the caller wants the search to stop. The default, `bool`, always returns False."""
     report: Callable[[float, float | None], None] = _silently
-    """Called with worth and bound at each improvement; for progress displays."""
+    """Called with the objective and the bound of each improvement, for progress displays."""
     best: Found | None = None
-    """The best that the solver has offered so far."""
+    """The last result that the solver passed to `keep`."""
     clock: Callable[[], float] = time.monotonic
-    """What the deadline is measured on; benchmarks of CPU seconds use `time.process_time`."""
+    """The clock for the deadline. Benchmarks that limit CPU time use `time.process_time`."""
 
     def left_s(self) -> float:
         """Seconds until the deadline, never negative; infinite without one."""
         return float("inf") if self.deadline is None else max(0.0, self.deadline - self.clock())
 
     def over(self) -> bool:
-        """Whether to end now."""
+        """Whether the caller has stopped the search or the deadline has passed."""
         return self.stopped() or self.left_s() <= 0.0
 
     def status(self, own: Status = "done") -> Status:
-        """Why the search ends here: its caller or the clock cut it off, else its own reason."""
+        """Return the status for a search that ends now: "interrupted" or "time_limit" if either applies, else `own`."""
         if self.stopped():
             return "interrupted"
         return "time_limit" if self.left_s() <= 0.0 else own
 
     def keep(self, found: Found, worth: float) -> None:
-        """Offer a better plan: it is what remains if the search is cut off."""
+        """Record and report an improved plan. It becomes the result if the search is interrupted."""
         self.best = found
         self.report(worth, found.bound)
 
 
 class Solver(Protocol):
-    """An immutable record of its options, the keys that `--set` takes. A problem adds the method that it calls."""
+    """An immutable record of solver options, whose fields are the `--set` keys. Each problem adds a solving method."""
 
     @property
     def default_limit_s(self) -> float | None:
-        """Wall seconds it takes without `--time-limit`; None: it ends by its own rule."""
+        """The limit in seconds of wall time if `--time-limit` is not given. None means that the solver stops itself."""
         ...
 
     @property
     def libraries(self) -> tuple[str, ...]:
-        """Distributions whose versions its results depend on."""
+        """The Python distributions whose versions affect the solver's results."""
         ...
 
 
 class Options(Strict, frozen=True):
-    """A solver that ends by its own rule and needs NumPy alone."""
+    """Base class for solvers. By default, a solver has no time limit and depends only on NumPy."""
 
     default_limit_s: ClassVar[float | None] = None
     libraries: ClassVar[tuple[str, ...]] = ("numpy",)
 
 
 class PaperProblem(ABC):
-    """A `registry.Problem`, of the modules that a paper has for its instances and its solutions."""
+    """A `registry.Problem` that delegates to a paper's `instances` and `solutions` modules."""
 
     name: str
     places: Mapping[str, str | type[Any]]
-    """Each solver, or where it lives: then it is imported when asked for, so that others start without its libraries."""
+    """The solvers by name. Each is a class or a `module:object` path, as described in `solver_of`."""
     instances: Any
     solutions: Any
     mapped: bool = False
@@ -135,10 +135,10 @@ class PaperProblem(ABC):
 
     @abstractmethod
     def nothing(self, instance: object) -> Found:
-        """A plan that is always allowed."""
+        """Return a trivial plan that is always feasible."""
 
     def own(self, instance: object) -> Any:
-        """The instance, if it is one of this problem. Raises Refused."""
+        """Return `instance`. Raises Refused if it is not an instance of this problem."""
         if not isinstance(instance, self.instances.Instance):
             raise Refused(f"{self.name} needs a {self.name} instance, not a {type(instance).__name__}")
         return instance
@@ -147,12 +147,12 @@ class PaperProblem(ABC):
         return self.solutions.build(self.own(instance), solver, seed, found, wall_s, cpu_s)
 
     def solver(self, name: str, settings: Settings) -> Any:
-        """The solver of this name with its options. Raises NotFound for the name, Refused for an option."""
+        """Create the named solver with these options. Raises NotFound for the name, and Refused for an option."""
         return solver_of(self.name, self.places, name, settings)
 
 
 class TracedProblem(PaperProblem):
-    """Its solvers also take `trace`, a file for the slots of a run."""
+    """A problem whose solvers also accept the option `trace`, a file that records each time slot of a run."""
 
     def solver(self, name: str, settings: Settings) -> "Traced":
         return traced_of(self.name, self.places, name, settings)
@@ -160,7 +160,7 @@ class TracedProblem(PaperProblem):
 
 @dataclass(frozen=True, slots=True)
 class Traced:
-    """A solver, and where the trace of its run goes."""
+    """A solver, and the file to which the trace of its run is written."""
 
     solver: Any
     trace: Path | None
@@ -177,11 +177,11 @@ class Traced:
 
 
 def solver_of(problem: str, solvers: Mapping[str, str | type[Any]], name: str, settings: Settings) -> Any:
-    """The solver of this name with its options.
+    """Create the named solver with these options.
 
-    A solver is an immutable msgspec Struct, whose fields are the keys of `--set`, or `module:object` where one lives,
-    imported when it is asked for, so that one solver starts without the libraries of another. Raises NotFound for
-    the name, Refused for an option.
+    Each value of `solvers` is an immutable msgspec Struct class whose fields are the `--set` keys, or the
+    `module:object` path of such a class. A path is imported on demand, so that one solver does not load the libraries
+    of another. Raises NotFound for an unknown name, and Refused for an invalid option.
     """
     place = solvers.get(name)
     if place is None:
@@ -194,7 +194,7 @@ def solver_of(problem: str, solvers: Mapping[str, str | type[Any]], name: str, s
 
 
 def traced_of(problem: str, solvers: Mapping[str, str | type[Any]], name: str, settings: Settings) -> Traced:
-    """As `solver_of`, of a problem whose solvers also take `trace`, a file's path."""
+    """Like `solver_of`, but also accept the option `trace`, a file path."""
     options = dict(settings)
     path = options.pop("trace", None)
     solver = solver_of(problem, solvers, name, options)
@@ -204,7 +204,7 @@ def traced_of(problem: str, solvers: Mapping[str, str | type[Any]], name: str, s
 
 
 def answered(answer: object) -> tuple[Any, float | None]:
-    """(plan, bound) of what a user's policy answered: a mapping or object with `plan` and `bound`, or the bare plan."""
+    """Return (plan, bound) from a user policy's answer: a bare plan, or a mapping or object with `plan` and `bound`."""
     if isinstance(answer, Mapping):
         plan, bound = answer.get("plan", answer), answer.get("bound")
     else:
@@ -217,7 +217,7 @@ def answered(answer: object) -> tuple[Any, float | None]:
 
 
 def table_of(instance: object) -> Table:
-    """The assignment table of a live round, or of an instance that has one. Raises Refused for anything else."""
+    """Return the assignment table of a live round or an instance. Raises Refused if it has none."""
     table = getattr(instance, "table", None)
     if not isinstance(table, Table):
         raise Refused(f"an instance with an assignment table is needed, not a {type(instance).__name__}")
@@ -225,7 +225,7 @@ def table_of(instance: object) -> Table:
 
 
 def table_answer(answer: object, table: Table) -> Found:
-    """The plan in what a user's policy answered: one server a task. Raises Refused."""
+    """Convert a user policy's answer, with one server index per task, to a `Found`. Raises Refused."""
     if isinstance(answer, Found):
         return answer
     plan, bound = answered(answer)

@@ -1,11 +1,11 @@
-"""The assignment table: the one form that solvers work on (mta.md 4).
+"""The assignment table, the common input of solvers that assign m tasks (j) to n servers (i) (mta.md 4).
 
     maximise sum W_ij x_ij   subject to   sum_j w_ij x_ij <= room_i,   sum_i x_ij <= 1,   x_ij = 0 unless feasible
 
-Paper instances and live rounds both map to it. Every comparison is exact: where the problem allows a relative
-tolerance (1e-9 in mta.md 1), whoever builds the table has put it into `room`. Weights that do not depend on the
-server have shape (m,), else (n,m); they are int64 where the source is integer, so that sums of them are exact too.
-A plan is an int64 vector: a_j is the executing server of task j, -1 if it is rejected.
+Both paper instances and live rounds are converted to this table. Every comparison is exact. If the problem allows a
+relative tolerance (1e-9 in mta.md 1), the code that builds the table adds the tolerance to `room`. Weights have shape
+(m,) if they do not depend on the server, else (n,m). Integer weights stay int64, so that their sums are exact too.
+A plan is an int64 vector whose entry j is the server that executes task j, or -1 if the task is rejected.
 """
 
 import math
@@ -23,22 +23,25 @@ Plan = Ints
 Weights = Ints | Floats
 
 REJECTED = -1
-"""Entry of a plan for a task that nobody executes."""
+"""The plan entry for a task that is not assigned to any server."""
 
 _CHUNK = 8192
-"""Pairs that `completed` looks at before it discards, in one vectorised step, those that have become impossible."""
+"""The number of pairs per chunk in `completed`. One vectorised step per chunk drops the pairs that no longer fit."""
 
 
 @dataclass(frozen=True, eq=False)
 class Table:
-    """Value W (n,m), weight w (m,) or (n,m), room (n,), feasible (n,m). A feasible pair fits an empty server."""
+    """An assignment problem: value W (n,m), weight w (m,) or (n,m), room (n,) and feasible (n,m).
+
+    A pair whose weight exceeds the server's whole room is marked infeasible on construction.
+    """
 
     value: Floats
     weight: Weights
     room: Weights
     feasible: Bools
     home: Plan | None = None
-    """Server that each task's input lies on (m,), REJECTED where that server takes no part; None: nobody knows."""
+    """The server that holds each task's input (m,), or REJECTED if it is not in the table. None if unknown."""
 
     def __post_init__(self) -> None:
         n, m = self.value.shape
@@ -56,7 +59,7 @@ class Table:
 
     @property
     def shared_weight(self) -> bool:
-        """Whether a task weighs the same on every server: the fast path of some solvers."""
+        """Whether each task has the same weight on every server. Some solvers have a fast path for this case."""
         return self.weight.ndim == 1
 
     def weights(self) -> Weights:
@@ -87,23 +90,27 @@ class Table:
         return math.fsum(self.value[plan[tasks], tasks])
 
     def priced_bound(self, nu: Floats) -> float:
-        """Upper bound on every allowed plan's worth from server prices nu >= 0 per unit of weight (mta.md 4).
+        """Return the Lagrangian upper bound on any feasible plan's worth, for multipliers nu >= 0 (mta.md 4).
 
-        sum_i nu_i room_i + sum_j max(0, max_i (W_ij - nu_i w_ij)); nu = 0 gives the sum of each task's best value.
+        nu_i is the cost of one unit of weight on server i. The bound is
+
+            sum_i nu_i room_i + sum_j max(0, max_i (W_ij - nu_i w_ij))
+
+        With nu = 0, this is the sum of each task's best value.
         """
         reduced = np.where(self.feasible, self.value - nu[:, None] * self.weights(), 0.0)
         best = reduced.max(axis=0, initial=0.0)
         return math.fsum(best) + math.fsum(nu * self.room)
 
     def fill(self, plan: Plan) -> Plan:
-        """The plan completed by the offline greedy: rejected tasks' pairs with W > 0, best first.
+        """Return the plan with rejected tasks added greedily: pairs with W > 0, by decreasing value.
 
-        From the empty plan this is the global greedy of mta.md 3.
+        Starting from the empty plan, this is the global greedy of mta.md 3.
         """
         return completed(plan, self.value, self.weights(), self.left(plan), self.feasible & (self.value > 0.0))
 
     def without_overload(self, plan: Plan) -> Plan:
-        """The plan less its infeasible pairs and, on servers over their room, its least valuable tasks."""
+        """Return a feasible plan: drop infeasible pairs, then the least valuable tasks of each overloaded server."""
         kept = plan.copy()
         tasks = np.flatnonzero(kept != REJECTED)
         kept[tasks[~self.feasible[kept[tasks], tasks]]] = REJECTED
@@ -117,10 +124,11 @@ class Table:
 
 
 def completed(plan: Plan, value: NDArray[Any], weight: Weights, left: Weights, candidates: Bools) -> Plan:
-    """The plan with rejected tasks given to candidate pairs by value descending, then task, then server, as they fit.
+    """Return the plan with rejected tasks added greedily from the `candidates` pairs that fit.
 
-    value, weight and candidates have shape (n,m); left is the room that the plan leaves and is used up. Comparisons
-    are those of the arrays' own types, so integers of any size are compared exactly (market.md 4).
+    Pairs are tried by decreasing value, with ties broken by task and then by server. `value`, `weight` and `candidates`
+    have shape (n,m). `left` is the room that the plan leaves, and is updated in place. Comparisons use the arrays' own
+    types, so integers of any size are compared exactly (market.md 4).
     """
     filled, fits = plan.copy(), candidates & (plan == REJECTED) & (weight <= left[:, None])
     tasks, servers = np.nonzero(fits.T)  # by task, then by server: the stable sort keeps this order of equal values

@@ -1,15 +1,15 @@
-"""Instances as tables, for spreadsheets: the same fields as in the JSON document, each with a column of its own.
+"""Instances as CSV or Parquet tables, for spreadsheets. Each field of the JSON document becomes a column.
 
     price,size,deadline,origin,capacity,freq,...,fee
     9,12,8,0,363,10,...,0.01
     7,13,2,1,330,6
     6,10,18,0
 
-A list stands below its name, and a single value in the first row. A field of `params` is `params.NAME`. Of a matrix,
-`gain[0]` is the first column. `edgora draw PROBLEM --out FILE.csv` writes an example.
+A list fills its column, and a scalar fills only the first row. A field of `params` has the heading `params.NAME`. A
+matrix takes several columns: `gain[0]`, `gain[1]` and so on. `edgora draw PROBLEM --out FILE.csv` writes an example.
 
-Read are commas, semicolons and tabs between cells, a comma as decimal point where it separates no cells, names in any
-letter case, and titles above the names.
+The reader accepts commas, semicolons or tabs as separators, decimal commas if the separator is not a comma, headings in
+any letter case, and title lines above the headings.
 """
 
 import csv
@@ -27,14 +27,14 @@ from edgora.wire.extras import install
 
 __all__ = ["parquet_rows", "read_table", "separator_of", "with_point", "write_table"]
 
-_KNOWN_ANYWAY = ("problem", "version")
+_IMPLIED_FIELDS = ("problem", "version")
 
 
 def write_table(document: Mapping[str, Any]) -> str:
     """An instance's JSON document as CSV."""
     columns: dict[str, Sequence[Any]] = {}
     for name, value in document.items():
-        if name in _KNOWN_ANYWAY or value is None:
+        if name in _IMPLIED_FIELDS or value is None:
             continue
         if isinstance(value, Mapping):
             columns |= {f"{name}.{key}": [inner] for key, inner in value.items()}
@@ -52,7 +52,7 @@ def write_table(document: Mapping[str, Any]) -> str:
 
 
 def read_table(text: str, kind: type[Any], what: str) -> dict[str, Any]:
-    """The document that a table describes; `kind` is its type. Raises Refused naming line, column and fix."""
+    """Convert CSV text to a JSON-like document for the Struct `kind`. Raises Refused naming line, column and fix."""
     separator, rows = _rows(text, what)
     kinds = {field.encode_name: msgspec.inspect.type_info(field.type) for field in msgspec.structs.fields(kind)}
     head = next((at for at, (_, cells) in enumerate(rows) if _is_heading(cells, kinds)), None)
@@ -87,7 +87,7 @@ def read_table(text: str, kind: type[Any], what: str) -> dict[str, Any]:
 
 
 def _target(heading: str, kinds: Mapping[str, msgspec.inspect.Type], where: str) -> tuple[str, str, int | None]:
-    """What a column fills: a field, the name within it if it is `params`, the column of a matrix. Raises Refused."""
+    """Parse a heading into (field, name within `params` or "", matrix column index or None). Raises Refused."""
     top, inner, number = _name(heading), heading.partition(".")[2], _number(heading)
     name = _known(top, kinds)
     if name is not None:
@@ -103,7 +103,7 @@ def _target(heading: str, kinds: Mapping[str, msgspec.inspect.Type], where: str)
 
 
 def parquet_rows(data: bytes, what: str) -> str:
-    """A Parquet file as the text that `read_table` takes."""
+    """Convert a Parquet file to CSV text for `read_table`."""
     try:
         from pyarrow import ArrowException, parquet
     except ImportError:
@@ -122,7 +122,7 @@ def parquet_rows(data: bytes, what: str) -> str:
 
 
 def separator_of(text: str) -> str:
-    """What stands between a table's cells. A first line `sep=;` is Excel's."""
+    """Detect the cell separator of CSV text. A first line such as Excel's `sep=;` takes precedence."""
     told = re.match(r"sep=(.)\r?\n", text)
     if told:
         return told[1]
@@ -134,7 +134,7 @@ def separator_of(text: str) -> str:
 
 
 def _rows(text: str, what: str) -> tuple[str, list[tuple[int, list[str]]]]:
-    """(separator, rows with their lines)."""
+    """Return the separator, and the non-empty rows as (line number, cells)."""
     separator = separator_of(text)
     reader = csv.reader(io.StringIO(text), delimiter=separator)
     try:
@@ -146,7 +146,7 @@ def _rows(text: str, what: str) -> tuple[str, list[tuple[int, list[str]]]]:
 
 
 def _known(heading: str, names: Collection[str]) -> str | None:
-    """The field that a heading means: exactly, or in another letter case if that is only one."""
+    """Return the name that matches the heading exactly, else the only case-insensitive match, else None."""
     if heading in names:
         return heading
     alike = [name for name in names if name.casefold() == heading.casefold()]
@@ -163,7 +163,7 @@ def _name(heading: str) -> str:
 
 
 def _number(heading: str) -> int | None:
-    """Of a matrix's column."""
+    """Return the index in a matrix heading such as `gain[2]`, or None."""
     found = re.search(r"\[(\d+)\]$", heading)
     return None if found is None else int(found[1])
 
@@ -188,12 +188,12 @@ def _value(cell: str, separator: str, where: str, heading: str) -> int | float |
 
 
 def with_point(cell: str, separator: str) -> str:
-    """A number with its decimal comma as a point, if it has one."""
+    """Replace a decimal comma in the cell with a point."""
     return cell.replace(",", ".") if separator != "," and cell.count(",") == 1 and "." not in cell else cell
 
 
 def _axes(kind: msgspec.inspect.Type) -> int:
-    """0 of a single value, 1 of a list, 2 of a matrix."""
+    """Return the number of axes: 0 for a scalar, 1 for a list, 2 for a matrix."""
     kinds = kind.types if isinstance(kind, msgspec.inspect.UnionType) else (kind,)
     return max(
         (1 + _axes(one.item_type) for one in kinds if isinstance(one, msgspec.inspect.CollectionType)), default=0

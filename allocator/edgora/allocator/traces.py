@@ -1,8 +1,8 @@
-"""Public traces in their published layouts: where stations and users are, and when requests came.
+"""Reads public traces in their published layouts: positions of stations and users, and arrival times of requests.
 
-A file's layout is known by its columns (`LAYOUTS`). Only the columns that are needed are kept, 8 octets a number, so a
-file may be much larger than memory. Read are CSV files as people save them: also compressed by gzip, with semicolons or
-tabs, decimal commas, a title above the names, and names in any letter case.
+A file's layout is recognised by its column names (`LAYOUTS`). Only the needed columns are kept, at 8 bytes per number,
+so a file may be much larger than memory. The reader accepts CSV files, plain or gzipped, with commas, semicolons or
+tabs as separators, decimal commas, title lines above the headings, and headings in any letter case.
 """
 
 import csv
@@ -31,14 +31,14 @@ __all__ = ["LAYOUTS", "MOST_ROWS", "Kind", "Layout", "Source", "Trace", "read_tr
 Kind = Literal["stations", "users", "arrivals"]
 
 MOST_ROWS = 10_000_000
-_HEAD = 20
-"""Lines within which the columns must be named."""
-_LONGEST = 65_536
-"""Of a line, so that no file without lines fills the memory."""
+_HEAD_LINES = 20
+"""The column headings must appear within this many lines."""
+_MAX_LINE_LENGTH = 65_536
+"""The most characters read as one line, so that a file without line breaks cannot exhaust memory."""
 
 
 def _time(text: str) -> float:
-    """Seconds; a date without a zone is taken for UTC."""
+    """Parse a number of seconds or an ISO 8601 date into seconds. A date without a time zone is taken as UTC."""
     try:
         return float(text)
     except ValueError:
@@ -50,7 +50,7 @@ class _Column(NamedTuple):
     name: str
     read: Callable[[str], float]
     most: float = math.inf
-    """Greatest magnitude."""
+    """The largest allowed absolute value."""
 
 
 def _place(latitude: str, longitude: str) -> tuple[_Column, ...]:
@@ -62,14 +62,14 @@ class Layout(NamedTuple):
 
     kind: Kind
     columns: tuple[_Column, ...]
-    """Those that are read."""
+    """The columns that are read."""
     beside: str = ""
-    """Another column, by which the layout is told from others."""
+    """A further column that must be present, to distinguish this layout from others."""
 
 
 _CELLS = ["radio", "mcc", "net", "area", "cell", "unit", "lon", "lat", "range", "samples"]
 _CELLS += ["changeable", "created", "updated", "averagesignal"]
-"""OpenCelliD publishes its cells with these names, and those of one country without any."""
+"""The column names of OpenCelliD. Its per-country files have the same columns, but no heading line."""
 _RADIOS = {"GSM", "UMTS", "LTE", "NR", "CDMA"}
 LAYOUTS = (
     Layout("stations", _place("latitude", "longitude"), "site_id"),
@@ -81,11 +81,11 @@ LAYOUTS = (
 
 
 class Source(msgspec.Struct, frozen=True, kw_only=True):
-    """Where figures come from, as results keep it."""
+    """Identifies a trace file in the results that were computed from it."""
 
     file: str
     sha256: str
-    """Of the file as it lies on the disk."""
+    """The digest of the file as stored, before any decompression."""
     kind: Kind
     rows: int
 
@@ -93,11 +93,11 @@ class Source(msgspec.Struct, frozen=True, kw_only=True):
 class Trace(NamedTuple):
     source: Source
     values: Floats
-    """Degrees north and east of each place (k,2); or the seconds of all arrivals in order (k,)."""
+    """Latitude and longitude of each place in degrees (k,2), or the sorted arrival times in seconds (k,)."""
 
 
 def read_trace(path: Path, field: str = "--data") -> Trace:
-    """The trace in a file. Raises Refused naming file, line, column and value; `field` is where the file was named."""
+    """Read a trace file. Raises Refused naming file, line, column and value. `field` is the option that gave `path`."""
     try:
         with path.open("rb") as file:
             digest = hashlib.file_digest(file, "sha256").hexdigest()
@@ -112,16 +112,16 @@ def read_trace(path: Path, field: str = "--data") -> Trace:
 
 
 def _values(file: BinaryIO, what: str, field: str) -> tuple[Layout, Floats]:
-    """The layout, and the numbers of its columns (k, columns)."""
+    """Return the file's layout and the values of the layout's columns, with shape (rows, columns)."""
     packed = file.read(2) == b"\x1f\x8b"
     file.seek(0)
     plain = cast("BinaryIO", gzip.GzipFile(fileobj=file)) if packed else file
     marked = io.BufferedReader(cast("io.RawIOBase", plain))
     encoding = "utf-16" if marked.peek(2)[:2] in {b"\xff\xfe", b"\xfe\xff"} else "utf-8-sig"
-    # Text columns are not looked at, so a foreign code page in them does no harm.
+    # Text columns are ignored, so decoding errors in them do no harm.
     text = io.TextIOWrapper(marked, encoding, errors="replace", newline="")
-    lines = iter(partial(text.readline, _LONGEST), "")
-    head = list(islice(lines, _HEAD))
+    lines = iter(partial(text.readline, _MAX_LINE_LENGTH), "")
+    head = list(islice(lines, _HEAD_LINES))
     separator = separator_of("".join(head))
     rows = csv.reader(chain(head, lines), delimiter=separator)
     layout, places = _layout(head, separator, rows, what, field)
@@ -144,7 +144,7 @@ def _values(file: BinaryIO, what: str, field: str) -> tuple[Layout, Floats]:
 def _layout(
     head: Sequence[str], separator: str, rows: Iterator[list[str]], what: str, field: str
 ) -> tuple[Layout, list[int]]:
-    """The layout, and where its columns are. Takes the names, and what stands above them, from `rows`."""
+    """Detect the layout and return it with its column indices. Advances `rows` past any title and heading lines."""
     for at, cells in enumerate(csv.reader(head, delimiter=separator)):
         unnamed = len(cells) == len(_CELLS) and cells[0] in _RADIOS
         names = _CELLS if unnamed else [cell.strip().casefold() for cell in cells]
@@ -157,7 +157,7 @@ def _layout(
     known = "; ".join(
         ", ".join(filter(None, (layout.beside, *(column.name for column in layout.columns)))) for layout in LAYOUTS
     )
-    fix = f"name them in one of the first {_HEAD} lines, as published: {known}"
+    fix = f"name them in one of the first {_HEAD_LINES} lines, as published: {known}"
     raise Refused(f"{what} has no columns of a trace that is known", field=field, fix=fix)
 
 

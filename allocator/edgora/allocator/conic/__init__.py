@@ -1,10 +1,11 @@
-"""What the convex solvers of the papers share.
+"""Shared code for the papers' convex solvers.
 
-    program     a convex program written once with parameters, compiled once, solved many times; typed errors
-    lift        the semidefinite relaxation of association and offloading, whole or in one block a user
-    rounding    from fractional associations to one server a user
+    program     a parametrised convex program that is compiled once and solved many times, with typed errors
+    lift        the semidefinite relaxation of association and offloading, as one matrix or one block per user
+    rank        a penalty method that drives the relaxation towards rank one
+    rounding    rounding fractional associations to one server per user
 
-`rounding` needs NumPy and SciPy alone; `program` and `lift` load cvxpy, so import them where they are used.
+`rounding` needs only NumPy and SciPy. The other modules load cvxpy, so import them only where they are used.
 """
 
 __all__: list[str] = []

@@ -1,20 +1,26 @@
-"""The semidefinite relaxation of "which server, and how much": one association row and one ratio a user.
+"""The semidefinite relaxation of choosing a server and an offloading ratio for each user (tcr.md 3, dpe.md 3).
 
-    y = (phi_1..phi_N, x_1., .., x_N., 1),  S = y y^T,  and then "S = y y^T" is relaxed to "S is PSD"   (tcr.md 3, dpe.md 3)
+x_nm is 1 if user n uses server m, and phi_n is the share of its data that user n offloads. With
 
-Products phi_n x_nm and the squares are entries of S, linear terms entries of its last column; x_nm^2 = x_nm makes the
-diagonal of x equal to that column; S_last,last = 1. (phi - low)(phi - high) <= 0 becomes a linear row in S.
+    y = (phi_1..phi_N, x_1., .., x_N., 1)   and   S = y y^T,
 
-Entries of S that are equal by this, such as x on the diagonal and in the last column, are one variable. So the only large
-constraint is "S is PSD".
+the constraint "S = y y^T" is relaxed to "S is positive semidefinite (PSD)". The products phi_n x_nm and the squares are
+entries of S. The linear terms are entries of its last column, whose last entry is 1. Because x_nm^2 = x_nm, the
+diagonal entries for x equal those in the last column. (phi - low)(phi - high) <= 0 becomes a linear constraint on S.
 
-- `full` lifts all users into one matrix of order N + N M + 1, as the papers print it.
-- `blocks` writes one matrix of order M + 2 a user, over (phi_n, x_n., 1). Objective and constraints of both papers use no
-  other entries. Any such blocks can be completed to one PSD matrix, because they share nothing but the constant (the
-  pattern is chordal). So this is the same relaxation with the same value, at a small part of the work.
+Entries of S that must be equal, such as x on the diagonal and in the last column, share one variable. So the only large
+constraint is "S is PSD". There are two kinds of lift:
 
-`tight` adds rows that every true point meets: 0 none; 1 phi x >= 0 and x >= 0; 2 also sum_m phi_n x_nm = phi_n and
-low x <= phi x <= high x.
+- `full` lifts all users into one matrix of order N + N M + 1, as in the papers.
+- `blocks` uses one matrix of order M + 2 per user, over (phi_n, x_n., 1). The objectives and constraints of both papers
+  use no other entries. Such blocks can always be completed to one PSD matrix, because they share only the constant (the
+  pattern is chordal). So this is the same relaxation with the same value, at a fraction of the cost.
+
+`tight` adds valid inequalities, which every point of the original problem satisfies:
+
+    0   none
+    1   phi x >= 0 and x >= 0
+    2   also sum_m phi_n x_nm = phi_n and low x <= phi x <= high x
 """
 
 from collections.abc import Mapping
@@ -37,14 +43,16 @@ Kind = Literal["blocks", "full"]
 Tight = Literal[0, 1, 2]
 
 MAX_FULL_ORDER = 110
-"""Largest order of the full lift that Clarabel is given: beyond, it needs gigabytes and minutes (tcr.md 3, dpe.md 3)."""
+"""The largest order of a full lift for Clarabel. Larger ones take gigabytes and minutes (tcr.md 3, dpe.md 3)."""
 
-CONSTANT, _FREE = -1, -2
-"""Place of the entry that is 1, and of those that have none yet."""
+CONSTANT = -1
+"""In the index matrices of `_places`, marks the entry that is the constant 1."""
+_FREE = -2
+"""In the index matrices of `_places`, marks an entry that has no variable index yet."""
 
 
 def affordable(users: int, servers: int, kind: Kind, solver: str) -> None:
-    """Refuse a full lift that is too large for Clarabel, by what to take instead."""
+    """Raise Refused, suggesting alternatives, if a full lift is too large for Clarabel."""
     order = users * (servers + 1) + 1
     if kind == "full" and solver == "clarabel" and order > MAX_FULL_ORDER:
         detail = f"lift=full has order {order} at N={users}, M={servers}: Clarabel takes at most {MAX_FULL_ORDER} of it"
@@ -53,24 +61,25 @@ def affordable(users: int, servers: int, kind: Kind, solver: str) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Lifted:
-    """A solved relaxation, as numbers."""
+    """The numerical solution of a relaxation."""
 
     phi: Floats
-    """(N,)"""
+    """The offloading ratio of each user (N,)."""
     x: Floats
-    """(N,M), rows sum to 1"""
+    """The fractional association (N,M). Each row sums to 1."""
     product: Floats
-    """(N,M), what stands for phi_n x_nm"""
+    """The relaxed products phi_n x_nm (N,M)."""
     matrices: Floats
-    """(blocks, k, k): S, or its block of each user."""
+    """The matrix S, or one block of S per user, with shape (blocks, k, k)."""
 
 
 class Lift:
-    """Expressions and constraints of the relaxation, to build a program from.
+    """The cvxpy expressions and constraints of the relaxation, from which a program is built.
 
-    `phi` (N,), `x` (N,M), `product` (N,M) and `matrices` (blocks,k,k) are affine expressions of the one variable
-    `lifted`; `constraints` are those of the relaxation itself: "PSD", one server each, ratios within low..high, `tight`.
-    The variable holds phi (N), its squares (N), x (N M), the products (N M), then all other entries of the matrices.
+    `phi` (N,), `x` (N,M), `product` (N,M) and `matrices` (blocks,k,k) are affine expressions of a single variable,
+    `entries`, whose cvxpy name is "lifted". It holds phi (N), the squares of phi (N), x (N M), the products (N M), and
+    then all other entries of the matrices. `constraints` require PSD matrices, one server per user, ratios within
+    low..high, and the inequalities that `tight` selects.
     """
 
     def __init__(
@@ -112,14 +121,14 @@ class Lift:
 
     @property
     def order(self) -> int:
-        """Rows of each matrix: M + 2, or N + N M + 1."""
+        """The number of rows of each matrix: M + 2 for `blocks`, N + N M + 1 for `full`."""
         return int(self._place.shape[-1])
 
     def coefficients(self, x: ArrayLike, product: ArrayLike, matrices: Floats | None = None) -> Floats:
-        """The coefficients c of `entries` for which c @ entries is <x, x> + <product, product> + <matrices, matrices>.
+        """Return c such that c @ entries = <x, self.x> + <product, self.product> + <matrices, self.matrices>.
 
-        The constant entry's part of the last term is left out. One parameter of this size in place of three of the
-        expressions' own shapes: cvxpy compiles it in a small part of the time and memory.
+        The constant entry's contribution to the last term is left out. cvxpy compiles a single parameter c with a
+        fraction of the time and memory that three separate parameters would need.
         """
         found = np.zeros(self.entries.size)
         if matrices is not None:
@@ -131,9 +140,9 @@ class Lift:
         return found
 
     def read(self, values: Mapping[str, Floats]) -> Lifted:
-        """The point that a solve of a program with this lift found (`Solved.values`)."""
+        """Extract the relaxation's solution from `Solved.values`."""
         entries, shape = values["lifted"], (self.users, self.servers)
-        extended = np.append(entries, 1.0)  # CONSTANT is place -1
+        extended = np.append(entries, 1.0)  # CONSTANT is index -1
         return Lifted(
             phi=entries[: self.users].copy(),
             x=entries[self._x].reshape(shape),
@@ -143,9 +152,9 @@ class Lift:
 
 
 def _places(users: int, servers: int, kind: Kind) -> tuple[Ints, int]:
-    """Which entry stands where in each matrix, and how many entries there are.
+    """Return the index into the variable for each matrix entry (blocks,k,k), and the length of the variable.
 
-    A matrix is that of some users: of one for `blocks`, of all for `full`.
+    With `blocks`, there is one matrix per user. With `full`, one matrix covers all users.
     """
     everyone, pairs = np.arange(users), users * servers
     places, count = [], 2 * users + 2 * pairs

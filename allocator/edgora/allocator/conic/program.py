@@ -1,7 +1,8 @@
-"""A convex program: written once with named parameters, compiled once by cvxpy, solved many times.
+"""A convex program with named parameters, which cvxpy compiles once and which can then be solved many times.
 
-An infeasible, unbounded or failed solve raises a typed error with the solver's status. A solve that reached only its
-solver's reduced accuracy says `almost solved`. A solver that is not installed is refused by name; no other takes its place.
+An infeasible, unbounded or failed solve raises a typed error with the solver's status. A solve that reaches only
+reduced accuracy has the status `almost solved`. A solver that is not installed is refused; there is no fallback to
+another one.
 """
 
 import importlib.util
@@ -38,12 +39,14 @@ Solver = Literal["clarabel", "scs", "mosek"]
 SOLVERS: tuple[Solver, ...] = ("clarabel", "scs", "mosek")
 
 MOST_PAIRS = 6_000
-"""Most pairs of a user and a server in a program with a parameter for each pair. Compiling takes 4 GB at half as many, and
-does not end at 20,000."""
+"""The maximum number of (user, server) pairs in a program that has a parameter for each pair.
+
+Compilation takes 4 GB at 3,000 pairs, and does not finish at 20,000.
+"""
 
 
 class ProgramError(EdgoraError):
-    """A solve that has no answer. `solver_status` is the solver's own word for it."""
+    """A solve produced no solution. `solver_status` says how the solver ended."""
 
     def __init__(self, detail: str, *, solver: str, solver_status: str) -> None:
         super().__init__(detail)
@@ -63,14 +66,14 @@ class ProgramUnbounded(ProgramError):
 
 
 class ProgramFailed(ProgramError):
-    """The solver gave up: its arithmetic, its iterations or its time ran out."""
+    """The solver gave up because of numerical trouble, or at its iteration or time limit."""
 
     code: ClassVar[str] = "program_failed"
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One interior-point iteration, in the program's own sense of objective."""
+    """One interior-point iteration. The objective values have the sign of the program as written."""
 
     primal: float
     dual: float
@@ -80,35 +83,35 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class Solved:
-    """What a solve found and how."""
+    """The solution and the statistics of one solve."""
 
     solver: str
     status: str
-    """`solved`, or `almost solved`: within the solver's reduced tolerances only."""
+    """`solved`, or `almost solved` if only the solver's reduced tolerances were met."""
     value: float
-    """Objective of the program as written: the maximum of a maximisation."""
+    """The optimal value of the program as written, so the maximum for a maximisation."""
     values: Mapping[str, Floats]
-    """The point, by variable name."""
+    """The value of each variable, by name."""
     iterations: int
     primal_residual: float | None
-    """Relative residual of the constraints; None where the solver does not tell."""
+    """The relative residual of the constraints, or None if the solver does not report it."""
     dual_residual: float | None
     cpu_s: float
-    """Process CPU seconds of this solve, compilation included where it came first."""
+    """The process CPU seconds of this solve. The first solve includes compilation."""
     attempts: int = 1
-    """How often the solver was asked: a careful program is asked again where its arithmetic stalled."""
+    """The number of solver calls. A `careful` program retries after a numerical failure."""
 
     def record(self) -> dict[str, object]:
-        """What goes into a solution's `info`."""
+        """Return all fields except `values`, for a solution's `info`."""
         return {name: getattr(self, name) for name in self.__slots__ if name != "values"}
 
 
 class Program:
-    """A cvxpy problem with named parameters and variables, disciplined in its parameters (DPP).
+    """A cvxpy problem with named parameters and variables. It must follow disciplined parametrized programming (DPP).
 
-    `careful` is for a program of many exponential cones whose variables are all near 1. Clarabel then does not scale the
-    data, which would lose digits in such cones, and takes shorter steps, because long ones sometimes stall. If it stalls
-    all the same, it is asked again with another length of step; `attempts` says how often.
+    Set `careful` for a program with many exponential cones whose variables are all near 1. Clarabel then skips
+    equilibration, which loses precision in such cones, and takes shorter steps, because long ones sometimes stall. If
+    it still stalls, the solve is retried with other step lengths. `Solved.attempts` counts the tries.
     """
 
     def __init__(self, problem: cp.Problem, *, careful: bool = False) -> None:
@@ -116,8 +119,8 @@ class Program:
         self.problem: Any = problem  # cvxpy is partly typed
         self._careful = careful
         self._parameters = {parameter.name(): parameter for parameter in problem.parameters()}
-        self._one = threading.Lock()
-        """Held by a solve: instances of one size share a program, in all threads."""
+        self._lock = threading.Lock()
+        """Held during a solve, because all threads share one program for instances of the same size."""
 
     def solve(
         self,
@@ -127,15 +130,15 @@ class Program:
         time_limit_s: float | None = None,
         **values: ArrayLike,
     ) -> Solved:
-        """Solve at these parameter values; parameters not named keep their last value.
+        """Solve with these parameter values. Parameters that are not given keep their previous values.
 
-        tolerance and time_limit_s are the solver's own defaults where None. Raises ProgramInfeasible, ProgramUnbounded,
-        ProgramFailed, and Refused for a solver that is unknown or not installed.
+        If `tolerance` or `time_limit_s` is None, the solver's default applies. Raises ProgramInfeasible,
+        ProgramUnbounded or ProgramFailed, and Refused for a solver that is unknown or not installed.
         """
         require(solver)
         began = time.process_time()
         careful = self._careful and solver == "clarabel"
-        with self._one:
+        with self._lock:
             for name, value in values.items():
                 self._parameters[name].save_value(np.asarray(value, dtype=np.float64))
             data, chain, inverse = self._data(solver)
@@ -150,11 +153,11 @@ class Program:
             residuals = answer.r_prim, answer.r_dual
         elif solver == "scs":
             residuals = answer["info"]["res_pri"], answer["info"]["res_dual"]
-            if answer["info"]["status_val"] == 2:  # cut off; cvxpy takes this for inaccurate
+            if answer["info"]["status_val"] == 2:  # hit a limit, which cvxpy reports as inaccurate
                 found.status = cp.USER_LIMIT
         return Solved(
             solver=solver,
-            status=_judged(solver, found.status),
+            status=_checked_status(solver, found.status),
             value=float(found.opt_val),
             values={v.name(): np.asarray(found.primal_vars[v.id]) for v in self.problem.variables()},
             iterations=int(found.attr.get("num_iters", 0)),
@@ -165,7 +168,7 @@ class Program:
         )
 
     def steps(self) -> list[Step]:
-        """Clarabel's iterations at the present values."""
+        """Solve with Clarabel at the current parameter values, and return one `Step` per iteration."""
         import clarabel  # type: ignore[import-untyped]  # none are published
         from cvxpy.reductions.solvers.conic_solvers.clarabel_conif import dims_to_solver_cones
 
@@ -188,27 +191,27 @@ class Program:
         return found
 
     def _data(self, solver: str) -> Any:
-        """The cone program at the present values, and how to solve it and read the answer. cvxpy compiles it once."""
+        """Return cvxpy's (data, solving chain, inverse data) for the current values. Only the first call compiles."""
         return self.problem.get_problem_data(solver.upper(), enforce_dpp=True, canon_backend="SCIPY", solver_opts={})
 
 
 _CAREFUL_STEPS = (0.9, 0.8, 0.95)
-"""Of the way to the cones' boundary, by attempt."""
+"""Clarabel's maximum step for each attempt, as a fraction of the distance to the cone boundary."""
 
 
 def _options(
     solver: Solver, tolerance: float | None = None, time_limit_s: float | None = None, step: float | None = None
 ) -> dict[str, object]:
-    """A solver's own names of these. One thread, so that results repeat digit for digit."""
+    """Translate the options to the solver's own names. Solvers use one thread, so that results are bit-identical."""
     names: tuple[str, ...]
     match solver:
         case "clarabel":
             fixed: dict[str, object] = {"max_threads": 1}
-            # Nothing here is infinite, and a lift is decomposed where it is written.
+            # There are no infinite bounds for presolve to remove, and `lift` does its own chordal decomposition.
             fixed |= {"presolve_enable": False, "chordal_decomposition_enable": False}
             if step:
                 fixed |= {"max_step_fraction": step, "linesearch_backtrack_step": 0.9, "equilibrate_enable": False}
-            else:  # half of the time with large PSD blocks, and no gain at tolerances above 1e-8
+            else:  # refinement takes half the time with large PSD blocks, and gains nothing at tolerances above 1e-8
                 fixed |= {"iterative_refinement_enable": False}
             limit, names = "time_limit", ("tol_feas", "tol_gap_abs", "tol_gap_rel")
         case "scs":
@@ -224,7 +227,7 @@ def _options(
 
 
 def require(solver: str) -> None:
-    """Refuse a solver that is unknown or not installed, by name."""
+    """Raise Refused if the solver is unknown or not installed."""
     if solver not in SOLVERS:
         raise Refused(f"no convex solver {solver!r}: use one of {', '.join(SOLVERS)}", field="solver")
     if importlib.util.find_spec(solver) is None:
@@ -249,11 +252,11 @@ _VERDICTS: Mapping[str, tuple[type[ProgramError] | None, str]] = {
     cp.USER_LIMIT: (ProgramFailed, "iteration or time limit"),
     cp.SOLVER_ERROR: (ProgramFailed, "numerical error"),
 }
-"""By cvxpy's status: the error that it is, if it is one, and our word for it."""
+"""Maps each cvxpy status to the error to raise (None on success) and to our status text."""
 
 
-def _judged(solver: str, status: str) -> str:
-    """Our word for a status with an answer; raises the error that any other is."""
+def _checked_status(solver: str, status: str) -> str:
+    """Return our status text if the solve succeeded, else raise the matching `ProgramError`."""
     error, word = _VERDICTS.get(status, (ProgramFailed, f"status {status}"))
     if error is not None:
         raise error(f"{solver} ended with: {word}", solver=solver, solver_status=word)

@@ -1,19 +1,20 @@
-"""Rank one by an alternating difference of convex functions (dpe.md 3, "keep").
+"""Drives a relaxation towards rank one by difference-of-convex iterations (dpe.md 3, "keep").
 
-A PSD matrix S has rank one exactly where its trace equals its largest eigenvalue. So what a relaxation drops comes
-back as a penalty on the rank gap
+A PSD matrix S has rank one exactly when its trace equals its largest eigenvalue. So the rank constraint that the
+relaxation drops can be restored as a penalty on the rank gap:
 
     gap(S) = sum over blocks of tr S - lambda_max(S) >= 0,        maximise  f(S) - tau gap(S)
 
-lambda_max is convex, so the penalised objective is concave minus convex. With u the unit leading
-eigenvector of the last S, lambda_max(S') >= <u u^T, S'> for every S', with equality at the last S. A round maximises
+lambda_max is convex, so the penalised objective is a difference of convex functions. Let u be the unit leading
+eigenvector of the previous S. Then lambda_max(S') >= <u u^T, S'> for every S', with equality at the previous S. Each
+iteration (`rounds` in the code) maximises
 
     f(S) - tau (tr S - <u u^T, S>) = f(S) - <tau (I - u u^T), S>
 
-which lies below the penalised objective and touches it at the last point. So the penalised objective never falls from round
-to round. The rounds can end at a critical point of higher rank; `gaps` says so.
+This is a lower bound of the penalised objective that is tight at the previous point, so the penalised objective never
+decreases. The iterations can end at a critical point of higher rank, which shows in `Alternated.gaps`.
 
-The penalty enters as a matrix of weights for each block, a parameter of the program: a round compiles nothing.
+The penalty is a parameter of the program, with one weight matrix per block, so iterations need no recompilation.
 """
 
 from collections.abc import Callable
@@ -29,12 +30,12 @@ from edgora.allocator.conic.program import Solved
 __all__ = ["Alternated", "Ended", "alternate", "leading", "penalty", "rank_gap"]
 
 Ended = Literal["rank one", "still", "rounds", "cut off"]
-"""Why the rounds ended: the gap is closed, it moves no more, the last round was reached, the caller said so."""
+"""Why the iterations ended: the gap closed, the gap stopped changing, the limit was reached, or the caller stopped."""
 
 
 @dataclass(frozen=True, slots=True)
 class Alternated:
-    """The last point of the rounds, and how they went; entry 0 of each list is the relaxation without penalty."""
+    """The final point and the history of the iterations. Entry 0 of each list is the relaxation without penalty."""
 
     lifted: Lifted
     solves: list[Solved]
@@ -44,7 +45,7 @@ class Alternated:
     ended: Ended
 
     def penalised(self, tau: float) -> list[float]:
-        """f(S) - tau gap(S): never falls."""
+        """Return f(S) - tau gap(S) for each iteration. The sequence never decreases."""
         return [f - tau * gap for f, gap in zip(self.objectives, self.gaps, strict=True)]
 
 
@@ -61,7 +62,10 @@ def rank_gap(matrices: Floats) -> float:
 
 
 def penalty(matrices: Floats) -> Floats:
-    """I - u u^T for each block, u its leading eigenvector: the gap, linearised at these matrices, is its product with S."""
+    """Return I - u u^T for each block, where u is the block's leading eigenvector.
+
+    The inner product of the result with S is the rank gap, linearised at `matrices`.
+    """
     _, u = leading(matrices)
     return np.eye(matrices.shape[-1]) - u[:, :, None] * u[:, None, :]
 
@@ -75,10 +79,11 @@ def alternate(
     still: float = 1e-6,
     over: Callable[[], bool] = bool,
 ) -> Alternated:
-    """Solve the relaxation, then up to `rounds` penalised ones.
+    """Solve the relaxation, then up to `rounds` penalised versions of it.
 
-    `relax` maximises f(S) - <weights, S> (None: f alone) and answers the solve, its point and f there. Ends when the
-    gap is below `closed`, moved by less than `still`, or `over` says so. Raises ProgramError.
+    `relax(weights)` maximises f(S) - <weights, S>, or just f(S) if `weights` is None. It returns the solve, the point
+    found, and f at that point. The iterations end early when the gap is below `closed`, when it changes by less than
+    `still`, or when `over()` returns True. Raises ProgramError.
     """
     solved, lifted, objective = relax(None)
     solves, objectives, gaps = [solved], [objective], [rank_gap(lifted.matrices)]

@@ -1,7 +1,7 @@
-"""From fractional associations to one server a user.
+"""Rounds fractional associations to one server per user.
 
-A rounding takes X (N,M), row n the fractions of user n, and answers the server of each user, (N,) integers. All but
-`random` and `largest` put at most L users on a server, L = ceil(N/M) unless said otherwise.
+A rounding takes X (N,M), whose row n holds the fractions of user n, and returns each user's server as integers (N,).
+All roundings except `random` and `largest` put at most L = ceil(N/M) users on a server.
 """
 
 import numpy as np
@@ -15,15 +15,15 @@ Servers = Ints
 
 
 def crowd(users: int, servers: int) -> int:
-    """L: users a server has when all have the same, rounded up."""
+    """Return L = ceil(users / servers), the number of users per server in an even split."""
     return -(-users // servers)
 
 
 def hungarian(fractions: Floats) -> Servers:
-    """Maximum weight with at most L users a server (tcr.md 3, 5).
+    """Return the maximum-weight assignment with at most L users per server (tcr.md 3, 5).
 
-    Every server stands in L columns and zero rows fill the matrix to a square ("augmented zeros"), so that the
-    Hungarian method places every user. Rows with a sum above 1 are divided by it. Ties as in SciPy.
+    Each server gets L columns, and rows of zeros pad the matrix to a square ("augmented zeros"), so that the Hungarian
+    method places every user. Rows whose sum exceeds 1 are normalised first. Ties are broken as in SciPy.
     """
     users, servers = fractions.shape
     places = crowd(users, servers)
@@ -38,7 +38,7 @@ def hungarian(fractions: Floats) -> Servers:
 
 
 def random(fractions: Floats, rng: np.random.Generator) -> Servers:
-    """Server m with probability max(X_nm, 0) / row sum, one draw a user."""
+    """Give user n the server m with probability proportional to max(X_nm, 0), using one random number per user."""
     weight = np.maximum(fractions, 0.0)
     total = weight.sum(axis=1, keepdims=True)
     edges = np.cumsum(
@@ -49,9 +49,9 @@ def random(fractions: Floats, rng: np.random.Generator) -> Servers:
 
 
 def nearest(fractions: Floats) -> Servers:
-    """The closest 0/1 matrix, min ||x - X||^2, with one server a user and at most L users a server, as a MILP.
+    """Solve a MILP for the 0/1 matrix x closest to X, with one server per user and at most L users per server.
 
-    x^2 = x makes it linear with weights 1 - 2 X ("secondary" of dpe.md 3).
+    Because x^2 = x, the objective ||x - X||^2 is linear, with weights 1 - 2 X ("secondary" in dpe.md 3).
     """
     import scipy.sparse as sp
     from scipy.optimize import Bounds, LinearConstraint, milp
@@ -64,13 +64,13 @@ def nearest(fractions: Floats) -> Servers:
     ]
     whole = np.ones(users * servers, dtype=np.int64)
     found = milp((1.0 - 2.0 * fractions).ravel(), integrality=whole, bounds=Bounds(0, 1), constraints=rows)
-    assert found.x is not None, found.message  # L users a server: there is always a solution
+    assert found.x is not None, found.message  # always feasible with L users per server
     chosen: Servers = found.x.reshape(users, servers).argmax(axis=1)
     return chosen
 
 
 def greedy(fractions: Floats) -> Servers:
-    """Largest X_nm first, skipping users that have a server and servers that have L users; ties by user, then server."""
+    """Assign pairs by decreasing X_nm, skipping assigned users and full servers. Ties go by user, then by server."""
     users, servers = fractions.shape
     room = np.full(servers, crowd(users, servers))
     assoc = np.full(users, -1)
@@ -83,15 +83,16 @@ def greedy(fractions: Floats) -> Servers:
 
 
 def largest(fractions: Floats) -> Servers:
-    """Each user's largest entry; ties to the lower server."""
+    """Give each user the server with its largest fraction. Ties go to the lower server index."""
     chosen: Servers = fractions.argmax(axis=1)
     return chosen
 
 
 def rank_one(matrices: Floats, users: int, servers: int) -> Floats:
-    """Fractions from the leading eigenvectors of a lift's matrices, scaled to last entry 1 (dpe.md 3, `rank1`).
+    """Return fractions from the leading eigenvectors of a lift's matrices (dpe.md 3, `rank1`).
 
-    For blocks, one eigenvector a user. A leading eigenvector with no constant part says nothing: its row is zero.
+    Each eigenvector is scaled so that its last entry is 1. A `blocks` lift has one eigenvector per user. If the last
+    entry is nearly 0, the eigenvector cannot be scaled, and its fractions are all zero.
     """
     _, vectors = np.linalg.eigh(matrices)
     leading = vectors[..., -1]

@@ -1,11 +1,12 @@
-"""The papers' problems as environments of Gymnasium.
+"""The papers' problems as Gymnasium environments.
 
-Importing this package registers them. So does a name with the package in front, in any library that makes environments:
+    allocation    base classes for environments with a flat observation, which decide one task per step
+    association   base classes for problems that give each user a server and resource shares (tcr, dpe)
+
+Importing this package registers the environments. An id with the package as a prefix triggers that import, in any
+library that creates environments through Gymnasium:
 
     gymnasium.make("edgora.allocator.envs:edgora/MTA-v0", n=4)
-
-allocation    what the flat forms share: an instance, decided task after task
-association   the same for plans that give each user a server and its shares (tcr, dpe)
 """
 
 import gymnasium
@@ -20,13 +21,13 @@ IDS = {
     "edgora/BaaS-v0": "edgora.allocator.baas.env:BaaSEnv",
     "edgora/Privacy-v0": "edgora.allocator.privacy.env:PrivacyEnv",
 }
-"""Each id, and the class that it makes."""
+"""The environment class for each Gymnasium id."""
 
 _VECTORS = {
     "edgora/BaaS-v0": "edgora.allocator.baas.env:BaaSVectorEnv",
     "edgora/Privacy-v0": "edgora.allocator.privacy.env:PrivacyVectorEnv",
 }
-"""Those that step many copies at once."""
+"""The vectorised environment class for each id that has one."""
 
 for _id, _place in IDS.items():
     gymnasium.register(_id, entry_point=_place, vector_entry_point=_VECTORS.get(_id))

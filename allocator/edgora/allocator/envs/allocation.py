@@ -1,14 +1,15 @@
-"""An allocation problem for any learner: numbers in, one of a few actions out.
+"""An allocation problem as an environment for any learner, with a flat observation and discrete actions.
 
-An episode is one instance, as `edgora draw` draws it. A step gives one task to a server, and rewards add up to the
-objective that solutions are scored by.
+An episode is one instance, drawn as by `edgora draw`. Each step assigns one task to a server. The rewards of an episode
+add up to the problem's objective.
 
-    observation   figures of each server for this task, then those of the task and of what is left; all within -1..1
-    action        the number of a server; where tasks may be left out, one more action does that
-    mask          which actions are allowed: `info["action_mask"]`, and `action_masks()` as sb3-contrib asks for it
+    observation   features of each server for this task, then of the task and the remaining work; all within -1..1
+    action        a server index; if tasks may be rejected, one extra action rejects the task
+    mask          the allowed actions: `info["action_mask"]`, and `action_masks()` for sb3-contrib
 
-A forbidden action counts as the last allowed one, so learners that know no masks can play, too. The width of both is
-that of `servers`. An instance may have fewer of them: the actions of those that it lacks are never allowed.
+A forbidden action is replaced by the allowed action with the highest index, so learners without mask support work too.
+The observation and action spaces are sized for `servers` servers. An instance may have fewer; the actions for the
+missing servers are then never allowed.
 """
 
 from abc import ABC, abstractmethod
@@ -27,13 +28,13 @@ __all__ = ["Agent", "AllocationEnv", "Episode", "Floats32"]
 
 Floats32 = NDArray[np.float32]
 Agent = Callable[[Floats32, Bools], Any]
-"""Answers an observation and its mask with an action."""
+"""A function that maps an observation and its action mask to an action."""
 
 _LARGEST_SEED = 2**31 - 1
 
 
 class Episode(ABC):
-    """An instance that is being decided."""
+    """The state of an instance whose tasks are being assigned one by one."""
 
     servers: int
 
@@ -44,30 +45,33 @@ class Episode(ABC):
 
     @abstractmethod
     def figures(self) -> tuple[Floats, Floats]:
-        """Of each server for the task at hand (servers, k), and of everything else (l,)."""
+        """Return the features of each server for the current task (servers, k), and all other features (l,)."""
 
     @abstractmethod
     def allowed(self) -> Bools:
-        """Which servers may have the task (servers,)."""
+        """Return a mask of the servers that may take the current task (servers,)."""
 
     @abstractmethod
     def give(self, server: int | None) -> float:
-        """Decide the task, and go on to the next one. Returns the reward; None leaves the task out."""
+        """Assign the current task to `server`, or reject it if None. Advance to the next task and return the reward."""
 
     @abstractmethod
     def plan(self) -> Any:
-        """What was decided, as the problem's solvers answer it."""
+        """Return the decisions as a plan, in the form that the problem's solvers return."""
 
 
 class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
-    """One instance after the other."""
+    """An environment in which each episode is one instance of a problem."""
 
     metadata: dict[str, Any] = {"render_modes": []}
     optional: ClassVar[bool]
-    """Whether tasks may be left out."""
+    """Whether tasks may be rejected."""
 
     def __init__(self, render_mode: str | None = None, **settings: object) -> None:
-        """`settings` are those of `edgora draw`. Raises Refused. Some libraries pass `render_mode` to everything."""
+        """`settings` are those of `edgora draw`. Raises Refused.
+
+        `render_mode` is accepted only because some libraries always pass it.
+        """
         self.render_mode = render_mode
         self._settings = settings
         self._episode = self.begin(self.draw(0, settings))
@@ -81,45 +85,45 @@ class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
 
     @abstractmethod
     def draw(self, seed: int, settings: dict[str, object]) -> Any:
-        """The instance of this seed."""
+        """Draw the instance for this seed."""
 
     @abstractmethod
     def begin(self, instance: Any) -> Episode:
-        """An instance of which nothing is decided."""
+        """Return a new episode for the instance."""
 
     def reset(
         self, *, seed: int | None = None, options: dict[str, Any] | None = None
     ) -> tuple[Floats32, dict[str, Any]]:
-        """Begin an instance: the one in `options["instance"]`, else the one of this seed, else a random one."""
+        """Start an episode on `options["instance"]` if given, else on the instance of `seed`, else on a random one."""
         super().reset(seed=seed)
         given = (options or {}).get("instance")
         if given is None:
             given = self.draw(int(self.np_random.integers(_LARGEST_SEED)) if seed is None else seed, self._settings)
-        self._episode = self._begun(given)
-        return self._seen(self._episode), {"action_mask": self.action_masks()}
+        self._episode = self._new_episode(given)
+        return self._observation(self._episode), {"action_mask": self.action_masks()}
 
     def step(self, action: Any) -> tuple[Floats32, float, bool, bool, dict[str, Any]]:
         episode = self._episode
         if episode.over:
             raise gymnasium.error.ResetNeeded("every task is decided: call reset")
         reward = self._give(episode, action)
-        return self._seen(episode), reward, episode.over, False, {"action_mask": self.action_masks()}
+        return self._observation(episode), reward, episode.over, False, {"action_mask": self.action_masks()}
 
     def action_masks(self) -> Bools:
-        """Which actions are allowed now; after the last task all, since none counts."""
+        """Return the mask of allowed actions. Once the episode is over, the mask is all True."""
         return self._allowed(self._episode)
 
     def plan(self, instance: Any, agent: Agent) -> Any:
-        """What an agent decides for an instance: one that was drawn, one from a file, or a live round.
+        """Run `agent` on an instance (drawn, read from a file, or a live round) and return its plan.
 
-        It does not touch the episode under way, and several threads may ask at a time.
+        This does not affect the current episode, and several threads may call it at once.
         """
-        episode = self._begun(instance)
+        episode = self._new_episode(instance)
         while not episode.over:
-            self._give(episode, agent(self._seen(episode), self._allowed(episode)))
+            self._give(episode, agent(self._observation(episode), self._allowed(episode)))
         return episode.plan()
 
-    def _begun(self, instance: Any) -> Episode:
+    def _new_episode(self, instance: Any) -> Episode:
         episode = self.begin(instance)
         if episode.servers > self.servers:
             detail = f"the instance has {episode.servers} servers: this environment was made for {self.servers}"
@@ -141,7 +145,7 @@ class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
             chosen = int(np.flatnonzero(mask)[-1])
         return float(episode.give(None if chosen == self.servers else chosen))
 
-    def _seen(self, episode: Episode) -> Floats32:
+    def _observation(self, episode: Episode) -> Floats32:
         seen = np.zeros(self.observation_space.shape or (), dtype=np.float32)
         if not episode.over:
             each, rest = episode.figures()

@@ -1,7 +1,7 @@
-"""Problems whose plan is a server and a share of everything for each user.
+"""Environments for problems whose plan gives each user a server and resource shares.
 
-An agent chooses the servers, the users with most data first. Once all have theirs, what is left is smooth, and the
-paper's own solver finds the best shares. So the last step brings the whole reward, the objective.
+The agent chooses a server for each user, in order of decreasing data size. What remains is a continuous problem, for
+which the paper's solver finds the best shares. So the last step yields the whole reward, which is the objective.
 """
 
 from abc import abstractmethod
@@ -14,29 +14,30 @@ from edgora.allocator.envs.allocation import AllocationEnv, Episode
 
 __all__ = ["AssociationEnv", "Radio"]
 
-_BITS = 16.0
-"""Bits per second and hertz that few links reach."""
+_EFFICIENCY_SCALE = 16.0
+"""The spectral efficiency in bit/s/Hz that is scaled to 1 in observations. Few links reach it."""
 
 
 class Radio(NamedTuple):
-    """What an agent sees of an instance."""
+    """The parts of an instance that the agent observes."""
 
     snr: Floats
-    """Signal to noise of each pair over the server's whole band (N,M)."""
+    """The signal-to-noise ratio of each user at each server, over the server's whole band (N,M)."""
     data: Floats
-    """Of each user (N,)."""
+    """The data size of each user (N,)."""
     band: Floats
-    """Of each server, as the next two (M,)."""
+    """The bandwidth of each server (M,)."""
     clock: Floats
+    """The clock rate of each server (M,)."""
     trust: Floats
-    """Within 0..1."""
+    """The trust score of each server, within 0..1 (M,)."""
 
 
 class _Users(Episode):
     def __init__(self, env: "AssociationEnv", instance: Any) -> None:
         self._env, self._instance, radio = env, instance, env.radio(instance)
         (N, self.servers), self._at = radio.snr.shape, 0
-        self._bits, self._data = np.log2(1.0 + radio.snr) / _BITS, radio.data / radio.data.sum()
+        self._bits, self._data = np.log2(1.0 + radio.snr) / _EFFICIENCY_SCALE, radio.data / radio.data.sum()
         self._fixed = np.stack((radio.band / radio.band.max(), radio.clock / radio.clock.max(), radio.trust), axis=1)
         self._order, self._assoc = np.argsort(-radio.data, kind="stable"), np.full(N, -1)
 
@@ -45,7 +46,11 @@ class _Users(Episode):
         return self._at >= len(self._order)
 
     def figures(self) -> tuple[Floats, Floats]:
-        """Of each server: bits of the link, part of all users and of all data there, band, clock, trust."""
+        """Return the features of each server and of the current user.
+
+        Per server: the link's spectral efficiency, the shares of all users and of all data assigned to it so far, its
+        bandwidth, clock rate and trust. For the user: its relative data size, and the share of users already assigned.
+        """
         user, given = self._order[self._at], self._order[: self._at]
         there = self._assoc[given]
         users = np.bincount(there, minlength=self.servers) / len(self._order)
@@ -70,7 +75,7 @@ class _Users(Episode):
 
 
 class AssociationEnv(AllocationEnv):
-    """Every server is always allowed: more users get smaller shares."""
+    """An environment that assigns users to servers. No server is ever full; more users just get smaller shares."""
 
     optional = False
 
@@ -79,7 +84,7 @@ class AssociationEnv(AllocationEnv):
 
     @abstractmethod
     def shared(self, instance: Any, assoc: Ints) -> tuple[Any, float]:
-        """The decision with the best shares for these servers, and its objective."""
+        """Optimise the resource shares for the association `assoc`. Return the decision and its objective."""
 
     def begin(self, instance: Any) -> _Users:
         return _Users(self, instance)

@@ -1,12 +1,12 @@
 """Experiments: sweeps over settings and seeds, as `edgora experiment` runs them.
 
-    pieces    every combination of the swept settings, for every seed; runs those that a folder does not hold yet, and keeps
-              each as soon as it has ended
-    problem   a piece is a paper's problem, whose instance is drawn, solved and audited; or a learner, which is trained, and
-              whose policy plays layouts that it never saw
-    results   all pieces as one Parquet file, their means with intervals, and a drawing of these
+A piece is one combination of settings with one seed.
 
-What else can be a piece is `pieces.Work`; a whole platform is one (`deploy.experiment`).
+    pieces    runs the pieces that the output folder does not hold yet, and stores each as soon as it finishes
+    problem   two kinds of piece: draw, solve and audit an instance; or train a learner and evaluate its policy
+    results   writes all pieces to one Parquet file, and plots their means with confidence intervals
+
+Any implementation of `pieces.Work` can be run as a piece. `deploy.experiment` has one that runs a whole platform.
 """
 
 from edgora.allocator.experiment.pieces import Moment, Piece, Plan, Work, run

@@ -1,8 +1,9 @@
-"""What an experiment is to run, and the run: piece by piece, from where an earlier run ended.
+"""Defines the pieces of an experiment and runs them, resuming where an earlier run stopped.
 
-Each piece is a line of `pieces.jsonl` as soon as it has ended, so neither Ctrl-C nor a crash costs more than the one under
-way. A piece is found again by all that decides its outcome: the release, the settings, the seed, and the content of every
-file that a setting names, a user's policy and a scenario included. So whatever was changed is run anew.
+Each piece is appended to `pieces.jsonl` as soon as it finishes, so Ctrl-C or a crash loses only the pieces in progress.
+A stored piece is keyed by everything that determines its result: the release, the settings, the seed, and the contents
+of every file that a setting names, including a user's policy and a scenario. If any of these changes, the piece is run
+again.
 """
 
 import hashlib
@@ -45,15 +46,15 @@ __all__ = [
 
 
 Value = object
-"""Of a setting: what JSON has."""
+"""The value of a setting, which may be any JSON value."""
 
 MOST = 100_000
-"""Pieces of one experiment."""
+"""The maximum number of pieces in one experiment."""
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """Settings that all pieces have, settings that are swept, and seeds. Raises Refused if they do not fit together."""
+    """The fixed settings, swept settings and seeds of an experiment. Raises Refused if they are inconsistent."""
 
     fixed: Settings
     swept: Mapping[str, Sequence[Value]]
@@ -77,7 +78,7 @@ class Plan:
         return math.prod(map(len, self.swept.values())) * len(self.seeds)
 
     def points(self) -> list[dict[str, Value]]:
-        """Every combination of the swept settings, each with the fixed ones."""
+        """Return every combination of the swept settings, each merged with the fixed settings."""
         return [
             {**dict(zip(self.swept, values, strict=True)), **self.fixed} for values in product(*self.swept.values())
         ]
@@ -88,81 +89,82 @@ KEPT = "pieces.jsonl"
 
 
 class Work(Protocol):
-    """What one piece is. Workers that are other processes get it as a pickle."""
+    """The computation that each piece performs. It is pickled for workers in other processes."""
 
     name: str
     shown: tuple[str, ...]
-    """The figures that are drawn unless others are asked for."""
+    """The names of the result values that are plotted by default."""
 
     def given(self, settings: Settings) -> object:
-        """All that decides the outcome but the seed, as JSON has it. Raises Refused for a wrong setting."""
+        """Return everything except the seed that determines the result, as JSON data. Raises Refused for a setting."""
         ...
 
     def run(self, settings: Settings, seed: int) -> Mapping[str, Cell]:
-        """Its figures. Whatever it raises is why it has none."""
+        """Run one piece and return its result values by name. An exception marks the piece as failed."""
         ...
 
 
 class Piece(msgspec.Struct, frozen=True, kw_only=True):
-    """One combination of settings with one seed, and what came of it."""
+    """One combination of settings with one seed, and its results."""
 
     key: str
-    """Of all that decides its outcome."""
+    """The cache key: the digest from `key_of`, followed by the seed."""
     settings: Settings
     seed: int
     figures: Mapping[str, Cell]
     took_s: float
     ended: str
-    """UTC, ISO 8601."""
+    """The time at which the piece finished, in UTC and ISO 8601 format."""
     version: str
     commit: str | None
-    """Of the source it ran from; null if that is no checkout."""
+    """The git commit of the code that ran the piece, or null outside a checkout."""
     machine: str
 
 
 class Moment(NamedTuple):
-    """Where a run is."""
+    """The progress of a run."""
 
     done: int
     total: int
     left_s: float
-    """If the pieces that are left take as long as the others did."""
+    """The estimated remaining seconds, from the mean duration of the pieces so far."""
 
 
 class SweepResult(NamedTuple):
     pieces: Sequence[Piece]
-    """In the plan's order."""
+    """The successful pieces, in the plan's order."""
     failed: Sequence[tuple[Settings, int, str]]
-    """Settings, seed and reason, seed by seed. The next run tries them again."""
+    """The settings, seed and error of each failed piece, ordered by seed. The next run retries these pieces."""
     new: int
-    """Pieces that this run added."""
+    """The number of pieces that this run added."""
     finished: bool
-    """False: it was interrupted."""
+    """False if the run was interrupted."""
 
 
-class _Asked(NamedTuple):
+class _PendingPiece(NamedTuple):
     """A piece that is to be run."""
 
     at: int
-    """Of its settings in the plan."""
+    """The index of the piece's settings in `Plan.points()`."""
     seed: int
     settings: Settings
     key: str
-    """Of its settings."""
+    """The digest of the piece's settings, from `key_of`."""
 
 
 def run(
     work: Work, plan: Plan, out: Path, note: Callable[[Moment], None] = lambda _: None, workers: Workers = HERE
 ) -> SweepResult:
-    """Run all pieces that `out` does not hold yet, until Ctrl-C.
+    """Run all pieces that `out` does not hold yet. Ctrl-C ends the run early.
 
-    Seeds go round, each over all settings: so a run that is cut off has something of everything. The outcome is the same
-    whichever workers computed it, in whatever order. Raises Refused before the first piece if any setting is wrong.
+    All settings run with the first seed, then all with the second, and so on. So an interrupted run covers the settings
+    evenly. The result does not depend on which workers ran the pieces, or in which order. Raises Refused before the
+    first piece if any setting is invalid.
     """
     points = plan.points()
     keys = [key_of(work.given(point)) for point in points]
     _seen.update(keys)
-    kept = _Kept(out)
+    kept = _PieceStore(out)
     ended: dict[tuple[int, int], Piece] = {
         (at, seed): msgspec.structs.replace(kept.found[f"{key}-{seed}"], settings=points[at])
         for at, key in enumerate(keys)
@@ -170,7 +172,7 @@ def run(
         if f"{key}-{seed}" in kept.found
     }
     asked = [
-        _Asked(at, seed, point, keys[at])
+        _PendingPiece(at, seed, point, keys[at])
         for seed in plan.seeds
         for at, point in enumerate(points)
         if (at, seed) not in ended
@@ -201,11 +203,11 @@ def run(
 
 
 _seen: set[str] = set()
-"""Keys that this process has made itself: the files that those settings name are here, too."""
+"""The keys that this process has computed itself. A worker need not check the files behind these keys again."""
 
 
-def _run_piece(work: Work, asked: _Asked) -> tuple[Piece | str, float]:
-    """What a worker does. Returns the piece, or why there is none, and the seconds that it took."""
+def _run_piece(work: Work, asked: _PendingPiece) -> tuple[Piece | str, float]:
+    """Run one piece on a worker. Return the piece or an error message, and the seconds that it took."""
     begun = time.perf_counter()
     try:
         if asked.key not in _seen:
@@ -214,7 +216,7 @@ def _run_piece(work: Work, asked: _Asked) -> tuple[Piece | str, float]:
             _seen.add(asked.key)
             begun = time.perf_counter()
         figures = dict(work.run(asked.settings, asked.seed))
-    except Exception as error:  # of one piece; a night's sweep goes on
+    except Exception as error:  # one failed piece must not end the whole sweep
         said = error.detail if isinstance(error, EdgoraError) else f"{type(error).__name__}: {error}"
         return said, time.perf_counter() - begun
     piece = Piece(
@@ -231,8 +233,8 @@ def _run_piece(work: Work, asked: _Asked) -> tuple[Piece | str, float]:
     return piece, piece.took_s
 
 
-class _Kept:
-    """The pieces in a folder. Several runs may write to it."""
+class _PieceStore:
+    """The `pieces.jsonl` file of a folder. Several runs may append to it."""
 
     def __init__(self, out: Path) -> None:
         """Raises Refused if the folder cannot be used."""
@@ -242,7 +244,7 @@ class _Kept:
             with self._path.open("ab+") as file:
                 file.seek(0)
                 lines = file.read().splitlines(keepends=True)
-                if lines and not lines[-1].endswith(b"\n"):  # cut off while it was written
+                if lines and not lines[-1].endswith(b"\n"):  # the last write was interrupted
                     file.write(b"\n")
         except OSError as error:
             raise Refused(f"--out {out} cannot be written: {error}", field="--out", fix="name another folder") from None
@@ -261,14 +263,14 @@ class _Kept:
 
 
 def key_of(given: object) -> str:
-    """One word for a piece's settings, the files that they name, and the release."""
+    """Return a digest of a piece's settings, the contents of the files that they name, and the release."""
     plain = msgspec.to_builtins(given)
     files = [hashlib.sha256(file.read_bytes()).hexdigest() for file in _files(plain)]
     return hashlib.sha256(json.dumps([versions(()), plain, files], sort_keys=True).encode()).hexdigest()[:32]
 
 
 def _files(value: object) -> Iterator[Path]:
-    """The files that texts in a document name: by their path, or as the module of `module:object`."""
+    """Yield the files that the strings in a JSON value refer to, either as a path or as `module:object`."""
     if isinstance(value, Mapping):
         value = list(value.values())
     if isinstance(value, list | tuple):
@@ -286,9 +288,9 @@ def _files(value: object) -> Iterator[Path]:
 
 @cache
 def commit() -> str | None:
-    """The commit of this source, with `-dirty` if files differ from it; None if it is no checkout.
+    """Return the git commit of this code, with `-dirty` if there are local changes, or None outside a checkout.
 
-    A release may be installed within another project's repository, so the file itself must be tracked.
+    A release may be installed inside another project's repository, so this file itself must be tracked by git.
     """
     here = Path(__file__)
     tracked = ("ls-files", "--error-unmatch", here.name)

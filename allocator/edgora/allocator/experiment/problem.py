@@ -1,4 +1,4 @@
-"""A paper's problem as work of an experiment: an instance is solved, or a learner trained."""
+"""The two kinds of experiment on a paper's problem: solving an instance, and training a learner."""
 
 import tempfile
 from collections.abc import Mapping, Sequence
@@ -17,9 +17,9 @@ from edgora.wire.errors import Refused
 __all__ = ["UNSEEN", "ProblemWork", "TrainingWork", "sweep"]
 
 
-_OWN = "solver."
-_KNOWN = {"problem", "version", "solver", "seed", "trace"}
-"""What a solution repeats of the piece."""
+_SOLVER_PREFIX = "solver."
+_INPUT_FIELDS = {"problem", "version", "solver", "seed", "trace"}
+"""The fields of a solution that are left out of the results, because they only repeat the piece's inputs."""
 
 
 def sweep(
@@ -31,28 +31,29 @@ def sweep(
     places: Places | None = None,
     workers: Workers = HERE,
 ) -> Results:
-    """What `edgora experiment PROBLEM` runs, for programs and notebooks. `out` keeps the pieces."""
+    """Run the equivalent of `edgora experiment PROBLEM` from Python. The pieces are stored in `out`."""
     plan = Plan(fixed, swept, seeds)
     return Results(plan, run(ProblemWork(problem, places), plan, out, workers=workers).pieces)
 
 
 class ProblemWork:
-    """An instance is drawn, solved, and its solution audited.
+    """Work that draws an instance, solves it, and audits the solution.
 
-    Of the settings, `solver` is the solver or `module:object`, `solver.NAME` one of its own options, and `time_limit_s`
-    its wall time. All others are the instance's, as `edgora draw --set` takes them. The seed is that of both.
+    The setting `solver` is a solver's name or `module:object`, `solver.NAME` is an option of that solver, and
+    `time_limit_s` limits its wall time. All other settings describe the instance, as for `edgora draw --set`. The
+    piece's seed is used for both the instance and the solver.
     """
 
     shown: tuple[str, ...] = ("objective", "cpu_s")
 
     def __init__(self, problem: str, places: Places | None = None) -> None:
-        """places: of real stations and users, instead of drawn ones. Raises NotFound, Refused."""
+        """`places` supplies real positions of stations and users instead of random ones. Raises NotFound or Refused."""
         self.name, self._places = problem, places
         registry.problem(problem)
 
     @property
     def _problem(self) -> registry.Problem:
-        """Looked up by each process: it may hold what no pickle can."""
+        """The problem. Each process looks it up again, because it may not be picklable."""
         return registry.problem(self.name)
 
     def given(self, settings: Settings) -> object:
@@ -68,18 +69,18 @@ class ProblemWork:
         solution = registry.solve(self.name, solver, instance, seed=seed, time_limit_s=limit_s, settings=own)
         document = msgspec.to_builtins(solution)
         told = {"status": None, **(document.pop("info", None) or {}), **document}
-        return {name: value for name, value in told.items() if name not in _KNOWN and _is_cell(name, value)}
+        return {name: value for name, value in told.items() if name not in _INPUT_FIELDS and _is_cell(name, value)}
 
 
 def _is_cell(name: str, value: object) -> bool:
-    """Numbers, and how the search ended. Other texts are weights or file names."""
+    """Whether a solution's field goes into the results. Only numbers, nulls and `status` do."""
     return value is None or isinstance(value, int | float) or name == "status"
 
 
 def _parts(
     problem: registry.Problem, settings: Settings
 ) -> tuple[str, dict[str, object], float | None, dict[str, object]]:
-    """The solver, its options, its time limit, and the instance's settings."""
+    """Split the settings into the solver's name, its options, its time limit, and the instance's settings."""
     draw = dict(settings)
     solver, limit_s = draw.pop("solver", None), draw.pop("time_limit_s", None)
     if not isinstance(solver, str):
@@ -87,26 +88,27 @@ def _parts(
         raise Refused("no solver is named" if solver is None else f"solver is {solver!r}", field="solver", fix=fix)
     if limit_s is not None and (isinstance(limit_s, bool) or not isinstance(limit_s, int | float) or limit_s <= 0):
         raise Refused(f"time_limit_s is {limit_s!r}", field="time_limit_s", fix="give seconds above 0")
-    own = {name.removeprefix(_OWN): draw.pop(name) for name in settings if name.startswith(_OWN)}
+    own = {name.removeprefix(_SOLVER_PREFIX): draw.pop(name) for name in settings if name.startswith(_SOLVER_PREFIX)}
     return solver, own, limit_s, draw
 
 
 UNSEEN = range(2000, 2016)
-"""Environment seeds that every policy plays."""
+"""The environment seeds on which every trained policy is evaluated."""
 _ALGO, _PLAY = "algo.", "play."
 
 
 class TrainingWork:
-    """A learner is trained with the piece's seed, and its policy plays layouts that it never saw.
+    """Work that trains a learner with the piece's seed, and evaluates its policy on layouts not seen in training.
 
-    Of the settings, `algo` is the learner, `algo.NAME` one of its own options, and `play.NAME` one of the evaluation's. All
-    others are the environment's, in training and evaluation alike. A training that was cut off goes on from its checkpoint.
+    The setting `algo` names the learner, `algo.NAME` is an option of that learner, and `play.NAME` is an option of the
+    evaluation. All other settings configure the environment, for both training and evaluation. An interrupted training
+    resumes from its checkpoint.
     """
 
     shown: tuple[str, ...] = ("score", "reward")
 
     def __init__(self, problem: str, out: Path) -> None:
-        """out: keeps each policy with its log. Raises NotFound, Refused."""
+        """Each policy and its training log are stored under `out`. Raises NotFound or Refused."""
         self.name, self._out = problem, out
         registry.learning(problem)
 
@@ -115,15 +117,15 @@ class TrainingWork:
         return registry.learning(self.name)
 
     def given(self, settings: Settings) -> object:
-        """Begin a training and stop it at once: so every setting is looked at before the first one costs hours."""
-        algo, own, play = _trained(settings)
+        """Validate the settings before any long work, by starting a training and stopping it at once."""
+        algo, own, play = _training_parts(settings)
         with tempfile.TemporaryDirectory() as folder:
             self._learning.train(algo, Path(folder), 0, own, silent, lambda: True)
         self._learning.check_evaluation("random", UNSEEN, play)
         return {"problem": self.name, "algo": algo, "own": own, "play": play}
 
     def run(self, settings: Settings, seed: int) -> Mapping[str, Cell]:
-        algo, own, play = _trained(settings)
+        algo, own, play = _training_parts(settings)
         folder = self._out / "policies" / f"{key_of([self.name, algo, own])}-{seed}"
         trained = self._learning.train(algo, folder, seed, own, silent, lambda: False)
         found = self._learning.evaluate(str(trained.policy), UNSEEN, play, None, silent)
@@ -137,8 +139,8 @@ class TrainingWork:
         }
 
 
-def _trained(settings: Settings) -> tuple[str, dict[str, object], dict[str, object]]:
-    """The learner, the settings of its training, and those of its evaluation."""
+def _training_parts(settings: Settings) -> tuple[str, dict[str, object], dict[str, object]]:
+    """Split the settings into the learner's name, the training settings, and the evaluation settings."""
     world = {name: value for name, value in settings.items() if not name.startswith((_ALGO, _PLAY))}
     algo = world.pop("algo")
     if not isinstance(algo, str):

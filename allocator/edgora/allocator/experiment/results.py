@@ -1,7 +1,7 @@
-"""What an experiment found: `results.parquet` with a row for each piece, and means with intervals, drawn.
+"""An experiment's results: `results.parquet` with one row per piece, and a plot of means with confidence intervals.
 
-The Parquet file says how it came about in its metadata, under the key `edgora`, as JSON. Settings, figures and who
-computed them are columns, so that rows of several files can be joined.
+The Parquet metadata describes the experiment as JSON, under the key `edgora`. The settings, the result values
+("figures"), and the version and machine of each piece are columns, so that rows of several files can be combined.
 """
 
 import json
@@ -26,7 +26,7 @@ TABLE = "results.parquet"
 
 
 def needed() -> Any:
-    """The library that writes the table. Raises Refused if it is not installed: before long work, not after."""
+    """Import and return pyarrow. Raises Refused if it is not installed, so call this before long work begins."""
     try:
         import pyarrow.parquet
     except ImportError:
@@ -39,11 +39,11 @@ class Line(msgspec.Struct, frozen=True, kw_only=True):
     """A figure's mean over the seeds of one combination of swept settings."""
 
     settings: Settings
-    """Swept ones alone."""
+    """The swept settings only."""
     figure: str
     value: Statistic
     seeds: int
-    """That have the figure: a plan that breaks a constraint has no objective."""
+    """The number of seeds that produced this figure. For example, an infeasible plan has no objective."""
 
     def __str__(self) -> str:
         settings = " ".join(f"{name}={value}" for name, value in self.settings.items())
@@ -51,7 +51,7 @@ class Line(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Results:
-    """The pieces of one plan."""
+    """The finished pieces of one experiment, as a table, as means, or as a plot."""
 
     def __init__(self, plan: Plan, pieces: Sequence[Piece]) -> None:
         self._plan, self._pieces = plan, pieces
@@ -62,7 +62,10 @@ class Results:
         return list(found)
 
     def lines(self, shown: Sequence[str]) -> list[Line]:
-        """Means with 95 % intervals, in the plan's order. Raises Refused for a figure that no piece has."""
+        """Return the means of the `shown` figures with 95 % confidence intervals, in the plan's order.
+
+        Raises Refused for a figure that no piece has.
+        """
         known = self.figures()
         for name in shown:
             if self._pieces and name not in known:
@@ -80,7 +83,7 @@ class Results:
         return lines
 
     def write(self, out: Path, told: Mapping[str, object]) -> str:
-        """Write the table. told: how it came about."""
+        """Write `results.parquet` into `out` and return its name. `told` is stored as the file's metadata."""
         arrow = needed()
         names = list(dict.fromkeys(name for piece in self._pieces for name in piece.figures))
         settings = [*self._plan.swept, *self._plan.fixed]
@@ -98,11 +101,14 @@ class Results:
         return TABLE
 
     def draw(self, out: Path, name: str, lines: Sequence[Line]) -> list[str]:
-        """Write the drawing as PNG and SVG; nothing without a line."""
+        """Write the plot as PNG and SVG and return the file names. Nothing is written if `lines` is empty."""
         return item.drawn(out, "results", self.drawing(name, lines)) if lines else []
 
     def drawing(self, name: str, lines: Sequence[Line]) -> Any:
-        """A matplotlib Figure: a panel for each figure, with the first setting that has several numbers as its x axis."""
+        """Return a matplotlib Figure with one panel per result figure.
+
+        The x axis is the first swept setting that has several values, all of them numbers.
+        """
         across, points = self._across(), []
         for line in lines:
             low = line.value.mean if line.value.low is None else line.value.low
@@ -125,7 +131,7 @@ def _is_number(value: object) -> TypeGuard[int | float]:
 
 
 def _column(arrow: Any, values: Sequence[Value]) -> Any:
-    """A column of one type: as it is, else as floats (sums of wei pass 64 bits), else as JSON."""
+    """Build an Arrow column of the inferred type, else of floats (sums of wei exceed 64 bits), else of JSON text."""
     if all(value is None for value in values):
         return arrow.array(values, arrow.float64())
     if not any(isinstance(value, list | dict) for value in values):
@@ -138,13 +144,16 @@ def _column(arrow: Any, values: Sequence[Value]) -> Any:
 
 
 def _label(settings: Settings) -> str:
-    """What tells a curve from the others."""
+    """Return the legend label for a curve with these settings."""
     if len(settings) == 1:
         return _text(str(*settings.values()))
     return _text(", ".join(f"{name}={value}" for name, value in settings.items())) or "all"
 
 
 def _text(text: str) -> str:
-    """Text as a drawing shows it: no formula, nothing unprintable, and never hidden, as names after a `_` would be."""
+    """Escape text for matplotlib, which treats `$` as math and hides legend labels that start with `_`.
+
+    Unprintable characters are replaced.
+    """
     plain = "".join(mark if mark.isprintable() else "\ufffd" for mark in text)
     return plain.replace("_", " _", 1).replace("$", r"\$") if plain.startswith("_") else plain.replace("$", r"\$")

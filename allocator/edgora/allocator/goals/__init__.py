@@ -1,7 +1,8 @@
-"""The papers' goals, measured: one `Measured` for each goal of benchmarks.md.
+"""Measures the papers' goals, with one `Measured` for each goal in benchmarks.md.
 
-`edgora bench allocator` prints every figure beside its goal, also where it falls short. A paper offers a `Measure`,
-which yields them one by one; `note` hears what is being measured. Times are CPU seconds of this process, one thread.
+`edgora bench allocator` prints every measured value next to its goal, whether or not the goal is met. Each paper
+provides a `Measure`, which yields the values one by one and calls `note` with progress messages. Times are CPU seconds
+of this process, on one thread.
 """
 
 from edgora.allocator.goals.measured import Measure, Measured, Note, run_goals

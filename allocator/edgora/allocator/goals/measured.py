@@ -1,4 +1,4 @@
-"""A measured figure beside its goal, and the run over the papers that were asked for."""
+"""The record of a measured goal, and the loop that measures the goals of the requested papers."""
 
 import os
 import platform
@@ -16,19 +16,19 @@ PROBLEMS = papers.names()  # released name
 
 T = TypeVar("T")
 Note = Callable[[str], None]
-"""Hears one line about what is being measured."""
+"""A callback that receives one-line progress messages."""
 
 Measure = Callable[[Note], Iterator["Measured"]]
 
 
 class Measured(msgspec.Struct, frozen=True, kw_only=True):
-    """A figure, with the goal that it is held against."""
+    """A measured value and the limit that it must meet."""
 
     problem: str
     goal: str
-    """Which goal: "15 priced 20x50, 30 ms"."""
+    """The goal's label, for example "15 priced 20x50, 30 ms"."""
     what: str
-    """The statistic in words: "mean gap to the proven optimum, 24 instances"."""
+    """A description of the value, for example "mean gap to the proven optimum, 24 instances"."""
     value: float
     unit: str
     """"%", "s", "MiB", "instances" or "" for plain ratios and objectives."""
@@ -43,13 +43,13 @@ class Measured(msgspec.Struct, frozen=True, kw_only=True):
 def figure(
     problem: str, goal: str, what: str, value: float, unit: str, limit: float, *, least: bool = False
 ) -> Measured:
-    """A figure that must be at most its limit, or at least."""
+    """Build a `Measured` whose value must be at most `limit`, or at least `limit` if `least` is set."""
     sense: Literal["<=", ">="] = ">=" if least else "<="
     return Measured(problem=problem, goal=goal, what=what, value=float(value), unit=unit, sense=sense, limit=limit)
 
 
 def timed(work: Callable[..., T], *arguments: object) -> tuple[T, float]:
-    """What a call returns, and its CPU seconds."""
+    """Call `work(*arguments)` and return its result and the CPU seconds it took."""
     began = time.process_time()
     return work(*arguments), time.process_time() - began
 
@@ -62,7 +62,7 @@ class GoalsResult(msgspec.Struct, kw_only=True):
 
 
 def run_goals(problems: Sequence[str], note: Note) -> GoalsResult:
-    """Measure the goals of these papers. Raises NotFound, Refused for a name."""
+    """Measure the goals of these papers. Raises NotFound for an unknown paper, and Refused for one without goals."""
     measures: list[Measure] = [papers.part(name, "goals", "--only") for name in problems]
     began = time.process_time()
     figures = []

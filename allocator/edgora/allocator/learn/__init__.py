@@ -1,14 +1,14 @@
-"""What learners share.
+"""Shared code for reinforcement learning.
 
-problem      what a paper with learners offers: train, evaluate, and the records that they return
-training     the agent that every learner is, its loop, and the folder of a run, which survives being killed
-network      multi-layer perceptrons in numpy, and the files that hold them
-replay       a ring of transitions
-card         what a policy learnt from, how to make it again, and its score
+problem      the interface of a paper with learners: train, evaluate, and their result types
+training     the `Agent` base class, the training loop, and the run folder with its checkpoints
+network      multi-layer perceptrons in numpy, and their file format
+replay       a replay buffer
+card         a trained policy's model card: training data, commands to reproduce it, and score
 intervals    means and ratios with 95 % confidence intervals
-bench        how fast environments step
+bench        a benchmark of environment steps per second
 
-An algorithm itself is one file in its paper's folder.
+Each learning algorithm is one file in its paper's folder.
 """
 
 from edgora.allocator.learn.problem import Evaluation, Learning, Progress, Statistic, Trained

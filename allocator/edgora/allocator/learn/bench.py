@@ -1,7 +1,8 @@
-"""How fast the learners' environments step: `edgora bench env`.
+"""`edgora bench env`: measures how fast the learners' environments step.
 
-A slot is one copy's step, observations included, with actions drawn beforehand. The figure is the best of several
-short bursts in CPU seconds of this process, one thread: what the code can do, not how busy the machine was.
+One slot is one step of one copy of the environment, including its observation. Actions are sampled beforehand. The
+result is the best rate of several short bursts, in slots per CPU second on one thread, so that other load on the
+machine affects it little.
 """
 
 import importlib
@@ -16,14 +17,14 @@ from edgora.allocator import papers
 __all__ = ["Speed", "measure_environments"]
 
 BURST_S = 0.15
-"""CPU seconds of a burst."""
+"""The length of one burst in CPU seconds."""
 BURSTS = 8
 ACTIONS = 16
-"""Batches of actions drawn beforehand and used in turn."""
+"""The number of action batches that are sampled beforehand and then used in rotation."""
 
 
 class Speed(msgspec.Struct, frozen=True):
-    """One environment at one batch size."""
+    """The measured speed of one environment at one batch size."""
 
     env: str
     settings: dict[str, object]
@@ -34,7 +35,7 @@ class Speed(msgspec.Struct, frozen=True):
 
 
 def measure_environments(note: Callable[[str], None], only: str = "") -> Iterator[Speed]:
-    """Every case, or those of one environment; the vectorised form in one process."""
+    """Measure every paper's vectorised environments in this process. `only` restricts this to one Gymnasium id."""
     import gymnasium
 
     cases = [case for name in papers.offering("environments") for case in papers.paper(name).environments]

@@ -1,7 +1,7 @@
-"""The card of a trained policy: what it learnt from, the commands that make and judge it again, and its score.
+"""The model card of a trained policy: its training data, the commands to retrain and evaluate it, and its score.
 
-A card lies beside its policy, `policy.card.json` beside `policy.npz`, and names the policy's digest. `train` writes one
-when a training has ended. Commands run in the folder that holds the training's own.
+The card of `policy.npz` is `policy.card.json` in the same folder, and it records the policy's digest. `train` writes
+the card when a training finishes. The card's commands are meant to be run from the parent of the training folder.
 """
 
 import hashlib
@@ -21,13 +21,13 @@ __all__ = ["Card", "Judged", "card_of", "train"]
 
 
 class Judged(msgspec.Struct, frozen=True, kw_only=True):
-    """What a policy reached on layouts that no training saw."""
+    """The evaluation result of a policy on layouts not seen in training."""
 
     policy: str
     score: Statistic | None
     """As `Evaluation.score`."""
     metrics: Mapping[str, float]
-    """Means."""
+    """The mean of each metric."""
     command: str
 
 
@@ -35,29 +35,29 @@ class Card(Strict, frozen=True, kw_only=True):
     problem: str
     algo: str
     sha256: str
-    """Of the policy's file."""
+    """The digest of the policy file."""
     data: str
-    """What it learnt from, in words; `settings` say it in full."""
+    """A description of the training data. `settings` has the details."""
     seed: int
     slots: int
     updates: int
     settings: Settings
-    """Of environment and algorithm, defaults included."""
+    """The settings of the environment and the algorithm, including defaults."""
     command: str
-    """Trains it again: to the same digest with the same `versions`."""
+    """The command that retrains the policy. With the same `versions`, the result has the same digest."""
     versions: Mapping[str, str]
     results: tuple[Judged, ...] = ()
-    """The policy's own, then those of a baseline on the same layouts; none if Ctrl-C came first."""
+    """The policy's result, then a baseline's on the same layouts. Empty if the evaluation was interrupted."""
     license: str | None = None
-    """SPDX identifier; null: whoever trained it has not chosen one."""
+    """An SPDX licence identifier, or null if the policy's author has not chosen one."""
 
 
 def train(
     learning: Learning, algo: str, out: Path, seed: int, settings: Settings, note: Note, stopped: Stopped
 ) -> tuple[Trained, Card | None]:
-    """`Learning.train`, and the card of what it left; None while the training is unfinished."""
+    """Run `Learning.train` and write the policy's card. The returned card is None if the training is unfinished."""
     trained = learning.train(algo, out, seed, settings, note, stopped)
-    if trained.policy is None or not hasattr(learning, "trial"):  # learners of release 398c6e2 have none
+    if trained.policy is None or not hasattr(learning, "trial"):  # release 398c6e2 had no `trial`
         return trained, None
     policy = Path(trained.policy)
     try:
@@ -65,14 +65,14 @@ def train(
     except Refused:
         found = None
     if found is None or not found.results:
-        found = _made(learning, trained, policy, settings, stopped)
-        write_whole(_place(policy), msgspec.json.format(msgspec.json.encode(found)) + b"\n")
+        found = _build_card(learning, trained, policy, settings, stopped)
+        write_whole(_card_path(policy), msgspec.json.format(msgspec.json.encode(found)) + b"\n")
     return trained, found
 
 
 def card_of(policy: Path) -> Card:
-    """The card beside a policy. Raises Refused if there is none, or if it is another file's."""
-    place, fix = _place(policy), "the command that trained it writes its card, and trains nothing anew"
+    """Read the card of a policy file. Raises Refused if the card is missing, unreadable, or has another digest."""
+    place, fix = _card_path(policy), "the command that trained it writes its card, and trains nothing anew"
     try:
         digest = hashlib.sha256(policy.read_bytes()).hexdigest()
     except OSError as error:
@@ -89,11 +89,13 @@ def card_of(policy: Path) -> Card:
     return card
 
 
-def _place(policy: Path) -> Path:
+def _card_path(policy: Path) -> Path:
     return policy.with_suffix(".card.json")
 
 
-def _made(learning: Learning, trained: Trained, policy: Path, given: Mapping[str, object], stopped: Stopped) -> Card:
+def _build_card(
+    learning: Learning, trained: Trained, policy: Path, given: Mapping[str, object], stopped: Stopped
+) -> Card:
     trial, out = learning.trial(given), policy.parent.name
     return Card(
         problem=trained.problem,
@@ -113,11 +115,11 @@ def _made(learning: Learning, trained: Trained, policy: Path, given: Mapping[str
 def _judged(
     learning: Learning, problem: str, algo: str, policy: Path, trial: Trial, stopped: Stopped
 ) -> tuple[Judged, ...]:
-    """The policy and its baseline on the trial's layouts; nothing if it is stopped."""
+    """Evaluate the policy and its baseline on the trial's layouts. Return () if the evaluation is stopped."""
 
     def go_on(_: Progress) -> None:
         if stopped():
-            raise _Ended
+            raise _Aborted
 
     found, seeds = [], f"{trial.seeds[0]}..{trial.seeds[-1]}"
     named = {algo: (str(policy), f"{policy.parent.name}/{policy.name}"), trial.baseline: (trial.baseline,) * 2}
@@ -127,13 +129,13 @@ def _judged(
             metrics = {key: value.mean for key, value in reached.metrics.items()}
             command = _command("evaluate", problem, trial.settings, policy=shown, seeds=seeds)
             found.append(Judged(policy=name, score=reached.score, metrics=metrics, command=command))
-    except _Ended:
+    except _Aborted:
         return ()
     return tuple(found)
 
 
-class _Ended(Exception):
-    """Thrown out of an evaluation that is to stop."""
+class _Aborted(Exception):
+    """Raised from the progress callback to abort an evaluation."""
 
 
 def _command(verb: str, problem: str, settings: Settings, **options: object) -> str:

@@ -1,7 +1,7 @@
 """Means with 95 % confidence intervals over independent seeds.
 
-Seeds are independent, the slots of one seed are not: they share a layout. So an interval counts seeds, not slots
-(Student's t), and a ratio of two means is given the delta method's interval.
+The time slots of one seed share a layout, so they are not independent. The sample size is therefore the number of
+seeds, not of slots. Intervals use Student's t, and the delta method for a ratio of two means.
 """
 
 import math
@@ -19,14 +19,14 @@ _TWO_SIDED = 0.975
 
 
 def mean(values: Sequence[float] | ArrayLike) -> Statistic:
-    """Mean of one value for each seed."""
+    """Return the mean and its confidence interval. `values` has one entry per seed."""
     sample = np.asarray(values, dtype=np.float64)
     centre = float(sample.mean())
     return _around(centre, sample - centre)
 
 
 def ratio(numerator: ArrayLike, denominator: ArrayLike) -> Statistic:
-    """Ratio of two means. Both have one value for each seed."""
+    """Return the ratio of two means and its confidence interval. Both arguments have one entry per seed."""
     over, under = np.asarray(numerator, dtype=np.float64), np.asarray(denominator, dtype=np.float64)
     below = float(under.mean())
     centre = float(over.mean()) / below

@@ -1,7 +1,7 @@
-"""Multi-layer perceptrons in numpy: what they answer, how they learn, and the files that hold them.
+"""Multi-layer perceptrons in numpy: inference, training, and the file format.
 
-Policies and checkpoints are arrays and a JSON header in one .npz, readable anywhere, never pickled. Whatever a file holds,
-the only way out of `read` is arrays and a header, or Refused naming the file.
+A policy or checkpoint is one .npz file with arrays and a JSON header. It is portable and never uses pickle. Whatever a
+file contains, `read` either returns arrays and a header, or raises Refused naming the file.
 """
 
 import io
@@ -38,7 +38,7 @@ _HEADER = "header"
 
 
 def packed(arrays: Arrays, header: Mapping[str, object]) -> bytes:
-    """The file's bytes. The header is JSON; integers of any size, as random generators have."""
+    """Encode arrays and header as .npz. The header is JSON, which can hold the huge integers of generator states."""
     file = io.BytesIO()
     text = np.frombuffer(json.dumps(header, sort_keys=True).encode(), dtype=np.uint8)
     np.savez(file, allow_pickle=False, **{_HEADER: text, **arrays})
@@ -46,26 +46,26 @@ def packed(arrays: Arrays, header: Mapping[str, object]) -> bytes:
 
 
 def unpacked(data: bytes | str, what: str, field: str = "policy") -> tuple[dict[str, NDArray[Any]], dict[str, Any]]:
-    """Arrays and header of a file's bytes, or of their base64; `what` names it in refusals."""
+    """Decode the arrays and the header from .npz bytes or their base64. `what` names the data in error messages."""
     try:
         with np.load(io.BytesIO(b64decode(data) if isinstance(data, str) else data), allow_pickle=False) as file:
             arrays = {name: file[name] for name in file.files}
         header = json.loads(arrays.pop(_HEADER).tobytes())
         if not isinstance(header, dict):
             raise TypeError("the header is no JSON object")
-    except Exception as error:  # a damaged file makes zipfile, numpy and json raise a dozen kinds
+    except Exception as error:  # a damaged file makes zipfile, numpy and json raise many exception types
         detail = f"{what} cannot be read: {type(error).__name__}: {error}"
         raise Refused(detail[:400], field=field) from None
     return arrays, header
 
 
 def write(path: Path, arrays: Arrays, header: Mapping[str, object]) -> None:
-    """Write the file whole or not at all."""
+    """Write the .npz file atomically."""
     write_whole(path, packed(arrays, header))
 
 
 def read(path: Path, what: str, field: str = "policy") -> tuple[dict[str, NDArray[Any]], dict[str, Any]]:
-    """Arrays and header of a file; `what` names it in refusals."""
+    """Read the arrays and the header of an .npz file. `what` names the file in error messages."""
     try:
         return unpacked(path.read_bytes(), f"{what} {path}", field)
     except OSError as error:
@@ -73,21 +73,21 @@ def read(path: Path, what: str, field: str = "policy") -> tuple[dict[str, NDArra
 
 
 def named(prefix: str, arrays: Arrays) -> dict[str, NDArray[Any]]:
-    """The arrays of one part of a file, as `prefix.name`."""
+    """Return the arrays with each name changed to `prefix.name`."""
     return {f"{prefix}.{name}": array for name, array in arrays.items()}
 
 
 Floats = NDArray[np.floating[Any]]
 Weights = Mapping[str, Floats]
-"""`K.weight` (outputs, inputs) and `K.bias` of layer K = 0, 1, ...
+"""A network's weights by name: `K.weight` (outputs, inputs) and `K.bias` for each layer K = 0, 1, ...
 
-`skip` (answers, inputs), where there is one, is a linear path beside the layers. It quickly learns what is linear in the
-features, and holds outside of what was seen; the layers learn the rest.
+The optional `skip` (network outputs, network inputs) is a linear skip connection around all layers. It quickly learns
+the part that is linear in the features, and extrapolates beyond the training data. The layers learn the rest.
 """
 
 
 def drawn(rng: np.random.Generator, *widths: int, skip: bool = False) -> Weights:
-    """First weights of layers with these widths, uniform within 1 / sqrt(inputs)."""
+    """Draw initial weights for layers of these widths, uniformly from -1 / sqrt(inputs) to 1 / sqrt(inputs)."""
     weights: dict[str, Floats] = {"skip": np.zeros((widths[-1], widths[0]), np.float32)} if skip else {}
     for k, inputs in enumerate(widths[:-1]):
         for name, shape in (("weight", (widths[k + 1], inputs)), ("bias", widths[k + 1])):
@@ -96,7 +96,7 @@ def drawn(rng: np.random.Generator, *widths: int, skip: bool = False) -> Weights
 
 
 class Perceptron:
-    """Layers with ReLU between them."""
+    """A network of fully connected layers with ReLU between them."""
 
     def __init__(self, weights: Weights) -> None:
         self.weights = weights
@@ -104,7 +104,7 @@ class Perceptron:
 
     @classmethod
     def of(cls, arrays: Arrays, prefix: str) -> "Perceptron":
-        """The network that a file holds as `PREFIX.0.weight`, ... Raises Refused for what is none."""
+        """Load the network stored as `PREFIX.0.weight` and so on. Raises Refused if layers are missing or invalid."""
         found = {name.removeprefix(f"{prefix}."): w for name, w in arrays.items() if name.startswith(f"{prefix}.")}
         if "0.weight" not in found:
             raise Refused(f"policy: no layers {prefix}.*", field="policy")
@@ -127,46 +127,50 @@ class Perceptron:
 
     def __call__(self, x: Floats) -> Floats:
         """(..., inputs) -> (..., outputs)."""
-        columns = x.reshape(-1, x.shape[-1]).T  # many rows of few features take half the time as columns
-        answer = self._passed(self._last, self._read(columns)[-1])
+        columns = x.reshape(-1, x.shape[-1]).T  # with many samples and few features, columns are twice as fast
+        answer = self._affine(self._last, self._layer_inputs(columns)[-1])
         if "skip" in self.weights:
             answer += self.weights["skip"] @ columns
         return answer.T.reshape(*x.shape[:-1], -1)
 
-    def _read(self, columns: Floats) -> list[Floats]:
-        """What each layer reads (width, n)."""
+    def _layer_inputs(self, columns: Floats) -> list[Floats]:
+        """Run the forward pass and return the input of each layer, with shape (width, n)."""
         read = [columns]
         for k in range(self._last):
-            hidden = self._passed(k, read[k])
+            hidden = self._affine(k, read[k])
             read.append(np.maximum(hidden, 0.0, out=hidden))
         return read
 
-    def _passed(self, k: int, columns: Floats) -> Floats:
+    def _affine(self, k: int, columns: Floats) -> Floats:
         answer: Floats = self.weights[f"{k}.weight"] @ columns
         answer += self.weights[f"{k}.bias"][:, None]
         return answer
 
     def gradient(self, x: Floats, slope: Floats) -> Weights:
-        """Gradient of a loss whose derivative by the answers for `x` (n, inputs) is `slope` (n, outputs)."""
+        """Backpropagate and return the gradient of the loss with respect to the weights.
+
+        `x` (n, inputs) is the batch, and `slope` (n, outputs) is the derivative of the loss with respect to the
+        outputs.
+        """
         found, back = {"skip": slope.T @ x} if "skip" in self.weights else {}, slope.T
-        for k, read in reversed(list(enumerate(self._read(x.T)))):
+        for k, read in reversed(list(enumerate(self._layer_inputs(x.T)))):
             found |= {f"{k}.weight": back @ read.T, f"{k}.bias": back.sum(axis=1)}
             back = self.weights[f"{k}.weight"].T @ back * (read > 0.0)
         return found
 
 
 class Trainable(Perceptron):
-    """A network that learns by Adam (Kingma and Ba 2015), and its target network, a running mean of its weights."""
+    """A network trained with Adam (Kingma and Ba 2015). Its target network is a moving average of its weights."""
 
     def __init__(self, weights: Weights, polyak: float = 1.0) -> None:
-        """polyak: how far the target network follows at each step."""
+        """At each step, the target network moves the fraction `polyak` of the way to the current weights."""
         super().__init__(weights)
         self._polyak, self._steps = polyak, np.zeros((), np.int64)
         self.target = Perceptron({name: weight.copy() for name, weight in weights.items()})
         self._mean, self._square = ({name: np.zeros_like(w) for name, w in weights.items()} for _ in range(2))
 
     def descend(self, x: Floats, slope: Floats, rate: float) -> None:
-        """One step down the gradient; `slope` as for `gradient`."""
+        """Take one Adam step at learning rate `rate`, and update the target. See `gradient` for `x` and `slope`."""
         self._steps += 1
         of_mean, of_square = (1.0 - decay ** int(self._steps) for decay in (0.9, 0.999))
         for name, gradient in self.gradient(x, slope).items():
@@ -179,7 +183,7 @@ class Trainable(Perceptron):
             slow += self._polyak * (weight - slow)
 
     def arrays(self) -> dict[str, NDArray[Any]]:
-        """All that changes as it learns."""
+        """Return the state for a checkpoint: the step count, both sets of weights, and Adam's moments."""
         kinds = {"online": self.weights, "target": self.target.weights, "mean": self._mean, "square": self._square}
         held = {f"{kind}.{name}": array for kind, arrays in kinds.items() for name, array in arrays.items()}
         return {"steps": self._steps, **held}

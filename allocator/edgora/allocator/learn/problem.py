@@ -1,8 +1,8 @@
-"""What a paper offers as `learners`: train and evaluate.
+"""The interface that a paper offers as `learners`: training and evaluation.
 
-A training run is a function of algorithm, seed and settings. If it is killed and called again with the same `out`, it
-ends with the same weights, byte for byte. An evaluation compares on common draws: every policy, floor and bound sees
-the same slots of a seed.
+A training run is determined by its algorithm, seed and settings. If it is killed and restarted with the same `out`, it
+ends with bit-identical weights. Evaluation uses common random numbers: for a given seed, every policy, the floor and
+the bound see the same slots.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -29,33 +29,33 @@ __all__ = [
 
 
 class Progress(msgspec.Struct, frozen=True):
-    """Where a run is."""
+    """The progress of a training or an evaluation."""
 
     done: int
     """Slots played so far."""
     total: int
     figures: Mapping[str, float]
-    """What the log holds for this moment: reward, loss, epsilon, ..."""
+    """The current logged values, such as reward, loss and epsilon."""
 
 
 Note = Callable[[Progress], None]
-"""Hears progress now and then."""
+"""A callback that receives periodic progress reports."""
 
 Stopped = Callable[[], bool]
-"""Asked at every step; True ends the run after a checkpoint."""
+"""A callback that is polled at every step. If it returns True, the run writes a checkpoint and stops."""
 
 
 def silent(_progress: Progress) -> None:
-    """A `Note` that nobody reads."""
+    """A `Note` that discards the report."""
 
 
 def never() -> bool:
-    """A `Stopped` that lets the run end by itself."""
+    """A `Stopped` that never stops the run."""
     return False
 
 
 class Statistic(msgspec.Struct, frozen=True):
-    """An estimate and its 95 % interval; both ends null where one seed says nothing about spread."""
+    """An estimate and its 95 % confidence interval. `low` and `high` are null if there was only one seed."""
 
     mean: float
     low: float | None
@@ -66,7 +66,7 @@ class Statistic(msgspec.Struct, frozen=True):
 
 
 class Trained(msgspec.Struct, frozen=True, kw_only=True):
-    """What a training run left."""
+    """The summary of a training run."""
 
     problem: str
     algo: str
@@ -75,50 +75,50 @@ class Trained(msgspec.Struct, frozen=True, kw_only=True):
     slots: int
     """Slots of experience so far, all copies of the environment together."""
     updates: int
-    """Gradient steps, or table updates."""
+    """The number of gradient steps or table updates."""
     finished: bool
-    """False: it was stopped and can be resumed."""
+    """False if the run was stopped early and can be resumed."""
     policy: str | None
-    """Where the policy is; null while unfinished."""
+    """The path of the policy file, or null while the run is unfinished."""
     cpu_s: float
     """CPU seconds of the run over all its resumptions, imports excluded."""
     figures: Mapping[str, float]
-    """Last logged figures."""
+    """The values of the last log entry."""
 
 
 class Evaluation(msgspec.Struct, frozen=True, kw_only=True):
-    """A policy on unseen layouts."""
+    """The result of evaluating a policy on layouts not seen in training."""
 
     problem: str
     policy: str
     seeds: tuple[int, int]
-    """First and last environment seed, both played."""
+    """The first and the last environment seed, inclusive."""
     slots: int
     """Slots played for each seed."""
     settings: Settings
     metrics: Mapping[str, Statistic]
-    """Means over all slots; intervals over seeds."""
+    """The mean of each metric over all slots, with a confidence interval over seeds."""
     score: Statistic | None
-    """(metric - floor) / (bound - floor) as the problem's page defines it; null where it defines none."""
+    """(metric - floor) / (bound - floor) as defined in the problem's documentation, or null if it defines no score."""
     scale: Mapping[str, float]
-    """What the score is made of: floor and bound on the same slots."""
+    """The floor and the bound used for the score, measured on the same slots."""
     decision_ms: float
-    """CPU milliseconds for a decision of one slot, mean."""
+    """The mean CPU milliseconds to decide one slot."""
     cpu_s: float
     trace: str | None = None
 
 
 class Trial(NamedTuple):
-    """How a trained policy is judged."""
+    """The evaluation that goes onto a trained policy's card."""
 
     data: str
-    """What it learnt from, in words."""
+    """A description of the training data."""
     baseline: str
-    """A solver that a policy worth its training beats."""
+    """The name of a solver that a well-trained policy should beat."""
     seeds: range
-    """Layouts that no training saw."""
+    """The seeds of the evaluation layouts, which no training uses."""
     settings: Settings
-    """Of the evaluation."""
+    """The settings of the evaluation."""
 
 
 class Proposer(Protocol):
@@ -132,7 +132,7 @@ class Learning(Protocol):
 
     @property
     def algorithms(self) -> Sequence[str]:
-        """Names that `train` takes."""
+        """The algorithm names that `train` accepts."""
         ...
 
     @property
@@ -141,20 +141,21 @@ class Learning(Protocol):
         ...
 
     def train(self, algo: str, out: Path, seed: int, settings: Settings, note: Note, stopped: Stopped) -> Trained:
-        """Train into `out`: policy.npz, log.jsonl, checkpoint.npz; goes on from a checkpoint that it finds there.
+        """Train and write policy.npz, log.jsonl and checkpoint.npz into `out`, resuming from any checkpoint there.
 
-        `settings` are the environment's and the algorithm's own. Raises NotFound for the algorithm, Refused for a
-        setting and for a folder that holds another run.
+        `settings` configure both the environment and the algorithm. Raises NotFound for an unknown algorithm, and
+        Refused for an invalid setting or a folder that holds another run.
         """
         ...
 
     def evaluate(
         self, policy: str | Proposer, seeds: range, settings: Settings, trace: Path | None, note: Note
     ) -> Evaluation:
-        """Play a policy on one environment for each seed.
+        """Evaluate a policy on one environment per seed.
 
-        `policy` is a policy.npz, a solver's name, or a user's policy (the registry resolves `module:object`).
-        `trace` is where the slots are written as the trace of the problem's page. Raises NotFound, Refused.
+        `policy` is the path of a policy.npz, a solver's name, or a user's policy (the registry resolves
+        `module:object`). If `trace` is given, every slot is written to that file, in the format described in the
+        problem's documentation. Raises NotFound or Refused.
         """
         ...
 
@@ -163,5 +164,5 @@ class Learning(Protocol):
         ...
 
     def trial(self, settings: Settings) -> Trial:
-        """The trial of a policy that was trained with these settings."""
+        """Return the `Trial` for a policy that was trained with these settings."""
         ...

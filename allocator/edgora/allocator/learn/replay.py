@@ -1,4 +1,4 @@
-"""A ring of transitions: the newest `capacity` are kept, and sampled uniformly with replacement."""
+"""A replay buffer that keeps the newest `capacity` transitions and samples them uniformly with replacement."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -12,7 +12,7 @@ Rows = dict[str, NDArray[Any]]
 
 
 class Replay:
-    """Transitions with the same fields. A field is one array, whose first axis is the place in the ring."""
+    """A ring buffer of transitions. Each field is stored as one array whose first axis is the position in the ring."""
 
     def __init__(self, capacity: int, fields: Mapping[str, tuple[tuple[int, ...], DTypeLike]]) -> None:
         """`fields` gives each field's shape for one transition, and its dtype."""
@@ -21,11 +21,11 @@ class Replay:
         self._added = np.zeros((), np.int64)
 
     def __len__(self) -> int:
-        """Transitions held."""
+        """Return the number of stored transitions."""
         return min(int(self._added), self.capacity)
 
     def add(self, **batch: NDArray[Any]) -> None:
-        """Add transitions: every field with the same number of rows, at most `capacity`."""
+        """Add a batch of transitions. All fields must have the same number of rows, at most `capacity`."""
         count = len(next(iter(batch.values())))
         places = (self._added + np.arange(count)) % self.capacity
         for name, field in self._rows.items():

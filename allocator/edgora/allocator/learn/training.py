@@ -1,16 +1,15 @@
-"""What all learners are: an agent that plays and learns slot after slot, the loop that asks it to, and the run's folder.
+"""The base class of all learning agents, the training loop, and the folder of a training run.
 
-An algorithm is one file in its paper's folder: its options, and an `Agent`. The folder of a run has
+An algorithm is one file in its paper's folder, with its options and an `Agent`. The folder of a run contains
 
-    policy.npz       the trained policy; there only when the run is finished
-    log.jsonl        one line a logged moment
-    checkpoint.npz   everything that the rest of the run depends on
+    policy.npz       the trained policy; written only when the run finishes
+    log.jsonl        one line per log entry
+    checkpoint.npz   all state needed to resume the run
 
-A checkpoint is written whole or not at all, and records the length of the log. A run that is resumed cuts the log back to
-that length and goes on with the checkpoint's random generators. So it ends with the weights of a run that was never
-interrupted.
+A checkpoint is written atomically and records the length of the log. A resumed run truncates the log to that length and
+restores the random generators. So it ends with the same weights as an uninterrupted run.
 
-A folder belongs to one run: another algorithm, seed or other settings are refused. A finished run is returned as it is.
+A folder belongs to one run: a different algorithm, seed or setting is refused. A finished run is not trained again.
 """
 
 import json
@@ -40,15 +39,15 @@ CHECKPOINT_S = 5.0
 class Checkpoint(NamedTuple):
     arrays: dict[str, NDArray[Any]]
     state: dict[str, Any]
-    """JSON: counters and generators' states."""
+    """The counters and the states of the random generators, as JSON data."""
 
 
 Save = Callable[[], tuple[Arrays, Mapping[str, object]]]
-"""Everything that the rest of the run depends on, as arrays and JSON."""
+"""A callback that returns all state needed to resume the run, as arrays and JSON data."""
 
 
 class Run:
-    """One run's folder."""
+    """The folder of one training run. Writes the log, the checkpoints and the final policy."""
 
     def __init__(
         self,
@@ -64,7 +63,10 @@ class Run:
         tensorboard: bool = False,
         checkpoint_s: float = CHECKPOINT_S,
     ) -> None:
-        """`settings` are all settings of the run, with defaults. Raises Refused for a folder that cannot be used."""
+        """`settings` must include the defaults. `total` is the number of slots to train for.
+
+        Raises Refused if the folder is not writable or holds another run.
+        """
         self.total, self._out, self._note, self._stopped = total, out, note, stopped
         self._checkpoint_s = checkpoint_s
         self._identity = {"problem": problem, "algo": algo, "seed": seed, "settings": dict(settings)}
@@ -84,7 +86,7 @@ class Run:
         except OSError as error:
             raise Refused(f"--out {out} cannot be written: {error}", field="--out") from None
         self._log.truncate(self._record["log"])
-        self._log.seek(self._record["log"])  # `tell` would say the length of before
+        self._log.seek(self._record["log"])  # otherwise `tell` would return the length before truncation
         self._saved_s = time.process_time()
         self._began_s: float = self._saved_s - self._record["cpu_s"]
 
@@ -102,7 +104,7 @@ class Run:
         self.finished = bool(record["finished"]) and (self._out / "policy.npz").exists()
 
     def log(self, done: int, updates: int, figures: Mapping[str, float]) -> None:
-        """A line in the log, and progress to whoever listens; `done` slots are behind us."""
+        """Append a log entry and report progress. `done` is the number of slots played so far."""
         self._record |= {"done": done, "updates": updates, "figures": dict(figures)}
         line = {"slot": done, "updates": updates, **figures, "cpu_s": self._cpu_s()}
         self._log.write(msgspec.json.encode(line) + b"\n")
@@ -112,7 +114,10 @@ class Run:
         self._note(Progress(done, self.total, dict(figures)))
 
     def over(self, done: int, updates: int, save: Save) -> bool:
-        """Whether to end here: asked at every step. Writes a checkpoint now and then, and before a stop."""
+        """Return whether the run was asked to stop. Writes a checkpoint periodically, and before stopping.
+
+        The training loop calls this at every step.
+        """
         self._record |= {"done": done, "updates": updates}
         stopped = self._stopped()
         if stopped or time.process_time() - self._saved_s >= self._checkpoint_s:
@@ -120,9 +125,9 @@ class Run:
         return stopped
 
     def finish(self, done: int, updates: int, arrays: Arrays, header: Mapping[str, object], save: Save) -> Trained:
-        """Write the policy. Its header names the run, so that a policy alone says where it comes from.
+        """Write the final checkpoint, then the policy, whose header records the run that produced it.
 
-        The checkpoint comes first: a run that is killed between the two goes on from it and writes its policy.
+        If the process is killed between the two writes, the next run resumes from the checkpoint and writes the policy.
         """
         self._record |= {"done": done, "updates": updates}
         self.finished = True
@@ -132,7 +137,7 @@ class Run:
         return self.trained()
 
     def trained(self) -> Trained:
-        """Close the folder and say what is there."""
+        """Close the logs and return a summary of the run."""
         self._log.close()
         if self._events is not None:
             self._events.close()
@@ -157,10 +162,10 @@ class Run:
 
 
 class _Events:
-    """The log for TensorBoard."""
+    """Writes the log as TensorBoard events."""
 
     def __init__(self, folder: Path, done: int) -> None:
-        """done: slots of the checkpoint. Readers forget what was logged after it."""
+        """`done` is the slot count of the checkpoint. TensorBoard discards any old events logged after that slot."""
         try:
             from tensorboard.compat.proto import event_pb2, summary_pb2
             from tensorboard.summary.writer.event_file_writer import EventFileWriter
@@ -180,7 +185,7 @@ class _Events:
 
 @dataclass(frozen=True, slots=True)
 class Linear:
-    """How epsilon falls: from `first` to `last` in equal steps over the first `over` slots, `last` from then on."""
+    """A schedule for epsilon: linear from `first` to `last` over the first `over` slots, then constant."""
 
     first: float
     last: float
@@ -193,32 +198,32 @@ class Linear:
 
 
 class Part(Protocol):
-    """What a checkpoint has to hold: a network, a memory, an environment."""
+    """A component whose state goes into checkpoints, such as a network, a replay buffer or an environment."""
 
     def arrays(self) -> Arrays:
-        """All that the rest of a run depends on. A run that is resumed writes into these arrays."""
+        """Return the state arrays themselves, not copies. Resuming a run overwrites them in place."""
         ...
 
 
 class Tables(dict[str, NDArray[Any]]):
-    """Arrays that change in place."""
+    """A `Part` that is just a dict of arrays, which are updated in place."""
 
     def arrays(self) -> Arrays:
         return self
 
 
 class Agent(ABC):
-    """What decides and learns."""
+    """Base class of a learning algorithm, which chooses actions and learns from their results."""
 
     updates = 0
     first = 0
-    """Slot at which it begins. Slots below 0 are practice."""
+    """The slot number at which training starts. Negative slots are a warm-up that does not count towards the total."""
 
     def __init__(self, copies: int, *generators: np.random.Generator, **parts: Part) -> None:
-        """copies: environments side by side. Whatever it draws comes from the generators."""
+        """`copies` is the number of parallel environments. All random numbers must come from `generators`."""
         self.copies, self.generators, self.parts = copies, generators, parts
         self.sums: dict[str, tuple[float, int]] = {}
-        """Of each figure of the log, sum and count since the last line."""
+        """The sum and count of each logged value since the last log entry."""
 
     @abstractmethod
     def step(self, slot: int) -> None:
@@ -226,22 +231,25 @@ class Agent(ABC):
 
     @abstractmethod
     def learned(self) -> Arrays:
-        """The policy, as its file holds it."""
+        """Return the arrays to store in the policy file."""
 
     def note(self, **figures: ArrayLike) -> None:
-        """Count figures into the next line of the log, which has their means."""
+        """Accumulate values for the next log entry, which reports their means."""
         for name, values in figures.items():
             total, count = self.sums.get(name, (0.0, 0))
             self.sums[name] = total + float(np.sum(values)), count + np.size(values)
 
-    def figures(self, before: int, slot: int) -> dict[str, float]:  # noqa: ARG002  # for those that watch more
-        """The next line of the log; between `before` and `slot` was the last step."""
+    def figures(self, before: int, slot: int) -> dict[str, float]:  # noqa: ARG002  # subclasses use them
+        """Return the means for the next log entry and reset the sums. The last step went from `before` to `slot`."""
         sums, self.sums = self.sums, {}
         return {name: total / max(count, 1) for name, (total, count) in sums.items()}
 
 
 def play(agent: Agent, run: Run, log_every: int, header: Mapping[str, object]) -> None:
-    """Play and learn until the run is over; log every so many slots. `header` is that of the policy's file."""
+    """Train the agent until the run finishes or is stopped, resuming from the run's checkpoint if there is one.
+
+    A log entry is written every `log_every` slots. `header` goes into the policy file.
+    """
     slot = agent.first
 
     def save() -> tuple[Arrays, dict[str, object]]:

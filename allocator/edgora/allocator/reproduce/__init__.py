@@ -1,9 +1,9 @@
-"""The papers' tables and figures, made again.
+"""Reproduces the papers' tables and figures.
 
-An item takes a `Setting` and returns a `Reproduction`: rows, a drawing, the paper's printed figures beside ours, and
-one paragraph that says what holds, what does not, and why. `edgora reproduce ITEM --out DIR` writes ITEM.csv, .png,
-.svg and .json. `python -m edgora.allocator.reproduce.page` makes docs/reproductions.md from the committed files of
-allocator/experiments/results.
+An item is one table or figure. Its function takes a `Setting` and returns a `Reproduction`: data rows, a plot, the
+paper's numbers next to ours, and a paragraph on which of the paper's claims hold and why. `edgora reproduce ITEM --out
+DIR` writes ITEM.csv, .png, .svg and .json. `python -m edgora.allocator.reproduce.page` generates docs/reproductions.md
+from the files committed in allocator/experiments/results.
 """
 
 from typing import TYPE_CHECKING

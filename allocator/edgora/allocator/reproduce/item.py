@@ -1,4 +1,4 @@
-"""What an item of a paper is, where each one lives, how its files are written, and how means are drawn."""
+"""Finds and runs items (a paper's tables and figures), writes their files, and provides plotting helpers."""
 
 import csv
 import io
@@ -58,44 +58,44 @@ class Setting:
     """How much work an item may do."""
 
     quick: bool = False
-    """A few seconds instead of minutes: fewer seeds and points, the same code. Items say in `how` what they cut."""
+    """Whether to use fewer seeds and points, to finish in seconds. `Reproduction.how` says what was left out."""
 
     def seeds(self, full: int, quick: int = 2) -> range:
-        """Instance seeds 0.. of a full or a quick run."""
+        """Return the instance seeds, counting from 0: `quick` seeds in a quick run, else `full` seeds."""
         return range(quick if self.quick else full)
 
 
 class Printed(msgspec.Struct, frozen=True):
-    """A figure that the paper prints, and ours beside it."""
+    """A number that the paper reports, next to our result."""
 
     what: str
     paper: str
-    """As printed, or as read off; the paper's, on the paper's machine."""
+    """The value from the paper's text or read off its plot. It was measured on the authors' machine."""
     ours: str
 
 
 @dataclass(frozen=True, slots=True)
 class Reproduction:
-    """An item, made again."""
+    """The result of reproducing one item."""
 
     title: str
     how: str
-    """One line: instances, seeds, settings, what is averaged."""
+    """The method in one line: instances, seeds, settings, and what is averaged."""
     columns: tuple[str, ...]
     rows: Sequence[Sequence[Cell]]
     paragraph: str
-    """What holds, what does not, and why."""
+    """A paragraph on which of the paper's claims hold, which do not, and why."""
     figure: Any
-    """A matplotlib Figure; axes with units."""
+    """A matplotlib Figure whose axis labels include units."""
     printed: Sequence[Printed] = field(default_factory=tuple)
 
 
 Make = Callable[[Setting, Note], Reproduction]
-"""Makes one item; a function of the item's name in the paper's module `reproduction`."""
+"""A function that reproduces one item. It is defined, under the item's name, in the paper's `reproduction` module."""
 
 
 class Document(msgspec.Struct, frozen=True, kw_only=True):
-    """ITEM.json: everything of a reproduction but its rows and its drawing."""
+    """The contents of ITEM.json: a reproduction without its data rows and its plot."""
 
     item: str
     title: str
@@ -111,12 +111,12 @@ class Document(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def every() -> list[str]:
-    """All that can be made again, as `mta.fig2`."""
+    """Return the names of all items, such as `mta.fig2`."""
     return [f"{name}.{item}" for name in papers.offering("items") for item in papers.paper(name).items]
 
 
 def items(asked: str) -> list[str]:
-    """The items that a name stands for: "mta.fig2", "mta" or "mta.all", "all". Raises NotFound."""
+    """Expand a name such as "mta.fig2", "mta", "mta.all" or "all" into item names. Raises NotFound."""
     paper = asked.partition(".")[0]
     if asked == "all":
         return every()
@@ -158,10 +158,13 @@ def reproduce(item: str, out: Path, setting: Setting, note: Note) -> Document:
 def reproduce_all(
     items: Sequence[str], out: Path, setting: Setting, note: Note, workers: Workers = HERE
 ) -> list[Document]:
-    """Make each item, and write its files into `out` as soon as it is made. note: called where the item is made."""
+    """Reproduce the items on `workers`, and write each item's files into `out` as soon as it finishes.
+
+    `note` is called in the worker's process.
+    """
     make_folder(out)
     made = {}
-    for item, found in workers.run(partial(_made, setting, note), items):
+    for item, found in workers.run(partial(_reproduce_on_worker, setting, note), items):
         if isinstance(found, Lost):
             raise found
         made[item], files = found
@@ -170,8 +173,8 @@ def reproduce_all(
     return [made[item] for item in items]
 
 
-def _made(setting: Setting, note: Note, item: str) -> tuple[Document, Mapping[str, bytes]]:
-    """An item and its files: whoever makes it may have another disk."""
+def _reproduce_on_worker(setting: Setting, note: Note, item: str) -> tuple[Document, Mapping[str, bytes]]:
+    """Reproduce an item and return its document and file contents, because the worker may be on another machine."""
     note(f"{item} ...")
     with TemporaryDirectory() as folder:
         document = reproduce(item, Path(folder), setting, note)
@@ -179,7 +182,7 @@ def _made(setting: Setting, note: Note, item: str) -> tuple[Document, Mapping[st
 
 
 def make_folder(out: Path) -> None:
-    """Raises Refused."""
+    """Create the folder `out` and its parents. Raises Refused if that fails."""
     try:
         out.mkdir(parents=True, exist_ok=True)
     except OSError as error:
@@ -187,12 +190,12 @@ def make_folder(out: Path) -> None:
 
 
 def machine() -> str:
-    """What figures were made on, in words."""
+    """Describe this machine: its core count, architecture and Python version."""
     return f"{os.cpu_count()} cores {platform.machine()}, Python {platform.python_version()}"
 
 
 def written(out: Path, name: str, columns: Sequence[str], rows: Sequence[Sequence[Cell]], figure: Any) -> list[str]:
-    """Write the rows as NAME.csv and the drawing as NAME.png and NAME.svg."""
+    """Write the rows as NAME.csv and the plot as NAME.png and NAME.svg. Return the file names."""
     with (out / f"{name}.csv").open("w", encoding="utf-8") as file:
         writer = csv.writer(file, lineterminator="\n")
         writer.writerow(columns)
@@ -203,11 +206,11 @@ def written(out: Path, name: str, columns: Sequence[str], rows: Sequence[Sequenc
 
 
 def drawn(out: Path, name: str, figure: Any) -> list[str]:
-    """Write the drawing as NAME.png and NAME.svg."""
+    """Write the plot as NAME.png and NAME.svg. Return the file names."""
     png, svg = f"{name}.png", f"{name}.svg"
     plain = io.BytesIO()
     figure.savefig(plain, dpi=_DPI, format="png")
-    # In 256 colours: shaded intervals over each other take a third of the octets so.
+    # With a palette of 256 colours, a plot with overlapping shaded intervals takes a third of the bytes.
     Image.open(plain).convert("RGB").quantize(256, dither=Image.Dither.NONE).save(out / png, optimize=True)
     figure.savefig(out / svg, metadata={"Date": None})
     return [png, svg]
@@ -232,15 +235,15 @@ COLORS: Mapping[str, str] = {
     "optimum": "#2e7d32",
     "printed": "#000000",
 }
-"""By solver; the best known is green in every figure, and what a paper prints black."""
+"""The plot colour of each solver. The best known result is always green, and the paper's own numbers are black."""
 
 SIZES = ((10, 2), (20, 3), (30, 4))
-"""Users and servers of the papers' tables of times."""
+"""The (users, servers) sizes in the papers' timing tables."""
 
 
 @dataclass(frozen=True, slots=True)
 class Spread:
-    """A mean over networks, half the width of its 95 % interval (Student's t), least and greatest."""
+    """The mean of a sample, the half-width of its 95 % confidence interval (Student's t), its minimum and maximum."""
 
     mean: float
     half: float
@@ -250,13 +253,13 @@ class Spread:
 
     @property
     def ranged(self) -> str:
-        """With least and greatest."""
+        """`text`, followed by the minimum and the maximum."""
         return f"{self.text} ({self.low:.1f} to {self.high:.1f})"
 
 
 def spread(values: Sequence[float], digits: tuple[str, str] = (".2f", ".2f")) -> Spread:
-    """digits: how mean and half width are written."""
-    from edgora.allocator.learn.intervals import mean  # SciPy, only where it is needed
+    """Summarise the values. `digits` holds the format specs of the mean and the half-width in `Spread.text`."""
+    from edgora.allocator.learn.intervals import mean  # imported late, because it loads SciPy
 
     found = mean(values)
     half = 0.0 if found.high is None else found.high - found.mean
@@ -265,13 +268,13 @@ def spread(values: Sequence[float], digits: tuple[str, str] = (".2f", ".2f")) ->
 
 
 def settled(values: Sequence[float]) -> int:
-    """From where on the values stay within 1 % of the last one."""
+    """Return the first index from which all values stay within 1 % of the last value."""
     last = values[-1]
     return max((k for k, value in enumerate(values) if abs(value - last) > 0.01 * abs(last)), default=-1) + 1
 
 
 def figure(columns: int, height: float = 3.4, rows_count: int = 1, width: float = 4.2) -> tuple[Any, Iterable[Any]]:
-    """A drawing with this many axes."""
+    """Create a Figure with `rows_count` x `columns` axes, each `width` x `height` inches. Return it and the axes."""
     from matplotlib.figure import Figure
 
     drawing = Figure(figsize=(width * columns, height * rows_count), layout="constrained")
@@ -283,9 +286,11 @@ def figure(columns: int, height: float = 3.4, rows_count: int = 1, width: float 
 
 
 def lines(points: Iterable[tuple[str, str, Sequence[Any]]], xlabel: str, ylabel: str, **scales: str) -> Any:
-    """A drawing of points: the title of its panel, the name of its line, and x, y and half an interval if it has one.
+    """Plot points as lines with error bars, and return the Figure.
 
-    Of a panel's lines the first twelve are shown: more say nothing. scales: `xscale` and `yscale` of all panels.
+    Each point is (panel title, line name, (x, y)) or (panel title, line name, (x, y, error)), where the error is the
+    half-width of an interval. For legibility, a panel shows only its first twelve lines. `scales` sets `xscale` and
+    `yscale` for all panels.
     """
     panels: dict[str, dict[str, list[Sequence[Any]]]] = {}
     for title, name, point in points:

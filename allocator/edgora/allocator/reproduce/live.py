@@ -1,6 +1,7 @@
-"""ITEM.live.json: a paper's figure from the tasks of a running platform, or why there is none.
+"""The format of ITEM.live.json, which holds a paper's figure as measured on a running platform.
 
-`edgora reproduce ITEM --live` measures it (`deploy.live_figures`), and `reproduce.page` shows it beside the simulated one.
+`edgora reproduce ITEM --live` writes the file (`deploy.live_figures`). `reproduce.page` shows the measurements next to
+the simulated figure.
 """
 
 from collections.abc import Sequence
@@ -17,37 +18,45 @@ Trend = Literal["rises", "falls", ""]
 
 
 class Row(msgspec.Struct, frozen=True):
-    """What was measured at one point: for each column the mean over seeds, null where no run had the figure."""
+    """The measurements at one point of the figure."""
 
     at: str
+    """The point's label, which is its value of `Live.across`."""
     values: Sequence[Statistic | None]
+    """The mean over seeds for each of `Live.columns`, or null if no run produced that quantity."""
 
 
 class Live(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The live measurements of one item as a table, or the reason why the item cannot be measured."""
+
     item: str
     none: str = ""
-    """Why no platform shows this figure; then all else is empty."""
+    """The reason why the item cannot be measured on a platform. If it is set, all fields below are empty."""
     across: str = ""
-    """What the points differ in."""
+    """The name of the parameter that varies from row to row."""
     columns: Sequence[str] = ()
-    """What was measured, with units. The last one is the paper's quantity."""
+    """The names of the measured quantities, with units. The last one is the quantity that the paper plots."""
     model: str = ""
-    """The column that has the same quantity of the same tasks by the paper's model; empty: none has."""
+    """The name of the column that holds the paper's model prediction for the last column, or "" if there is none."""
     rows: Sequence[Row] = ()
     simulated: Trend = ""
-    """What the simulated figure does from the first row to the last; empty: nothing to compare."""
+    """Whether the simulated quantity rises or falls from the first row to the last. Empty if there is no trend."""
     differs: str = ""
-    """What is not as in the paper."""
+    """A description of how the live setup differs from the paper's."""
     scenario: str = ""
     seeds: Sequence[int] = ()
     wall_s: float = 0.0
     machine: str = ""
     version: str = ""
     problems: Sequence[str] = ()
-    """What was not as it must be in any of the runs."""
+    """The problems that the runs reported, without duplicates."""
 
     def told(self) -> str:
-        """The last column in short: its range, the model's, and whether it does what the simulated figure does."""
+        """Summarise the last column in one line, or return `none` if nothing was measured.
+
+        The line gives the measured range, the range that the model predicts, and whether the measurements follow the
+        simulated trend.
+        """
         means = self._means(-1)
         if not means:
             return self.none
@@ -67,9 +76,14 @@ class Live(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def _span(means: Sequence[float]) -> str:
+    """Format the range of the means as "MIN to MAX", or as one number if both ends print the same."""
     return " to ".join(dict.fromkeys((shown(min(means)), shown(max(means)))))
 
 
 def shown(value: float) -> str:
-    """Three digits, and no exponent."""
+    """Format a number for a table.
+
+    A magnitude of 100 or more is rounded to an integer with thousands separators. A smaller one gets up to three
+    significant digits, with an exponent if it is below 0.0001.
+    """
     return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}"

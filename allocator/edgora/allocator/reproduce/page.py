@@ -1,7 +1,7 @@
-"""docs/reproductions.md from the committed results: `python -m edgora.allocator.reproduce.page [--check]`.
+"""Generates docs/reproductions.md from the committed results: `python -m edgora.allocator.reproduce.page [--check]`.
 
-The page holds no figure of its own: title, method, paragraph and printed figures come from ITEM.json, the drawing
-from ITEM.png beside it, and what a running platform gave from ITEM.live.json.
+This module computes no results. Each item's title, method, paragraph and comparison with the paper come from ITEM.json,
+its plot from ITEM.png, and its live measurements from ITEM.live.json.
 """
 
 import re
@@ -35,7 +35,7 @@ paper's network would. Times are wall time, whatever else the machine did.
 
 
 def page(results: Path) -> str:
-    """The whole page; items without a committed result are named as such."""
+    """Return the page as Markdown. Items without a committed result are listed as missing at the end."""
     index, parts, missing = [], [], []
     for item in every():
         path, measured = results / f"{item}.json", results / f"{item}.live.json"
@@ -58,7 +58,7 @@ def _heading(made: Document) -> str:
 
 
 def _anchor(made: Document) -> str:
-    """As GitHub and the site make it."""
+    """Return the anchor of the item's heading, as GitHub and the documentation site generate it."""
     return re.sub(r"[^\w\s-]", "", _heading(made).lower()).strip().replace(" ", "-")
 
 
@@ -84,7 +84,7 @@ def _section(made: Document, live: Live | None) -> str:
 
 
 def _live(live: Live) -> list[str]:
-    """The table of what was measured, with how."""
+    """Return the Markdown lines for an item's live measurements: a description of the runs, then the table."""
     runs = len(live.rows) * len(live.seeds)
     how = f"Live: {runs} runs of `{live.scenario}` took {live.wall_s:,.0f} s on {live.machine}. {live.differs}"
     return [
