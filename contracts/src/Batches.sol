@@ -6,8 +6,8 @@ import {TaskMarket} from "./TaskMarket.sol";
 import {ISettlement} from "./interfaces/ISettlement.sol";
 
 /// @title Pays batches that the ledger's quorum certified (contracts.md 6, 7).
-/// @notice A quorum that lies can take from nobody more than that UE signed (voucher) or locked. `settle` calls nobody
-/// but ecrecover, so it needs no guard.
+/// @notice Even a dishonest quorum cannot take more from a UE than the UE signed for (voucher) or locked. The only
+/// external call of `settle` is to ecrecover, so it needs no reentrancy guard.
 abstract contract Batches is ISettlement, TaskMarket {
     using LedgerProof for bytes;
 
@@ -15,20 +15,21 @@ abstract contract Batches is ISettlement, TaskMarket {
 
     bytes32 private constant _BATCH_TYPEHASH =
         keccak256("Batch(uint256 chainId,address market,uint64 batchId,bytes32 taskRoot,bytes32 payloadHash)");
-    /// @dev Kind of a SETTLEMENT transaction; the executor writes it in front of every receipt's output.
+    /// @dev The kind of a SETTLEMENT transaction. The ledger prefixes a receipt's output with the transaction's kind.
     uint256 private constant _KIND = 5;
 
-    /// @dev Octets of the payload's records.
+    /// @dev The sizes in bytes of the payload's records.
     uint256 private constant _COUNTS = 6;
     uint256 private constant _ROW = 10;
     uint256 private constant _SECTION = 83;
     uint256 private constant _LINE = 12;
     uint256 private constant _LOCK_LINE = 44;
     uint256 private constant _PENALTY = 15;
-    /// @dev Beneficiary of a penalty that is burnt.
+    /// @dev The beneficiary value that marks a penalty to be burnt.
     uint256 private constant _BURN = 255;
 
-    /// @dev A credit word: wei in the low 128 bits (10,000 lines below 2^90 fit), tasks computed above.
+    /// @dev A credit word holds wei in its low 128 bits (enough for 10,000 lines below 2^90 each) and the number of
+    /// computed tasks in its high bits.
     uint256 private constant _ONE_TASK = 1 << 128;
 
     // ---- external
@@ -39,7 +40,7 @@ abstract contract Batches is ISettlement, TaskMarket {
         if (batchId != last + 1) revert SettlementOutOfOrder(batchId, last + 1);
         _checkReceipt(page, epoch, batchHash(batchId, taskRoot, keccak256(payload)), c);
         uint256 paid = _pay(batchId, payload);
-        // Last: a settle that ran out of gas half way has settled nothing.
+        // Advance the batch id last. A call that runs out of gas halfway settles nothing.
         _head.batchId = batchId;
         emit BatchSettled(batchId, taskRoot, paid);
     }
@@ -103,14 +104,14 @@ abstract contract Batches is ISettlement, TaskMarket {
 
     // ---- private: proof
 
-    /// @dev Reverts unless a receipt with code 0 and output kind || batch stands under a header that the current epoch
-    /// certified, itself or by links.
+    /// @dev Reverts unless `c` proves a receipt with code 0 and output kind || batch. The current epoch must have
+    /// certified the receipt's header, directly or through a chain of child headers.
     function _checkReceipt(address page, uint256 epoch, bytes32 batch, Certificate calldata c) private view {
         bytes calldata headers = c.headers;
         _checkCertificate(page, epoch, headers, c.view_, c.bitmap, c.signatures);
         bytes32 output;
         uint256 kind = _KIND;
-        // Assembly: 34 odd octets in scratch space.
+        // Assembly hashes the 34 bytes of kind || batch in scratch space.
         assembly ("memory-safe") {
             mstore(0, shl(240, kind))
             mstore(2, batch)
@@ -127,8 +128,8 @@ abstract contract Batches is ISettlement, TaskMarket {
 
     // ---- private: payment
 
-    /// @dev Walks the payload once, front to back. Money moves into `credits`, one word a server of the table, and from
-    /// there into storage at the end.
+    /// @dev Processes the payload in one pass. Payments accumulate in `credits`, one word per server in the payload's
+    /// table, and are written to storage at the end.
     function _pay(uint64 batchId, bytes calldata payload) private returns (uint256 paid) {
         if (payload.length < _COUNTS) revert SettlementBadPayload(0);
         unchecked {
@@ -147,8 +148,9 @@ abstract contract Batches is ISettlement, TaskMarket {
         }
     }
 
-    /// @dev A section pays all its lines or none. Skipped, never reverted: nobody signed it, it exceeds cap or balance,
-    /// or its time is over.
+    /// @dev Pays the sections. A section is one UE's voucher with its lines, and pays all of them or none. It is
+    /// skipped without reverting if the signature is invalid, the total exceeds the cap or the balance, or the voucher
+    /// has expired.
     function _paySections(uint64 batchId, bytes calldata payload, uint256 offset, uint256 sections, uint256[] memory credits)
         private
         returns (uint256, uint256 paid)
@@ -174,7 +176,8 @@ abstract contract Batches is ISettlement, TaskMarket {
         return (offset, paid);
     }
 
-    /// @dev Assembly: hashStruct(Voucher) in the free octets; abi.encode would grow memory by a voucher a section.
+    /// @dev Returns a voucher's EIP-712 digest. Assembly hashes in unallocated memory, because abi.encode would grow
+    /// memory with every section.
     function _voucherDigest(bytes32 domain, uint256 terms) private pure returns (bytes32) {
         bytes32 typeHash = VOUCHER_TYPEHASH;
         bytes32 voucher;
@@ -188,8 +191,9 @@ abstract contract Batches is ISettlement, TaskMarket {
         return LedgerProof.typedDigest(domain, voucher);
     }
 
-    /// @dev Takes a section's total from its UE's deposit; false if it may not.
-    /// Assembly: balance and spent change in one word, read and written once.
+    /// @dev Takes a section's total from the UE's deposit. Returns false if the voucher or the balance does not allow
+    /// it.
+    /// Assembly updates `balance` and `spent`, which share a slot, with one read and one write.
     function _spend(address ue, uint256 terms, uint256 total) private returns (bool) {
         Account storage a = _account[ue];
         uint256 word;
@@ -200,7 +204,7 @@ abstract contract Batches is ISettlement, TaskMarket {
             bool payable_ = ue != address(0) && uint96(word >> 96) + total <= terms >> 160 && uint96(word) >= total
                 && block.timestamp <= uint40(terms >> 120);
             if (!payable_) return false;
-            // No field runs over: spent + total <= cap < 2^96, total <= balance.
+            // Neither field overflows: spent + total <= cap < 2^96, and total <= balance.
             word = word + (total << 96) - total;
         }
         assembly ("memory-safe") {
@@ -209,7 +213,8 @@ abstract contract Batches is ISettlement, TaskMarket {
         return true;
     }
 
-    /// @dev A lock line pays iff the lock exists, is in time and large enough; what remains has deadline 0.
+    /// @dev Pays each lock line whose lock exists, has not expired and is large enough, and skips the others. The
+    /// remainder of a paid lock gets deadline 0.
     function _payLocks(uint64 batchId, bytes calldata payload, uint256 offset, uint256 locks, uint256[] memory credits)
         private
         returns (uint256, uint256 paid)
@@ -237,8 +242,8 @@ abstract contract Batches is ISettlement, TaskMarket {
         return (offset, paid);
     }
 
-    /// @dev Adds the lines between two octets to the credits; returns their sum. Each word of `credits` is wei and tasks.
-    /// Assembly: this is the loop that a thousand tasks go through, 290 gas a line instead of 620.
+    /// @dev Adds the lines in payload[offset:end] to `credits` (wei and task counts), and returns their sum in wei.
+    /// This loop runs once per task, so it is in assembly: 290 gas per line instead of 620.
     function _addLines(bytes calldata payload, uint256 offset, uint256 end, uint256[] memory credits)
         private
         view
@@ -267,11 +272,12 @@ abstract contract Batches is ISettlement, TaskMarket {
                 mstore(word, add(add(mload(word), sub(amount, fee)), shl(128, 1)))
             }
         }
-        // No line stands at octet 0.
+        // No line starts at offset 0, so `bad` is 0 only if all lines are valid.
         if (bad != 0) revert SettlementBadPayload(bad);
     }
 
-    /// @dev Takes the lines of a skipped section or lock back out of the credits: `_addLines` in plain words.
+    /// @dev Subtracts the lines of a skipped section or lock from `credits`. This is the inverse of `_addLines`, in
+    /// plain Solidity.
     function _undoLines(bytes calldata payload, uint256 offset, uint256 end, uint256[] memory credits) private view {
         unchecked {
             for (; offset < end; offset += _LINE) {
@@ -284,16 +290,18 @@ abstract contract Batches is ISettlement, TaskMarket {
         }
     }
 
-    /// @dev Lost disputes. A batch takes at most a tenth of the stake that a server had before its first line here.
+    /// @dev Applies the fines for lost disputes. A batch takes at most a tenth of the stake that a server had before
+    /// the batch.
     function _penalise(bytes calldata payload, uint256 offset, uint256 penalties, uint256[] memory credits)
         private
         returns (uint256)
     {
         if (penalties == 0) return offset;
-        uint256[] memory fined = new uint256[](penalties); // id u16 above what it may still lose u96
+        // Each entry is a server id (u16) above the amount that the server may still lose (u96).
+        uint256[] memory fined = new uint256[](penalties);
         uint256 known = 0;
         uint256 burnt = 0;
-        // What is taken stands in a stake, and stakes are money that came in: no sum reaches 2^96.
+        // Fines come out of stakes, and stakes are ether that was paid in, so no sum reaches 2^96.
         unchecked {
             for (; penalties != 0; --penalties) {
                 if (offset + _PENALTY > payload.length) revert SettlementBadPayload(offset);
@@ -324,8 +332,9 @@ abstract contract Batches is ISettlement, TaskMarket {
         return offset;
     }
 
-    /// @dev Credits and reputation sums into storage, one word a server. Sums saturate; `open` is 1 for every server.
-    /// Assembly: five fields of one word, read and written once.
+    /// @dev Writes credits and reputation sums to storage, one slot per server. The reputation sums saturate. `open` is
+    /// 1 for every registered server, so 0 means an unknown id.
+    /// Assembly updates the slot's five fields with one read and one write.
     function _credit(bytes calldata payload, uint256[] memory credits) private {
         unchecked {
             for (uint256 place = 0; place < credits.length; ++place) {

@@ -8,15 +8,16 @@ import {LedgerProof} from "./LedgerProof.sol";
 import {Terms} from "./Terms.sol";
 import {IConsortium} from "./interfaces/IConsortium.sol";
 
-/// @title Who may certify (epochs), who serves (registry), what they stand to lose (stakes).
-/// @notice No owner, no admin, no pause. The set of validators changes only by a header that the current set certified.
+/// @title The validator set of each epoch, the server registry, and the servers' stakes.
+/// @notice The contract has no owner, no admin and no pause switch. The validator set changes only through a header
+/// that the current set certified.
 abstract contract Consortium is IConsortium, ReentrancyGuardTransient, Terms {
     // ---- constants
 
     uint256 private constant _MIN_VALIDATORS = 4;
     uint256 private constant _MAX_VALIDATORS = 64;
     uint256 private constant _ADDRESS = 20;
-    /// @dev Share of a stake that a report earns, and that a batch may take: one tenth.
+    /// @dev Divisor of a stake. A tenth is the bounty for a slashing report, and the most that one batch may fine.
     uint256 internal constant TENTH = 10;
 
     // ---- types
@@ -44,7 +45,7 @@ abstract contract Consortium is IConsortium, ReentrancyGuardTransient, Terms {
 
     Head internal _head;
     mapping(uint16 id => Server) internal _servers;
-    /// @dev Id + 1; never cleared, so a signer address is never used twice.
+    /// @dev Server id + 1. Entries are never cleared, so a signer address cannot register twice.
     mapping(address signer => uint256) private _serverOf;
     Counters internal _counters;
 
@@ -148,8 +149,9 @@ abstract contract Consortium is IConsortium, ReentrancyGuardTransient, Terms {
         bytes memory set = validators;
         _checkSet(set);
         for (uint256 offset = 0; offset < set.length; offset += _ADDRESS) {
-            // Stakes are the ledger's matter when it approves the set. The set is certified now: if it were refused here because
-            // one of them was fined or left meanwhile, nothing could ever be settled again.
+            // Check only registration; the ledger checks stakes when it approves the set. The set is already certified.
+            // If it were refused here because a member has since been fined or has left, no batch could ever be settled
+            // again.
             _idOf(_addressAt(set, offset));
         }
         page = SSTORE2.write(set);
@@ -185,7 +187,7 @@ abstract contract Consortium is IConsortium, ReentrancyGuardTransient, Terms {
 
     // ---- internal
 
-    /// @dev The first validators, once. Returns their page.
+    /// @dev Stores the first validators with SSTORE2 and returns the address of that page. Called once.
     function _found(bytes memory validators, uint256 minStake) internal returns (address page) {
         if (minStake > type(uint96).max) revert ConsortiumBadStake();
         _checkSet(validators);
@@ -194,7 +196,7 @@ abstract contract Consortium is IConsortium, ReentrancyGuardTransient, Terms {
         _counters.serverCount = uint16(validators.length / _ADDRESS);
     }
 
-    /// @dev The earnings word of a new server: written non-zero, so that its first credit costs an update only.
+    /// @dev Makes a new server's earnings slot non-zero, so that its first credit costs only a storage update.
     function _openEarnings(uint16 id) internal virtual;
 
     function _known(uint16 id) internal view returns (Server storage s) {
@@ -207,21 +209,21 @@ abstract contract Consortium is IConsortium, ReentrancyGuardTransient, Terms {
         if (s.owner != msg.sender) revert ConsortiumNotOwner();
     }
 
-    /// @dev One read of the word, three values on the stack.
+    /// @dev Returns the three fields of `_head` with a single storage read.
     function _readHead() internal view returns (address page, uint256 epoch, uint64 batchId) {
         Head storage h = _head;
         return (h.page, h.epoch, h.batchId);
     }
 
-    /// @dev Payments out: state first, then this with all gas, in a nonReentrant function.
+    /// @dev Sends ether and forwards all gas. Callers must update state first and be nonReentrant.
     function _send(address to, uint256 amount) internal {
         // slither-disable-next-line arbitrary-send-eth : every caller pays what it has just taken off that party's state.
         (bool sent,) = to.call{value: amount}("");
         if (!sent) revert ConsortiumSendFailed(to);
     }
 
-    /// @dev Reverts unless the last header carries a commit certificate of the current epoch. One digest serves all
-    /// signatures, so votes of mixed views never add up.
+    /// @dev Reverts unless the last header carries a commit certificate of the current epoch. All signatures are
+    /// checked against one digest, so votes of different views cannot be combined.
     function _checkCertificate(
         address page,
         uint256 current,
@@ -255,7 +257,7 @@ abstract contract Consortium is IConsortium, ReentrancyGuardTransient, Terms {
         return uint16(place - 1);
     }
 
-    /// @dev Where a validator stands on a page, from 1 on; 0 if it does not.
+    /// @dev Returns the 1-based position of `signer` on a validator page, or 0 if it is not on the page.
     function _placeOn(address page, address signer) private view returns (uint256) {
         bytes memory code = page.code;
         for (uint256 offset = 1; offset < code.length; offset += _ADDRESS) {
@@ -264,7 +266,7 @@ abstract contract Consortium is IConsortium, ReentrancyGuardTransient, Terms {
         return 0;
     }
 
-    /// @dev 4..64 distinct addresses, none zero. Quadratic, but a set is checked once an epoch.
+    /// @dev Reverts unless the set has 4..64 distinct non-zero addresses. Quadratic, but it runs once per epoch.
     function _checkSet(bytes memory set) private pure {
         uint256 length = set.length;
         if (
@@ -281,7 +283,7 @@ abstract contract Consortium is IConsortium, ReentrancyGuardTransient, Terms {
         }
     }
 
-    /// @dev Assembly: the 20 octets at an odd place of a packed list; callers keep `offset` inside.
+    /// @dev Returns the address at an unaligned byte offset of a packed list. Callers keep `offset` in bounds.
     function _addressAt(bytes memory set, uint256 offset) private pure returns (address value) {
         assembly ("memory-safe") {
             value := shr(96, mload(add(add(set, 0x20), offset)))

@@ -2,10 +2,12 @@
 pragma solidity 0.8.37;
 
 /// @title Proofs of the PBFT ledger: header hash, quorum certificate, Merkle path, strict signatures.
-/// @notice Everything here is a pure function of its arguments, of a validator page's code and of ecrecover. The same
-/// rules stand in Python (`edgora.crypto.proof`, `edgora.wire.ledger`); both read the same vectors.
-/// @dev Assembly reads packed calldata at arbitrary octets, which plain Solidity does with a bounds check and a copy a
-/// field. Every block is memory-safe: scratch space, or octets at and behind the free pointer that nobody keeps.
+/// @notice Results depend only on the arguments, on ecrecover and on the validator page (a contract whose code is the
+/// packed validator addresses). Python implements the same rules (`edgora.crypto.proof`, `edgora.wire.ledger`), and
+/// both are tested against the same vectors.
+/// @dev Assembly reads packed calldata at unaligned offsets, where plain Solidity needs a bounds check and a copy per
+/// field. The blocks are marked memory-safe: they use scratch space or memory at and after the free memory pointer, and
+/// restore any reserved word that they overwrite.
 library LedgerProof {
     // ---- constants
 
@@ -21,7 +23,7 @@ library LedgerProof {
     bytes32 internal constant LEDGER_DOMAIN_TYPEHASH =
         keccak256("EIP712Domain(string name,string version,uint256 chainId,bytes32 salt)");
 
-    /// @dev Octets of a packed header, and where its fields stand.
+    /// @dev The size of a packed header in bytes. The private constants below are the byte offsets of its fields.
     uint256 internal constant HEADER = 220;
     uint256 internal constant MAX_HEADERS = 64;
     uint256 private constant _HEIGHT = 8;
@@ -33,7 +35,7 @@ library LedgerProof {
     uint256 internal constant SIGNATURE = 65;
     uint256 internal constant PREPARE = 1;
     uint256 internal constant COMMIT = 2;
-    /// @dev Half of the order of secp256k1: a signature with a larger s has a twin and is nobody's.
+    /// @dev Half the order of secp256k1. A signature with a larger s is a malleable duplicate and counts as invalid.
     uint256 internal constant HALF_ORDER = 0x7FFFFFFFFFFFFFFFFFFFFFFFFFFFFFFF5D576E7357A4501DDFE92F46681B20A0;
 
     // ---- errors
@@ -46,15 +48,15 @@ library LedgerProof {
 
     // ---- headers
 
-    /// @notice q: votes that certify among n validators (ledger.md 0).
+    /// @notice Returns q, the number of votes that a certificate needs among n validators (ledger.md 0).
     function quorum(uint256 n) internal pure returns (uint256) {
         unchecked {
             return (n + (n - 1) / 3) / 2 + 1;
         }
     }
 
-    /// @notice The 32 octets of `data` from `offset` on; zero octets stand behind the end of calldata. Unchecked on purpose:
-    /// callers have compared `offset` with the length.
+    /// @notice Returns the 32 bytes of `data` at `offset`. Bytes past the end of calldata read as zero. There is no
+    /// bounds check, on purpose: callers compare `offset` with the length themselves.
     function word(bytes calldata data, uint256 offset) internal pure returns (uint256 value) {
         assembly ("memory-safe") {
             value := calldataload(add(data.offset, offset))
@@ -82,7 +84,8 @@ library LedgerProof {
     }
 
     /// @notice hashStruct(Header) of the packed header at `offset`.
-    /// @dev Assembly: thirteen words from eleven odd offsets; abi.encode of decoded fields costs 900 gas more.
+    /// @dev Assembly builds the 13 words from 11 unaligned offsets. Decoding the fields for abi.encode costs 900 gas
+    /// more.
     function headerHash(bytes calldata headers, uint256 offset) internal pure returns (bytes32 hash) {
         bytes32 typeHash = HEADER_TYPEHASH;
         assembly ("memory-safe") {
@@ -103,11 +106,12 @@ library LedgerProof {
         }
     }
 
-    /// @notice Hash of the last of 1..64 packed headers, each the child of the one before it.
+    /// @notice Returns the hash of the last of 1..64 packed headers. Reverts unless each header is the child of the
+    /// previous one.
     function lastHash(bytes calldata headers) internal pure returns (bytes32 hash) {
         uint256 length = headers.length;
         unchecked {
-            // length - 1 wraps for none at all, so one comparison holds both ends.
+            // length - 1 wraps around for length 0, so one comparison checks both bounds.
             if (length % HEADER != 0 || length - 1 >= MAX_HEADERS * HEADER) revert LedgerProofBadHeader(length);
             hash = headerHash(headers, 0);
             for (uint256 offset = HEADER; offset < length; offset += HEADER) {
@@ -121,8 +125,8 @@ library LedgerProof {
 
     // ---- typed hashes
 
-    /// @notice H of six words: hashStruct of Vote, Receipt and Batch, which all have a type hash and five fields.
-    /// @dev Assembly: abi.encode allocates and checks the allocation, 150 gas a time.
+    /// @notice Hashes six words. This is hashStruct for Vote, Receipt and Batch: a type hash and five fields each.
+    /// @dev Assembly avoids abi.encode's memory allocation and its check, which cost 150 gas per call.
     function hash6(bytes32 a, uint256 b, uint256 c, uint256 d, uint256 e, bytes32 f)
         internal
         pure
@@ -141,7 +145,8 @@ library LedgerProof {
     }
 
     /// @notice Digest(s) = H(0x1901 || domain || hashStruct(s)).
-    /// @dev Assembly: 66 odd octets without an allocation; runs once a certificate and once a section.
+    /// @dev Assembly hashes the 66 bytes without allocating. This runs once per certificate and once per payload
+    /// section.
     function typedDigest(bytes32 domain, bytes32 structHash) internal pure returns (bytes32 digest) {
         assembly ("memory-safe") {
             let m := mload(0x40)
@@ -162,24 +167,26 @@ library LedgerProof {
 
     // ---- signatures
 
-    /// @notice Who signed `digest`, or the zero address: v not 27 or 28, s in the upper half, no point for r.
-    /// @dev Assembly: 65 odd octets into the precompile's four words; they stand in scratch space and over the free
-    /// pointer and the zero word, which are put back. A precompile that fails (only for want of gas) reverts, one that returns nothing is an answer. Without this
-    /// difference the sender could choose a gas limit at which a valid section is skipped for ever.
+    /// @notice Returns the signer of `digest`, given the signature at `offset` of `data`. Returns the zero address if v
+    /// is not 27 or 28, s is in the upper half, or r is not on the curve.
+    /// @dev Assembly copies the 65 bytes into the precompile's four input words. These overwrite scratch space, the
+    /// free memory pointer and the zero word; the last two are restored. A failed precompile call (possible only when
+    /// out of gas) reverts, whereas empty return data means an invalid signature. Without this distinction the sender
+    /// could choose a gas limit at which a valid section is skipped for ever.
     function recoverAt(bytes32 digest, bytes calldata data, uint256 offset) internal view returns (address signer) {
         uint256 half = HALF_ORDER;
         bool failed;
         assembly ("memory-safe") {
             let p := add(data.offset, offset)
             let v := byte(0, calldataload(add(p, 0x40)))
-            // v - 27 wraps for smaller v, so one comparison holds both ends.
+            // v - 27 wraps around for v < 27, so one comparison checks both bounds.
             if gt(lt(sub(v, 27), 2), gt(calldataload(add(p, 0x20)), half)) {
                 let free := mload(0x40)
                 mstore(0, digest)
                 mstore(0x20, v)
                 calldatacopy(0x40, p, 0x40)
                 failed := iszero(staticcall(gas(), 1, 0, 0x80, 0, 0x20))
-                // Nothing returned leaves the digest in place: multiply it away.
+                // Without return data the digest is still at address 0, so multiply it by zero.
                 signer := mul(mload(0), eq(returndatasize(), 0x20))
                 mstore(0x40, free)
                 mstore(0x60, 0)
@@ -188,14 +195,15 @@ library LedgerProof {
         if (failed) revert LedgerProofPrecompile();
     }
 
-    /// @notice Who signed `digest` with a signature that stands alone; any length but 65 is nobody.
+    /// @notice Like `recoverAt`, for a standalone signature. Returns the zero address unless it has 65 bytes.
     function recover(bytes32 digest, bytes calldata signature) internal view returns (address) {
         return signature.length == SIGNATURE ? recoverAt(digest, signature, 0) : address(0);
     }
 
-    /// @notice Reverts unless exactly q validators of the page signed `digest`, in ascending order of their bits.
-    /// @dev Assembly: the page is code that SSTORE2 wrote, so it is read with EXTCODECOPY: 2,700 gas whatever n, where
-    /// n words of storage cost 2,100 each. `SSTORE2.read` would add 41 gas to every settlement.
+    /// @notice Reverts unless exactly q validators of the page signed `digest`, with the signatures in ascending order
+    /// of their bits in `bitmap`.
+    /// @dev SSTORE2 wrote the page as contract code, so assembly reads it with EXTCODECOPY. That costs 2,700 gas for
+    /// any n, whereas n storage words cost 2,100 each. `SSTORE2.read` would add 41 gas to every settlement.
     function checkVotes(address page, bytes32 digest, uint256 bitmap, bytes calldata signatures) internal view {
         uint256 table;
         uint256 n;
@@ -218,20 +226,21 @@ library LedgerProof {
                     assembly ("memory-safe") {
                         validator := shr(96, mload(add(table, mul(i, 20))))
                     }
-                    // No validator is the zero address, so nobody never matches.
+                    // An invalid signature gives the zero address, which is never a validator.
                     if (signer != validator) revert LedgerProofBadSigner(i);
                     left -= SIGNATURE;
                 }
                 bitmap >>= 1;
             }
-            // More bits than signatures have wrapped `left`, fewer have left some: both are the bits' count.
+            // `left` wraps around with too many bits and stays positive with too few. Either way the error reports the
+            // number of bits.
             if (left != 0) revert LedgerProofBadQuorum((SIGNATURE * needed - left) / SIGNATURE, needed);
         }
     }
 
     // ---- Merkle trees (ledger.md 2)
 
-    /// @notice H(0x00 || data) for data of one word.
+    /// @notice Returns the leaf hash H(0x00 || data) of one word.
     function leafOf(bytes32 data) internal pure returns (bytes32 leaf) {
         assembly ("memory-safe") {
             mstore8(0, 0)
@@ -242,8 +251,9 @@ library LedgerProof {
 
     /// @notice Whether `node` is leaf `index` of `count` under `root`. The path's shape follows from index and count; a
     /// lone last node moves up unchanged.
-    /// @dev Assembly: 65 octets a level in scratch space, 200 gas instead of 280 (8 levels at 256 receipts). The tag
-    /// stands at 0x1f, the children at 0x20 and 0x40; the free pointer, which lives there, is put back.
+    /// @dev Assembly hashes 65 bytes per level in scratch space, for 200 gas instead of 280 (256 receipts need 8
+    /// levels). The tag is at 0x1f and the children are at 0x20 and 0x40. That overwrites the free memory pointer,
+    /// which is restored.
     function included(bytes32 node, uint256 index, uint256 count, bytes32[] calldata path, bytes32 root)
         internal
         pure
@@ -254,7 +264,7 @@ library LedgerProof {
             let offset := path.offset
             let free := mload(0x40)
             mstore(0, 1)
-            // The number of a level's last node: a left node that is not the last has a sibling.
+            // `last` is the index of the level's last node. A left node has a sibling unless it is the last.
             for { let last := sub(count, 1) } last { last := shr(1, last) } {
                 let right := shl(5, and(index, 1))
                 if or(right, lt(index, last)) {
@@ -266,7 +276,7 @@ library LedgerProof {
                 index := shr(1, index)
             }
             mstore(0x40, free)
-            // A path that is too short read on in calldata, one that is too long has octets left: both end elsewhere.
+            // If the path was too short or too long, `offset` is not at the path's end.
             held := and(held, and(eq(offset, add(path.offset, shl(5, path.length))), eq(node, root)))
         }
     }

@@ -8,17 +8,18 @@ import {LedgerProof} from "./LedgerProof.sol";
 import {IRegions} from "./interfaces/IRegions.sol";
 import {ITaskMarket} from "./interfaces/ITaskMarket.sol";
 
-/// @title Code that many consortia share, one a region (contracts.md 15).
-/// @notice A region is a minimal clone (ERC-1167): it runs this code on its own storage and money. What it fixed for ever
-/// stands behind the clone's code, as eight words, so its address follows from them. This contract itself holds nothing.
+/// @title Code shared by many consortia, each in its own region (contracts.md 15).
+/// @notice A region is a minimal clone (ERC-1167) that runs this code with its own storage and funds. Its fixed
+/// parameters are appended to the clone's code as eight words, so they determine its address. The shared contract
+/// itself holds no state or funds.
 contract Regions is IRegions, Batches {
     // ---- constants
 
     bytes32 private constant _MOVE_TYPEHASH = keccak256("Move(uint24 nonce,uint40 validUntil,address region)");
-    /// @dev Octets of a clone's code before its words.
+    /// @dev The size in bytes of a clone's code before its parameter words.
     uint256 private constant _CLONE = 45;
 
-    /// @dev Places of the words.
+    /// @dev The indexes of the parameter words.
     uint256 private constant _CONSORTIUM_ID = 0;
     uint256 private constant _GENESIS = 1;
     uint256 private constant _LAMBDA_BPS = 2;
@@ -26,10 +27,10 @@ contract Regions is IRegions, Batches {
     uint256 private constant _MIN_STAKE = 4;
     uint256 private constant _UNBOND_DELAY = 5;
     uint256 private constant _LEDGER_DOMAIN = 6;
-    // The last word is the hash of the first validators. Nothing reads it: it is there for the address.
+    // The last word is the hash of the first validators. It is never used, except to determine the clone's address.
     uint256 private constant _WORDS = 8;
 
-    // ---- storage (behind Batches')
+    // ---- storage (after that of Batches)
 
     mapping(address ue => address region) private _moving;
 
@@ -108,7 +109,7 @@ contract Regions is IRegions, Batches {
         return bytes32(_word(_LEDGER_DOMAIN));
     }
 
-    /// @dev The clone's first CREATE made it.
+    /// @dev The founders' page is the clone's first CREATE (nonce 1), so its address can be computed.
     function _founders() internal view override returns (address) {
         return address(uint160(uint256(keccak256(abi.encodePacked(hex"d694", address(this), hex"01")))));
     }
@@ -133,7 +134,8 @@ contract Regions is IRegions, Batches {
         if (!_isClone(address(this))) revert RegionsWrongPlace(address(this));
     }
 
-    /// @dev What a deposit never does is refuse: so a move cannot hold the money back.
+    /// @dev Sends the deposit to the UE, or to the region that it moves to. A move cannot trap the money, because
+    /// `depositFor` accepts any non-zero amount that fits the uint96 balance.
     function _payOut(address ue, uint256 amount) internal override {
         address region = _moving[ue];
         if (region == address(0)) {
@@ -153,7 +155,8 @@ contract Regions is IRegions, Batches {
         _requestExit(ue);
     }
 
-    /// @dev Whether `begin` made it: then its address follows from its words and from whose code it runs, as ours does.
+    /// @dev Whether `begin` created `region`. If so, its address is the CREATE2 address for its parameter words and the
+    /// shared contract.
     function _isRegion(address region) private view returns (bool) {
         if (!_isClone(region)) return false;
         bytes memory words = Clones.fetchCloneArgs(region);
@@ -161,12 +164,12 @@ contract Regions is IRegions, Batches {
         return region == Clones.predictDeterministicAddressWithImmutableArgs(shared, words, 0, shared);
     }
 
-    /// @dev Tells clones from this contract, whose code is longer.
+    /// @dev Distinguishes clones from the shared contract, whose code is longer.
     function _isClone(address place) private view returns (bool) {
         return place.code.length == _CLONE + 32 * _WORDS;
     }
 
-    /// @dev The contract whose code runs here. Assembly: it stands in the clone's code.
+    /// @dev Returns the shared contract's address. Assembly reads it from the clone's code.
     function _shared() private view returns (address shared) {
         assembly ("memory-safe") {
             extcodecopy(address(), 0, 10, 0x20)
@@ -174,7 +177,7 @@ contract Regions is IRegions, Batches {
         }
     }
 
-    /// @dev Assembly: one word of the running clone's own code, by way of scratch space.
+    /// @dev Returns parameter word `place`. Assembly copies it from the running clone's code through scratch space.
     function _word(uint256 place) private view returns (uint256 value) {
         uint256 offset = _CLONE + 32 * place;
         assembly ("memory-safe") {

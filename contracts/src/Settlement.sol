@@ -3,7 +3,7 @@ pragma solidity 0.8.37;
 
 import {Batches} from "./Batches.sol";
 
-/// @title A consortium's own contract: what it fixed for ever is in the code.
+/// @title A consortium's own (unshared) contract. Its fixed parameters are immutables.
 contract Settlement is Batches {
     // ---- immutables
 

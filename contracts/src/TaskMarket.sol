@@ -5,8 +5,9 @@ import {Consortium} from "./Consortium.sol";
 import {LedgerProof} from "./LedgerProof.sol";
 import {ITaskMarket} from "./interfaces/ITaskMarket.sol";
 
-/// @title The money of UEs (deposits, locks) and of servers (earnings), and every way out of it.
-/// @notice Settle and refund partition time: a second belongs to exactly one of them. No way out needs a consent.
+/// @title The deposits and locks of UEs, the earnings of servers, and all ways to withdraw them.
+/// @notice In any given second a lock can be either settled or refunded, never both. No withdrawal needs another
+/// party's consent.
 abstract contract TaskMarket is ITaskMarket, Consortium {
     // ---- constants
 
@@ -42,7 +43,7 @@ abstract contract TaskMarket is ITaskMarket, Consortium {
         uint40 deadline;
     }
 
-    // ---- storage (behind Consortium's)
+    // ---- storage (after Consortium's)
 
     mapping(uint16 id => Earned) internal _earned;
     mapping(address ue => Account) internal _account;
@@ -160,11 +161,11 @@ abstract contract TaskMarket is ITaskMarket, Consortium {
     function _checkDelays(uint256 lambdaBps, uint256 exitDelay, uint256 unbondDelay) internal pure {
         if (lambdaBps > BASIS_POINTS) revert TaskMarketBadAmount();
         if (exitDelay < _MIN_EXIT_DELAY || exitDelay > _MAX_EXIT_DELAY) revert TaskMarketBadDeadline(exitDelay);
-        // A server that misbehaved must not be gone before the last voucher it could have certified has ended.
+        // A misbehaving server must stay bonded until the last voucher that it could have certified has expired.
         if (unbondDelay < 2 * exitDelay) revert TaskMarketBadDeadline(unbondDelay);
     }
 
-    /// @dev Where a deposit goes when its exit is over.
+    /// @dev Pays out a deposit when its exit delay has passed. Regions overrides this to support moves.
     function _payOut(address ue, uint256 amount) internal virtual {
         _send(ue, amount);
     }

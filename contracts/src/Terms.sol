@@ -3,9 +3,9 @@ pragma solidity 0.8.37;
 
 import {LedgerProof} from "./LedgerProof.sol";
 
-/// @title What a consortium fixes for ever when it begins (contracts.md 3).
-/// @notice A contract of its own has these values in its code, a region in the code of its clone. The rules ask here, so
-/// both have the same ones.
+/// @title The parameters that a consortium fixes permanently when it is created (contracts.md 3).
+/// @notice A consortium's own contract stores these values as immutables, and a region stores them in its clone's code.
+/// The contract logic reads them only through these functions, so it is the same for both.
 abstract contract Terms {
     // ---- internal
 
@@ -16,7 +16,7 @@ abstract contract Terms {
     /// @dev EIP-712 domain of the consortium's ledger.
     function _ledgerDomain() internal view virtual returns (bytes32);
 
-    /// @dev The page of the first validators: id i is kept for validator i, whenever it registers.
+    /// @dev The page (SSTORE2 address list) of the first validators. Server id i is reserved for validator i.
     function _founders() internal view virtual returns (address);
 
     function _lambdaBps() internal view virtual returns (uint256);
@@ -27,7 +27,8 @@ abstract contract Terms {
 
     function _unbondDelay() internal view virtual returns (uint256);
 
-    /// @dev Reverts where no consortium is, before money comes in.
+    /// @dev Reverts if this address hosts no consortium, as with the shared Regions contract. Called before money is
+    /// accepted.
     function _checkPlace() internal view virtual {}
 
     function _ledgerDomainOf(uint256 consortiumId, bytes32 genesis) internal pure returns (bytes32) {

@@ -1,4 +1,4 @@
-// Octets as text and numbers, and back.
+// Conversions between bytes and hex, base64, UTF-8 and integers.
 
 import { badEncoding } from "./errors.js";
 
@@ -14,7 +14,7 @@ export function hex0x(octets) {
 }
 
 /**
- * Octets of a hex string, with or without 0x.
+ * Decode a hex string, with or without 0x.
  * @param {string} text
  * @returns {Octets}
  */
@@ -44,7 +44,7 @@ export const same = (one, other) => one.length === other.length && one.every((oc
 export const utf8 = (text) => new TextEncoder().encode(text);
 
 /**
- * A whole number, big endian.
+ * Encode a non-negative integer as `length` big-endian bytes.
  * @param {number | bigint} value
  * @param {number} length
  * @returns {Octets}
@@ -84,13 +84,13 @@ export function fromBase64(text) {
   return octets;
 }
 
-/** base64url without padding, as JWE has it. @param {Uint8Array} octets */
+/** Encode as base64url without padding, as JWE requires. @param {Uint8Array} octets */
 export function base64url(octets) {
   if (typeof octets.toBase64 === "function") return octets.toBase64({ alphabet: "base64url", omitPadding: true });
   return base64(octets).slice(0, Math.ceil((octets.length * 4) / 3)).replaceAll("+", "-").replaceAll("/", "_");
 }
 
-/** @param {string} text @param {string} name of the field, for the refusal @returns {Octets} */
+/** @param {string} text @param {string} name the field's name, for the error message @returns {Octets} */
 export function fromBase64url(text, name) {
   if (!/^[A-Za-z0-9_-]*$/.test(text)) throw badEncoding(`${name} is not base64url without padding`, { field: name });
   try {

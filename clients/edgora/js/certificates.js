@@ -1,6 +1,6 @@
 // Checks of certificates and proofs (ledger.md 8 and 15). They trust a list of validators and nothing else.
 //
-// Each check answers null if all is well, else one sentence that says what is wrong.
+// Each `wrong...` function returns null if the check passes, or else one sentence that says what is wrong.
 
 import { bigEndian, concat, hex0x, same } from "./bytes.js";
 import { keccak, merkleVerify } from "./hashing.js";
@@ -12,14 +12,14 @@ import { COMMIT, Epoch, Header, Members, Receipt, Tx, Vote } from "./wire.js";
 
 /** @typedef {{headers: HeaderFields[], certificate: Certificate}} Chain */
 
-/** How many of n validators may lie. @param {number} n */
+/** The most Byzantine validators that a set of n tolerates. @param {number} n */
 export const faulty = (n) => Math.floor((n - 1) / 3);
 
-/** Votes that certify. @param {number} n */
+/** The number of votes that a certificate needs among n validators. @param {number} n */
 export const quorum = (n) => Math.floor((n + faulty(n)) / 2) + 1;
 
 /**
- * Whether a quorum of validators signed this very vote.
+ * Check that a quorum of the validators signed the certificate's vote.
  * @param {Certificate} certificate
  * @param {Uint8Array[]} validators
  * @param {Uint8Array} domain
@@ -38,7 +38,7 @@ function wrongCertificate({ vote, bitmap, signatures }, validators, domain) {
 }
 
 /**
- * Whether a quorum certified the last of these headers, and each continues the one before it.
+ * Check that a quorum certified the last header, and that each header is the child of the previous one.
  * @param {Chain} proof
  * @param {Uint8Array[]} validators
  * @param {Uint8Array} domain
@@ -62,7 +62,8 @@ function wrongChain({ headers, certificate }, validators, domain, epoch) {
 }
 
 /**
- * Whether a quorum of this epoch certified its last header, and that header names the next validators.
+ * Check that a quorum of `epoch` certified the epoch's last header, and that this header commits to the next
+ * validators.
  * @param {HandoverFields} handover
  * @param {Uint8Array[]} validators
  * @param {Uint8Array} domain
@@ -77,7 +78,7 @@ export function wrongHandover({ header, certificate, members }, validators, doma
 }
 
 /**
- * Whether a quorum certified the receipt.
+ * Check that a quorum certified the receipt.
  * @param {ReceiptProofFields} proof
  * @param {Uint8Array[]} validators
  * @param {Uint8Array} domain
@@ -92,7 +93,7 @@ export function wrongReceipt(proof, validators, domain, epoch) {
 }
 
 /**
- * Whether the transaction, with that very signature, is in a certified block.
+ * Check that the transaction, including its signature, is in a certified block.
  * @param {TxProofFields} proof
  * @param {Uint8Array[]} validators
  * @param {Uint8Array} domain
@@ -107,10 +108,10 @@ export function wrongTransaction(proof, validators, domain, epoch) {
   return included ? null : "the transaction is not under the first header's transaction root";
 }
 
-const DEPTH = 12; // levels of the state's tree above its buckets
+const DEPTH = 12; // levels of the state's Merkle tree above its buckets
 
 /**
- * The state root that a bucket and its path add up to.
+ * Compute the state root from a bucket and its Merkle path.
  * @param {StateProofsFields["values"][number]} value
  */
 function stateRoot({ key, pairs, path }) {
@@ -126,7 +127,7 @@ function stateRoot({ key, pairs, path }) {
 }
 
 /**
- * Whether a quorum certified a state in which each of these keys has the value that its bucket names.
+ * Check that a quorum certified a state that contains every bucket of the proof.
  * @param {StateProofsFields} proof
  * @param {Uint8Array[]} validators
  * @param {Uint8Array} domain

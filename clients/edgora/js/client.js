@@ -1,4 +1,4 @@
-// The client of one key: what `connect` gives.
+// `connect`, and the client that it returns. A client acts for one key.
 
 import { hex0x } from "./bytes.js";
 import { leave, standing, withdraw } from "./exits.js";
@@ -23,7 +23,7 @@ import { isPicture, readable, requestOf, workOf } from "./work.js";
 
 const USUAL_WEI = 10n ** 16n;
 const PATIENCE_MS = 120_000;
-const KEPT_MS = 3_600_000; // how long nodes keep ended tasks; what was not signed for so long is not wanted any more
+const KEPT_MS = 3_600_000; // how long nodes keep ended tasks; `resume` gives up on tickets older than this
 
 /** @implements {Interface} */
 class UE {
@@ -59,7 +59,7 @@ class UE {
   /** @param {string | Octets} kernel @param {Source} [file] @param {Options} [options] */
   async quote(kernel, file, options = {}) {
     const request = await requestOf(kernel, file, options, this.readPicture);
-    workOf(request); // refuses at once what no server could take
+    workOf(request); // throws early if the request is invalid, before any node is asked
     const all = await this.session.patiently(async () => {
       const work = workOf(request, isPicture(request) ? await mostFuel(this.session) : undefined);
       const orders = Array.from({ length: work.count }, (_, number) => work.order(number));
@@ -106,7 +106,8 @@ class UE {
 
   /** @param {Entry} entry @param {Promise<Request | undefined>} request */
   #follow(entry, request) {
-    for (const [id, other] of this.#tickets) if (other.entry.stage !== "open") this.#tickets.delete(id); // with its pictures
+    // Drop ended tickets to free the memory of their pictures.
+    for (const [id, other] of this.#tickets) if (other.entry.stage !== "open") this.#tickets.delete(id);
     const ticket = new Ticket(this.session, this.journal, entry, request, this.onEvent);
     this.#tickets.set(entry.id, ticket);
     return ticket;
@@ -124,7 +125,7 @@ class UE {
     return tickets;
   }
 
-  /** Too old to go on with: nodes have forgotten its result. @param {Entry} entry */
+  /** Close a ticket that is too old to resume: the nodes no longer have its result. @param {Entry} entry */
   async #close(entry) {
     const noted = await this.journal.noted(entry);
     const delivered = noted.every((each) => each?.stage === "delivered");
@@ -180,7 +181,8 @@ const balanceOf = ({ free, reserved, spent }) => ({ free: BigInt(free), reserved
 const wishesOf = ({ agreed, maxPrice, deadlineMs }) => ({ price: agreed?.price, maxPrice, deadlineMs });
 
 /**
- * The keys to use: given, or kept, or new. Each one is kept, so that none is ever lost.
+ * Return the wallet from the given key file, else from storage, else a new one. Every key is stored, so that none is
+ * ever lost.
  * @param {Journal} journal
  * @param {string | undefined} given
  */

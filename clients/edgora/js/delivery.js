@@ -1,7 +1,8 @@
-// From the ledger back to the UE: wait for a result, check it and open it.
+// Delivery of a result to the UE: wait for it, verify it and decrypt it.
 //
-// A node answers once the result is certified, so a usual delivery is one request. If no answer comes within a second, another
-// node is asked, so that no single node can withhold a result. A task that only one node knows is sent to the others.
+// A node holds the request open until the result is certified (long polling), so a delivery usually takes one request.
+// If no result comes within about a second, the client asks another node, so that no single node can withhold a result.
+// If only one node knows the task, the client sends the task to more nodes.
 
 import { hex0x, same, unhex } from "./bytes.js";
 import { EdgoraError, isRefusal, untrusted } from "./errors.js";
@@ -21,10 +22,10 @@ import { RunLog } from "./wire.js";
 /** @import { Session, Tell } from "./session.js" */
 /** @import { OfferFields } from "./trust.js" */
 
-const HELD_MS = 600; // how long a node may hold its answer back while another one could be asked; half if it may be dead
+const HELD_MS = 600; // the first long-poll timeout if there are several nodes; halved for a node that may be dead
 const HELD_ALONE_MS = 10_000;
 
-/** A certified result that does not open: its executor lied. */
+/** A certified result fails to decrypt or to match its digest, which means that its executor lied. */
 class Unopenable extends EdgoraError {
   /** @param {string} detail */
   constructor(detail) {
@@ -33,14 +34,14 @@ class Unopenable extends EdgoraError {
 }
 
 /**
- * Wait for the result, check it against the quorum's certificate, open it. Dispute it if it does not open.
+ * Wait for the result, verify it against the quorum's certificate, and decrypt it. Dispute it if decryption fails.
  *
- * If the task ended without one, it gives the reason, and whether to send it again. Nodes that may all lie are not believed
- * enough for that: it could be paid twice.
+ * If the task ended without a result, return `why` (the reason) and `again` (whether to resubmit). `again` is true only
+ * if more nodes report the end than may be Byzantine. Resubmitting after a false report could pay twice.
  * @param {Session} session
  * @param {Noted} noted
- * @param {boolean} own whether the module is the user's own, which may say something beside its output
- * @param {boolean} listened whether somebody wants to hear of the ledger's events
+ * @param {boolean} own whether the module is the user's own; if so, the run's log is fetched too
+ * @param {boolean} listened whether the caller wants the ledger's events
  * @param {Tell} tell
  * @param {number} patienceMs
  */
@@ -48,12 +49,12 @@ export async function deliver(session, noted, own, listened, tell, patienceMs) {
   const { task } = noted;
   const start = now();
   const ended = new Hearsay(session);
-  let disputed = !noted.secret; // without it we cannot know who is wrong
+  let disputed = !noted.secret; // without the secret we cannot tell who is at fault, so we never dispute
   let said = listened ? (await watch(session, task, FILED, 1_000, patienceMs, tell)).why : "";
   let insisted = false;
   let looks = 0;
   const tellers = new Set();
-  // Ask for the task. If one node alone knows it, or none does, send it to all, and ask once more.
+  // Fetch the task. If at most one node knows it, resend it to several nodes (only once) and fetch it again.
   const look = async () => {
     try {
       const found = await whole(session, task, looks);
@@ -92,13 +93,13 @@ export async function deliver(session, noted, own, listened, tell, patienceMs) {
       ended.denied();
       if (now() - start > patienceMs) throw tooLate(state, patienceMs);
       await bring(session, state, tell);
-      if (FILED.includes(state.state)) await pause(100); // the servers that hold the result are not reached from this node
+      if (FILED.includes(state.state)) await pause(100); // this node cannot reach the servers that hold the result
     }
   }
 }
 
 /**
- * Send a task once more, to one node more than may lie: the one that took it may have kept it to itself.
+ * Resend a task to f + 1 nodes, where f may be Byzantine. The node that accepted it may not have forwarded it.
  * @param {Session} session
  * @param {string} body
  */
@@ -108,8 +109,8 @@ async function insist(session, body) {
 }
 
 /**
- * Task, proofs and result in one answer, which comes once the result is certified or the time to hold it back is over.
- * That time doubles with each look, so that nodes with much to do are not asked all the time.
+ * Fetch task, proofs and result in one long poll, which returns when the result is certified or the timeout expires.
+ * The timeout doubles with each poll (`looks`), so that busy nodes are polled less often.
  * @param {Session} session
  * @param {string} task
  * @param {number} looks
@@ -127,7 +128,7 @@ async function whole(session, task, looks) {
 }
 
 /**
- * The same from nodes of release 398c6e2, which have no such path and never hold an answer back.
+ * Like `whole`, in separate requests. Nodes of release 398c6e2 have no delivery route and no long polling.
  * @param {Session} session
  * @param {string} task
  */
@@ -143,7 +144,7 @@ async function inParts(session, task) {
 }
 
 /**
- * The result, checked and opened. Refuses a forgery.
+ * Verify and decrypt the result. Throws if it is forged.
  * @param {Session} session
  * @param {Noted} noted
  * @param {any} result
@@ -168,7 +169,7 @@ async function opened(session, { task, salt, secret, submission }, { envelope },
 }
 
 /**
- * Have the result audited, and wait for the verdict. Refuses if it is too late for that.
+ * Dispute the result and wait for the audit's verdict. Throws if it is too late to dispute.
  * @param {Session} session
  * @param {string} task
  * @param {Unopenable} fault
@@ -184,14 +185,14 @@ async function contest(session, task, fault, tell, patienceMs) {
   } catch (error) {
     if (!(error instanceof EdgoraError)) throw error;
     if (error.rule !== "NOT_DISPUTABLE") throw undisputed(error.detail);
-    late = error.detail; // it may be disputed already: by another page of ours, or by an auditor
+    late = error.detail; // another page with our key, or an auditor, may have disputed it already
   }
   const { state } = await watch(session, task, FILED.filter((each) => each !== "DONE"), 1_000, patienceMs, tell);
   if (late && !WITHOUT_RESULT.includes(state)) throw undisputed(late);
 }
 
 /**
- * What the run said beside its output, from the server that ran it. A result is good without it.
+ * Fetch the run's log (reason, exit status, stderr) from the executor. Return null on failure: the log is optional.
  * @param {Session} session
  * @param {string} task
  * @param {number} executor

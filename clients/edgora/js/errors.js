@@ -1,18 +1,18 @@
-// What goes wrong, as one class. Codes and fields are those of edgora.wire.errors, so a page can treat refusals of nodes and
-// of this client alike.
+// The client's one error class. Its codes and fields match edgora.wire.errors, so a page can handle errors from nodes
+// and from this client in the same way.
 
 /**
  * @typedef {object} Particulars
- * @property {string | null} [field] the input at fault
- * @property {string | null} [fix] what to do
- * @property {string | null} [rule] the ledger's rule that said no, as VOUCHER_SHORT
+ * @property {string | null} [field] the input that caused the error
+ * @property {string | null} [fix] what the user can do about it
+ * @property {string | null} [rule] the ledger rule that refused the request, such as VOUCHER_SHORT
  * @property {number | null} [retryAfterS]
  */
 
 export class EdgoraError extends Error {
   /**
    * @param {string} code
-   * @param {string} detail what is wrong, with which value, in one sentence
+   * @param {string} detail one sentence that says what is wrong, including the offending value
    * @param {Particulars} [particulars]
    */
   constructor(code, detail, { field = null, fix = null, rule = null, retryAfterS = null } = {}) {
@@ -26,7 +26,9 @@ export class EdgoraError extends Error {
     this.retryAfterS = retryAfterS;
   }
 
-  /** Whether the same may succeed later or at another node. Everything else is a refusal: it stays as it is. */
+  /**
+   * Whether the error is transient: a retry may succeed later or at another node. All other errors are final refusals.
+   */
   get passing() {
     return ["unavailable", "unknown", "too_many"].includes(this.code);
   }
@@ -35,7 +37,7 @@ export class EdgoraError extends Error {
 /** @type {(detail: string, particulars?: Particulars) => EdgoraError} */
 export const refused = (detail, particulars) => new EdgoraError("bad_request", detail, particulars);
 
-/** @type {(detail: string, particulars?: Particulars) => EdgoraError} Octets that are not what they should be. */
+/** @type {(detail: string, particulars?: Particulars) => EdgoraError} Malformed data. */
 export const badEncoding = (detail, particulars) => new EdgoraError("bad_encoding", detail, particulars);
 
 /** @type {(detail: string, particulars?: Particulars) => EdgoraError} */
@@ -44,10 +46,10 @@ export const tooLarge = (detail, particulars) => new EdgoraError("too_large", de
 /** @type {(detail: string, particulars?: Particulars) => EdgoraError} */
 export const unavailable = (detail, particulars) => new EdgoraError("unavailable", detail, particulars);
 
-/** @type {(detail: string, particulars?: Particulars) => EdgoraError} A node said something that it cannot prove. */
+/** @type {(detail: string, particulars?: Particulars) => EdgoraError} Unproven claim of a node. */
 export const untrusted = (detail, particulars) => new EdgoraError("untrusted", detail, particulars);
 
-/** @type {(detail: string, particulars?: Particulars) => EdgoraError} A wait ran out: the outcome is unknown. */
+/** @type {(detail: string, particulars?: Particulars) => EdgoraError} Timeout; outcome unknown. */
 export const unknown = (detail, particulars) => new EdgoraError("unknown", detail, particulars);
 
 /** @param {unknown} error @returns {error is EdgoraError} */

@@ -1,4 +1,4 @@
-// Taking the deposit out without a coin for gas: the user signs, and a node sends the transaction and pays for it.
+// Withdrawing a deposit without owning coins for gas: the user signs, and a node sends the transaction and pays for it.
 
 import { hex0x, same } from "./bytes.js";
 import { refused } from "./errors.js";
@@ -8,7 +8,7 @@ import { Exit, Move } from "./wire.js";
 /** @import { Trust } from "./trust.js" */
 
 const VALID_S = 600;
-const SEND_MS = 60_000; // a node waits for a block
+const SEND_MS = 60_000; // request timeout; long because the node waits for a block of the chain
 
 /** @param {any} told @returns {import("./types/index.d.ts").Leaving} */
 const leaving = ({ deposit, exit_at_s: freeAtS }) => ({ deposit: BigInt(deposit), freeAtMs: freeAtS === null ? null : 1000 * freeAtS });
@@ -16,10 +16,14 @@ const leaving = ({ deposit, exit_at_s: freeAtS }) => ({ deposit: BigInt(deposit)
 /** @param {Session} session */
 const look = (session) => session.get(`/v1/accounts/${session.address}/exit`);
 
-/** How the deposit stands on the chain. @param {Session} session */
+/** Return the deposit on the chain, and the time of its pending exit, if any. @param {Session} session */
 export const standing = async (session) => leaving(await look(session));
 
-/** The contract of another region. Refuses if no deposit can go there. @param {Trust} own @param {Trust} other */
+/**
+ * Return the contract address of `other`. Throws unless `other` is a different region of the same shared contract.
+ * @param {Trust} own
+ * @param {Trust} other
+ */
 function neighbour(own, other) {
   if (own.shared && other.shared && same(own.shared, other.shared) && own.id !== other.id) return other.contract;
   throw refused(`consortium ${other.id} is no other region of this one's contract`, {
@@ -28,9 +32,9 @@ function neighbour(own, other) {
 }
 
 /**
- * Announce that the whole deposit is taken out, unless that is announced already.
+ * Request an exit of the whole deposit, unless an exit is already pending.
  * @param {Session} session @param {number} patienceMs @param {Tell} tell
- * @param {Trust} [into] in another region of the same contract, into which it goes
+ * @param {Trust} [into] another region of the same contract, to which the deposit moves
  */
 export async function leave(session, patienceMs, tell, into) {
   const region = into && neighbour(session.trust, into);
@@ -46,11 +50,16 @@ export async function leave(session, patienceMs, tell, into) {
   return post(session, region ? "move" : "exit", JSON.stringify(body), patienceMs, tell);
 }
 
-/** Have the deposit paid to the key's address, or into the other region, once its delay is over. @param {Session} session @param {number} patienceMs @param {Tell} tell */
+/**
+ * Finish the exit after its delay: the deposit goes to the key's address, or to the other region.
+ * @param {Session} session
+ * @param {number} patienceMs
+ * @param {Tell} tell
+ */
 export const withdraw = (session, patienceMs, tell) => post(session, "withdraw", undefined, patienceMs, tell);
 
 /**
- * To one node at a time, or several would pay for the same.
+ * Post to one node at a time. Otherwise several nodes would pay gas for the same transaction.
  * @param {Session} session @param {string} what @param {string | undefined} body @param {number} patienceMs @param {Tell} tell
  */
 const post = (session, what, body, patienceMs, tell) =>

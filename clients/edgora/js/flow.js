@@ -1,13 +1,15 @@
-// The life of a task as its UE lives it.
+// The steps of a task, from the UE's side.
 //
 //   submit    seal the input, upload it, fund the account (offers.js), sign, post: the task is on the ledger
-//   deliver   wait for the result, check it, open it (delivery.js)
+//   deliver   wait for the result, verify it, decrypt it (delivery.js)
 //   finish    wait until the task is paid or refunded (watch.js)
 //
-// Nothing that a node says is believed before `trust` has checked it. What must outlive the page is noted before it is
-// sent. A request without an answer may have arrived, so the same octets are sent again: the ledger executes them once.
+// The client believes a node only after `trust` has verified the answer. Anything that must survive a page reload is
+// written to the journal before it is sent. A request that got no answer may still have arrived, so the client resends
+// the same bytes, which the ledger executes only once.
 //
-// A usual task is three requests: PUT its input, POST it, GET its delivery. All else the session knows from earlier tasks.
+// A task usually takes three requests: PUT the input, POST the task, GET the delivery. The session has cached
+// everything else from earlier tasks.
 
 import { fromBigEndian, hex0x, unhex } from "./bytes.js";
 import { EdgoraError, unavailable } from "./errors.js";
@@ -26,29 +28,30 @@ import { KIND, Offer, TaskPayload } from "./wire.js";
 /** @import { OfferFields } from "./trust.js" */
 
 /**
- * @typedef {object} Noted what must not be lost of a task
+ * @typedef {object} Noted the journal's record of a task
  * @property {string} task
  * @property {string} stage signed, accepted or delivered
- * @property {string} salt makes the result's digest checkable
- * @property {string} [secret] opens the sealed result; missing in what release 398c6e2 noted
+ * @property {string} salt needed to check the output against the result's digest
+ * @property {string} [secret] decrypts the sealed result; missing in records written by release 398c6e2
  * @property {string} submission the signed body, as it is sent
- * @property {Noted} [earlier] another offer for the same order, which was refused. This one has its number in the lane, so that
- *   one of them is executed at most, though whoever refused it may have lied
+ * @property {Noted} [earlier] a previous, refused offer for the same order. Both offers have the same sequence number
+ *   in the lane, so at most one is executed, even if the refusal was a lie
  */
 
-/** @typedef {(noted: Noted) => Promise<void>} Note done once it is durable */
+/** @typedef {(noted: Noted) => Promise<void>} Note stores a record; resolves once it is durable */
 
 const ORDER_MS = 5_000; // how long a node waits for the ledger to execute a task
-// What the ledger says of an offer that was made from what the servers sold a while ago.
+// Rules that refuse an offer made from outdated adverts or an outdated clock.
 const OUTDATED = ["DEADLINE_TOO_FAR", "DEADLINE_TOO_SOON", "FUEL_TOO_LARGE", "NOT_AUDITABLE", "PRICE_TOO_LOW", "VOUCHER_TOO_LATE"];
-// What it says of a signature that was made from what the account was, and what a node says that is behind.
+// Rules that refuse a submission signed from outdated account data, or sent to a node that is behind.
 const NOT_YET = ["LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SHORT"];
 
 /**
- * Put an order on the ledger. Only one submission of a key may run at a time: each transaction has the number after the
- * last one's, and each voucher includes the last one's amount.
+ * Put an order on the ledger. Only one submission per key may run at a time: each transaction takes the next sequence
+ * number, and each voucher includes the amount of the previous one.
  *
- * It relies on what the session has learnt; if that fails, it asks anew and submits once more.
+ * The first attempt may use the session's cached data. If that fails, the cache is cleared and the order is submitted
+ * once more.
  * @param {Session} session
  * @param {Order} order
  * @param {Wishes} wishes
@@ -66,7 +69,7 @@ export async function submit(session, order, wishes, note, tell, patienceMs, ear
     return submit(session, order, wishes, note, tell, patienceMs, refused, failed);
   };
   let placed;
-  const at = { source: "" }; // who is uploading to, while that goes on
+  const at = { source: "" }; // the URL of the source while an upload to it is in progress
   try {
     placed = await place(session, order, wishes, tell, patienceMs, relies, again, at);
   } catch (error) {
@@ -86,7 +89,7 @@ export async function submit(session, order, wishes, note, tell, patienceMs, ear
     return await post(session, noted, noting, tell, patienceMs, terms.sourceUrl);
   } catch (error) {
     if (!relies || !(error instanceof EdgoraError) || !OUTDATED.includes(error.rule ?? "")) throw error;
-    session.passOn(); // another node has another clock
+    session.passOn(); // this node's clock may be wrong, so try the next node
     return anew(noted, again);
   }
 }
@@ -94,13 +97,13 @@ export async function submit(session, order, wishes, note, tell, patienceMs, ear
 /**
  * Send a signed submission, for the first time or again: the ledger executes it at most once.
  *
- * If its number in the lane was taken by another task meanwhile, the same offer is signed again.
+ * If another task has taken its sequence number in the meantime, the same offer is signed again.
  * @param {Session} session
  * @param {Noted} noted
  * @param {Note} note
  * @param {Tell} tell
  * @param {number} patienceMs
- * @param {string} [first] the node to begin with
+ * @param {string} [first] the node to ask first
  * @returns {Promise<Noted>}
  */
 export async function post(session, noted, note, tell, patienceMs, first) {
@@ -116,13 +119,13 @@ export async function post(session, noted, note, tell, patienceMs, first) {
           noted = noted.earlier;
           break;
         }
-        noted = { ...noted, earlier: undefined }; // it never will be ordered: its number is used up
+        noted = { ...noted, earlier: undefined }; // its sequence number is used, so it can never be ordered
       } else if (!((rule === "DEPOSIT_SHORT" && attempt < 4) || ((NOT_YET.includes(rule) || taken(error)) && now() < until))) {
-        if (rule) await session.quorum(); // the truth, where a rule broke only because nothing is ordered
+        if (rule) await session.quorum(); // throws if the real cause is that the ledger has no quorum
         throw error;
       }
       if (attempt) {
-        session.passOn(); // the account of the node that refused did not help: that node is behind
+        session.passOn(); // re-signing with this node's account data did not help, so the node is behind
         await pause(250);
       }
       const { offer, stored } = JSON.parse(noted.submission);
@@ -135,7 +138,7 @@ export async function post(session, noted, note, tell, patienceMs, first) {
 }
 
 /**
- * Send the very same octets, for the first time or again: the ledger executes them at most once.
+ * Send the stored submission byte for byte, with retries. The ledger executes it at most once.
  * @param {Session} session
  * @param {Noted} noted
  * @param {Tell} tell
@@ -162,7 +165,7 @@ async function postAgain(session, { task, submission: body }, tell, patienceMs, 
 }
 
 /**
- * Whether the ledger takes a submission that may have arrived before. If not, it never will.
+ * Resend a submission that may have arrived before, and return whether the ledger accepted it. A refusal is final.
  * @param {Session} session
  * @param {Noted} noted
  * @param {Tell} tell

@@ -1,4 +1,4 @@
-// How a UE gets money to spend: a deposit on the contract, and the voucher that lets the platform draw on it.
+// Funding a UE: a deposit in the contract, and the voucher that lets the platform draw on the deposit.
 
 import { bigEndian, concat, fromBigEndian, hex0x, utf8 } from "./bytes.js";
 import { refused, unavailable, unknown } from "./errors.js";
@@ -15,11 +15,14 @@ import { AccountTotals, Voucher } from "./wire.js";
 const CLOCK_SLACK_S = 5;
 const DEPOSIT_FOR = keccak(utf8("depositFor(address)")).slice(0, 4);
 
-/** Every deposit so far. The balance alone may fall meanwhile: earlier tasks are paid from it. @param {any} account */
+/**
+ * The balance plus all that was spent. Unlike the balance alone, this sum does not fall when earlier tasks are paid.
+ * @param {any} account
+ */
 export const deposited = ({ balance, spent }) => BigInt(balance) + BigInt(spent);
 
 /**
- * Make a deposit, from a wallet or else the development chain's faucet, and wait until the account has enough.
+ * Deposit from `wallet`, or without one from the development faucet. Then wait until `enough(account)` is true.
  * @param {Session} session
  * @param {bigint} wei
  * @param {(account: any) => boolean} enough
@@ -85,9 +88,9 @@ async function fromWallet(session, wei, wallet, tell) {
 }
 
 /**
- * A voucher over all that is spent and reserved plus the most that this offer can cost.
+ * Sign a voucher whose cap covers everything spent and reserved so far, plus the maximum cost of this offer.
  *
- * It is valid for as long as the ledger allows: a later voucher may not end before an earlier one.
+ * The voucher is valid for as long as the ledger allows, because a later voucher must not expire before an earlier one.
  * @param {Session} session
  * @param {{fuelLimit: number, price: number}} offer
  * @param {any} account
@@ -104,7 +107,8 @@ export async function voucherFor(session, offer, account, timeMs) {
 }
 
 /**
- * What the account has spent and reserved. A node that tells more than we can account for has to prove it.
+ * Return what the account has spent and reserved. `told` is a node's claim; if it exceeds our own total, a state proof
+ * decides.
  * @param {Session} session
  * @param {bigint} told
  */

@@ -5,7 +5,7 @@ import { keccak_256 } from "./vendor/noble-hashes/sha3.js";
 
 /** @import { Octets } from "./bytes.js" */
 
-/** The hash of these parts as one. @param {Uint8Array[]} parts @returns {Octets} */
+/** Hash the concatenation of the parts. @param {Uint8Array[]} parts @returns {Octets} */
 export function keccak(...parts) {
   const hash = keccak_256.create();
   for (const part of parts) hash.update(part);

@@ -1,6 +1,7 @@
-// Pictures as kernels take them: width, height and channels (u32, little endian), then one octet a sample, gray or RGB.
+// Pictures in the kernels' raster format: width, height and channels (each u32, little endian), then one byte per
+// sample, gray or RGB.
 //
-// Files are decoded elsewhere: by a page's canvas, or by whoever gives the pixels.
+// This module does not decode image files. The page's canvas does that, or the caller supplies pixels.
 
 import { base64, concat } from "./bytes.js";
 import { badEncoding, refused, tooLarge } from "./errors.js";
@@ -12,15 +13,15 @@ import { limitsOf, shipped } from "./manifest.js";
 /** @typedef {{width: number, height: number, channels?: number, data: Uint8Array | Uint8ClampedArray}} Pixels an ImageData, or a Picture */
 
 const HEAD = 12;
-const MOST_SAMPLES = 16 * 1024 * 1024 - 1024; // of one task
+const MOST_SAMPLES = 16 * 1024 * 1024 - 1024; // per task
 const MOST_PICTURE = 3 * 80_000_000;
-const MOST_FUEL = 300_000_000; // of one strip. Servers of the shipped scenarios can audit so much in time
+const MOST_FUEL = 300_000_000; // per strip; the servers of the shipped scenarios can audit this much fuel in time
 
 /** @param {unknown} value @returns {value is Pixels} */
 export const arePixels = (value) => typeof value === "object" && value !== null && "width" in value && "height" in value && "data" in value;
 
 /**
- * A picture from pixels: four octets each lie over white.
+ * Convert pixels to a Picture. RGBA pixels are composited over white.
  * @param {Pixels} pixels
  * @returns {Picture}
  */
@@ -47,7 +48,7 @@ export function pictureOf({ width, height, data }) {
 }
 
 /**
- * Rounded as Pillow does it, so that every client sends the same octets.
+ * Composite one sample over white. It rounds as Pillow does, so that every client sends identical bytes.
  * @param {number} value
  * @param {number} alpha
  */
@@ -56,7 +57,7 @@ function overWhite(value, alpha) {
   return (((sum >> 8) + sum) >> 8) >> 7;
 }
 
-/** What an image kernel gave. @param {Octets} octets @returns {Picture} */
+/** Parse a raster, such as the output of an image kernel. @param {Octets} octets @returns {Picture} */
 export function readRaster(octets) {
   if (octets.length < HEAD) throw badEncoding("the raster has no header");
   const view = new DataView(octets.buffer, octets.byteOffset);
@@ -67,9 +68,10 @@ export function readRaster(octets) {
   return { width, height, channels, data: octets.subarray(HEAD) };
 }
 
-/** As image kernels read and write it. @param {Picture} picture */
+/** Encode a picture in the raster format. @param {Picture} picture */
 export function writeRaster({ width, height, channels, data }) {
-  return concat(new Uint8Array(Uint32Array.of(width, height, channels).buffer), data); // every engine of ours is little endian
+  // All supported JavaScript engines are little endian.
+  return concat(new Uint8Array(Uint32Array.of(width, height, channels).buffer), data);
 }
 
 /** @param {Picture} picture @param {number} top @param {number} bottom @returns {Picture} */
@@ -78,17 +80,18 @@ const rows = ({ width, channels, data }, top, bottom) => ({
 });
 
 /**
- * A picture that may be too large for one task, as strips of rows, each with the rows around it that the kernel looks at.
- * The merged result equals, octet for octet, what a single call would give.
- * @typedef {{width: number, height: number, halo: number, count: number}} Strips halo: rows that a kernel looks at to each side
+ * The split of a picture into horizontal strips, one task each. Each strip includes the neighbouring rows that the
+ * kernel reads, so the merged result is byte-identical to the result of a single call.
+ * @typedef {{width: number, height: number, halo: number, count: number}} Strips `halo` is the number of rows that the
+ *   kernel reads above and below a row
  */
 
 /**
- * As many strips as a picture needs.
+ * Work out how many strips the picture needs to stay within the size and fuel limits of a task.
  * @param {string} kernel
  * @param {Picture} picture
  * @param {Record<string, bigint>} options
- * @param {number} [mostFuel] what one task may ask for
+ * @param {number} [mostFuel] the fuel limit of one task
  * @returns {Strips}
  */
 export function stripsOf(kernel, { width, height, channels }, options, mostFuel = MOST_FUEL) {
@@ -104,7 +107,7 @@ export function stripsOf(kernel, { width, height, channels }, options, mostFuel 
 }
 
 /**
- * What a strip computes, and what it looks at: first row, and the one after the last.
+ * Return the rows that a strip computes, [from, to), and the rows that it reads, [top, bottom).
  * @param {Strips} strips
  * @param {number} number
  */
@@ -120,7 +123,7 @@ export function strip(picture, strips, number) {
 }
 
 /**
- * A strip's result, and the rows of it that the whole picture takes.
+ * Parse a strip's output. Return it with the range of its rows, [start, end), that belongs in the merged picture.
  * @param {Strips} strips
  * @param {number} number
  * @param {Octets} output
@@ -134,7 +137,11 @@ function partOf(strips, number, output) {
   return { part, start: from - top, end: to - top };
 }
 
-/** The whole result, from those of the strips in their order. @param {Strips} strips @param {Octets[]} outputs */
+/**
+ * Merge the outputs of the strips, given in order, into one raster.
+ * @param {Strips} strips
+ * @param {Octets[]} outputs
+ */
 export function merged(strips, outputs) {
   const parts = outputs.map((output, number) => {
     const { part, start, end } = partOf(strips, number, output);
@@ -145,7 +152,7 @@ export function merged(strips, outputs) {
 }
 
 /**
- * For a strip's proof: its rows, and the samples that it gave beyond them.
+ * Return what a strip's proof needs: its row count in the merged picture, and its halo rows above and below in base64.
  * @param {Strips} strips
  * @param {number} number
  * @param {Octets} output

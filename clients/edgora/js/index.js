@@ -1,7 +1,8 @@
-// The client of a UE: it seals, signs, pays, checks and opens. README.md has its interface.
+// The UE's client: it seals inputs, signs and pays for tasks, and verifies and decrypts results. README.md describes
+// the interface.
 //
-// What a client does is in flow.js. Files are named as those of the Python client (../client), which has the same jobs in them.
-// There edgora.wire and edgora.crypto do what wire.js, shapes.js, sealing.js and certificates.js do here.
+// Start reading at flow.js. Files have the same names and responsibilities as in the Python client (../client).
+// wire.js, shapes.js, sealing.js and certificates.js correspond to edgora.wire and edgora.crypto.
 
 import { SHIPPED } from "./shipped.js";
 

@@ -1,4 +1,4 @@
-// Sealed inputs on their way to a server: to the source first, and to the executor if the source does not forward them.
+// Uploading sealed inputs: first to the source, and to the executor if the source does not forward them.
 
 import { hex0x } from "./bytes.js";
 import { EdgoraError } from "./errors.js";
@@ -13,10 +13,11 @@ import { Offer, Upload } from "./wire.js";
 /** @import { OfferFields } from "./trust.js" */
 
 export const UPLOAD_MS = 60_000;
-const KEPT_OCTETS = 64 * 1024 * 1024; // of sealed inputs in memory
+const KEPT_OCTETS = 64 * 1024 * 1024; // the most bytes of sealed inputs to keep in memory
 
 /**
- * Says who uploads a module of this digest, or the input of this offer: nodes keep more for accounts that they know.
+ * Return the query parameter with the uploader's signature. `content` is a module's digest or an offer's id. Nodes
+ * store more for accounts that they know.
  * @param {Session} session
  * @param {Octets} content
  */
@@ -25,7 +26,7 @@ export async function uploadQuery(session, content) {
 }
 
 /**
- * Give a server a sealed input.
+ * Upload a sealed input to a server.
  * @template T
  * @param {Session} session
  * @param {OfferFields} offer
@@ -40,7 +41,11 @@ export async function upload(session, offer, envelope, accept, how) {
   return session.several("PUT", `/v1/inputs/${hex0x(offer.inputDigest)}?${signed}`, accept, { body, ...how });
 }
 
-/** Keep an input until there is a result; older ones go. @param {Session} session @param {{offer: OfferFields, envelope: Jwe, key: Octets}} input */
+/**
+ * Keep a sealed input in memory until its result arrives. Beyond KEPT_OCTETS, the oldest inputs are evicted.
+ * @param {Session} session
+ * @param {{offer: OfferFields, envelope: Jwe, key: Octets}} input
+ */
 export function keep({ inputs, trust }, input) {
   inputs.set(hex0x(Offer.digest(input.offer, trust.market)), input);
   let octets = 0;
@@ -48,7 +53,8 @@ export function keep({ inputs, trust }, input) {
 }
 
 /**
- * Give the executor the input if the source did not forward it to the one before. If that fails, the task may end without a result.
+ * Upload the input directly to the executor if the source failed to forward it to the previous executor. A failed
+ * upload is ignored; the task may then end without a result.
  * @param {Session} session
  * @param {any} state
  * @param {Tell} tell

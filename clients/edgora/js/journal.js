@@ -1,10 +1,10 @@
-// What a client must not forget, written before it has consequences.
+// The client's write-ahead journal: state is stored before the client acts on it.
 //
-// After a reload or a crash the client reads it, sends the same signed octets again (the ledger executes them once), and can
-// still check and open the result. An input is kept until there is a result.
+// After a reload or a crash the client reads the journal and resends the same signed bytes, which the ledger executes
+// only once. It can then still verify and decrypt the result. An input is kept until there is a result.
 //
-//   key, key/ADDRESS   the key file in use, and every one that ever was: a lost key is a lost deposit
-//   ticket/ID          what was asked for; ticket/ID/N: its tasks as they were signed
+//   key, key/ADDRESS   the current key file, and every key file ever used: a lost key is a lost deposit
+//   ticket/ID          the ticket's Entry; ticket/ID/N holds its Nth task as it was signed
 //   input/ID           the request with its file
 
 /** @import { Noted } from "./flow.js" */
@@ -21,18 +21,18 @@
  * @property {string} kernel
  * @property {string} remark
  * @property {number} beganMs
- * @property {number} count of tasks
- * @property {Strips | null} strips of a picture that takes several
- * @property {number} [mostFuel] of one strip
+ * @property {number} count the number of tasks
+ * @property {Strips | null} strips the split of a picture that takes several tasks
+ * @property {number} [mostFuel] the fuel limit of one strip
  * @property {Wishes} wishes
- * @property {string} stage open, or how it ended
+ * @property {string} stage "open", or how the ticket ended
  * @property {string} why
  */
 
 export class Journal {
   /** @type {Promise<unknown>} */
   #last = Promise.resolve();
-  /** @type {Map<string, Promise<unknown>>} files that are being written */
+  /** @type {Map<string, Promise<unknown>>} input writes in progress, by ticket id */
   #keeping = new Map();
 
   /** @param {Storage} storage */
@@ -41,7 +41,7 @@ export class Journal {
   }
 
   /**
-   * Do some work while nothing else that uses this key signs, here or in another page.
+   * Run `work` under a lock, so that nothing else signs with this key meanwhile, in this page or in another.
    * @template T
    * @param {() => Promise<T>} work
    * @returns {Promise<T>}
@@ -63,7 +63,7 @@ export class Journal {
   }
 
   /**
-   * The tasks of a ticket that were signed, by their numbers.
+   * Return a ticket's task records in order, with undefined for each task that is not signed yet.
    * @param {Entry} entry
    * @returns {Promise<(Noted | undefined)[]>}
    */
@@ -77,7 +77,7 @@ export class Journal {
   }
 
   /**
-   * Keep a file beside the work on it. If there is no room, a reload loses what is not signed yet.
+   * Store the request in the background. If that fails (storage is full), a reload loses the tasks not yet signed.
    * @param {string} id
    * @param {Request} request
    */
@@ -98,7 +98,7 @@ export class Journal {
     await this.storage.delete(`input/${id}`);
   }
 
-  /** Everything that this key asked for, newest first. @param {string} ue @returns {Promise<Entry[]>} */
+  /** Return all tickets of the address `ue`, newest first. @param {string} ue @returns {Promise<Entry[]>} */
   async entries(ue) {
     const keys = [...(await this.storage.keys())].filter((key) => /^ticket\/[^/]+$/.test(key));
     const entries = /** @type {Entry[]} */ (await Promise.all(keys.map((key) => this.storage.get(key))));

@@ -1,4 +1,5 @@
-// Files and options of the shipped kernels as their packed arguments and data, and results as values (edgora.client.kernels).
+// Converts files and options to the arguments and data of the shipped kernels, and their outputs to values
+// (edgora.client.kernels).
 
 import { concat, hex0x, unhex, utf8 } from "./bytes.js";
 import { badEncoding, EdgoraError, refused } from "./errors.js";
@@ -13,7 +14,7 @@ import { shake256 } from "./vendor/noble-hashes/sha3.js";
 
 const SIDE = 2048;
 
-/** Options as numbers. @param {Record<string, unknown>} options @returns {Options} */
+/** Convert every option to a bigint. @param {Record<string, unknown>} options @returns {Options} */
 export const numbers = (options) =>
   Object.fromEntries(Object.entries(options).map(([name, value]) => {
     try {
@@ -58,7 +59,7 @@ function product(file, options) {
   if (!file.length) {
     const { seed = 0n, ...given } = options;
     const values = { m: 64n, k: 64n, n: 64n, ...given };
-    packed(shipped("matmul"), values); // refuses sizes that cannot be drawn
+    packed(shipped("matmul"), values); // throws on invalid sizes before the matrices are generated
     const drawn = shake256(utf8(`matmul ${seed}`), { dkLen: Number(4n * values.k * (values.m + values.n)) });
     return { values, data: doubles(Array.from(new Int32Array(Uint8Array.from(drawn).buffer), (x) => x / 2 ** 31)) };
   }
@@ -71,7 +72,8 @@ function product(file, options) {
 
 /** @param {Octets} file @param {Options} options @returns {Call} */
 function puzzle(file, options) {
-  const bits = options.bits ?? 12n; // e^-8: one puzzle in 3,000 is not solved within eight times the expected tries
+  // Allow eight times the expected tries. One puzzle in 3,000 (e^-8) then stays unsolved.
+  const bits = options.bits ?? 12n;
   const tries = bits < 0n || bits > 37n ? 1n << 40n : 8n << bits;
   return { values: { max_tries: tries, ...options }, data: file };
 }
@@ -82,7 +84,7 @@ function hex(name, text, octets) {
     const value = unhex(String(text));
     if (value.length === octets) return value;
   } catch {
-    // said below
+    // reported below
   }
   throw refused(`${name} must be ${octets} octets in hex`, { field: name });
 }
@@ -109,11 +111,16 @@ const READERS = {
   cachemiss: (_, options) => ({ values: options, data: new Uint8Array() }),
 };
 
-/** A call of a kernel that takes no picture. @param {string} kernel @param {Octets} file @param {Options} options */
+/**
+ * Build the arguments and data for a kernel that takes no picture.
+ * @param {string} kernel
+ * @param {Octets} file
+ * @param {Options} options
+ */
 export const callOf = (kernel, file, options) => READERS[kernel](file, options);
 
 /**
- * The output of such a kernel as the command line writes it.
+ * Decode the output of a kernel that takes no picture, into the same fields that the command line prints.
  * @param {string} kernel
  * @param {Octets} output
  * @returns {Record<string, unknown>}

@@ -1,4 +1,4 @@
-// A shipped kernel run here, by the same WASM and so to the same octets as a server's.
+// Runs a shipped kernel on this device. It is the same WASM as on a server, so the output is byte-identical.
 
 import { concat } from "./bytes.js";
 import { refused, unavailable } from "./errors.js";

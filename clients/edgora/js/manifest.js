@@ -6,7 +6,10 @@ import { SHIPPED } from "./shipped.js";
 
 /** @import { Octets } from "./bytes.js" */
 
-/** @typedef {{base: number, per_octet: number, terms: {factor: number, of: string[]}[]}} Bound base + per_octet * octets + the terms */
+/**
+ * @typedef {{base: number, per_octet: number, terms: {factor: number, of: string[]}[]}} Bound a limit of base +
+ *   per_octet * input bytes + the sum of the terms
+ */
 /** @typedef {{name: string, type: string, meaning: string, least?: number, most?: number, default?: number}} Argument */
 /** @typedef {Record<string, bigint | Uint8Array>} Values arguments by name */
 
@@ -21,14 +24,14 @@ import { SHIPPED } from "./shipped.js";
  * @property {string} result
  * @property {boolean} [splittable]
  * @property {Bound} fuel
- * @property {Bound} output octets
- * @property {Bound} memory octets
+ * @property {Bound} output in bytes
+ * @property {Bound} memory in bytes
  */
 
 const WIDTHS = /** @type {Record<string, number>} */ ({ u32: 4, u64: 8, bytes20: 20, bytes32: 32 });
 const PAGE = 65_536;
 
-/** A kernel by its name. @param {string} name */
+/** Look up a shipped kernel by name. Throws if there is none. @param {string} name */
 export function shipped(name) {
   if (Object.hasOwn(SHIPPED, name)) return SHIPPED[name];
   throw new EdgoraError("not_found", `no kernel '${name}'; there are ${Object.keys(SHIPPED).join(", ")}`, { field: "kernel" });
@@ -48,7 +51,12 @@ function octetsOf({ name, type, least = 0, most }, value) {
   return octets;
 }
 
-/** The arguments with their defaults. @param {Manifest} manifest @param {Values} given @returns {Values} */
+/**
+ * Fill in the defaults. Throws on an unknown or missing argument.
+ * @param {Manifest} manifest
+ * @param {Values} given
+ * @returns {Values}
+ */
 function complete(manifest, given) {
   const known = manifest.arguments.map(({ name }) => name).sort();
   const strange = Object.keys(given).find((name) => !known.includes(name));
@@ -60,7 +68,12 @@ function complete(manifest, given) {
   }));
 }
 
-/** Arguments in the kernel's layout. @param {Manifest} manifest @param {Values} given @returns {Octets} */
+/**
+ * Pack the arguments in the kernel's binary layout.
+ * @param {Manifest} manifest
+ * @param {Values} given
+ * @returns {Octets}
+ */
 export function packed(manifest, given) {
   const values = complete(manifest, given);
   return concat(...manifest.arguments.map((argument) => octetsOf(argument, values[argument.name])));
@@ -72,7 +85,12 @@ function at({ base, per_octet, terms }, octets, values) {
   return Number(sums.reduce((sum, term) => sum + term, BigInt(base) + BigInt(per_octet) * BigInt(octets)));
 }
 
-/** Limits that are enough for a call. @param {Manifest} manifest @param {Values} given @param {number} dataOctets */
+/**
+ * Return fuel, output and memory limits that are large enough for this call.
+ * @param {Manifest} manifest
+ * @param {Values} given
+ * @param {number} dataOctets
+ */
 export function limitsOf(manifest, given, dataOctets) {
   const values = complete(manifest, given);
   const octets = dataOctets + manifest.arguments.reduce((sum, { type }) => sum + WIDTHS[type], 0);
@@ -83,5 +101,5 @@ export function limitsOf(manifest, given, dataOctets) {
   };
 }
 
-/** The binary of a kernel. @param {string} name */
+/** Return the WASM binary of a shipped kernel. @param {string} name */
 export const binaryOf = (name) => fromBase64(shipped(name).wasm);

@@ -1,4 +1,4 @@
-// A WebAssembly module of the user's own: what must be known of it before it is offered. The source checks the rest.
+// Reads from a user's own WebAssembly module what an offer needs to know. The source server validates the rest.
 
 import { concat } from "./bytes.js";
 import { EdgoraError, refused } from "./errors.js";
@@ -13,7 +13,7 @@ const GROWTH = 256;
 const badModule = (detail) => new EdgoraError("bad_module", detail, { field: "module" });
 
 /**
- * The number at a place, and the place behind it (LEB128).
+ * Read an unsigned LEB128 number at offset `at`. Return the number and the offset after it.
  * @param {Uint8Array} octets
  * @param {number} at
  * @returns {[number, number]}
@@ -28,7 +28,10 @@ function number(octets, at) {
   throw badModule("the module ends in the middle of a section");
 }
 
-/** The sections: kind, where each begins, where its content does, and where it ends. @param {Uint8Array} wasm */
+/**
+ * Yield each section's kind and the offsets of its header (`at`), its content (`start`) and its end.
+ * @param {Uint8Array} wasm
+ */
 function* sections(wasm) {
   for (let at = MAGIC.length; at < wasm.length; ) {
     const [size, start] = number(wasm, at + 1);
@@ -39,9 +42,9 @@ function* sections(wasm) {
 }
 
 /**
- * The module as it is sent, without debug data if it is too long, and the memory to offer.
+ * Return the module to upload and the memory pages to offer. A module over 4 MiB loses its custom (debug) sections.
  * @param {Uint8Array} wasm
- * @param {number} [memoryPages] left out: what it starts with, and 16 MiB more
+ * @param {number} [memoryPages] the default is the module's initial memory plus 16 MiB, at most 64 MiB in all
  */
 export function ownModule(wasm, memoryPages) {
   if (!MAGIC.slice(0, 4).every((octet, place) => wasm[place] === octet)) {
@@ -51,7 +54,8 @@ export function ownModule(wasm, memoryPages) {
   const kept = [wasm.slice(0, MAGIC.length)];
   for (const { kind, at, start, end } of sections(wasm)) {
     if (kind !== CUSTOM) kept.push(wasm.slice(at, end));
-    if (kind === MEMORY && wasm[start]) [least] = number(wasm, start + 2); // after the count and the first one's flags
+    // Skip the memory count and the first memory's flags.
+    if (kind === MEMORY && wasm[start]) [least] = number(wasm, start + 2);
   }
   if (memoryPages !== undefined && memoryPages < least) {
     throw refused(`the module starts with ${least} pages of memory, ${memoryPages} are offered`, {

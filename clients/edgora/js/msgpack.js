@@ -1,5 +1,5 @@
-// Canonical MessagePack (ledger.md 2): arrays, whole numbers, strings, octets, nil and booleans, in the shortest form each.
-// A second encoding of the same value is refused, since hashes are taken of the octets.
+// Canonical MessagePack (ledger.md 2): arrays, unsigned integers, strings, bytes, nil and booleans, each in its
+// shortest form. The reader refuses any other encoding of a value, because hashes are computed over the encoded bytes.
 
 import { bigEndian, concat, fromBigEndian, utf8 } from "./bytes.js";
 import { badEncoding } from "./errors.js";
@@ -9,7 +9,7 @@ import { badEncoding } from "./errors.js";
 /** @param {number[]} head @param {number | bigint} value @param {number} length */
 const headed = (head, value, length) => concat(Uint8Array.from(head), bigEndian(value, length));
 
-/** @param {number} length @param {[number, number][]} forms lead octet and width of the length */
+/** @param {number} length @param {[number, number][]} forms each form's lead byte and the width of its length field */
 function counted(length, ...forms) {
   const form = forms.find(([, width]) => length < 2 ** (8 * width));
   if (!form) throw new RangeError(`${length} is too long`);
@@ -62,14 +62,18 @@ class Reader {
     return this.octets.slice(this.at - count, this.at);
   }
 
-  /** A number that needed its width. @param {number} width @param {number} least */
+  /**
+   * Read an integer of `width` bytes. A value below `least` has a shorter form and is refused.
+   * @param {number} width
+   * @param {number} least
+   */
   wide(width, least) {
     const value = fromBigEndian(this.take(width));
     if (value < least) throw badEncoding("not in canonical form");
     return value <= Number.MAX_SAFE_INTEGER ? Number(value) : value;
   }
 
-  /** The length of something. @param {number} place of its form, shortest first @param {number} least */
+  /** Read a length field. @param {number} place 0, 1 or 2 for a field of 1, 2 or 4 bytes @param {number} least */
   length(place, least) {
     return Number(this.wide(1 << place, place ? 2 ** (8 << (place - 1)) : least));
   }
@@ -106,7 +110,7 @@ class Reader {
   }
 }
 
-/** The one value in these octets. @param {Uint8Array} octets */
+/** Decode exactly one value. Throws if bytes are left over. @param {Uint8Array} octets */
 export function unpack(octets) {
   const reader = new Reader(octets);
   const value = reader.value();

@@ -1,4 +1,4 @@
-// The client in Node: keys and tasks in a folder.
+// The client for Node.js, with a storage that keeps keys and tasks in a folder.
 
 import { mkdirSync, readdirSync } from "node:fs";
 import { open, readFile, rename, rm } from "node:fs/promises";

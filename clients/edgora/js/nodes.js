@@ -1,7 +1,7 @@
-// The nodes that a client knows, and how it asks: one after the other, until one answers.
+// The nodes that a client knows, and requests with failover: one node after another, until one answers.
 //
-// A node that is silent, or says what it cannot prove, costs a second at most: the next one is asked, and for a while the
-// bad one is asked last.
+// If a node is slow, or gives an answer that it cannot prove, the client asks the next node, usually within a second. A
+// node that failed is asked last for a while.
 
 import { faulty } from "./certificates.js";
 import { EdgoraError, isRefusal, refused, unavailable } from "./errors.js";
@@ -18,16 +18,18 @@ const FIX = "check the URL, and that the node runs";
 const ROUNDS = 4;
 const TIMEOUT_MS = 15_000;
 const PAUSE_MS = 300;
-const [APART_MS, LONGEST_APART_MS] = [300, 10_000]; // how late a node must be at least for the next one to be asked, and at most
+// Lower and upper bound of the delay before the next node is asked too.
+const [APART_MS, LONGEST_APART_MS] = [300, 10_000];
 const REST_MS = 30_000; // how long a node that did not answer is asked last
-const SILENT_MS = 4_000; // how long a question is waited for at first. Then a person is told, and it is asked again with more time
-const BUSY_MS = 60_000; // how long a request is repeated that nodes refuse because they are busy ...
-const HEARD_MS = 5_000; // ... and how long a busy node is waited for if others refused for another reason
+// The least timeout of a GET's first attempt. After it the user is told, and the retry gets the full timeout.
+const SILENT_MS = 4_000;
+const BUSY_MS = 60_000; // how long to keep retrying a request that nodes refuse because they are busy
+const HEARD_MS = 5_000; // the longest wait for a busy node if other nodes refused for another reason
 
-/** What a person is told then. */
+/** The message for the user when no node answers. */
 export const SILENCE = "no node answers; it goes on by itself once one does";
 
-/** Base URLs without a slash at the end. @param {string | string[]} nodes */
+/** Validate the node URLs and strip trailing slashes. @param {string | string[]} nodes */
 export function nodeUrls(nodes) {
   const urls = [nodes].flat().map((url) => url.replace(/\/+$/, ""));
   const wrong = urls.length ? urls.find((url) => !/^https?:\/\//.test(url)) : "";
@@ -41,7 +43,7 @@ function problemOf({ status, text }, what) {
   try {
     problem = JSON.parse(text);
   } catch {
-    problem = null; // HEAD has no body; a proxy speaks no problem+json
+    problem = null; // HEAD has no body; a proxy does not send problem+json
   }
   if (!problem?.code) {
     return new EdgoraError(status === 404 ? "not_found" : status < 500 ? "bad_request" : "unavailable", `${what}: HTTP ${status}`);
@@ -55,12 +57,13 @@ export class Nodes {
   /** @type {Map<string, number>} nodes that are asked last for now, and until when */
   #resting = new Map();
   #preferred = 0; // index of the node that answered last; it is asked first
-  usualMs = 0; // how long good answers took lately. Busy nodes are late for everybody, and asking more of them would not help
-  /** @type {Set<string>} nodes that answered when they were asked last */
+  // Moving average of recent latency. Under load all nodes are slow, so asking more of them early would not help.
+  usualMs = 0;
+  /** @type {Set<string>} nodes that answered their latest request */
   answering = new Set();
   development = false;
-  silent = false; // whether a person was told that no node answers
-  /** @type {Tell} who hears of it */
+  silent = false; // whether the user was told that no node answers
+  /** @type {Tell} called to report that no node answers */
   tell = () => {};
 
   /**
@@ -72,7 +75,7 @@ export class Nodes {
     this.pinned = pinned;
   }
 
-  /** The consortium. */
+  /** The consortium that the client trusts. Throws before `connect`. */
   get trust() {
     if (!this.#trust) throw unavailable("not connected yet");
     return this.#trust;
@@ -88,7 +91,7 @@ export class Nodes {
     return turn.sort((one, other) => Number(this.#resting.has(this.nodes[one])) - Number(this.#resting.has(this.nodes[other])));
   }
 
-  /** Ask another node first next time. */
+  /** Make the next node the one that is asked first. */
   passOn() {
     this.#preferred = [...this.#inTurn(), this.#preferred][1];
   }
@@ -105,13 +108,14 @@ export class Nodes {
   }
 
   /**
-   * Send a request to `node`, or to one known node after the other until one answers. Gives the text of a 2xx reply.
+   * Send a request to `node`, or to the known nodes in turn until one answers. Return the body of a 2xx reply.
    *
-   * While the first node is late the next one is asked as well, so each request of ours may be sent twice. No answer, 429, 503
-   * and 504 are tried again for a few rounds. Any other problem is thrown once every node that answers has one: a single node
-   * may be behind, or lie.
-   * once: one round only. first: the node to begin with. heldMs: how long a node may hold its answer back. So much
-   * later the next one is asked.
+   * If the first node is slow, the next one is asked too, so every request must be idempotent. After no answer, 429,
+   * 503 or 504, the request is retried a few times. Any other error is thrown only when no node gives a good answer,
+   * because a single node may be behind or lie.
+   *
+   * With `how.once`, the nodes are tried in a single pass. `how.first` is the node to ask first. `how.heldMs` is how
+   * long a node may hold the request open (long polling); the next node is asked that much later.
    * @param {string} method
    * @param {string} path
    * @param {How} [how]
@@ -123,12 +127,13 @@ export class Nodes {
   }
 
   /**
-   * The first `enough` good answers, each with its node; fewer if not so many nodes have one. Otherwise as `ask`.
+   * Like `ask`, but return the first `enough` good answers as [node, value] pairs, or fewer if too few nodes have one.
    * @template T
    * @param {string} method
    * @param {string} path
-   * @param {(text: string) => T} accept makes a value of an answer; throws if it is nonsense or proves nothing
-   * @param {How & {enough?: number, among?: string[]}} [how] among: whom to ask instead of the known nodes, in this order
+   * @param {(text: string) => T} accept parses an answer; throws if it is malformed or its proof fails
+   * @param {How & {enough?: number, among?: string[]}} [how] `among` lists the nodes to ask, in order, instead of the
+   *   known nodes
    * @returns {Promise<[string, T][]>}
    */
   async several(method, path, accept, { node, among = node ? [node] : undefined, first, once = false, ...how } = {}) {
@@ -148,7 +153,7 @@ export class Nodes {
       const last = refusals.find(({ code }) => code !== "not_found") ?? refusals[0] ?? problems[0];
       const noAnswer = last.field === "node";
       const busy = problems.find(({ code }) => code === "too_many");
-      if (busy && busyMs < (isRefusal(last) ? 1 : BUSY_MS)) { // who was busy may know better than who refused
+      if (busy && busyMs < (isRefusal(last) ? 1 : BUSY_MS)) { // A busy node may accept what the others refused.
         const waitMs = Math.min((busy.retryAfterS ?? 1) * 1000, isRefusal(last) ? HEARD_MS : BUSY_MS / 2);
         busyMs += waitMs;
         await pause(waitMs);
@@ -165,7 +170,7 @@ export class Nodes {
   }
 
   /**
-   * Ask these nodes once: what was accepted of whom, and the problems of the others.
+   * Ask each node of `turn` at most once. Return the accepted answers with their nodes, and the other nodes' errors.
    * @template T
    * @param {string} method
    * @param {string} path
@@ -186,12 +191,12 @@ export class Nodes {
       const apartMs = Math.min(heldMs + Math.max(APART_MS, 2 * this.usualMs), LONGEST_APART_MS);
       const answers = await race(requests, Math.min(enough - accepted.length, turn.length), apartMs);
       const answered = answers.some(([place, reply]) => !place && reply && "status" in reply);
-      if (answered && method !== "PUT" && !heldMs) { // not of uploads, results, or a node that is dead
+      if (answered && method !== "PUT" && !heldMs) { // ignore uploads, long polls and dead nodes
         this.usualMs = (3 * this.usualMs + now() - beganMs) / 4;
       }
       for (const [place, reply] of answers) {
         const base = turn[place];
-        if (!reply) continue; // late, though it may be well: it keeps its turn
+        if (!reply) continue; // slow but perhaps healthy, so it keeps its place in the order
         if ("reason" in reply) {
           problems.push(unavailable(`${method} ${base}${path}: ${reply.reason}`, { field: "node", fix: FIX }));
           this.rest(base);
@@ -217,7 +222,7 @@ export class Nodes {
   }
 
   /**
-   * What `accept` makes of an answer. Validators that it needs to know are learnt first.
+   * Return `accept(text)`. If the answer was certified in an unknown epoch, learn that epoch's validators first.
    * @template T
    * @param {string} base
    * @param {(text: string) => T} accept
@@ -235,34 +240,42 @@ export class Nodes {
   }
 
   /**
-   * Know the validators up to this epoch. Those of each epoch prove who comes next.
+   * Fetch and verify the handovers up to `epoch`. The validators of each epoch certify those of the next.
    * @param {bigint} epoch
-   * @param {string} [first] the node to begin with
+   * @param {string} [first] the node to ask first
    */
   async learn(epoch, first) {
     const { trust } = this;
     while (trust.epoch < epoch) {
       const wanted = trust.epoch + 1n;
       await this.several("GET", `/v1/epochs/${wanted}`, (text) => {
-        if (trust.epoch < wanted) trust.learn(JSON.parse(text).handover ?? ""); // else another task was faster
+        // A concurrent call may have learnt this epoch already.
+        if (trust.epoch < wanted) trust.learn(JSON.parse(text).handover ?? "");
       }, { first, once: true }).catch((error) => {
         throw error instanceof EdgoraError && error.code === "not_found" ? new LaterEpoch(epoch) : error;
       });
     }
   }
 
-  /** Any resource of the REST API. @param {string} path @param {string} [node] @returns {Promise<any>} */
+  /**
+   * GET a path of the REST API and parse the JSON.
+   * @param {string} path
+   * @param {string} [node]
+   * @returns {Promise<any>}
+   */
   async get(path, node) {
     const [[, found]] = await this.several("GET", path, JSON.parse, { node });
     return found;
   }
 
-  /** How many nodes to ask so that one of them is honest. Then the newest certified answer is no old one. */
+  /**
+   * How many nodes to ask so that at least one is honest (f + 1). The newest of their certified answers is not stale.
+   */
   get honest() {
     return faulty(this.trust.validators.length) + 1;
   }
 
-  /** Learn which consortium this is. From then on no other one is accepted. @param {Tell} tell */
+  /** Fetch the genesis document and pin its id. From then on no other consortium is accepted. @param {Tell} tell */
   async connect(tell) {
     for (;;) {
       const info = await this.get("/v1/info");

@@ -1,4 +1,4 @@
-// From an order to an offer whose input a source keeps. Nothing is signed yet that could cost money.
+// Turns an order into an offer and uploads its input to a source. No offer or voucher is signed here.
 
 import { fromBigEndian, hex0x, unhex } from "./bytes.js";
 import { deposit } from "./funding.js";
@@ -15,18 +15,19 @@ import { AUDITABLE, Offer } from "./wire.js";
 /** @import { Session, Tell } from "./session.js" */
 /** @import { OfferFields } from "./trust.js" */
 
-const SOURCE_MS = 500; // how long the first source may take, beside what is usual now, and a second more for each megabyte
+// Upload timeout for the first source. Twice the usual latency and one second per megabyte are added.
+const SOURCE_MS = 500;
 
 /**
- * Give a source the sealed input. Nothing is signed yet.
+ * Quote the order, and upload its module and sealed input to a source. The offer is not signed yet.
  * @param {Session} session
  * @param {Order} order
  * @param {Wishes} wishes
  * @param {Tell} tell
  * @param {number} patienceMs
- * @param {boolean} relies
- * @param {boolean} again
- * @param {{source: string}} at is told which source we upload to, while that goes on
+ * @param {boolean} relies whether to use the session's cached data
+ * @param {boolean} again whether another source has failed already
+ * @param {{source: string}} at its `source` is set to the source's URL while an upload is in progress
  */
 export async function place(session, order, wishes, tell, patienceMs, relies, again, at) {
   if (!relies) {
@@ -36,10 +37,11 @@ export async function place(session, order, wishes, tell, patienceMs, relies, ag
   const [terms] = relies
     ? await quote(session, [order], wishes, FRESH_MS)
     : await session.patiently(() => quote(session, [order], wishes), patienceMs, tell);
-  // The first source gets little time for what it is sent, since there are others.
+  // The first source gets a short timeout, because another source can be tried.
   const limit = (/** @type {number} */ octets) => ({ timeoutMs: again ? UPLOAD_MS : SOURCE_MS + 2 * session.usualMs + Math.ceil(octets / 1_000), once: !again });
   at.source = terms.sourceUrl;
-  await uploadModule(session, order.module, terms.sourceUrl, limit(order.module.length)); // before money moves: it refuses bad ones
+  // Upload the module before any deposit is made, because the source refuses invalid modules.
+  await uploadModule(session, order.module, terms.sourceUrl, limit(order.module.length));
   at.source = "";
   const before = relies ? null : await funded(session, terms.maximum, await session.account(), patienceMs, tell);
   const { offer, envelope, key, secrets } = await sealed(session, order, terms);
@@ -72,7 +74,7 @@ async function uploadModule(session, module, node, limit) {
 }
 
 /**
- * The account, with a deposit if it holds too little.
+ * Return the account. If less than `maximum` is free, first deposit from the development faucet.
  * @param {Session} session
  * @param {bigint} maximum the most that the task may cost
  * @param {any} account
@@ -91,7 +93,7 @@ async function sealed(session, order, terms) {
   const { trust, wallet } = session;
   const { servers } = await session.listing(FRESH_MS);
   const recipient = trust.serverKey(servers.find(({ id }) => id === terms.source) ?? { id: terms.source });
-  const nonce = fromBigEndian(crypto.getRandomValues(new Uint8Array(8))) >> 11n; // a number that JSON carries whole
+  const nonce = fromBigEndian(crypto.getRandomValues(new Uint8Array(8))) >> 11n; // 53 bits, so exact in JSON
   const about = { ue: wallet.address, nonce, moduleDigest: keccak(order.module) };
   const { envelope, key, octets, digest, commit, salt, secret } = await seal(order.plaintext, recipient, contextOf(trust, about));
   /** @type {OfferFields} */

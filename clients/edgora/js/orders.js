@@ -1,4 +1,4 @@
-// What a UE asks for, and what it would cost now.
+// Orders, and quotes for them at the servers' current prices.
 
 import { EdgoraError, refused, tooLarge, unavailable } from "./errors.js";
 import { faulty } from "./certificates.js";
@@ -9,8 +9,8 @@ import { FRESH_MS } from "./session.js";
 /** @import { Session } from "./session.js" */
 
 /**
- * @typedef {object} Order a computation to be asked for
- * @property {string} label the kernel's name; "" for a module of one's own
+ * @typedef {object} Order one computation that the UE wants done
+ * @property {string} label the kernel's name; "" for the user's own module
  * @property {Octets} module
  * @property {Octets} plaintext the input, as edgora.wire.inputs packs it
  * @property {number} fuelLimit
@@ -24,30 +24,30 @@ import { FRESH_MS } from "./session.js";
  * @typedef {object} Terms what an order would cost, and how long it would take
  * @property {number} source
  * @property {string} sourceUrl
- * @property {number} price gwei per Mfuel, of certified asks
+ * @property {number} price gwei per Mfuel, derived from certified asks
  * @property {number} maxPrice no higher price is offered, whatever the servers ask
- * @property {bigint} maximum fuel limit x price, and settling: the most that it can cost, in wei
- * @property {bigint} settling the most that it pays for being settled, as if it were alone in its batch; 0 where gas is free
- * @property {number} expectedMs on the quickest server that would take it
+ * @property {bigint} maximum the highest possible cost in wei: fuel limit x price + `settling`
+ * @property {bigint} settling the settlement cost in wei if the task is alone in its batch; 0 where gas is free
+ * @property {number} expectedMs the expected time on the fastest server that would take the task
  * @property {number} desiredMs
- * @property {number} patienceMs how long after its submission the deadline is
+ * @property {number} patienceMs the time from submission to the deadline
  * @property {number} fuelLimit
- * @property {number} servers how many would take it
- * @property {string[]} refusals why each other server does not
+ * @property {number} servers how many servers would take the task
+ * @property {string[]} refusals why each other live server would not
  */
 
-const DEAR = 2; // how many times the median of all asks may be offered, if the user names no maximum
-const HASTE = 2; // how many times the expected time a result may take before its server counts as slow
+const DEAR = 2; // the default maximum price, as a multiple of the median ask plus forwarding cost
+const HASTE = 2; // the desired time, as a multiple of the expected time; a server that takes longer counts as slow
 const PATIENCE_MS = 60_000;
 
 /** @param {number} value @param {number} by */
 const up = (value, by) => Math.ceil(value / by);
 
-/** The most fuel that one task may have there. @param {any} server */
+/** The most fuel that this server can take in one task. @param {any} server */
 const room = ({ advert, credit }) => (advert ? Math.min(advert.capacity, credit) : 0);
 
 /**
- * What these orders would cost, each by itself, by adverts that were read at most so long ago. Nothing is signed.
+ * Return the terms of each order, from adverts cached for at most `maxAgeMs`. Nothing is signed.
  * @param {Session} session
  * @param {Order[]} orders
  * @param {Wishes} wishes
@@ -62,7 +62,10 @@ export async function quote(session, orders, wishes, maxAgeMs) {
   return orders.map((order) => termsOf(session, order, wishes, info, servers, live, source));
 }
 
-/** The most fuel that one task may ask for now: enough servers can audit it in time, and one has room for it. @param {Session} session */
+/**
+ * Return the largest fuel limit that enough servers can audit in time and that at least one server has room for.
+ * @param {Session} session
+ */
 export async function mostFuel(session) {
   const { info, servers } = await session.listing(FRESH_MS);
   const { speeds, needed } = auditors(servers, info);
@@ -70,7 +73,7 @@ export async function mostFuel(session) {
   return Math.min(audited, Math.max(...liveOf(servers).map(room)));
 }
 
-/** The servers that take tasks now. @param {any[]} listed */
+/** Return the servers that take tasks now. Throws if there are none. @param {any[]} listed */
 function liveOf(listed) {
   const live = listed.filter((server) => server.live && server.advert?.capacity);
   if (!live.length) throw unavailable("no server has a live advert now", { field: "servers", fix: "ask again in a few seconds" });
@@ -125,10 +128,10 @@ function termsOf(session, order, wishes, info, listed, live, source) {
 }
 
 /**
- * The price to offer, and the most that may be offered.
+ * Return the price to offer and the maximum price.
  *
- * It is the lowest at which one server more than may lie takes the task. At the very lowest ask, one server could take every
- * task and compute none.
+ * The price is the lowest at which `liars` + 1 servers would take the task, as far as the maximum allows. If the client
+ * offered only the lowest ask, one dishonest server could win every task and compute none.
  * @param {Order} order
  * @param {Wishes} wishes
  * @param {any[]} live
@@ -150,7 +153,7 @@ function priceOf({ fuelLimit, plaintext }, wishes, live, inTime, source, liars) 
 }
 
 /**
- * The most that a task pays for being settled. Refuses one that is not worth that.
+ * Return the task's highest settlement cost. Throws if the task pays less than settling it costs in a full batch.
  * @param {import("./trust.js").Trust} trust
  * @param {number} fuelLimit
  * @param {number} price
@@ -164,7 +167,7 @@ function settlingOf(trust, fuelLimit, price) {
   });
 }
 
-/** Refuses what the ledger refuses from everybody. @param {Order} order @param {any} limits */
+/** Throw if the order is outside the ledger's fixed limits. @param {Order} order @param {any} limits */
 function withinLimits({ plaintext, module, fuelLimit, outputOctets, memoryPages }, limits) {
   /** @type {[string, number, number][]} */
   const given = [["fuel_limit", fuelLimit, 1], ["output_octets", outputOctets, 0], ["memory_pages", memoryPages, 0]];
@@ -185,7 +188,7 @@ function withinLimits({ plaintext, module, fuelLimit, outputOctets, memoryPages 
 }
 
 /**
- * Why no server takes an order, and what would help.
+ * Build the error that says why no server takes an order, and how to fix that.
  * @param {number} fuelLimit
  * @param {any[]} live
  * @param {string[]} refusals
@@ -200,7 +203,11 @@ function nobody(fuelLimit, live, refusals) {
   return refused(detail, { field: "price", fix: `offer at least ${least} gwei/Mfuel` });
 }
 
-/** The speeds of all that could audit a task, the quickest first, and how many have to. @param {any[]} listed @param {any} info */
+/**
+ * Return the speeds of all possible auditors, fastest first, and how many auditors a task needs.
+ * @param {any[]} listed
+ * @param {any} info
+ */
 function auditors(listed, info) {
   const needed = faulty(info.validators.length) + 1;
   const speeds = listed.flatMap(({ advert }) => (advert ? [advert.speed] : [])).sort((one, other) => other - one);
@@ -209,7 +216,7 @@ function auditors(listed, info) {
 }
 
 /**
- * Refuses unless enough servers could compute the task again in the time of an audit.
+ * Throw unless enough servers could recompute the task within the audit time limit.
  * @param {number} fuelLimit
  * @param {any[]} listed
  * @param {any} info
@@ -226,9 +233,10 @@ function auditable(fuelLimit, listed, info) {
 }
 
 /**
- * The server that gets the input: the nearest one, or the least busy one.
+ * Choose the source: the server of the first configured node, or else the least busy one. Servers that failed recently
+ * come last.
  *
- * It is asked whether it answers: a server that has just died is still listed.
+ * A server that has not answered recently is probed first, because one that has just died is still listed.
  * @param {Session} session
  * @param {any[]} live
  */

@@ -1,4 +1,4 @@
-// The client in a page: keys and tasks in IndexedDB, and photos from files.
+// The client for browsers. It keeps keys and tasks in IndexedDB and decodes image files.
 
 import { connect as connectAnywhere } from "./index.js";
 import { refused } from "./errors.js";
@@ -6,7 +6,7 @@ import { refused } from "./errors.js";
 export * from "./index.js";
 
 const STORE = "edgora";
-const BAND = 512; // rows that are drawn at a time: phones refuse a canvas of a whole photo
+const BAND = 512; // rows drawn at a time, because phones refuse a canvas as large as a whole photo
 
 /** @template T @param {IDBRequest<T>} request @returns {Promise<T>} */
 const answer = (request) =>
@@ -39,7 +39,10 @@ export function pageStorage(name = STORE) {
   };
 }
 
-/** Whether a file holds a gray picture: it goes out with one octet a pixel. @param {Uint8Array} file */
+/**
+ * Whether the file is a grayscale PNG or JPEG. Such a picture is sent with one byte per pixel.
+ * @param {Uint8Array} file
+ */
 function isGray(file) {
   if (file[0] === 0x89 && file[1] === 0x50) return file[25] === 0 || file[25] === 4; // PNG: its colour type
   if (file[0] !== 0xff || file[1] !== 0xd8) return false;

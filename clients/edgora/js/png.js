@@ -1,4 +1,4 @@
-// A picture as a PNG file (ISO/IEC 15948), compressed by the engine's own deflate.
+// Encodes a picture as PNG (ISO/IEC 15948), using the JavaScript engine's built-in deflate.
 
 import { bigEndian, concat, utf8 } from "./bytes.js";
 

@@ -1,4 +1,4 @@
-// The proof of a result as a document that `edgora verify` reads (edgora.client.proofs): no input, output or key is in it.
+// Builds the proof document that `edgora verify` reads (edgora.client.proofs). It contains no input, output or key.
 
 import { hex0x } from "./bytes.js";
 import { newestEpoch, offerBody } from "./trust.js";
@@ -8,8 +8,8 @@ import { newestEpoch, offerBody } from "./trust.js";
 /**
  * @param {Trust} trust
  * @param {{task: string, offer: OfferFields, certified: CertifiedResult, proofs: StatedProof[]}} delivery
- * @param {string} salt with it a result file can be compared, and guesses of a short one, too
- * @param {{rows: number, above: string, below: string} | null} strip of a large picture, which took several tasks
+ * @param {string} salt lets any holder of the proof check a result file, and also test guesses of a short result
+ * @param {{rows: number, above: string, below: string} | null} strip set if the task is one strip of a large picture
  */
 export function proofDocument(trust, { task, offer, certified, proofs }, salt, strip) {
   const items = proofs.filter(({ name }) => ["TASK", "RESULT_HASH", "SETTLEMENT"].includes(name));

@@ -1,21 +1,21 @@
-// Several nodes asked for the same: whom to ask when, and when it is enough.
+// Hedged requests: when to send the same request to a further node, and when to stop waiting.
 //
-// A node may refuse, hang, or send its answer octet by octet. So nobody is waited for alone.
+// A node may refuse, hang, or send its answer byte by byte, so the client never waits for one node alone.
 
 /** @import { Reply, Unreachable } from "./transport.js" */
 
 const MORE_MS = 500; // how long to wait for further good answers after the first
 
 /**
- * Ask several nodes for the same; the first good answers count.
+ * Send the same request to several nodes, until `enough` of them give a good (2xx) answer.
  *
- * As many as are enough are asked at once, and another one for each that fails. While answers are late further ones are
- * asked, the first after apartMs, each next one after twice the time.
+ * `enough` requests start at once, and one more starts for each that fails. While answers are outstanding, further
+ * requests start: the first after `apartMs`, and the delay doubles each time.
  * @param {((over: AbortSignal) => Promise<Reply | Unreachable>)[]} requests
  * @param {number} enough
  * @param {number} apartMs
- * @returns {Promise<[number, Reply | Unreachable | null][]>} who was asked, by place, as the answers came; null for those that
- *   are late
+ * @returns {Promise<[number, Reply | Unreachable | null][]>} [index, reply] for each started request, in order of
+ *   arrival; the reply is null if the request was still outstanding
  */
 export function race(requests, enough, apartMs) {
   const over = new AbortController();

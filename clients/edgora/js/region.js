@@ -1,4 +1,4 @@
-// Where a consortium's contract stands: one of its own, or a region of a contract that it shares (edgora.wire.region).
+// Derives the address of a consortium's contract: its own, or its region of a shared one (edgora.wire.region).
 
 import { bigEndian, concat, unhex } from "./bytes.js";
 import { keccak } from "./hashing.js";
@@ -8,12 +8,15 @@ import { Genesis, RegionGenesis } from "./wire.js";
 /** @import { Octets } from "./bytes.js" */
 /** @import { GenesisFields } from "./wire.js" */
 
-const REGION = 0x90 + 14; // how a document of 14 parts begins
+const REGION = 0x90 + 14; // first byte of a region's genesis document: a MessagePack array of 14 fields
 
-/** A consortium's first contract is that of its deployer's first transaction. @param {Uint8Array} deployer */
+/**
+ * The address of a consortium's own contract, which the deployer's first transaction (nonce 0) creates.
+ * @param {Uint8Array} deployer
+ */
 const ownContract = (deployer) => keccak(Uint8Array.of(0xd6, 0x94), deployer, Uint8Array.of(0x80)).slice(12);
 
-/** @param {Uint8Array} shared the contract that it shares @param {GenesisFields} genesis @param {Uint8Array} id */
+/** @param {Uint8Array} shared the shared contract's address @param {GenesisFields} genesis @param {Uint8Array} id */
 function regionOf(shared, genesis, id) {
   const [lambdaBps, , exitDelayS] = genesis.market.slice(16);
   const stake = BigInt(genesis.minStakeGwei) * 10n ** 9n;
@@ -28,7 +31,7 @@ function regionOf(shared, genesis, id) {
 }
 
 /**
- * The address of a consortium's contract, and of the one that it shares, if it does.
+ * Return the address of a consortium's contract, and that of the shared contract (null unless it is a region).
  * @param {Uint8Array} document its genesis document @param {Uint8Array} id
  * @returns {{contract: Octets, shared: Octets | null}}
  */

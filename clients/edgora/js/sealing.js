@@ -1,7 +1,7 @@
 // Sealed inputs and results, as JWE General JSON (edgora.crypto.seal has the format).
 //
-// Content is encrypted with a fresh AES-256-GCM key, which is wrapped with RSA-OAEP for its recipient. The additional data
-// say what the envelope is for, so that it cannot be used for another task.
+// Content is encrypted with a fresh AES-256-GCM key, which is wrapped with RSA-OAEP for its recipient. The additional
+// authenticated data (AAD) binds the envelope to one task, so that it cannot be reused for another.
 
 import { base64url, bigEndian, concat, fromBase64url, hex0x, same, unhex, utf8 } from "./bytes.js";
 import { badEncoding, EdgoraError, tooLarge } from "./errors.js";
@@ -24,7 +24,7 @@ const PROTECTED = base64url(utf8('{"enc":"A256GCM"}'));
 const badSeal = (detail) => new EdgoraError("bad_seal", detail);
 
 /**
- * What an envelope is for.
+ * Build the AAD that binds an envelope to its chain, consortium, UE, offer nonce and module.
  * @param {Trust} trust
  * @param {{ue: Uint8Array, nonce: bigint, moduleDigest: Uint8Array}} offer
  */
@@ -41,9 +41,9 @@ async function hmac(key, label) {
 }
 
 /**
- * A content key for one server.
+ * Wrap a content key for one server.
  * @param {Octets} key
- * @param {Octets} recipient SPKI of its RSA key
+ * @param {Octets} recipient the server's RSA public key, as SPKI
  * @returns {Promise<Recipient[]>}
  */
 async function wrapped(key, recipient) {
@@ -52,15 +52,21 @@ async function wrapped(key, recipient) {
   return [{ header: { alg: "RSA-OAEP-256", kid: hex0x(keccak(recipient)) }, encrypted_key: base64url(under) }];
 }
 
-/** The same ciphertext for another server. @param {Jwe} jwe @param {Octets} key @param {Octets} recipient @returns {Promise<Jwe>} */
+/**
+ * Wrap the content key for another server. The ciphertext stays the same.
+ * @param {Jwe} jwe
+ * @param {Octets} key
+ * @param {Octets} recipient
+ * @returns {Promise<Jwe>}
+ */
 export const reseal = async (jwe, key, recipient) => ({ ...jwe, recipients: await wrapped(key, recipient) });
 
 /**
  * Encrypt for one server.
  * @param {Octets} plaintext
- * @param {Octets} recipient SPKI of its RSA key
- * @param {Octets} aad as `contextOf` makes it
- * @param {(octets: Octets) => Octets} [random] fills octets
+ * @param {Octets} recipient the server's RSA public key, as SPKI
+ * @param {Octets} aad from `contextOf`
+ * @param {(octets: Octets) => Octets} [random] fills a buffer with random bytes
  */
 export async function seal(plaintext, recipient, aad, random = (octets) => crypto.getRandomValues(octets)) {
   if (plaintext.length > MOST) throw tooLarge(`${plaintext.length} octets to seal; at most ${MOST} may be`);
@@ -83,18 +89,18 @@ export async function seal(plaintext, recipient, aad, random = (octets) => crypt
     envelope,
     key,
     octets: ciphertext.length,
-    /** Of what is sealed, whoever the recipients are. */
+    /** The digest of iv, ciphertext and tag. It does not depend on the recipients. */
     digest: keccak(iv, sealed),
-    /** What an offer commits to. */
+    /** The commitment to the content key, which goes into the offer. */
     commit: await hmac(key, "edgora key"),
-    /** With it the result's digest can be checked. */
+    /** The salt of the result's digest. */
     salt: await hmac(key, "edgora result"),
-    /** Opens the sealed result. */
+    /** The secret from which the result's key is derived. */
     secret: await hmac(key, "edgora result key"),
   };
 }
 
-/** The digest and the parts of an envelope. @param {Jwe} jwe */
+/** Decode the parts of an envelope and compute its digest. @param {Jwe} jwe */
 export function partsOf(jwe) {
   if (jwe.protected !== PROTECTED) {
     throw badEncoding('the protected header must be {"enc":"A256GCM"} and nothing else', { field: "protected" });
@@ -107,14 +113,15 @@ export function partsOf(jwe) {
 }
 
 /**
- * Open a sealed result. Its key and iv follow from the input's key (edgora.crypto.results has the format), so nobody's help is
- * needed. Servers of release 398c6e2 seal with a random key: that one is wrapped for us, as in every envelope.
+ * Decrypt a sealed result. Its key and iv are derived from the input's key (edgora.crypto.results has the format), so
+ * the client needs no key from a server. Servers of release 398c6e2 use a random key instead, and wrap it for us as in
+ * any other envelope.
  * @param {Jwe} jwe
  * @param {Wallet} wallet
- * @param {Octets} context what it must be for
- * @param {Uint8Array} digest the certified one, of the output
+ * @param {Octets} context the expected AAD, from `contextOf`
+ * @param {Uint8Array} digest the certified digest of the output
  * @param {string} task
- * @param {string} [secret] missing in what release 398c6e2 noted
+ * @param {string} [secret] missing in records written by release 398c6e2
  */
 export async function openResult(jwe, wallet, context, digest, task, secret) {
   if (!secret) return open(jwe, wallet, context);
@@ -122,15 +129,15 @@ export async function openResult(jwe, wallet, context, digest, task, secret) {
   const from = await subtle().importKey("raw", unhex(secret), "HKDF", false, ["deriveBits"]);
   const derived = new Uint8Array(await subtle().deriveBits({ name: "HKDF", hash: "SHA-256", salt: unhex(task), info }, from, 352));
   const parts = partsOf(jwe);
-  // What is certified covers iv, ciphertext and tag. The node that hands out the rest may have changed it.
+  // Only iv, ciphertext and tag are certified. The node may have changed the other fields, so use our own AAD.
   return same(parts.iv, derived.subarray(32)) ? openWith({ ...parts, aad: context }, derived.slice(0, 32), context) : open(jwe, wallet, context);
 }
 
 /**
- * Open an envelope that is sealed to us.
+ * Decrypt an envelope whose key is wrapped for our wallet.
  * @param {Jwe} jwe
  * @param {Wallet} wallet
- * @param {Octets} context what it must be for
+ * @param {Octets} context the expected AAD, from `contextOf`
  */
 export async function open(jwe, wallet, context) {
   const parts = partsOf(jwe);

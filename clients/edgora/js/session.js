@@ -1,7 +1,7 @@
-// What a client remembers of a platform, and what it asks about it.
+// A client's cached knowledge of a platform, and the queries that fill the cache.
 //
-// While that is recent, a client sends a task without asking anything first. It may be wrong by now: then a node refuses or is
-// silent, and the client forgets it and asks anew.
+// While the cache is fresh, the client sends a task without any query first. If the cache turns out to be stale, a node
+// refuses or does not answer; the client then clears the cache and queries again.
 
 import { hex0x } from "./bytes.js";
 import { isPassing, unavailable, untrusted } from "./errors.js";
@@ -17,12 +17,15 @@ import { serverKey } from "./trust.js";
 /** @import { LedgerEvent } from "./types/index.d.ts" */
 
 /** @typedef {(stage: string, sentence: string, more?: {task?: string, event?: LedgerEvent}) => void} Tell */
-/** @typedef {{atMs: number, info: any, servers: any[]}} Listing the platform as a node told it, its servers as a quorum certified them */
+/**
+ * @typedef {{atMs: number, info: any, servers: any[]}} Listing `info` is as a node reported it; `servers` are certified
+ *   by a quorum
+ */
 
 const PAUSE_MS = 300;
-export const FRESH_MS = 60_000; // how long a client relies on what it has learnt
+export const FRESH_MS = 60_000; // how long cached data counts as fresh
 
-/** Why somebody waits, for a person. @param {EdgoraError} error */
+/** Return a sentence for the user that says why the client is waiting. @param {EdgoraError} error */
 export const waitingFor = ({ field, detail }) =>
   field === "node" ? SILENCE : detail.split("; since ")[0];
 
@@ -30,22 +33,22 @@ export const waitingFor = ({ field, detail }) =>
 export class Session extends Nodes {
   /** @type {Listing | null} */
   #listing = null;
-  #orderedMs = 0; // when the ledger last took a task of ours: then there was a quorum, and money
-  /** The most that our account may have spent and reserved, in wei: as proven last, and for all tasks since. */
+  #orderedMs = 0; // when the ledger last accepted one of our tasks, which showed a quorum and enough funds
+  /** Upper bound on what our account has spent and reserved, in wei: the last proven total plus our tasks since. */
   owed = 0n;
-  /** @type {Set<string>} servers with the modules that they have */
+  /** @type {Set<string>} the URLs of the modules that we have uploaded */
   modules = new Set();
   /** @type {Map<string, {offer: OfferFields, envelope: Jwe, key: Octets}>} sealed inputs by task, for `bring` */
   inputs = new Map();
-  /** @type {Set<string>} tasks with the executors that have their inputs from here */
+  /** @type {Set<string>} "task executor" pairs for which `bring` has uploaded the input */
   brought = new Set();
-  listened = false; // whether somebody wants to hear of the ledger's events
+  listened = false; // whether the user wants the ledger's events
 
   /**
    * @param {string[]} nodes
    * @param {Wallet} wallet
    * @param {string | null} pinned the only genesis id to accept; null accepts the first
-   * @param {Record<number, string>} urls where servers are reached, if not at their public URLs
+   * @param {Record<number, string>} urls URLs by server id, to use instead of the servers' public URLs
    */
   constructor(nodes, wallet, pinned, urls) {
     super(nodes, pinned);
@@ -55,18 +58,18 @@ export class Session extends Nodes {
     this.feed = new Feed(() => this.first);
   }
 
-  /** Whether it will do to rely on what the session has learnt. */
+  /** Whether the cache can be relied on: the ledger accepted one of our tasks within FRESH_MS. */
   get relies() {
     const age = Date.now() - this.#orderedMs;
     return age >= 0 && age < FRESH_MS;
   }
 
-  /** The ledger has taken a task. */
+  /** Record that the ledger has just accepted one of our tasks. */
   ordered() {
     this.#orderedMs = Date.now();
   }
 
-  /** Ask anew for whatever may have changed. */
+  /** Clear the cache. */
   forget() {
     this.#listing = null;
     this.#orderedMs = 0;
@@ -74,7 +77,10 @@ export class Session extends Nodes {
     this.answering.clear();
   }
 
-  /** The platform and its servers, as they were at most so long ago. @param {number} [maxAgeMs] */
+  /**
+   * Return the platform's info and servers, from the cache if it is younger than `maxAgeMs`.
+   * @param {number} [maxAgeMs]
+   */
   async listing(maxAgeMs = 0) {
     const age = Date.now() - (this.#listing?.atMs ?? 0);
     if (this.#listing && age >= 0 && age < maxAgeMs) return this.#listing;
@@ -82,7 +88,8 @@ export class Session extends Nodes {
     const told = await this.several("GET", "/v1/info", JSON.parse, { enough: this.honest });
     const atMs = Date.now();
     const away = (/** @type {any} */ info) => Math.abs(info.time_ms - atMs);
-    const info = told.map(([, each]) => each).reduce((one, other) => (away(one) <= away(other) ? one : other)); // one clock may lie
+    // A node may lie about the time, so take the answer closest to our own clock.
+    const info = told.map(([, each]) => each).reduce((one, other) => (away(one) <= away(other) ? one : other));
     return (this.#listing = { atMs, info, servers: await this.#certifiedServers(info.time_ms) });
   }
 
@@ -101,7 +108,11 @@ export class Session extends Nodes {
     return this.trust.servers(servers, proofs, nowMs);
   }
 
-  /** What a quorum certified of a key of the ledger's state. @param {string} key in 0x-hex @returns {Promise<Proven>} */
+  /**
+   * Read one key of the ledger's state, with a verified proof.
+   * @param {string} key in 0x-hex
+   * @returns {Promise<Proven>}
+   */
   async state(key) {
     const found = await this.several("GET", `/v1/state/${key}?read=certified`, (text) => {
       const [proven] = this.trust.states(JSON.parse(text).proof ?? "", false);
@@ -111,19 +122,19 @@ export class Session extends Nodes {
     return found.map(([, each]) => each).reduce((one, other) => (one.height >= other.height ? one : other));
   }
 
-  /** The nodes' clock. */
+  /** Return the current time by the nodes' clock. */
   async timeMs() {
     const { info, atMs } = await this.listing(FRESH_MS);
     return info.time_ms + Date.now() - atMs;
   }
 
-  /** Throws, in the words of /v1/status, if each node that answers lacks a quorum to order anything. */
+  /** Throw if every node that answers reports that it has no quorum. The message comes from /v1/status. */
   async quorum() {
     let status = null;
     for (const _ of this.nodes) {
       status = await this.get("/v1/status");
       if (status.waiting !== "NO_QUORUM") return;
-      this.passOn(); // this one alone may be cut off
+      this.passOn(); // perhaps only this node is cut off
     }
     throw unavailable(status.sentence, {
       field: "consensus", fix: "start the silent nodes again; `edgora status` shows each of them",
@@ -131,7 +142,7 @@ export class Session extends Nodes {
   }
 
   /**
-   * Do something again and again while nobody can serve it, and tell why.
+   * Retry `work` after transient errors for up to `patienceMs`, and report the reason for the wait through `tell`.
    * @template T
    * @param {() => Promise<T>} work
    * @param {number} patienceMs
@@ -162,7 +173,10 @@ export class Session extends Nodes {
     }
   }
 
-  /** Where a server is reached from here; null while it has published no key document. @param {any} server */
+  /**
+   * Return a server's URL: the configured one, else its public one, else null (it has no key document yet).
+   * @param {any} server
+   */
   reach(server) {
     return this.urls[server.id] ?? server.keys?.public_url.replace(/\/+$/, "") ?? null;
   }

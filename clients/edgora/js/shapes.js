@@ -1,7 +1,7 @@
 // Shapes of wire structures, and their EIP-712 form (ledger.md 2).
 //
-// A structure is a MessagePack array of its fields. One with an EIP-712 type has a hash as well: its type string follows
-// from the same fields. Numbers of more than 48 bits are bigint.
+// A structure is encoded as a MessagePack array of its fields. A `typed` structure also has an EIP-712 hash, whose type
+// string is derived from the same fields. Numbers of more than 48 bits are bigint.
 
 import { bigEndian, concat, utf8 } from "./bytes.js";
 import { badEncoding } from "./errors.js";
@@ -14,10 +14,10 @@ import { pack, unpack } from "./msgpack.js";
 /**
  * @template T
  * @typedef {object} Shape
- * @property {(value: Packed) => T} read refuses what is not of this shape
+ * @property {(value: Packed) => T} read throws if the value does not have this shape
  * @property {(value: T) => Packed} write
  * @property {string} [solidity] name of the type in an EIP-712 type string
- * @property {(value: T) => Uint8Array} [word] the 32 octets that are hashed
+ * @property {(value: T) => Uint8Array} [word] the value's 32-byte EIP-712 encoding
  */
 
 /** @template S @typedef {S extends Shape<infer T> ? T : never} Of */
@@ -46,7 +46,7 @@ export const wide = (bits) => ({
   word: (value) => bigEndian(value, 32),
 });
 
-/** @param {number} [length] @returns {Shape<Octets>} Any octets, or so many. */
+/** @param {number} [length] @returns {Shape<Octets>} A byte string, of exactly `length` bytes if given. */
 export const octets = (length) => ({
   read: (value) => {
     if (!(value instanceof Uint8Array)) throw badEncoding("octets are needed");
@@ -67,7 +67,7 @@ export const text = {
   write: (value) => value,
 };
 
-/** @type {Shape<Packed>} What this client does not look into. */
+/** @type {Shape<Packed>} Any value. Used for fields that this client does not validate. */
 export const anything = { read: (value) => value, write: (value) => value };
 
 /** @template T @param {Shape<T>} shape @returns {Shape<T | null>} */
@@ -89,7 +89,7 @@ export const list = (shape) => ({
  * @template {Fields} F
  * @param {string} name
  * @param {F} fields
- * @param {boolean} [more] whether further fields may follow, which are not read
+ * @param {boolean} [more] whether to allow and ignore extra fields at the end
  * @returns {Shape<Structure<F>>}
  */
 export function structure(name, fields, more = false) {
@@ -119,7 +119,7 @@ export function typed(name, fields) {
     ...structure(name, fields),
     hash,
     /**
-     * What is signed: this structure within a domain.
+     * Return the EIP-712 digest to sign for this value in `domain`.
      * @param {Structure<F>} value
      * @param {Uint8Array} domain
      * @returns {Octets}
@@ -129,7 +129,7 @@ export function typed(name, fields) {
 }
 
 /**
- * The separator of a domain: which deployment a signature is for.
+ * Return the EIP-712 domain separator, which binds a signature to one deployment.
  * @param {string} name
  * @param {bigint} chainId
  * @param {Uint8Array} salt

@@ -1,4 +1,4 @@
-// One submission on its way: it can be asked for its events and its result, and goes on after a reload.
+// A ticket tracks one submission. It provides the events and the result, and can be resumed after a reload.
 
 import { isPassing, isRefusal, refused } from "./errors.js";
 import { deliver } from "./delivery.js";
@@ -41,7 +41,7 @@ export class Ticket {
   #readers = [];
   #over = false;
   #listened = false;
-  /** @type {unknown} why nothing more is signed */
+  /** @type {unknown} the refusal after which no further task of this ticket is signed */
   #stopped = null;
   /** @type {Promise<{state: string, amount: bigint}> | null} */
   #settled = null;
@@ -61,7 +61,7 @@ export class Ticket {
     const placed = this.#place(request);
     this.accepted = placed.then(({ tasks }) => Promise.all(tasks)).then(() => {});
     this.outcome = placed.then(({ tasks, work }) => this.#collect(tasks, work));
-    this.accepted.catch(() => {}); // who does not ask for the result need not hear of its failure
+    this.accepted.catch(() => {}); // avoids an unhandled rejection if the caller never awaits it
     this.outcome.catch((error) => this.#failed(error)).catch(() => {});
   }
 
@@ -117,7 +117,7 @@ export class Ticket {
   };
 
   /**
-   * Go on where it was when the network comes back.
+   * Retry `work` after transient errors, such as a network outage, for up to RESULT_MS.
    * @template T
    * @param {() => Promise<T>} work
    * @returns {Promise<T>}
@@ -136,7 +136,7 @@ export class Ticket {
     }
   }
 
-  /** Sign and send what is not on the ledger yet. @param {Promise<Request | undefined>} given */
+  /** Sign and send the tasks that are not on the ledger yet. @param {Promise<Request | undefined>} given */
   async #place(given) {
     const noted = await this.journal.noted(this.entry);
     this.tasks = noted.flatMap((each) => (each ? [each.task] : []));
@@ -146,7 +146,7 @@ export class Ticket {
     }
     let most = this.entry.mostFuel;
     if (request && isPicture(request) && !this.tasks.length) {
-      workOf(request); // refuses at once what no server could take
+      workOf(request); // throws early if the request is invalid, before any node is asked
       most = await this.#insist(() => mostFuel(this.session));
     }
     const work = request ? workOf(request, most) : null;
@@ -155,7 +155,7 @@ export class Ticket {
       await this.journal.keep(this.entry);
     }
     const tasks = Array.from({ length: this.entry.count }, (_, number) => this.#insist(() => this.#one(number, work)));
-    for (const task of tasks) task.catch(() => {}); // the first failure is told once, by the result
+    for (const task of tasks) task.catch(() => {}); // `result()` reports the first failure
     return { tasks, work };
   }
 
@@ -174,7 +174,7 @@ export class Ticket {
 
   /** @param {number} number @param {Work | null} work @param {string} [lost] */
   async #sent(number, work, lost) {
-    const noted = await this.journal.one(this.id, number); // another page may have gone on with it
+    const noted = await this.journal.one(this.id, number); // another page may have continued this ticket
     const known = noted?.task === lost ? undefined : noted;
     if (known && known.stage !== "signed") return known;
     const note = async (/** @type {Noted} */ noted) => {
@@ -187,7 +187,8 @@ export class Ticket {
   }
 
   /**
-   * The result of one task. If a server's fault ended it, nothing was charged, and it is sent again, once.
+   * Return the result of one task. If the task ended unpaid and without a result, and was not cancelled, resubmit it
+   * once.
    * @param {number} number
    * @param {Promise<Noted>} task
    * @param {Work | null} work
@@ -244,13 +245,13 @@ export class Ticket {
     return { state: this.entry.stage.toUpperCase(), amount: ended.reduce((sum, task) => sum + BigInt(task.amount), 0n) };
   }
 
-  /** A refusal stays as it is; what may succeed later is left to `resume`. @param {unknown} error */
+  /** End the ticket after a refusal. After any other error it stays open for `resume`. @param {unknown} error */
   async #failed(error) {
     if (isRefusal(error)) await this.#end("refused", error.detail);
     this.#close();
   }
 
-  /** Nothing more will be told. */
+  /** End the event stream. */
   #close() {
     this.#over = true;
     this.#wake();

@@ -1,4 +1,4 @@
-// The transactions that a UE signs: the next one of a lane, and what it wants of a task of its own.
+// Signing a UE's transactions, and cancelling or disputing its tasks.
 
 import { hex0x, unhex } from "./bytes.js";
 import { EdgoraError } from "./errors.js";
@@ -9,10 +9,13 @@ import { Cancel, Dispute, KIND, Tx } from "./wire.js";
 /** @import { Octets } from "./bytes.js" */
 /** @import { Session } from "./session.js" */
 
-const VALID_BLOCKS = 2_000n; // a transaction lives this long
-const ATTEMPTS = 10; // how often a number of a lane may be taken by others
+const VALID_BLOCKS = 2_000n; // how many ledger blocks a transaction stays valid
+const ATTEMPTS = 10; // how often to retry when another process has taken the sequence number
 
-/** Whether another process with our key was faster with this number of the lane. @param {unknown} error */
+/**
+ * Whether the error is a sequence number conflict, as when another process with our key used the number first.
+ * @param {unknown} error
+ */
 export const taken = (error) =>
   error instanceof EdgoraError && (["DUPLICATE", "SEQ_GAP"].includes(error.rule ?? "") || (error.code === "conflict" && error.field === "seq"));
 
@@ -23,7 +26,7 @@ export const taken = (error) =>
  * @param {number} lane
  * @param {Octets} payload
  * @param {any} account
- * @param {number} [seq] the next one if left out
+ * @param {number} [seq] the sequence number; by default the lane's next one
  */
 export async function transaction(session, kind, lane, payload, account, seq) {
   /** @type {number} */
@@ -34,14 +37,14 @@ export async function transaction(session, kind, lane, payload, account, seq) {
   return { lane, seq: number, valid_until_height: Number(validUntil), signature: hex0x(signature) };
 }
 
-/** Take back a task that nobody computes yet. @param {Session} session @param {string} task */
+/** Cancel a task that no server is computing yet. @param {Session} session @param {string} task */
 export const cancel = (session, task) => ownTask(session, task, "cancel", KIND.CANCEL, 1, encode(Cancel, { offerId: unhex(task) }));
 
-/** Have a task audited whose result does not open. @param {Session} session @param {string} task */
+/** Request an audit of a task whose result fails to decrypt. @param {Session} session @param {string} task */
 export const dispute = (session, task) => ownTask(session, task, "dispute", KIND.DISPUTE, 2, encode(Dispute, { offerId: unhex(task) }));
 
 /**
- * What a UE wants of its task.
+ * Sign and post a transaction about one of our tasks. Retry if its sequence number is taken.
  * @param {Session} session
  * @param {string} task
  * @param {string} verb the last word of the route
@@ -57,7 +60,7 @@ async function ownTask(session, task, verb, kind, lane, payload) {
     } catch (error) {
       if (!left || !taken(error)) throw error;
     }
-    session.passOn(); // the node that told the number may be behind
+    session.passOn(); // the node that reported the sequence number may be behind
     await pause(250);
   }
 }

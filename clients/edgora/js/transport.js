@@ -1,10 +1,10 @@
-// Requests to nodes, their event stream, and time.
+// HTTP requests to nodes, the nodes' event stream, and clock helpers.
 
 /** @typedef {{status: number, text: string}} Reply */
-/** @typedef {{reason: string}} Unreachable no answer came; the request may have arrived all the same */
+/** @typedef {{reason: string}} Unreachable no answer came; the request may still have arrived */
 /** @import { LedgerEvent } from "./types/index.d.ts" */
 
-/** Milliseconds of a clock that never goes back. */
+/** Monotonic time in milliseconds. */
 export const now = () => performance.now();
 
 /** @param {number} ms */
@@ -16,7 +16,7 @@ export const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
  * @param {number} timeoutMs
  * @param {BodyInit} [body]
  * @param {Record<string, string>} [headers]
- * @param {AbortSignal} [over] nobody wants the answer any more
+ * @param {AbortSignal} [over] aborts the request when the answer is no longer needed
  * @returns {Promise<Reply | Unreachable>}
  */
 export async function send(method, url, timeoutMs, body, headers, over) {
@@ -33,9 +33,10 @@ export async function send(method, url, timeoutMs, body, headers, over) {
 }
 
 /**
- * Events of the ledger, for all tasks of a client through one connection: browsers open few to a server.
+ * The ledger's event stream. All tasks of a client share one connection, because browsers limit connections per host.
  *
- * It is open while somebody listens. An event only tells that it is time to look, so one that is lost costs a second.
+ * The connection is open while there are listeners. An event only triggers an early poll of the task, so a lost event
+ * causes just a short delay.
  */
 export class Feed {
   /** @type {Map<string, Set<(event: LedgerEvent) => void>>} */
@@ -43,16 +44,16 @@ export class Feed {
   /** @type {AbortController | null} */
   #open = null;
 
-  /** @param {() => string} node the base URL to listen to next */
+  /** @param {() => string} node returns the base URL for the next connection */
   constructor(node) {
     this.node = node;
   }
 
   /**
-   * What happens to a task from now on.
+   * Call `told` with each event of the task from now on.
    * @param {string} task
    * @param {(event: LedgerEvent) => void} told
-   * @returns {() => void} ends it
+   * @returns {() => void} a function that unsubscribes
    */
   listen(task, told) {
     const listeners = this.#listeners.get(task) ?? new Set();
@@ -76,7 +77,7 @@ export class Feed {
         if (reply.ok && reply.body) await this.#pass(reply.body.pipeThrough(new TextDecoderStream()).getReader());
         else await reply.body?.cancel();
       } catch {
-        // the node is gone, or nobody listens any more
+        // the node is gone, or the last listener has unsubscribed
       }
       if (!open.signal.aborted) await pause(500);
     }

@@ -1,8 +1,9 @@
-// What a client believes, and why.
+// Verifies what nodes claim about the ledger.
 //
-// Everything rests on the genesis id. It is given, or taken from the first node that answers. The genesis document hashes
-// to it and names the first validators. Those of each epoch prove who comes next. A statement of the ledger is believed if a
-// quorum of its epoch signed it. That holds for what a server asks and for the hash of its key document, too.
+// The root of trust is the genesis id. The user pins it, or the client takes it from the first node that answers. The
+// genesis document hashes to that id and names the first validators. The validators of each epoch certify those of the
+// next. The client believes a statement about the ledger only if a quorum of its epoch signed it. This includes each
+// server's ask and the hash of its key document.
 
 import { bigEndian, concat, hex0x, same, unhex, utf8 } from "./bytes.js";
 import { wrongHandover, wrongReceipt, wrongState, wrongTransaction } from "./certificates.js";
@@ -21,7 +22,10 @@ import {
 /** @import { CertificateFields, HandoverFields, ServerTermsFields } from "./wire.js" */
 /** @typedef {Of<typeof Offer>} OfferFields */
 /** @typedef {{key: string, height: bigint, value: Octets | null}} Proven a value of the ledger's state; its key in 0x-hex */
-/** @typedef {{name: string, kind: string, tx_hash: string, proof: string}} StatedProof as REST and saved documents have it */
+/**
+ * @typedef {{name: string, kind: string, tx_hash: string, proof: string}} StatedProof a proof as it appears in the REST
+ *   API and in saved proof documents
+ */
 
 /**
  * @typedef {object} CertifiedResult a result that a quorum of the consortium certified
@@ -31,7 +35,7 @@ import {
  * @property {Octets} cipherDigest
  * @property {number} fuelUsed
  * @property {number} executor server id
- * @property {number} height of the block that certified it
+ * @property {number} height the height of the block that contains the result
  */
 
 /** @template T @param {StatedProof} item @param {Shape<T>} shape */
@@ -44,7 +48,7 @@ function proofOf(item, shape) {
   }
 }
 
-/** Something is certified by validators that are not known yet. Handovers up to this epoch prove who they are. */
+/** A proof is from an epoch whose validators are not known yet. Fetch the handovers up to `epoch` and retry. */
 export class LaterEpoch extends EdgoraError {
   /** @param {bigint} epoch */
   constructor(epoch) {
@@ -53,7 +57,7 @@ export class LaterEpoch extends EdgoraError {
   }
 }
 
-/** The newest epoch whose validators certified one of these. @param {StatedProof[]} proofs */
+/** Return the newest epoch among the certificates of these proofs. @param {StatedProof[]} proofs */
 export const newestEpoch = (proofs) =>
   proofs.map((item) => (item.kind === "receipt" ? proofOf(item, ReceiptProof) : proofOf(item, TxProof)).certificate.vote.epoch)
     .reduce((one, other) => (one > other ? one : other), 0n);
@@ -62,15 +66,15 @@ export const newestEpoch = (proofs) =>
 export const serverKey = (server) => hex0x(concat(utf8("m/s/"), bigEndian(server, 2)));
 
 export class Trust {
-  /** @type {Map<number, {height: bigint, terms: ServerTermsFields}>} what the ledger says of servers: the newest ever proven here */
+  /** @type {Map<number, {height: bigint, terms: ServerTermsFields}>} the newest proven terms of each server */
   #terms = new Map();
-  /** @type {HandoverFields[]} how each epoch before the newest known one ended, from the first one on */
+  /** @type {HandoverFields[]} the verified handovers; entry i ended epoch i */
   #ended = [];
-  /** @type {string[]} the same in 0x-hex */
+  /** @type {string[]} the same handovers in 0x-hex */
   handovers = [];
 
   /**
-   * Trust in a genesis document, in 0x-hex.
+   * Start from a genesis document in 0x-hex. Throws if its id is not the pinned one.
    * @param {string} document
    * @param {string | null} pinned genesis id; null accepts any
    */
@@ -89,13 +93,13 @@ export class Trust {
     this.validators = genesis.validators.map(({ address }) => address); // of the newest epoch that is known
     const { contract, shared } = contractsOf(octets, this.digest);
     this.contract = contract;
-    this.shared = shared; // with other consortia; null: it has a contract of its own
+    this.shared = shared; // the contract shared with other consortia; null if this one has its own
     this.domain = domain("EdgeLedger", genesis.consortiumId, this.digest);
     this.market = domain("EdgoraMarket", genesis.chainId, this.digest, this.contract);
     const [marginMs, exitDelayS, gasPrice = 0] = genesis.market.slice(17); // the last of the market's parameters
     this.marginMs = Number(marginMs);
     this.exitDelayS = Number(exitDelayS);
-    this.gasPrice = Number(gasPrice); // gwei for a million units; 0: settling is free
+    this.gasPrice = Number(gasPrice); // gwei per million gas; 0 means that settling is free
   }
 
   /** The newest epoch whose validators are known. */
@@ -103,7 +107,7 @@ export class Trust {
     return BigInt(this.#ended.length);
   }
 
-  /** Know the validators of the next epoch, from a handover in 0x-hex. @param {string} proof */
+  /** Verify a handover in 0x-hex, and advance to the next epoch's validators. @param {string} proof */
   learn(proof) {
     const handover = decode(Handover, unhex(proof));
     const failure = wrongHandover(handover, this.validators, this.domain, this.epoch);
@@ -114,7 +118,7 @@ export class Trust {
   }
 
   /**
-   * By whom, for which domain and in which epoch this must be signed.
+   * Return the validators, domain and epoch against which to verify this certificate.
    * @param {CertificateFields} certificate
    * @returns {[Uint8Array[], Uint8Array, bigint]}
    */
@@ -127,7 +131,11 @@ export class Trust {
     return [validators.map(({ address }) => address), this.domain, epoch];
   }
 
-  /** The server that signs with this address. @param {Uint8Array} address @returns {number | undefined} */
+  /**
+   * Return the id of the server that signs with this address.
+   * @param {Uint8Array} address
+   * @returns {number | undefined}
+   */
   #serverOf(address) {
     const members = this.#ended.flatMap((handover) => handover.members);
     return this.genesis.servers.find(({ signer }) => same(signer, address))?.id
@@ -135,18 +143,30 @@ export class Trust {
       ?? [...this.#terms].find(([, { terms }]) => same(terms.signer, address))?.[0];
   }
 
-  /** The RSA key of a server, if it is the certified one. @param {any} server as REST has it @returns {Octets} */
+  /**
+   * Return a server's RSA key. Throws unless its key document is the certified one.
+   * @param {any} server as the REST API lists it
+   * @returns {Octets}
+   */
   serverKey(server) {
     if (!server.keys) throw refused(`server ${server.id} has published no key document yet`, { field: "source" });
     return documentOf(server, this.#known(server.id)?.metaHash).rsaSpki;
   }
 
-  /** What is certified of a server: by a certified read, else by the genesis document. @param {number} server */
+  /**
+   * Return a server's certified record: from a state proof if there is one, else from the genesis document.
+   * @param {number} server
+   */
   #known(server) {
     return this.#terms.get(server)?.terms ?? this.genesis.servers.find(({ id }) => id === server);
   }
 
-  /** Proven values of the ledger's state, from 0x-hex. @param {string} proof @param {boolean} several @returns {Proven[]} */
+  /**
+   * Verify a state proof in 0x-hex and return its values. `several` selects the format with several keys.
+   * @param {string} proof
+   * @param {boolean} several
+   * @returns {Proven[]}
+   */
   states(proof, several) {
     const octets = unhex(proof);
     const one = several ? null : decode(StateProof, octets);
@@ -160,8 +180,8 @@ export class Trust {
   }
 
   /**
-   * The servers as a quorum certified them: terms, keys, URLs, and whether they are live. Load and reputation stay as the node
-   * tells them.
+   * Return the listed servers with their terms, keys, URLs and liveness replaced by certified values. Load and
+   * reputation stay as the node reported them.
    * @param {any[]} listed
    * @param {Proven[]} proofs
    * @param {number} nowMs
@@ -179,7 +199,7 @@ export class Trust {
   }
 
   /**
-   * Refuses unless the offer's source signed that it keeps the input.
+   * Throw unless `stored` is the source's signature that it keeps the offer's input.
    * @param {OfferFields} offer
    * @param {Uint8Array} stored
    */
@@ -192,10 +212,10 @@ export class Trust {
   }
 
   /**
-   * The certified result of this task whose sealed form has this digest; null if the proofs hold none.
+   * Return the task's certified result whose sealed form has `cipherDigest`, or null if the proofs contain none.
    *
-   * It takes two proofs: a transaction in a certified block says what was filed, and a receipt says that the ledger
-   * accepted it. Results that auditors filed have another digest.
+   * Two proofs are needed: the transaction proof shows what was filed, and the receipt proof shows that the ledger
+   * accepted it. Results filed by auditors have a different digest.
    * @param {string} task
    * @param {string} cipherDigest
    * @param {StatedProof[]} proofs
@@ -232,7 +252,11 @@ export class Trust {
   }
 }
 
-/** A server's key document. @param {any} server @param {Octets | undefined} certified its hash */
+/**
+ * Decode a server's key document. Throws if its hash is not the certified one.
+ * @param {any} server
+ * @param {Octets | undefined} certified the certified hash
+ */
 function documentOf({ id, keys }, certified) {
   const octets = unhex(keys.document);
   if (!certified || !same(keccak(octets), certified)) {
@@ -254,7 +278,7 @@ function asCertified(server, { advert, credit, fit, leaving, metaHash, registere
 }
 
 /**
- * An offer in REST's form: names in snake case, octets as 0x-hex.
+ * Convert an offer to its REST form: names in snake case, bytes as 0x-hex.
  * @param {OfferFields} offer
  * @returns {Record<string, string | number>}
  */
@@ -264,7 +288,7 @@ export const offerBody = (offer) =>
     value instanceof Uint8Array ? hex0x(value) : Number(value),
   ]));
 
-/** The offer that REST's form stands for. @param {Record<string, string | number>} body @returns {OfferFields} */
+/** Parse an offer from its REST form. @param {Record<string, string | number>} body @returns {OfferFields} */
 export const offerOf = (body) =>
   decode(Offer, encode(Offer, /** @type {any} */ (Object.fromEntries(Object.entries(body).map(([name, value]) => [
     name.replace(/_([a-z])/g, (_, letter) => letter.toUpperCase()),

@@ -1,4 +1,5 @@
-// The keys of a UE: secp256k1 to sign with, RSA-3072 to open results with, in the file form of the command line's ~/.edgora/ue.key.
+// The keys of a UE: secp256k1 for signing and RSA-3072 for decrypting. The key file has the same format as the command
+// line's ~/.edgora/ue.key.
 
 import { base64, concat, fromBase64, fromBigEndian, hex0x, same, unhex } from "./bytes.js";
 import { EdgoraError, refused } from "./errors.js";
@@ -12,7 +13,7 @@ const HALF_ORDER = 0x7fffffffffffffffffffffffffffffff5d576e7357a4501ddfe92f46681
 const NOBODY = new Uint8Array(20);
 const PEM = /^\s*-----BEGIN PRIVATE KEY-----([A-Za-z0-9+/=\s]+)-----END PRIVATE KEY-----\s*$/;
 
-/** WebCrypto, which browsers have on secure pages only. */
+/** Return WebCrypto. Throws on an insecure page, where browsers do not provide it. */
 export function subtle() {
   const found = globalThis.crypto?.subtle;
   if (found) return found;
@@ -25,7 +26,7 @@ export function subtle() {
 const addressOf = (point) => keccak(point.slice(1)).slice(12);
 
 /**
- * Who signed the digest; zeros if the signature is malformed.
+ * Return the address that signed the digest, or the zero address if the signature is malformed.
  * @param {Uint8Array} digest
  * @param {Uint8Array} signature
  */
@@ -55,21 +56,21 @@ export class Wallet {
   /**
    * @param {Octets} secret
    * @param {CryptoKey} opening the private RSA key
-   * @param {Octets} spki the public one
+   * @param {Octets} spki the public RSA key
    * @param {string} file
    */
   constructor(secret, opening, spki, file) {
     this.secret = secret;
     this.opening = opening;
     this.spki = spki;
-    /** The key's name in offers and envelopes. */
+    /** The id of the RSA key in offers and envelopes. */
     this.sealing = keccak(spki);
     this.address = addressOf(secp.getPublicKey(secret, false));
     /** The key file's text. */
     this.file = file;
   }
 
-  /** Fresh keys. RSA takes up to some seconds on a phone. */
+  /** Generate new keys. The RSA key can take a few seconds on a phone. */
   static async generate() {
     const algorithm = { ...OAEP, modulusLength: 3072, publicExponent: Uint8Array.of(1, 0, 1) };
     const pair = await subtle().generateKey(algorithm, true, ["encrypt", "decrypt"]);
@@ -85,7 +86,7 @@ export class Wallet {
     return Wallet.load(JSON.stringify(file, null, 1));
   }
 
-  /** Keys from a key file's text. @param {string} text */
+  /** Load the keys from the text of a key file. @param {string} text */
   static async load(text) {
     try {
       const file = JSON.parse(text);
@@ -106,7 +107,7 @@ export class Wallet {
     }
   }
 
-  /** r || s || v over a digest. @param {Uint8Array} digest @returns {Promise<Octets>} */
+  /** Sign a digest. The signature is r || s || v. @param {Uint8Array} digest @returns {Promise<Octets>} */
   async sign(digest) {
     const [recovery, ...rest] = await secp.signAsync(digest, this.secret, { prehash: false, format: "recovered" });
     return Uint8Array.from([...rest, 27 + recovery]);

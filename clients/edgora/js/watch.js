@@ -1,4 +1,4 @@
-// Following a task on the ledger, though a node may be dead, behind, or lie.
+// Follows a task on the ledger, even if a node is dead, behind or lying.
 
 import { faulty } from "./certificates.js";
 import { EdgoraError, unknown } from "./errors.js";
@@ -7,7 +7,7 @@ import { now, pause } from "./transport.js";
 
 /** @import { Session, Tell } from "./session.js" */
 
-const BEHIND_MS = 20_000; // how long nodes may say that they know no such task before they are believed
+const BEHIND_MS = 20_000; // how long to keep retrying while nodes answer that they do not know the task
 export const FILED = ["DONE", "FINAL", "CERTIFIED", "SETTLED", "EXPIRED", "CANCELLED", "LATE", "FAILED", "DISPUTED", "UNPAYABLE", "REFUNDED"];
 export const WITHOUT_RESULT = ["LATE", "FAILED", "DISPUTED", "EXPIRED", "CANCELLED", "REFUNDED"];
 const ENDS = ["SETTLED", "REFUNDED"];
@@ -16,9 +16,10 @@ const ENDS = ["SETTLED", "REFUNDED"];
 export const hasResult = (state) => Boolean(state.result?.cipher_digest);
 
 /**
- * That a task ended without a result, which nobody can prove.
+ * Counts the nodes that report that a task ended without a result. There is no proof for such a report.
  *
- * It is believed when more nodes say so than may lie, or when all that answer do. Only in the first case it is certain.
+ * The report is believed when more nodes make it than may be Byzantine, or when all nodes that answer make it. Only the
+ * first case is `certain`.
  */
 export class Hearsay {
   #said = new Set();
@@ -37,7 +38,7 @@ export class Hearsay {
     this.#allSay = false;
   }
 
-  /** Whether this is enough, now that the node asked last has said so, too. */
+  /** Count the report of the node that was just asked. Return whether the report can now be believed. */
   believed() {
     const node = this.session.first;
     const everybody = this.#allSay && this.#said.has(node);
@@ -48,7 +49,8 @@ export class Hearsay {
 }
 
 /**
- * What nodes say of a task that the ledger took: the one that said so may be down, and the others behind.
+ * Run `work`, a query about an accepted task, and retry for a while on not_found. The node that accepted the task may
+ * be down, and the others may be behind.
  * @template T
  * @param {() => Promise<T>} work
  * @param {number} patienceMs
@@ -79,9 +81,9 @@ export const tooLate = (state, patienceMs) =>
 export const finish = (session, task, tell, patienceMs) => watch(session, task, ENDS, 5_000, patienceMs, tell);
 
 /**
- * Follow a task by its events until its state is one of `ends`, and tell why it waits.
+ * Poll a task on each of its events until its state is one of `ends`. Report through `tell` why the task waits.
  *
- * After quietMs of silence another node is asked, so that none can hold the task back.
+ * After `quietMs` without an event another node is asked, so that no single node can hide progress.
  * @param {Session} session
  * @param {string} task
  * @param {string[]} ends

@@ -1,4 +1,4 @@
-// What a UE and the ledger say to each other, field by field: edgora.wire.ledger, market, genesis, metadata and inputs.
+// The wire structures that a UE needs. They mirror edgora.wire.ledger, market, genesis, metadata and inputs.
 
 import { list, octets, optional, structure, text, typed, uint, wide, anything } from "./shapes.js";
 
@@ -9,7 +9,7 @@ const digest = octets(32);
 const signature = octets(65);
 
 export const KIND = { TASK: 2, RESULT_HASH: 4, SETTLEMENT: 5, CANCEL: 11, DISPUTE: 12 };
-export const COMMIT = 2; // the phase that certifies
+export const COMMIT = 2; // the vote phase of a commit certificate
 export const RESULT_CODES = ["OK", "TRAP", "OUT_OF_FUEL", "MEMORY", "OUTPUT", "WALL", "BAD_INPUT", "BAD_MODULE", "UNAVAILABLE", "NO_KEY"];
 
 // ---- the ledger
@@ -33,7 +33,7 @@ const Member = structure("Member", { address, server: uint(16), linkKey: octets(
 export const Members = list(Member);
 export const Epoch = typed("Epoch", { epoch: wide(64), firstHeight: wide(64), validatorsHash: digest, paramsHash: digest });
 
-/** @typedef {Of<typeof Handover>} HandoverFields how an epoch ended, and who came next */
+/** @typedef {Of<typeof Handover>} HandoverFields an epoch's certified last header, and the next validators */
 export const Handover = structure("Handover", { header: Header, certificate: Certificate, members: Members });
 
 /** @typedef {Of<typeof TxProof>} TxProofFields */
@@ -54,7 +54,7 @@ export const Offer = typed("Offer", {
   memoryPages: uint(16), fuelLimit: uint(48), price: uint(32), desiredMs: uint(32), deadlineMs: uint(48), resultKey: digest,
   keyCommit: digest, source: uint(16), flags: uint(8),
 });
-export const AUDITABLE = 1; // the flag of an offer that others may compute again
+export const AUDITABLE = 1; // offer flag: auditors may recompute the task
 
 export const Stored = typed("Stored", { offerId: digest });
 export const Upload = typed("Upload", { content: digest });
@@ -94,7 +94,7 @@ export const AccountTotals = structure("AccountTotals", {
   ue: address, balance: octets(12), spent: octets(12), reserved: octets(12),
 }, true);
 
-// ---- who there is
+// ---- genesis document and server metadata
 
 /** @typedef {Of<typeof Genesis>} GenesisFields */
 const genesis = {
@@ -104,11 +104,11 @@ const genesis = {
   deployer: address, consensus: anything, market: list(anything), engine: text,
   timeMs: wide(64), minStakeGwei: uint(32), unbondDelayS: uint(32),
 };
-export const Genesis = structure("Genesis", genesis, true); // with work rounds it has their parameters, too
+export const Genesis = structure("Genesis", genesis, true); // the parameters of work rounds may follow
 export const RegionGenesis = structure("RegionGenesis", { ...genesis, work: anything, regions: address });
 export const ServerMetadata = structure("ServerMetadata", { endpoint: text, publicUrl: text, rsaSpki: octets(), linkKey: octets() });
 
-// ---- inside the seals
+// ---- plaintexts of sealed envelopes
 
 export const TaskInput = structure("TaskInput", { args: octets(), data: octets() });
 export const RunLog = structure("RunLog", { reason: text, exitStatus: optional(uint(32)), stderr: octets() });

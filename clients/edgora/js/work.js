@@ -1,4 +1,4 @@
-// What a user asks for, as orders: one, or those of a large picture's strips.
+// Turns a user's request into orders: a single order, or one per strip of a large picture.
 
 import { concat, utf8 } from "./bytes.js";
 import { refused } from "./errors.js";
@@ -16,10 +16,10 @@ import { TaskInput } from "./wire.js";
 /** @import { Options, Settings, Source } from "./types/index.d.ts" */
 
 /**
- * @typedef {object} Request what is kept until everything is signed
- * @property {string} kernel "" for a module of one's own
+ * @typedef {object} Request what the user submitted; the journal keeps it until there is a result
+ * @property {string} kernel "" for the user's own module
  * @property {Octets | null} module
- * @property {Octets} input a picture as kernels take it; else the file
+ * @property {Octets} input the raster for an image kernel; otherwise the file's bytes
  * @property {Record<string, string | number | bigint> | string} args
  * @property {number} [fuelLimit]
  * @property {number} [outputOctets]
@@ -63,7 +63,7 @@ export async function requestOf(kernel, file, { args = {}, fuelLimit, outputOcte
   return { kernel, module: null, input: writeRaster(pictureOf(file)), ...limits };
 }
 
-/** Whether it can be cut into several tasks. @param {Request} request */
+/** Whether the request is for an image kernel, and so can be split into several tasks. @param {Request} request */
 export const isPicture = ({ kernel }) => PICTURES.includes(kernel);
 
 /** @param {string} kernel @param {Values} values @param {Octets} data @returns {Order} */
@@ -74,9 +74,9 @@ function orderOf(kernel, values, data) {
 }
 
 /**
- * The orders for a request. Refuses if file or options are not as the kernel needs them.
+ * Return the orders for a request. Throws if the file or the options do not suit the kernel.
  * @param {Request} request
- * @param {number} [mostFuel] what one task may ask for: a picture is cut accordingly
+ * @param {number} [mostFuel] the fuel limit of one task; a picture is split to fit it
  * @returns {Work}
  */
 export function workOf(request, mostFuel) {
@@ -126,6 +126,10 @@ function own({ args, input, fuelLimit, outputOctets = OUTPUT_OCTETS, memoryPages
   return { label: "", plaintext, fuelLimit, outputOctets, ...ownModule(wasm, memoryPages) };
 }
 
-/** A result in its kernel's terms. @param {string} kernel @param {Octets} output */
+/**
+ * Decode an output: {picture} for an image kernel, {value} for other kernels, {} for the user's own module.
+ * @param {string} kernel
+ * @param {Octets} output
+ */
 export const readable = (kernel, output) =>
   kernel === "" ? {} : PICTURES.includes(kernel) ? { picture: readRaster(output) } : { value: valueOf(kernel, output) };

@@ -32,22 +32,24 @@ interface IConsortium {
 
     // ---- functions
 
-    /// @notice Become a server: the sender is the signer, for ever; the stake is what it sends, at least minStake.
-    /// Validator i of the constructor becomes server i. Everybody else gets the next id above those.
-    /// @param owner who may change, unbond and withdraw; not zero (ConsortiumNotOwner).
+    /// @notice Register a server. The sender becomes its permanent signer, and the value sent is its stake (at least
+    /// minStake). Validator i of the first validator set becomes server i. Any other sender gets the next free id after
+    /// those.
+    /// @param owner the address that may call setMeta, unbond and withdraw; must not be zero (ConsortiumNotOwner).
     /// @param metaHash keccak of the canonical metadata document that the server serves itself.
     function register(address owner, bytes32 metaHash) external payable returns (uint16 id);
 
     function setMeta(uint16 id, bytes32 metaHash) external;
 
-    /// @notice Start to leave: the stake is free unbondDelay later. Once only.
+    /// @notice Start unbonding: the stake can be withdrawn after unbondDelay. Allowed only once per server.
     function unbond(uint16 id) external;
 
-    /// @notice Pay the stake to the owner, after the delay and only while the signer is no validator.
+    /// @notice Pay the stake to the owner. Requires that the delay has passed and that the signer is not a validator.
     function withdrawStake(uint16 id) external;
 
-    /// @notice Two votes of one signer for one place with different hashes cost it its stake: 10 % to the sender, the
-    /// rest is burnt in place. Valid for every epoch. Nothing left to take: ConsortiumBadStake.
+    /// @notice Slash a signer that voted for two different hashes in the same phase, epoch, view and height. The sender
+    /// gets 10 % of the stake, and the rest is burnt (it stays locked in the contract). Votes of any epoch count.
+    /// Reverts with ConsortiumBadStake if no stake is left.
     function slash(
         uint8 phase,
         uint64 epoch,
@@ -59,9 +61,9 @@ interface IConsortium {
         bytes calldata sigB
     ) external;
 
-    /// @notice Follow the ledger into its next epoch; certificates of the old one are dead from then on.
-    /// @param header the last header of the epoch, packed, 220 octets.
-    /// @param validators the next set, 20 octets each, in index order; all are registered.
+    /// @notice Advance to the ledger's next epoch. Certificates of the old epoch are refused from then on.
+    /// @param header the last header of the epoch, packed, 220 bytes.
+    /// @param validators the next validators' addresses, 20 bytes each, in index order; all must be registered.
     function advanceEpoch(
         bytes calldata header,
         uint64 view_,
@@ -72,7 +74,8 @@ interface IConsortium {
         bytes32 paramsHash
     ) external;
 
-    /// @notice The page that holds the validators, the epoch, and the last settled batch.
+    /// @notice Return the validator page (a contract whose code is the packed addresses), the epoch, and the id of the
+    /// last settled batch.
     function head() external view returns (address page, uint32 epoch, uint64 batchId);
 
     /// @notice A registered server; reverts for an unknown id.
@@ -84,6 +87,6 @@ interface IConsortium {
     /// @notice Id + 1 of the server with this signer; 0 if it never registered.
     function serverOf(address signer) external view returns (uint256);
 
-    /// @notice How many ids are given or kept for the first validators, and the wei burnt in place.
+    /// @notice Return the number of server ids assigned or reserved for the first validators, and the total wei burnt.
     function counters() external view returns (uint16 serverCount, uint96 burnt);
 }

@@ -5,7 +5,7 @@ pragma solidity 0.8.37;
 interface IRegions {
     // ---- errors
 
-    /// @notice No region is there, where one has to be; or one is, where none may be.
+    /// @notice `place` is not a valid region where one is required, or is a region where none is allowed.
     error RegionsWrongPlace(address place);
 
     // ---- events
@@ -14,9 +14,9 @@ interface IRegions {
 
     // ---- functions
 
-    /// @notice Begin a consortium; anyone may. Its region is a contract with storage and money of its own, whose address
-    /// follows from all of these arguments, and which has every function of a consortium's own contract.
-    /// The arguments are those of that contract's constructor.
+    /// @notice Create a consortium as a new region; anyone may call this. The region is a contract with its own storage
+    /// and funds, and has every function of `Settlement`. The arguments are those of the `Settlement` constructor, and
+    /// together they determine the region's address.
     function begin(
         bytes calldata validators,
         uint256 consortiumId,
@@ -27,15 +27,15 @@ interface IRegions {
         uint256 unbondDelay
     ) external returns (address region);
 
-    /// @notice The second half of `begin`, which alone can make this call do anything.
+    /// @notice Store a new region's first validators. `begin` calls this; any later call reverts.
     function found(bytes calldata validators) external;
 
-    /// @notice Exit into a deposit in another region: `finishExit` pays it there. Everything else is as in `requestExit`.
+    /// @notice Like `requestExit`, but `finishExit` pays the balance into the UE's deposit in another region.
     function requestMove(address region) external;
 
-    /// @notice The same, carried by anyone for a UE that signed Move(its exitNonce, validUntil, region).
+    /// @notice Like `requestMove`, but anyone may send it for a UE that signed Move(its exitNonce, validUntil, region).
     function requestMoveFor(address ue, address region, uint40 validUntil, bytes calldata sig) external;
 
-    /// @notice Where a UE's exit leads; zero: to the UE itself.
+    /// @notice Return the region that a UE's pending exit pays into, or zero if it pays the UE itself.
     function movingTo(address ue) external view returns (address region);
 }

@@ -5,10 +5,10 @@ pragma solidity 0.8.37;
 interface ISettlement {
     // ---- types
 
-    /// @notice A receipt with code 0 under a certified header.
+    /// @notice The proof that a receipt with code 0 (success) is included under a certified header.
     /// @param headers 1..64 packed headers: the one that holds the receipt, then its children up to the one that the
     /// votes (phase 2, current epoch) sign.
-    /// @param signatures exactly q of 65 octets, in ascending order of the bitmap's bits.
+    /// @param signatures exactly q (a quorum) signatures of 65 bytes each, in ascending order of the bitmap's bits.
     struct Certificate {
         uint64 view_;
         uint64 receiptHeight;
@@ -35,12 +35,13 @@ interface ISettlement {
 
     // ---- functions
 
-    /// @notice Pay a certified batch; anyone may. Batches settle in order, each once. Sections and lock lines that are
-    /// not payable are skipped with an event; a malformed payload reverts whole.
+    /// @notice Pay a certified batch; anyone may call this. Batches settle in order, each once. A section (the payments
+    /// under one voucher) or lock line that cannot be paid is skipped with an event. A malformed payload reverts the
+    /// whole call.
     function settle(uint64 batchId, bytes32 taskRoot, bytes calldata payload, Certificate calldata c) external;
 
     /// @notice Whether `leaf`, H(0x00 || abi.encode(task)), is leaf `index` of `count` under the taskRoot of a certified
-    /// batch. Reverts if the certificate does not hold; stateless but for the current epoch.
+    /// batch. Reverts if the certificate is invalid. It reads no storage except the current epoch and its validators.
     function verifyTask(
         uint64 batchId,
         bytes32 taskRoot,
@@ -64,7 +65,7 @@ interface ISettlement {
     /// @notice Sum of desired over sum of actual milliseconds, times 1e18; 0 before the first task.
     function reputation(uint16 id) external view returns (uint256);
 
-    /// @notice What the constructor fixed for ever.
+    /// @notice Return the parameters that were fixed permanently when the consortium was created.
     function params()
         external
         view

@@ -24,26 +24,27 @@ interface ITaskMarket {
 
     // ---- functions
 
-    /// @notice Add to a UE's balance; anyone may. Never changes an exit, so dust cannot cancel one.
+    /// @notice Add to a UE's balance; anyone may call this. It never affects a pending exit, so a dust deposit cannot
+    /// cancel one.
     function depositFor(address ue) external payable;
 
     /// @notice Lock the maximum price of one offer until `deadline`, inclusive. One lock per (sender, offer).
     function open(bytes32 offer, uint40 deadline) external payable;
 
-    /// @notice Pay a lock (or its remainder) back to its UE, once its deadline has passed; anyone may.
+    /// @notice Pay a lock (or its remainder) back to its UE, once its deadline has passed; anyone may call this.
     function refund(address ue, bytes32 offer) external;
 
-    /// @notice Start to leave: the whole balance is free exitDelay later. Not while an exit is pending.
+    /// @notice Request an exit: the whole balance can be withdrawn after exitDelay. Reverts if an exit is pending.
     function requestExit() external;
 
-    /// @notice The same, carried by anyone for a UE that signed Exit(its exitNonce, validUntil).
+    /// @notice Like `requestExit`, but anyone may send it for a UE that signed Exit(its exitNonce, validUntil).
     function requestExitFor(address ue, uint40 validUntil, bytes calldata sig) external;
 
-    /// @notice Pay the whole balance to the UE at or after its exit time; anyone may. `spent` stays, so old vouchers
-    /// stay worth what they were.
+    /// @notice Pay the whole balance to the UE at or after its exit time; anyone may call this. `spent` is not reset,
+    /// so old vouchers cannot be spent a second time.
     function finishExit(address ue) external;
 
-    /// @notice Pay all earnings of a server to `to`; its owner only.
+    /// @notice Pay all earnings of a server to `to`; only the server's owner may call this.
     function withdraw(uint16 id, address to) external;
 
     function account(address ue)
@@ -51,7 +52,8 @@ interface ITaskMarket {
         view
         returns (uint96 balance, uint96 spent, uint40 exitAt, uint24 exitNonce);
 
-    /// @notice Amount 0: no lock. Deadline 0: a remainder, refundable at once and not payable again.
+    /// @notice Return a lock. Amount 0 means that there is none. Deadline 0 marks the remainder of a settled lock,
+    /// which can be refunded at once and cannot be charged again.
     function lockOf(bytes32 key) external view returns (uint96 amount, uint40 deadline);
 
     function lockKey(address ue, bytes32 offer) external pure returns (bytes32);

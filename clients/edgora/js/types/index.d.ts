@@ -1,8 +1,8 @@
-// What programs see of the client. The modules are checked against this.
+// The client's public API. tsc checks the JavaScript modules against these types.
 
 export type Octets = Uint8Array<ArrayBuffer>;
 
-/** Pixels row by row, one octet a sample: gray or RGB. */
+/** Pixels row by row, gray or RGB, one byte per sample. */
 export interface Picture {
   width: number;
   height: number;
@@ -10,7 +10,7 @@ export interface Picture {
   data: Octets;
 }
 
-/** An `ImageData`, a `Picture`, or anything like them: 1, 3 or 4 octets a pixel. */
+/** An `ImageData`, a `Picture`, or a similar object with 1, 3 or 4 bytes per pixel. */
 export interface Pixels {
   width: number;
   height: number;
@@ -19,13 +19,16 @@ export interface Pixels {
 
 export type Source = Pixels | Blob | Uint8Array | ArrayBuffer | string;
 
-/** What must outlive the page. A `Map` is one, which ends with the program. Values are what structured cloning takes. */
+/**
+ * A key-value store for keys and tickets, which must survive a reload. A `Map` works, but is lost when the program
+ * ends. Values are structured-cloneable.
+ */
 export interface Storage {
   get(key: string): unknown;
   set(key: string, value: unknown): unknown;
   delete(key: string): unknown;
   keys(): Iterable<string> | Promise<Iterable<string>>;
-  /** Do some work while no other page with this storage does any. */
+  /** Run `work` under a lock that all pages with this storage share. */
   exclusively?<T>(work: () => Promise<T>): Promise<T>;
 }
 
@@ -40,41 +43,44 @@ export interface LedgerEvent {
 }
 
 export interface Progress {
-  /** trust, waiting, deposit, stored, ordered, again, verified; a task's state in lower case; or an event's type. */
+  /**
+   * One of trust, waiting, deposit, stored, ordered, brought, again, disputed, verified and exit; or a task's state in
+   * lower case; or a ledger event's type.
+   */
   stage: string;
-  /** For a person; "" if there is only an event. */
+  /** A message for the user; "" for a ledger event. */
   sentence: string;
-  /** Id of the ticket, and of the task on the ledger. */
+  /** The ticket's id. `task` is the task's id on the ledger. */
   ticket?: string;
   task?: string;
   event?: LedgerEvent;
 }
 
 export interface Settings {
-  /** The text of a key file, as in ~/.edgora/ue.key; else the storage's key, else a new one. */
+  /** The text of a key file, such as ~/.edgora/ue.key. The default is the storage's key, or else a new key. */
   key?: string;
-  /** The consortium to insist on; else the first answer is trusted, and onEvent told so. */
+  /** The only consortium to accept. Without it, the client trusts the first answer and reports that to `onEvent`. */
   genesisId?: string;
   storage?: Storage;
   onEvent?: (progress: Progress) => void;
-  /** Where servers are reached by their numbers, if not at their public URLs. */
+  /** URLs by server id, to use instead of the servers' public URLs. */
   urls?: Record<number, string>;
-  /** Makes pixels of a picture's file. */
+  /** Decodes an image file into pixels. */
   readPicture?: (file: Blob) => Promise<Pixels>;
 }
 
 export interface Options {
-  /** Arguments of the kernel; for a module of one's own its words, as one text. */
+  /** The kernel's arguments by name. For your own module, one string of space-separated arguments. */
   args?: Record<string, string | number | bigint> | string;
-  /** A quote that the user has seen: its price is kept. */
+  /** A quote that the user has accepted. The task is offered at that quote's price. */
   agreed?: Quote;
-  /** The most to offer, in gwei per Mfuel; twice the median of all asks if left out. */
+  /** The highest price to offer, in gwei per Mfuel. The default is twice the median ask plus forwarding cost. */
   maxPrice?: number;
-  /** Pay nothing for a result after this time. */
+  /** The deadline, in milliseconds after submission. A later result is not paid for. */
   deadlineMs?: number;
-  /** Yours: kept with the ticket, given back by `resume` and `tasks`. */
+  /** Free text of your own. It is stored with the ticket, and returned by `resume` and `tasks`. */
   remark?: string;
-  /** Most fuel to pay for. A module of one's own needs it. */
+  /** The most fuel to pay for. Required for your own module. */
   fuelLimit?: number;
   outputOctets?: number;
   memoryPages?: number;
@@ -85,62 +91,62 @@ export interface Quote {
   price: number;
   /** No higher price is offered, whatever the servers ask. */
   maxPrice: number;
-  /** The most that it can cost, in wei. */
+  /** The highest possible cost, in wei. */
   maximum: bigint;
-  /** The part of the maximum that is for gas, as if the task were settled alone; 0 where gas is free. */
+  /** The part of `maximum` that pays for gas, assuming that each task is settled alone; 0 where gas is free. */
   settling: bigint;
-  /** On the quickest server. */
+  /** The expected time on the fastest server that would take the work. */
   expectedMs: number;
   fuelLimit: number;
-  /** How many tasks it takes: large pictures go out in strips. */
+  /** The number of tasks. A large picture is split into strips, one task each. */
   tasks: number;
-  /** How many servers would take it. */
+  /** How many servers would take the task. */
   servers: number;
   /** The server that gets the sealed input. */
   source: number;
   sourceUrl: string;
-  /** Why each other server does not take it. */
+  /** Why each other live server would not take the task. */
   refusals: string[];
 }
 
 export interface Result {
   /** How the run ended: OK, TRAP, OUT_OF_FUEL, MEMORY, OUTPUT. */
   code: string;
-  /** What the kernel gave, to the octet. */
+  /** The kernel's raw output. */
   output: Octets;
-  /** Of sobel and blur. */
+  /** The decoded output of sobel and blur. */
   picture?: Picture;
-  /** Of the other kernels. */
+  /** The decoded output of the other shipped kernels. */
   value?: Record<string, unknown>;
-  /** What a module of one's own said beside its output, as its server tells it. */
+  /** The executor's log of the run, which is not certified. Fetched only for your own module or a failed run. */
   log: { reason: string; exitStatus: number | null; stderr: string } | null;
-  /** wei */
+  /** The cost of the fuel used, in wei. */
   cost: bigint;
   fuelUsed: number;
   executors: number[];
   tasks: string[];
-  /** Each check by name; `CHECKS` has a sentence for each. */
+  /** The names of the checks that passed. `CHECKS` describes each one. */
   checks: Record<string, true>;
-  /** For `edgora verify`: save it as JSON. */
+  /** The proof of the result. Save it as JSON for `edgora verify`. */
   proof: object;
 }
 
 export interface Ticket {
-  /** Stays the same over a reload. */
+  /** The id stays the same across reloads. */
   readonly id: string;
-  /** "" for a module of one's own. */
+  /** The kernel's name; "" for your own module. */
   readonly kernel: string;
   readonly remark: string;
-  /** Ids on the ledger, as they come to be. */
+  /** The ledger ids of the ticket's tasks. The list grows as tasks are signed. */
   readonly tasks: string[];
-  /** Everything is signed and on the ledger. */
+  /** Resolves when all tasks are signed and on the ledger. */
   readonly accepted: Promise<void>;
   result(): Promise<Result>;
-  /** Wait until the servers are paid, or the money is back. */
+  /** Wait until the servers are paid, or the money is refunded. */
   settled(): Promise<{ state: string; amount: bigint }>;
   /**
-   * Everything from the beginning until the task is paid or failed; each reader gets all of it. The ledger's events are in it
-   * from when it is read first, or with `onEvent` from the beginning.
+   * All progress from submission until the ticket is paid or has failed. Every reader gets the whole sequence. Ledger
+   * events are included from the first access to `events`, or from the start if `onEvent` is set.
    */
   readonly events: AsyncIterable<Progress>;
 }
@@ -165,9 +171,9 @@ export interface Balance {
 }
 
 export interface Leaving {
-  /** On the chain, in wei. */
+  /** The deposit on the chain, in wei. */
   deposit: bigint;
-  /** From when on `withdraw` pays it, in the chain's time; null while nothing is announced. */
+  /** The chain time from which `withdraw` can pay out the deposit; null if no exit is pending. */
   freeAtMs: number | null;
 }
 
@@ -179,32 +185,35 @@ export interface Wallet {
 export interface UE {
   readonly address: string;
   readonly genesisId: string;
-  /** Whether play money comes by itself. */
+  /** Whether the node runs in development mode, where a faucet funds the account automatically. */
   readonly development: boolean;
   /** The key file's text: whoever has it can spend the deposit. */
   readonly key: string;
   quote(kernel: string | Octets, file?: Source, options?: Options): Promise<Quote>;
   submit(kernel: string | Octets, file?: Source, options?: Options): Ticket;
   compute(kernel: string | Octets, file?: Source, options?: Options): Promise<Result>;
-  /** Have this device run a shipped kernel, without a server: the same octets. It keeps the page's thread busy. */
+  /** Run a shipped kernel on this device, with the same output as on a server. It blocks the calling thread. */
   computeHere(kernel: string, file?: Source, options?: Options): Promise<Pick<Result, "output" | "picture" | "value">>;
-  /** Tickets that did not end, of this and earlier pages. They go on where they were, the oldest first. */
+  /**
+   * Continue the unfinished tickets of this and earlier page loads, and return them, oldest first. Stored tickets older
+   * than an hour are closed instead.
+   */
   resume(): Promise<Ticket[]>;
   /** All tickets of this key, newest first. */
   tasks(): Promise<PastTask[]>;
-  /** Take back a task that nobody computes yet. */
+  /** Cancel a task that no server is computing yet. */
   cancel(task: string): Promise<void>;
   balance(): Promise<Balance>;
   /** Deposit from a wallet, else from the development chain's faucet, and wait until the ledger knows it. */
   deposit(wei?: bigint, wallet?: Wallet): Promise<Balance>;
-  /** How the deposit stands on the chain. */
+  /** Return the deposit on the chain, and the time of its pending exit, if any. */
   standing(): Promise<Leaving>;
   /**
-   * Announce that the whole deposit is taken out. A node sends it and pays the gas. New tasks are refused from then on.
-   * into: your client in another region of the same contract; the deposit goes there.
+   * Request an exit of the whole deposit. A node sends the transaction and pays the gas. New tasks are refused from
+   * then on. To move the deposit to another region of the same contract, pass your client for that region as `into`.
    */
   leave(into?: UE): Promise<Leaving>;
-  /** Have the deposit paid to `address`, or into the other region, once the delay after `leave` is over. */
+  /** Pay out the deposit to `address`, or to the other region, once the delay after `leave` has passed. */
   withdraw(): Promise<Leaving>;
 }
 
@@ -219,7 +228,7 @@ export declare function connect(nodes: string | string[], settings?: Settings): 
 /** The shipped kernels. */
 export declare const kernels: Kernel[];
 
-/** What is checked before a result is given, by name. */
+/** The checks that every result passes before it is returned: a description for each name. */
 export declare const CHECKS: Record<string, string>;
 
 export declare class EdgoraError extends Error {
@@ -227,12 +236,12 @@ export declare class EdgoraError extends Error {
   detail: string;
   field: string | null;
   fix: string | null;
-  /** The ledger's rule that said no. */
+  /** The ledger rule that refused the request. */
   rule: string | null;
   retryAfterS: number | null;
-  /** Whether the same may succeed later. */
+  /** Whether the error is transient, so that a retry may succeed. */
   readonly passing: boolean;
 }
 
-/** A picture as the content of a PNG file. */
+/** Encode a picture as a PNG file. */
 export declare function toPng(picture: Picture): Promise<Octets>;
