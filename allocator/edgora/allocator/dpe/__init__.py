@@ -1,27 +1,27 @@
-"""Data processing efficiency of users and edge servers (dpe.md).
+"""The DPE problem: maximise the data processing efficiency of users and edge servers (dpe.md).
 
-instance     how instances are drawn, and their files (section 2)
-model        section 1: an instance, delays, energies, ratios, audit
-solution     section 2: a solution, built from a decision and scored against its instance
-problem      the problem as the registry knows it
-env          the problem as an environment of Gymnasium
-plans        a live fleet as an instance of it
-paper        all that the platform may ask of the paper
+model        instances, delays, energies, efficiency ratios and the audit (section 1)
+instance     drawing, validating, reading and writing instances (section 2)
+solution     building a solution from a decision, and scoring it (section 2)
+problem      the problem's entry in the registry
+env          the problem as a Gymnasium environment
+plans        conversion of a live fleet into an instance
+paper        the entry points that the platform uses
 
-The platform's own solvers, from the ground up:
+The platform's own solvers, lowest layer first. F1 to F10 are the facts that dpe.md 4 lists.
 
-pairs        what a user costs on a server: constants of every pair, the air curve
-newton       one step towards the best resources at given prices, for many pairs; arrays, or loops for numba
-continuous   F3-F6: the optimum of a fixed association, with its certificate
-market       F7: the prices that make the bound least
-priced       F9: prices, then the associations that they leave open by rising loss, to a proof
-solvers      exact: F8, all partitions of up to 12 users;  rucaa, gucaa, gucro: the paper's baselines
+pairs        constants and the transmission cost of every user-server pair
+newton       Newton steps for the resources of many pairs, in NumPy or compiled by numba
+continuous   the optimal resources of a fixed association (a server for each user), with a certificate (F3-F6)
+market       the Lagrangian dual bound and its minimisation (F7)
+priced       enumeration of the associations that the dual bound does not exclude (F9)
+solvers      exact, for up to 12 users (F8), and the paper's baselines rucaa, gucaa and gucro
 
-The paper's:
+The paper's algorithms:
 
-association  the lifted quadratic program and its roundings
-fp           the resource step by fractional programming
-daur         both in turns; aauco
+association  the association step: a semidefinite relaxation and its roundings
+fp           the resource step: fractional programming
+daur         daur alternates both steps; aauco runs one association step
 """
 
 from edgora.allocator.dpe.instance import DrawSettings, Instance, draw, made

@@ -1,16 +1,20 @@
-"""The association step of DAUR: who is served where, and how much is offloaded (dpe.md 3).
+"""The association step of DAUR: choose each user's server and offloaded share phi (dpe.md 3).
 
-With the resources of every pair held at its share, P3 is a quadratic program in x and phi. It is lifted (`conic.lift`),
-its rank is dropped or brought back by a penalty (`conic.rank`), and the fractions are rounded to one server a user.
+x_nm is 1 if user n is on server m. With the resources of every pair fixed, problem P3 (see `daur`) is a quadratic
+program in x and phi:
 
     maximise  sum_nm k_nm phi_n x_nm - k0_nm x_nm,   k = alpha (c d - beta (w_t tau + w_e e)),   k0 = alpha beta w_t t0
 
-alpha = 1/B and beta = A/B, A = c D and B = cost_s, are the multipliers of the sum of ratios at the point where the step
-starts (Lemma 2); tau and e are delay and energy of all d bits over the pair's share. User terms drop out: they are the
-same for every share (F1).
+c is the pair's preference, d the user's data in bits, and t0 the server's block propagation time. tau and e are the
+delay and the energy of offloading all d bits, and w_t and w_e their weights. alpha = 1/B and beta = A/B are the
+multipliers of the sum of ratios at the step's start point (Lemma 2), where A = c phi d and B = cost_s. The terms for
+local processing are omitted, because they do not depend on phi (F1).
 
-The objective is in the unit of DPE, which with the default preference of 1e-6 a bit is Mbit per unit cost; the penalty
-weight tau_w is given in the same unit.
+The step solves the semidefinite relaxation (`conic.lift`), optionally with a penalty that drives it towards rank one
+(`conic.rank`). It then rounds x to one server per user.
+
+The objective and the penalty weight tau_w have the unit of DPE. With the default preference of 1e-6 per bit, that is
+Mbit per unit cost.
 """
 
 import functools
@@ -52,36 +56,40 @@ Servers = Ints
 Rank = Literal["keep", "drop"]
 Rounding = Literal["hungarian", "random", "secondary", "rank1", "greedy"]
 Weights = Literal["user", "whatif", "literal"]
-"""Whose alpha and beta a pair takes: its user's present pair, its own as if connected, or the printed 0/0."""
+"""The source of a pair's alpha and beta.
+
+`user` takes them from the user's current pair. `whatif` computes them as if the pair were connected. `literal` follows
+the paper, which gives 0/0 for unconnected pairs, and sets their beta to 0.
+"""
 
 _LEAST_SHARE = 1e-3
-"""Least phi after the step: at phi = 0 the multiplier alpha of the next step would be infinite."""
+"""The minimum phi after the step. At phi = 0, the next step's multiplier alpha could be infinite."""
 _WHOLE = 0.999
-"""A phi above this part of phi_max is taken for phi_max."""
+"""A phi above this fraction of phi_max is rounded up to phi_max."""
 
 
 class StepOptions(Strict, frozen=True, kw_only=True):
     """Options of the step."""
 
     lift: Kind = "blocks"
-    """One PSD matrix a user, or one over all: the same relaxation."""
+    """`blocks` uses one semidefinite matrix per user, and `full` one for all users. The relaxations are equivalent."""
     rank: Rank = "keep"
-    """Whether a penalty brings back rank one."""
+    """`keep` adds a penalty that drives the solution towards rank one. `drop` solves only the plain relaxation."""
     rlt: Literal[0, 1] = 0
-    """1: also the rows sum_m W_nm = phi_n and phi_min x <= W <= phi_max x, which the paper does not have."""
+    """1 adds cuts that the paper lacks: sum_m W_nm = phi_n and phi_min x <= W <= phi_max x, where W relaxes phi x."""
     rounding: Rounding = "rank1"
     weights: Weights = "user"
     solver: Solver = "clarabel"
-    """Of the semidefinite and the resource programs."""
+    """The convex solver for the semidefinite programs and the resource programs."""
     tolerance: Annotated[float, msgspec.Meta(gt=0, le=0.01)] | None = None
-    """That solver's; null: 1e-7 for Clarabel, the solver's own for another.
+    """The convex solver's tolerance. Null means 1e-7 for Clarabel, and the solver's default for the others.
 
-    Clarabel's own 1e-8 is more than the last rounds of the penalty can give: near rank one they end `almost solved`.
+    Clarabel's default of 1e-8 is too strict for the last penalised solves. Near rank one, they end `almost solved`.
     """
     tau_w: Annotated[float, msgspec.Meta(ge=0, le=1e6)] = 175.0
-    """Weight of the rank penalty, the objective in Mbit."""
+    """The weight of the rank penalty, for an objective in Mbit per unit cost."""
     dc_rounds: Count = 10
-    """Most penalised solves of an association step."""
+    """The maximum number of penalised solves in one association step."""
 
     @property
     def accuracy(self) -> float | None:
@@ -93,13 +101,13 @@ class Shares:
     """Resources of every pair, connected or not."""
 
     b: Floats
-    """Hz (N,M)."""
+    """Bandwidth, Hz (N,M)."""
     fs: Floats
-    """cycle/s (N,M)."""
+    """The server's CPU frequency, cycle/s (N,M)."""
     p: Floats
-    """W, the same towards every server (N,)."""
+    """The user's transmit power, which is the same for every server, W (N,)."""
     gamma: Floats
-    """Split of the clock, by server (M,)."""
+    """The fraction of `fs` that processes data, per server (M,). The rest builds the block."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,18 +115,18 @@ class Gains:
     """Coefficients of the step's objective (N,M)."""
 
     k: Floats
-    """Of phi_n x_nm."""
+    """The coefficient of phi_n x_nm."""
     k0: Floats
-    """Of -x_nm."""
+    """The coefficient of -x_nm."""
 
     def worth(self, product: Floats, x: Floats) -> float:
-        """The step's objective at a point, relaxed or not."""
+        """Return the objective at an integral or relaxed point. `product` holds phi_n x_nm."""
         return float(np.sum(self.k * product - self.k0 * x))
 
 
 @dataclass(frozen=True, slots=True)
 class Associated:
-    """What the step found."""
+    """The result of the association step."""
 
     assoc: Servers
     phi: Floats
@@ -129,7 +137,7 @@ class Associated:
 
 @dataclass(frozen=True, slots=True)
 class Relaxation:
-    """The lifted program of one size, compiled once."""
+    """The semidefinite relaxation for one size, compiled once."""
 
     lift: Lift
     program: Program
@@ -144,9 +152,12 @@ class Relaxation:
         tolerance: float | None = None,
         time_limit_s: float | None = None,
     ) -> tuple[Solved, Lifted, float]:
-        """Maximise the gains less <weights, S>, where there are weights those of a rank penalty."""
+        """Maximise the objective minus the rank penalty <weights, S>, where S is the lifted matrix.
+
+        `weights` is None for no penalty. Return the solver's result, the point, and its objective without the penalty.
+        """
         e = model.instance
-        # The scale keeps small instances above the solvers' absolute tolerances; it changes no answer.
+        # Scaling keeps small coefficients above the solvers' absolute tolerances. It does not change the solution.
         scale = max(float(np.abs(gains.k).max()), float(np.abs(gains.k0).max())) or 1.0
         solved = self.program.solve(
             solver,
@@ -162,20 +173,20 @@ class Relaxation:
 
 @functools.lru_cache(maxsize=32)
 def relaxation(users: int, servers: int, low: float, high: float, kind: Kind, rlt: bool) -> Relaxation:
-    """The lifted association program for one size and range of phi."""
+    """Build the relaxation for one size and one range of phi."""
     lift = Lift(users, servers, low, high, kind, 2 if rlt else 1)
     worth = cp.Parameter(lift.entries.size, name="worth")
     band, clock = (cp.Parameter((users, servers), name=name, nonneg=True) for name in ("band", "clock"))
     constraints = [
         *lift.constraints,
-        cp.sum(cp.multiply(band, lift.x), axis=0) <= 1,  # C6
-        cp.sum(cp.multiply(clock, lift.x), axis=0) <= 1,  # C8
+        cp.sum(cp.multiply(band, lift.x), axis=0) <= 1,  # C6: bandwidth budget
+        cp.sum(cp.multiply(clock, lift.x), axis=0) <= 1,  # C8: CPU budget
     ]
     return Relaxation(lift, Program(cp.Problem(cp.Maximize(worth @ lift.entries), constraints)))
 
 
 def nominal(model: Model, p: Floats, gamma: Floats) -> Shares:
-    """Every pair with the share of a server that has L = ceil(N/M) users."""
+    """Give every pair 1/L of its server's budgets, with L = ceil(N/M) for N users and M servers."""
     e = model.instance
     places = rounding.crowd(e.N, e.M)
     shape = (e.N, e.M)
@@ -185,9 +196,9 @@ def nominal(model: Model, p: Floats, gamma: Floats) -> Shares:
 def gains(
     model: Model, assoc: Servers, phi: Floats, shares: Shares, weights: Weights, *, at: Shares | None = None
 ) -> Gains:
-    """k and k0 over these shares.
+    """Return the coefficients k and k0 for the resources `shares`.
 
-    alpha and beta are taken at the point (assoc, phi) with the resources `at`, or with the shares.
+    alpha and beta are evaluated at (assoc, phi) with the resources `at`, which default to `shares`.
     """
     e = model.instance
     per_phi, fixed = _costs(model, shares), e.w_t * e.t_chain
@@ -203,11 +214,11 @@ def gains(
 
 
 def _costs(model: Model, shares: Shares) -> Floats:
-    """w_t tau + w_e e: delay and energy of all d bits of every pair over its share (N,M)."""
+    """Return w_t tau + w_e e, the cost of offloading all d bits, for every pair (N,M)."""
     e = model.instance
     g1, g2 = shares.gamma * shares.fs, (1.0 - shares.gamma) * shares.fs
     p, d = shares.p[:, None], e.d[:, None]
-    air = np.log(2.0) / (shares.b * np.log1p(model.snr_hz * p / shares.b))  # seconds a bit
+    air = np.log(2.0) / (shares.b * np.log1p(model.snr_hz * p / shares.b))  # seconds per bit
     tau = d * (air + e.eta_s / g1 + e.omega_b * e.eta_b / g2)
     energy = d * (p * air + e.kappa_s * (e.eta_s * g1**2 + e.omega_b * e.eta_b * g2**2))
     cost: Floats = e.w_t * tau + e.w_e * energy
@@ -233,8 +244,8 @@ def associate(
     low, high = e.phi_min, e.phi_max
     affordable(e.N, e.M, options.lift, options.solver)
     value = gains(model, assoc, phi, shares, options.weights, at=at)
-    if e.M == 1:  # x = 1: no point of the relaxation is interior, and nothing is left to relax
-        lifted = _alone(value, low, high)
+    if e.M == 1:  # x = 1 is forced, so the relaxation is not needed and has no interior point
+        lifted = _single_server(value, low, high)
         worth = value.worth(lifted.product, lifted.x)
         return Associated(
             np.zeros(e.N, dtype=np.int64),
@@ -256,8 +267,8 @@ def associate(
     )
 
 
-def _alone(gains: Gains, low: float, high: float) -> Lifted:
-    """The step with one server: linear in phi."""
+def _single_server(gains: Gains, low: float, high: float) -> Lifted:
+    """Solve the step for a single server, where the objective is linear in phi."""
     phi = np.where(gains.k[:, 0] > 0.0, high, low)
     one = np.ones_like(phi)
     y = np.stack((phi, one, one), axis=1)
@@ -265,7 +276,7 @@ def _alone(gains: Gains, low: float, high: float) -> Lifted:
 
 
 def rounded(lifted: Lifted, how: Rounding, rng: np.random.Generator) -> Servers:
-    """One server a user, from the relaxation's point."""
+    """Round the relaxation's solution to one server per user."""
     users, servers = lifted.x.shape
     match how:
         case "hungarian":
@@ -281,6 +292,6 @@ def rounded(lifted: Lifted, how: Rounding, rng: np.random.Generator) -> Servers:
 
 
 def share_range(phi: Floats, low: float, high: float) -> Floats:
-    """The relaxation's shares within their range, away from the pole at 0, and phi_max where they nearly reach it."""
+    """Clip the relaxed shares to their range and away from 0. Shares close to `high` are rounded up to it."""
     least = min(high, max(low, _LEAST_SHARE))
     return np.where(phi > _WHOLE * high, high, np.clip(phi, least, high))

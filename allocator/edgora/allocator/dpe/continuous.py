@@ -1,15 +1,17 @@
-"""The continuous part: bandwidths, powers and clocks of a fixed association, to proven optimality (F3-F6).
+"""Optimal bandwidths, powers and CPU frequencies for a fixed association, with a certificate (dpe.md F3-F6).
 
-Within one server, users compete for B and F alone, so the problem falls apart into one problem per server: a *group*
-is a set of users on a server. Many groups are solved at once, as flat arrays with one entry a member: those of one
-association, those of all candidate moves of a search, or all subsets of all servers.
+Users compete only for the bandwidth and the CPU of their own server, so the problem separates by server. A *group* is a
+set of users on one server. Many groups are solved at once, in flat arrays with one entry per member: the groups of one
+association, of all candidates in a search, or all subsets of users on all servers.
 
-A group's optimum is the only point at which, in logarithms, every member's marginal values equal the prices and both
-budgets are used up (F5); where all clocks fit at g* (F6), mu = 0 and the clocks stand. `newton` knows how each member
-follows the prices; the two prices follow from sums over the group.
+A member's value V is concave in its bandwidth b and its CPU frequencies g1 for data and g2 for the block (F5). `prices`
+are the Lagrange multipliers of the budgets: lam for bandwidth and mu for CPU. The optimum is the unique KKT point,
+where every member's marginal values equal the multipliers and both budgets are used up. The exception is a server that
+can give every g1 and g2 the cost-minimising frequency g* (F6): then mu = 0 and the frequencies stay at g*. `newton`
+computes each member's response to the multipliers, and sums over the group give the multipliers' step.
 
-Certificate: linearised at any point, with the greatest marginal values of the group as prices, F5 bounds the group's
-worth from above. It is tight to rounding at the optimum and valid everywhere.
+The certificate is an upper bound on a group's value. It linearises V at the current point and uses the group's largest
+marginal values as multipliers. It is valid at any point, and tight up to rounding error at the optimum.
 """
 
 from dataclasses import dataclass
@@ -25,24 +27,28 @@ from edgora.allocator.dpe.pairs import ETA, G_STAR, TAU, C, Pairs, log_snr_at
 __all__ = ["Continuous", "Groups", "Solved", "continuous", "decision", "solve_groups"]
 
 TOLERANCE = 1e-9
-"""Relative KKT residual of every member at which the last step is taken."""
+"""The iteration stops after a step that began with every member's relative KKT residual at most this."""
 LIMIT = 50
-"""Newton steps; 4 to 9 are usual, 30 where users starve."""
-_LEVELS, _EASING, _NEAR = 50, 6, 0.05
-"""Of `_Walk.ease`: number of levels, most steps on a level, and the residual at which a level ends."""
+"""The maximum number of damped Newton steps. A solve usually takes 4 to 9 steps, or 30 if users get almost nothing."""
+_CONTINUATION_LEVELS = 50
+"""The number of continuation levels in `_Newton.ease`."""
+_STEPS_PER_LEVEL = 6
+"""The maximum number of Newton steps per continuation level."""
+_LEVEL_TOLERANCE = 0.05
+"""The relative KKT residual at which a continuation level ends."""
 _ROUNDING = 1e-8
-"""Relative excess over a budget that is put down to rounding."""
-_PATIENCE = 12
-"""Most steps without damping: where V is almost linear, a user of little worth could jump over its optimum for ever."""
+"""A relative deviation from a budget up to this size counts as rounding error."""
+_UNDAMPED_STEPS = 12
+"""The maximum number of undamped steps. Where V is almost linear, undamped steps can oscillate forever."""
 
 
 class Groups(NamedTuple):
-    """Sets of users, each on one server; members of a group stand together."""
+    """Sets of users, each set on one server. The members of a group are contiguous."""
 
     columns: Ints
-    """Pair n M + m of every member."""
+    """The pair index n M + m of every member, for user n on server m of M."""
     start: Ints
-    """Where each group begins."""
+    """The index in `columns` at which each group begins."""
     server: Ints
     """The server of each group."""
 
@@ -60,25 +66,25 @@ class Groups(NamedTuple):
         return np.repeat(np.arange(len(self.start)), ends - self.start)
 
     def only(self, keep: Bools) -> "Groups":
-        """Some of the groups."""
+        """Return the groups that the mask `keep` selects."""
         size = np.bincount(self.members)[keep]
         return Groups(self.columns[keep[self.members]], np.cumsum(size) - size, self.server[keep])
 
 
 class Solved(NamedTuple):
-    """The optimum of each group; arrays by group, but `b` and `point` by member."""
+    """The optimum of each group. `b` and `point` are indexed by member, the other arrays by group."""
 
     b: Floats
     point: Floats
-    """l, g1, g2 of every member (3, members)."""
+    """ln(1 + SNR), g1 and g2 of every member (3, members)."""
     prices: Floats
-    """Of bandwidth, and of the clock: 0 where C8 is slack (2, groups)."""
+    """lam and mu (2, groups). mu is 0 where the CPU budget is slack."""
     worth: Floats
-    """Server part, at a point within both budgets."""
+    """The server part of the objective, at a point within both budgets."""
     bound: Floats
     """Certified upper bound on the server part."""
     residual: Floats
-    """Of the KKT system, relative to the worth of the server's resources."""
+    """The KKT residual, relative to the sum of the server's budgets times their multipliers."""
     steps: int
 
 
@@ -88,19 +94,19 @@ class Continuous:
 
     decision: Decision
     worth: float
-    """Server part."""
+    """The server part of the objective."""
     bound: float
     """Certified upper bound on the server part of any decision with this association."""
     residual: float
     lam: Floats
-    """Price of bandwidth (M,); 0 on empty servers."""
+    """The multiplier of each server's bandwidth (M,); 0 on empty servers."""
     mu: Floats
-    """Price of the clock (M,)."""
+    """The multiplier of each server's CPU (M,)."""
     steps: int
 
 
 def continuous(model: Model, assoc: Ints, pairs: Pairs | None = None) -> Continuous:
-    """The optimal continuous variables of this association (F1, F2, F5)."""
+    """Return the optimal offloaded shares and resources for `assoc` (F1, F2, F5)."""
     e = model.instance
     pairs = pairs or Pairs.of(model)
     groups = Groups.of(assoc, e.M)
@@ -119,20 +125,20 @@ def continuous(model: Model, assoc: Ints, pairs: Pairs | None = None) -> Continu
 
 
 def decision(model: Model, columns: Ints, b: Floats, point: Floats) -> Decision:
-    """Every user's pair, bandwidth and point as a decision."""
+    """Build a decision from each user's pair index, bandwidth and point."""
     e = model.instance
-    order = np.argsort(columns)  # by user: each has one pair
+    order = np.argsort(columns)  # sorts by user, because each user has exactly one pair
     users, assoc = np.divmod(columns[order], e.M)
     (log_snr, g1, g2), b = point[:, order], b[order]
     p = np.minimum(e.p_max, np.expm1(log_snr) * b / model.snr_hz[users, assoc])
     return Decision(assoc, np.full(e.N, e.phi_max), g1 / (g1 + g2), b, p, model.best_fu.copy(), g1 + g2)
 
 
-class _Walk:
-    """The way of some groups to their optima."""
+class _Newton:
+    """The state of Newton's method for a batch of groups."""
 
     def __init__(self, pairs: Pairs, groups: Groups, start: Floats | None = None) -> None:
-        """start: the members' points to begin at, else equal shares."""
+        """`start` holds the members' initial points; None starts from equal shares."""
         self.pairs, self.groups, self.newton = pairs, groups, kernels(pairs)
         self.rows, self.of = pairs.rows.take(groups.columns, axis=1), groups.members
         self.budgets = pairs.budgets[:, groups.server]
@@ -143,10 +149,10 @@ class _Walk:
         if start is None:
             shares = (self.budgets / size)[:, self.of]
             root = np.sqrt(self.rows[ETA])
-            clocks = root / (root[0] + root[1]) * shares[1]  # below g*, where V still bends
+            clocks = root / (root[0] + root[1]) * shares[1]  # capped below g* next, where V is strictly concave
             start = np.vstack((log_snr_at(shares[0], self.rows), np.minimum(clocks, 0.97 * self.rows[G_STAR])))
         self.point = np.where(self.slack[self.of] & (np.arange(3) > 0)[:, None], self.rows[G_STAR], start)
-        # First prices: what the members' marginal values are worth in total.
+        # The initial multipliers are the members' marginal values, weighted by their shares of the budgets.
         nothing = np.zeros(len(self.of))
         seen = self.newton.probe(self.rows, pairs.w_t, self.point, nothing, nothing)
         gains = np.add.reduceat(seen[GAIN_B : GAIN_2 + 1], groups.start, axis=1)
@@ -154,11 +160,11 @@ class _Walk:
         self.prices: Floats = gains[:2] / self.budgets
 
     def look(self) -> Floats:
-        """What the members' points are worth at the present prices."""
+        """Evaluate the members' points at the current multipliers. `newton` names the rows of the result."""
         return self.newton.probe(self.rows, self.pairs.w_t, self.point, *self.prices.take(self.of, axis=1))
 
     def step(self, *, damped: bool) -> Floats:
-        """One Newton step of all groups; the relative KKT residual of each before it."""
+        """Take one Newton step in all groups. Return each group's relative KKT residual before the step."""
         self.taken += 1
         seen = self.look()
         moved = self.newton.balance(seen, self.groups.start, self.budgets, self.slack, self.prices)
@@ -169,17 +175,18 @@ class _Walk:
         return off
 
     def ease(self) -> None:
-        """A slow walk: every user's cost starts far above its own and comes down by halves.
+        """Solve by continuation: add a large constant to every user's cost, and halve it from level to level.
 
-        High costs make V strictly concave and keep all users alive; starving ones then fade one after the other.
+        High costs make V strictly concave and give every user some resources. Users with poor channels then lose their
+        resources gradually, one after another.
         """
         own = self.rows[TAU].copy()
         above = 10.0 * self.rows[C] / self.look()[WORTH]
-        for _ in range(_LEVELS):
+        for _ in range(_CONTINUATION_LEVELS):
             above *= 0.5
             self.rows[TAU] = own + above
-            for _ in range(_EASING):
-                if (self.step(damped=False) <= _NEAR).all():
+            for _ in range(_STEPS_PER_LEVEL):
+                if (self.step(damped=False) <= _LEVEL_TOLERANCE).all():
                     break
         self.rows[TAU] = own
         for _ in range(LIMIT):
@@ -189,28 +196,31 @@ class _Walk:
 
 @np.errstate(all="ignore")  # both sides of every `where` are computed
 def solve_groups(pairs: Pairs, groups: Groups, start: Floats | None = None) -> Solved:
-    """The optimum of every group; `start`: the members' points to begin at, else equal shares."""
-    walk = _Walk(pairs, groups, start)
-    for _ in range(_PATIENCE):
+    """Solve every group. `start` holds the members' initial points; None starts from equal shares.
+
+    Groups that undamped Newton steps do not solve get damped steps, and continuation if those fail too.
+    """
+    walk = _Newton(pairs, groups, start)
+    for _ in range(_UNDAMPED_STEPS):
         done = walk.step(damped=False) <= TOLERANCE
         if done.all():
             break
-    else:  # the few that are left go on by themselves
+    else:  # continue with only the groups that have not converged
         left = ~done[walk.of]
-        slow = _Walk(pairs, groups.only(~done), walk.point[:, left])
+        slow = _Newton(pairs, groups.only(~done), walk.point[:, left])
         for _ in range(LIMIT):
             if (slow.step(damped=True) <= TOLERANCE).all():
                 break
         else:
-            slow = _Walk(pairs, slow.groups)
+            slow = _Newton(pairs, slow.groups)
             slow.ease()
         walk.taken += slow.taken
         walk.point[:, left], walk.prices[:, ~done] = slow.point, slow.prices
-    return _settled(walk)
+    return _finish(walk)
 
 
-def _settled(walk: _Walk) -> Solved:
-    """Put the points into both budgets exactly, and value and certify them."""
+def _finish(walk: _Newton) -> Solved:
+    """Scale the points to meet both budgets exactly, then compute their values and certificates."""
     of, start, budgets, wanted = walk.of, walk.groups.start, walk.budgets, walk.pairs.wanted[walk.groups.columns]
     lam, mu = walk.prices.take(of, axis=1)
     for _ in range(2):
@@ -220,15 +230,15 @@ def _settled(walk: _Walk) -> Solved:
         scale_b, scale_f = scale.take(of, axis=1)
         if np.abs(scale - 1.0)[:, ~walk.slack].max(initial=0.0) <= _ROUNDING >= np.abs(scale[0] - 1.0).max():
             break
-        # Newton gave up on a group.
+        # Some group did not converge: rescale the points and evaluate them again.
         walk.point = np.vstack((log_snr_at(probed[TAKEN_B] * scale_b, walk.rows), point[1:] * scale_f))
-    # What is left to move is rounding: to first order the worth follows the gains.
+    # The remaining scaling is within rounding error, so a first-order correction of the value is enough.
     worth, gain_b, gain_1, gain_2 = probed[WORTH : GAIN_2 + 1]
     b, gain_f = probed[TAKEN_B], gain_1 + gain_2
     off = (gain_b - lam * b, gain_1 - mu * point[1], gain_2 - mu * point[2])
     values = (gain_b / b, np.maximum(gain_1 / point[1], gain_2 / point[2]), np.abs(off).max(axis=0), wanted)
     greatest = np.maximum.reduceat(np.array(values), start, axis=1)
-    # What is worth nothing was given a trifle, so that it has an optimum: it does not count.
+    # Pairs with zero preference were given a tiny one so that they have an optimum. `wanted` removes it again.
     moved = wanted * (worth + gain_b * (scale_b - 1.0) + gain_f * (scale_f - 1.0))
     total, bare = np.add.reduceat(np.array([moved, worth - gain_b - gain_f]), start, axis=1)
     bound = greatest[0] * budgets[0] + np.maximum(greatest[1], 0.0) * budgets[1] + bare

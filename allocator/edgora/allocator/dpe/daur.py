@@ -1,15 +1,19 @@
-"""DAUR, the paper's algorithm, and AAUCO, its first half (dpe.md 3).
+"""DAUR, the paper's algorithm, and AAUCO, its first step (dpe.md 3).
+
+The objective is a sum of ratios A/B. A is processed bits times a preference, and B is weighted delay plus weighted
+energy. The paper transforms the problem twice, using the multipliers alpha and beta:
 
     P1   maximise the sum of ratios A/B of all users and servers                                 (14)
     P2   the same in epigraph form (Lemma 1)
     P3   maximise sum alpha (A - beta B); at a KKT point alpha = 1/B, beta = A/B (Lemma 2)       (17)-(20)
 
-P3 is solved in turns: an association step with resources held (`association`), a resource step with the association
-held (`fp`), at most three times. The user terms of P3 vanish for every share, alpha of a user with nothing left would
-be 1/0, and so both are left out; the epigraph delays equal the sums of delays.
+P3 is solved by alternating optimisation, by default for at most three iterations. The association step (`association`)
+fixes the resources, and the resource step (`fp`) fixes the association. The terms for local processing are left out of
+P3: they vanish for every offloaded share, and alpha would be 1/0 for a user who offloads everything. The epigraph
+variables of the delays are replaced by the delays themselves.
 
-The resource step never lowers DPE. The association step may: it holds every pair at the share of an equal crowd, and
-rounds. So the best point seen is what is returned.
+The resource step never lowers DPE. The association step can, because it assumes equally loaded servers and rounds its
+result. The best iterate is therefore returned.
 """
 
 import dataclasses
@@ -30,17 +34,17 @@ from edgora.allocator.solvers import Found, Search, Status
 __all__ = ["Aauco", "Daur", "split"]
 
 _GROWTH = 1e-4
-"""Relative growth of DPE below which the outer loop ends."""
+"""The outer loop stops when DPE improves by at most this fraction."""
 
 Part = Annotated[float, msgspec.Meta(gt=0, lt=1)]
 Gamma = Literal["gamma0", "half"] | Part
 
 
 class _Options(StepOptions, frozen=True):
-    """What both solvers take."""
+    """The options and helpers that DAUR and AAUCO share."""
 
     gamma: Gamma = "gamma0"
-    """Split of a server's clock: best for delay alone, 1/2, or this number."""
+    """The fraction of a server's CPU that processes data: `gamma0` (minimises delay), `half`, or a number."""
 
     default_limit_s: ClassVar[float | None] = None
 
@@ -49,26 +53,29 @@ class _Options(StepOptions, frozen=True):
         return ("numpy", "scipy", "cvxpy", self.solver)
 
     def associate(self, model: Model, at: Decision, p: Floats, search: Search, rng: np.random.Generator) -> Associated:
-        """The association step from a point, every pair at its nominal share and this power."""
+        """Run the association step from `at`, with nominal resource shares and the transmit powers `p`."""
         shares = association.nominal(model, p, split(model, self.gamma))
         return association.associate(model, at.assoc, at.phi, shares, self, rng=rng, over=search.over)
 
     def start(self, model: Model) -> Decision:
-        """phi = 1/2 within its range, the association of GUCAA, average resources, the users' best clocks (F1)."""
+        """Return the start: GUCAA's association, equal resource shares, and the users' optimal CPU frequencies (F1).
+
+        The offloaded share is 1/2, clipped to its range.
+        """
         e = model.instance
         half = float(np.clip(0.5, e.phi_min, e.phi_max))
         at = model.average(model.gucaa(), half, split(model, self.gamma))
         return dataclasses.replace(at, fu=model.best_fu)
 
     def placed(self, model: Model, step: Associated, p: Floats) -> Decision:
-        """An association step's answer with average resources."""
+        """Convert the result of an association step into a decision with equal resource shares."""
         at = model.average(step.assoc, 0.0, split(model, self.gamma))
         return dataclasses.replace(at, phi=step.phi, p=p, fu=model.best_fu)
 
 
 @dataclass(slots=True)
 class _Log:
-    """The best point so far and what happened on the way."""
+    """The best iterate so far, and a record of every step."""
 
     model: Model
     search: Search
@@ -78,7 +85,7 @@ class _Log:
     began: float = field(default_factory=time.process_time)
 
     def note(self, kind: str, outer: int, at: Decision, **more: object) -> float:
-        """Add a step, keep its point if it is the best, and answer its DPE."""
+        """Record a step, keep its decision if it is the best so far, and return its DPE."""
         worth = self.model.dpe(at)
         cpu_s = time.process_time() - self.began
         self.steps.append({"step": kind, "outer": outer, "dpe": worth, "cpu_s": cpu_s, **more})
@@ -114,7 +121,7 @@ class _Log:
 
 
 class Aauco(_Options, frozen=True):
-    """The first association step of DAUR with average resources, its shares and full power (dpe.md 3)."""
+    """Run only the first association step of DAUR, with equal resource shares and full power (dpe.md 3)."""
 
     def solve(self, model: Model, search: Search) -> Found:
         at = self.start(model)
@@ -125,29 +132,29 @@ class Aauco(_Options, frozen=True):
 
 
 class Daur(_Options, frozen=True):
-    """Association and resource steps in turns."""
+    """Alternate association steps and resource steps."""
 
     order: Literal["association_first", "fp_first"] = "association_first"
-    """Algorithm 1 prints the resources first, its experiments run the association first."""
+    """Which step is first. The paper's Algorithm 1 starts with the resources, its experiments with the association."""
     outer: Count = 3
-    """Most turns."""
+    """The maximum number of outer iterations."""
     fp_iters: Count = 12
-    """Most solves of a resource step."""
+    """The maximum number of solves in one resource step."""
 
     def solve(self, model: Model, search: Search) -> Found:
-        """A failed solve after the first turn has an answer ends the search with it, status `numerical`."""
+        """Run DAUR. If a solve fails after a step has completed, return the best iterate with status `numerical`."""
         at = self.start(model)
         log = _Log(model, search, at, model.dpe(at))
         rng = np.random.default_rng(search.seed)
         try:
-            status = self._turns(model, log, at, rng)
+            status = self._alternate(model, log, at, rng)
         except ProgramError as error:
             if not log.steps:
                 raise
             return log.found("numerical", failure=error.detail)
         return log.found(status)
 
-    def _turns(self, model: Model, log: _Log, at: Decision, rng: np.random.Generator) -> Status:
+    def _alternate(self, model: Model, log: _Log, at: Decision, rng: np.random.Generator) -> Status:
         search, last = log.search, -np.inf
         for outer in range(1, self.outer + 1):
             for half in range(2):
@@ -173,7 +180,7 @@ class Daur(_Options, frozen=True):
 
 
 def split(model: Model, gamma: Gamma) -> Floats:
-    """gamma as a split of every server's clock (M,)."""
+    """Convert the option `gamma` into the CPU split of each server (M,)."""
     match gamma:
         case "gamma0":
             return model.gamma0

@@ -1,4 +1,4 @@
-"""`edgora/DPE-v0`: a server for each user; the reward is DPE with the best resources for these servers."""
+"""The environment `edgora/DPE-v0`: the agent picks each user's server. The reward is DPE with optimal resources."""
 
 import numpy as np
 

@@ -1,16 +1,19 @@
-"""The resource step of DAUR: bandwidth, power and clocks by fractional programming (dpe.md 3, Lemma 3).
+"""The resource step of DAUR: bandwidths, powers and CPU frequencies by fractional programming (dpe.md 3, Lemma 3).
 
-Association, shares and splits are fixed. With A = c D and B = cost_s the sum of A/B is raised by minimising
-sum omega B, omega = alpha beta = A/B^2 at the last point: A/B is convex in B, so it lies above its tangent. In B only
-the transfer energy p D / r is not convex; it is replaced by
+The association, the offloaded shares and the CPU splits are fixed. The objective is the sum of A/B over all users. A =
+c D is the preference c times the D offloaded bits, and B = cost_s is their weighted delay and energy.
 
-    z (p D)^2 + 1/(4 z r^2),   z = 1/(2 p D r) at the last point
+A/B is convex in B, so it lies above its tangent. Each iteration therefore minimises sum omega B, with omega = A/B^2 at
+the previous iterate (the paper's alpha beta). The only non-convex term of B is the transfer energy p D / r, at power p
+and rate r. It is replaced by the upper bound
 
-which lies above it and touches it there. Every solve therefore starts at the last point's value, and the sum of A/B
-never falls (Lemma 3).
+    z (p D)^2 + 1/(4 z r^2),   z = 1/(2 p D r) at the previous iterate
 
-The program is written in the paper's own ratios: b/B_m, p/P_n, f/F_m and y = r over the last point's rate, so its
-numbers have the same size whatever the units. The rate is jointly concave in (b, p), a relative entropy:
+which is tight at that iterate. So the sum of A/B never decreases (Lemma 3).
+
+The variables are dimensionless, so the program's scaling does not depend on units. As in the paper, bandwidth b, power
+p and server CPU frequency f are fractions of their limits B_m, P_n and F_m. y is the rate divided by the previous rate.
+With the channel gain g and the noise density N0, the rate is a relative entropy and jointly concave in (b, p):
 
     r ln 2 / B_m = b ln(1 + k p/b) = b ln s - rel_entr(b, (b + k p)/s),   k = g P_n / (N0 B_m), s = max(k, 1)
 """
@@ -34,27 +37,27 @@ cp: Any = cvxpy  # partly typed
 Servers = Ints
 
 _START_POWER = 0.9
-"""Power of the first point, in parts of P_n: below the limit, so that it can rise and fall."""
+"""The initial power as a fraction of P_n. It is below the cap, so that it can move in both directions."""
 _LEAST = 1e-9
-"""Least part of a budget for a user that is worth nothing: resources must be positive (C5, C7, C9)."""
+"""The minimum share of a budget. Even a user of no value needs positive resources (constraints C5, C7, C9)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Resourced:
-    """What the step found."""
+    """The result of the resource step."""
 
     decision: Decision
-    """The best point: the last one, but for rounding where a channel is hopeless."""
+    """The best iterate. It is the last one, unless rounding errors on a very weak channel made that one worse."""
     server_parts: list[float]
-    """Sum of A/B: at the start, then after every solve; never falls."""
+    """The sum of A/B at the start and after every solve. It never decreases."""
     surrogates: list[float]
-    """Least value of each solve's surrogate, relative to its value at the solve's start: never above 1."""
+    """The minimum of each surrogate, relative to its value at the previous iterate. It is never above 1."""
     solves: list[Solved]
 
 
 @functools.lru_cache(maxsize=32)
 def program(users: int, servers: int) -> Program:
-    """The resource program of one size, compiled once."""
+    """Build the convex surrogate for one size. It is cached, so it is compiled only once."""
     b, p, f, y, slower, longer = (cp.Variable(users, name=name) for name in ("b", "p", "f", "y", "slower", "longer"))
     names = ("rate", "entropy", "noise", "signal", "air_t", "air_e", "power_e", "clock_t", "clock_e")
     rate, entropy, noise, signal, air_t, air_e, power_e, clock_t, clock_e = (
@@ -73,9 +76,9 @@ def program(users: int, servers: int) -> Program:
         cp.inv_pos(f) <= longer,
         cp.multiply(rate, y)
         <= cp.multiply(entropy, b) - cp.rel_entr(b, cp.multiply(noise, b) + cp.multiply(signal, p)),
-        p <= 1,  # C9
-        served @ b <= 1,  # C6
-        served @ f <= 1,  # C8
+        p <= 1,  # C9: power cap
+        served @ b <= 1,  # C6: bandwidth budget
+        served @ f <= 1,  # C8: CPU budget
     ]
     return Program(cp.Problem(cp.Minimize(cost), constraints), careful=True)
 
@@ -90,13 +93,13 @@ def allocate(
     still: float = 1e-6,
     over: Callable[[], bool] = bool,
 ) -> Resourced:
-    """Resources for the association, shares and splits of `start`, from equal shares of every server.
+    """Optimise the resources for the association, shares and splits of `start`, beginning with equal resource shares.
 
-    Ends when the sum of A/B moves by at most `still`, relative, after `rounds` solves, or when `over` says so.
-    Raises ProgramError.
+    Stops when the relative change of the sum of A/B is at most `still`, after `rounds` solves, or when `over` returns
+    True. Raises ProgramError.
     """
     e, m = model.instance, start.assoc
-    if not e.c_s[np.arange(e.N), m].any():  # nothing to share out by
+    if not e.c_s[np.arange(e.N), m].any():  # all preferences are 0, so every allocation is optimal
         return Resourced(start, [0.0], [], [])
     compiled = program(e.N, e.M)
     served = (m == np.arange(e.M)[:, None]).astype(np.float64)
@@ -113,7 +116,7 @@ def allocate(
     for _ in range(rounds):
         terms = model.terms(now)
         omega = a / terms.cost_s**2
-        present = math.fsum(omega * (terms.cost_s - e.w_t * e.t_chain[m]))  # what the surrogate is at the last point
+        present = math.fsum(omega * (terms.cost_s - e.w_t * e.t_chain[m]))  # the surrogate at the previous iterate
         omega /= present
         half_energy = 0.5 * e.w_e * omega * terms.e_ut
         solved = compiled.solve(
@@ -148,7 +151,7 @@ def allocate(
 
 
 def within(model: Model, decision: Decision) -> Decision:
-    """The decision with its resources scaled into the budgets: a solver meets C6, C8 and C9 up to its tolerance."""
+    """Scale a decision's resources into the budgets and caps, which the solver meets only up to its tolerance."""
     e, m = model.instance, decision.assoc
     b = np.maximum(decision.b, _LEAST * e.B[m])
     fs = np.maximum(decision.fs, _LEAST * e.fs_max[m])

@@ -1,10 +1,11 @@
-"""The goals of benchmarks.md, measured.
+"""Measure the DPE goals G1 to G7 of benchmarks.md. A size is users x servers.
 
-What is timed runs first on its instance, with default options; times are CPU seconds, as solutions state them. Nothing
-is kept from run to run but the convex programs, which G6 excludes, and what Python imports, which every goal excludes.
-So one solve of another instance goes before.
+Times are the CPU seconds that solutions report. A timed solver is the first to run on its instance, and uses default
+options unless the goal says otherwise. Only imports and compiled convex programs carry over between runs. All goals
+exclude imports and G6 excludes compilation, so an untimed solve of another instance comes first.
 
-Gaps are server gaps: the difference over the optimal server part. "Best known" are the values of dpe.md 4.
+A gap is the distance from the optimum, relative to the optimal server part of the objective. The best known values are
+the constants in `_scale`.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -28,6 +29,7 @@ Size = tuple[int, int]
 
 _SIZES: Sequence[Size] = ((10, 2), (20, 3), (30, 4))
 _PROOF = 1e-9
+"""The relative gap between bound and objective at which a solution counts as proven optimal."""
 
 _figure, _least = partial(figure, "dpe"), partial(figure, "dpe", least=True)
 _solve = partial(registry.solve, "dpe")
@@ -49,7 +51,7 @@ def _cpu(solutions: Sequence[Any]) -> float:
 
 
 def _gaps(instances: Sequence[Instance], found: Sequence[Any], best: Sequence[Any]) -> list[float]:
-    """In percent of the optimal server part."""
+    """Return the gap between `found` and `best` on each instance, in percent of the optimal server part."""
     return [
         100.0 * (most.objective - one.objective) / (most.objective - e.model.user_part)
         for e, one, most in zip(instances, found, best, strict=True)
@@ -176,18 +178,18 @@ def _relaxed(solution: Any) -> float:
     return float(solution.info["steps"][0]["relaxed"][0])
 
 
-_PRINTED = (
+_REFERENCE = (
     (0, {"N": 8, "M": 2}, (65.84942681, 66.93167523, 70.93187430)),
     (1, {"N": 10, "M": 2}, (83.06359512, 82.27008696, 86.85712416)),
     (2, {"N": 8, "M": 3, "c_mixed": True}, (30.95550218, 29.63510459, 31.58581598)),
 )
-"""Known values: RUCAA, GUCAA, GUCRO."""
+"""Reference cases: the seed, the draw settings, and the DPE of RUCAA, GUCAA and GUCRO."""
 
 
 def _baselines() -> Iterator[Measured]:
     furthest = max(
         abs(_solve(solver, draw(seed, settings)).objective - value) / value
-        for seed, settings, values in _PRINTED
+        for seed, settings, values in _REFERENCE
         for solver, value in zip(("rucaa", "gucaa", "gucro"), values, strict=True)
     )
     yield _figure("G7", "furthest baseline from its known value, relative", furthest, "", 1e-8)

@@ -1,9 +1,9 @@
-"""How dpe instances are drawn and read (dpe.md 2).
+"""Draw, validate, read and write dpe instances (dpe.md 2). N is the number of users and M the number of servers.
 
-Each instance is checked here, whether it is drawn, read or made by hand, so that no model or solver checks again.
+Every instance is validated here, whether drawn, read or built by hand, so models and solvers do not check again.
 
-Each field has its own magnitude window, wide enough for any radio and any processor and narrow enough that no product
-of the model's formulas overflows or vanishes.
+Each field has its own allowed range. The ranges are wide enough for any radio and processor, and narrow enough that no
+product in the model's formulas overflows or underflows.
 """
 
 import math
@@ -23,11 +23,11 @@ from edgora.wire.errors import Refused
 __all__ = ["MAX_PAIRS", "DrawSettings", "Instance", "draw", "dump", "load", "made"]
 
 MAX_PAIRS = 1_000_000
-"""Most N * M: an absurd size is refused instead of exhausting memory."""
+"""Limit on N * M. A larger instance is refused, so that it cannot exhaust memory."""
 
 
 _THERMAL = 10.0**-20.4
-"""-174 dBm/Hz in W/Hz."""
+"""The thermal noise density, -174 dBm/Hz, in W/Hz."""
 
 _FIELDS: Mapping[str, Field] = {
     "gain": Field("NM", 1e-40, 1e15),
@@ -59,9 +59,9 @@ _FORMAT = Format("dpe", DrawSettings, _FIELDS)
 def made(
     gain: ArrayLike, d: ArrayLike, *, seed: int | None = None, params: DrawSettings | None = None, **given: ArrayLike
 ) -> Instance:
-    """An instance by hand: gains (N,M), data (N,) and any other field of `Instance`; a scalar stands for every entry.
+    """Build an instance from gains (N,M), data sizes (N,) and any other fields of `Instance`. Scalars are broadcast.
 
-    What is not given has the default of dpe.md 1, except `t_chain`, which is 0. Raises Refused naming the field.
+    Omitted fields get the defaults of dpe.md 2, except `t_chain`, which is 0. Raises Refused with the invalid field.
     """
     for name in given:
         if name not in _FIELDS:
@@ -89,7 +89,7 @@ def made(
 
 
 def load(data: bytes) -> Instance:
-    """The instance in a file's bytes, or Refused: shapes are exact here, no scalar stands for an array."""
+    """Parse an instance file. Raises Refused if it is invalid. Arrays need their exact shape: scalars are refused."""
     seed, params, values = _FORMAT.read(data)
     return made(seed=seed, params=params, **values)
 
@@ -98,9 +98,10 @@ dump = _FORMAT.write
 
 
 def draw(seed: int, settings: Settings | None = None, places: Places | None = None) -> Instance:
-    """The reference draw of dpe.md 2 for one seed. Raises Refused for a setting that is unknown or out of range.
+    """Draw a random instance as dpe.md 2 specifies. Raises Refused for a setting that is unknown or out of range.
 
-    places: where real stations and users are, instead of drawn ones, in a square twice as wide as `radius`.
+    With `places`, positions come from real stations and users in a square of side 2 `radius`. The square grows if it
+    holds too few of them.
     """
     s = read_settings(settings or {}, DrawSettings, "dpe draw")
     number("seed", seed, 0, 2**63 - 1)

@@ -1,17 +1,20 @@
-"""All pairs at prices: every user's surplus on every server, the bound F7, and the prices that make it least.
+"""The Lagrangian dual of DPE: an upper bound over all associations, and its minimisation (dpe.md F7).
 
-With a price lam_m for the bandwidth and mu_m for the clock of every server,
+Server m has the bandwidth B_m and the CPU frequency F_m. `prices` are the Lagrange multipliers lam_m and mu_m of these
+two budgets. V is the value of user n on server m, given the bandwidth b and the CPU frequencies g1 for data and g2 for
+the block (see `pairs`). The pair's surplus U_nm and the dual function D are
 
-    D(lam, mu) = sum_m (lam_m B_m + mu_m F_m) + sum_n max_m U_nm
     U_nm = max over (b, g1, g2) of V - lam b - mu (g1 + g2)
+    D(lam, mu) = sum_m (lam_m B_m + mu_m F_m) + sum_n max_m U_nm
 
-is at least the server part of every decision (F7), and U_nm is bounded from above by the tangent of V at any point.
+D is an upper bound on the server part of the objective. V is concave, so its tangent at any point bounds U_nm.
 
-`descend` makes D small. D has a kink wherever a user is indifferent between servers, and at its least many users are.
-So the maximum over servers is replaced by heat * log sum exp(U / heat), which is smooth. Newton's method finds its
-least while the heat falls. The gradient is what is left of every budget when each user is split over the servers by its
-softmax. The Hessian follows from the pairs' own Newton systems. The pairs' points move along with the prices, so each
-step needs one look at all pairs. A dozen looks are enough, at any size.
+`descend` minimises D. D is nonsmooth wherever a user is indifferent between servers, and at the minimum many users are.
+The maximum over servers is therefore smoothed to heat * log sum exp(U / heat), and Newton's method minimises the result
+while the temperature `heat` decreases. The gradient is the unused part of each budget when every user is split among
+the servers by its softmax. The Hessian follows from the pairs' own Newton systems. The pairs' points are updated
+together with the multipliers, so each step needs one evaluation of all pairs (`Market.look`). About a dozen evaluations
+suffice at any size.
 """
 
 from collections.abc import Callable
@@ -25,35 +28,40 @@ from edgora.allocator.dpe.pairs import ETA, G_STAR, Pairs, log_snr_at
 
 __all__ = ["Look", "Market", "descend"]
 
-_HEATS, _STAGE = (0.03, 0.0075, 0.002, 0.001, 0.0005), 10
-"""The heat of each stage, relative to the mean worth of a pair, and the most looks in a stage."""
-_STILL = 4e-3
-"""Relative gradient that ends a stage."""
-_STRIDE = 0.4
-"""Furthest step of a price's logarithm upwards. Downwards it is 3: a price that no user needs goes towards 0."""
+_TEMPERATURES = (0.03, 0.0075, 0.002, 0.001, 0.0005)
+"""The temperature of each stage, relative to the mean value of a pair."""
+_STEPS_PER_STAGE = 10
+"""The maximum number of Newton steps per stage."""
+_GRADIENT_TOLERANCE = 4e-3
+"""A stage ends when the gradient's norm, relative to the smoothed D, is below this."""
+_MAX_STEP = 0.4
+"""The maximum step of log lam, and the maximum increase of log mu.
+
+log mu may decrease by up to 3, because the multiplier of a slack CPU budget must approach 0.
+"""
 _TIGHT = 1e-11
-"""A tangent bound is good enough if it is no more than this above the surplus, relative to a pair's mean worth."""
+"""A tangent bound is tight enough if it exceeds the surplus by at most this fraction of a pair's mean value."""
 
 
 class Look(NamedTuple):
-    """What one look at all pairs shows."""
+    """The result of one evaluation of all pairs."""
 
     surplus: Floats
-    """V - lam b - mu (g1+g2) at the pairs' points (N, M): U but for what Newton still moves."""
+    """V - lam b - mu (g1 + g2) at the pairs' current points (N, M). It approaches U as Newton's method converges."""
     resources: float
     """sum (lam B + mu F)."""
 
     @property
     def bound(self) -> float:
-        """D with `surplus` for U."""
+        """An estimate of D that uses `surplus` for U. `Market.certified` gives a proven bound."""
         return self.resources + float(self.surplus.max(axis=1).sum())
 
 
 class Market:
-    """Prices, and the points of all pairs at them."""
+    """The multipliers, and every pair's current estimate of its optimal point at these multipliers."""
 
     seen: Floats
-    """What the last look found (`newton`)."""
+    """The output of `probe` in the last evaluation. `newton` names its rows."""
 
     def __init__(self, pairs: Pairs) -> None:
         self.pairs, self.newton = pairs, kernels(pairs)
@@ -70,23 +78,23 @@ class Market:
         self.scale = float(self.seen[WORTH].mean())
 
     def look(self) -> Look:
-        """The pairs' surplus at the prices and points as they are."""
+        """Evaluate all pairs at the current multipliers and points."""
         pairs, (lam, mu) = self.pairs, self.prices[:, self.server]
         self.seen = self.newton.probe(pairs.rows, pairs.w_t, self.points, lam, mu)
         surplus = self.seen[WORTH] - lam * self.seen[TAKEN_B] - mu * self.seen[TAKEN_F]
         return Look(surplus.reshape(pairs.N, pairs.M), float((self.prices * pairs.budgets).sum()))
 
     def move(self, step: Floats) -> None:
-        """Move the prices (2, M), and with them every pair's point by one Newton step; after a look."""
+        """Add `step` (2, M) to the multipliers, and move every pair's point by one Newton step. Call `look` first."""
         reach, course = np.ones(len(self.server)), np.zeros(len(self.server))
         self.newton.advance(self.pairs.rows, self.seen, self.points, *step[:, self.server], reach, course, False)
         self.prices = self.prices + step
 
     def certified(self, margin: float) -> tuple[Floats, float]:
-        """Proven upper bounds on every U (N, M), and on D with them.
+        """Return proven upper bounds on every U (N, M), and the resulting bound on D.
 
-        They are tight to rounding where they come within `margin` of the user's best: these pairs take further Newton
-        steps at the same prices, and keep the least bound that they had.
+        A pair whose bound comes within `margin` of its user's best surplus takes further Newton steps at fixed
+        multipliers, until the bound is tight up to rounding error. Each pair keeps its smallest bound.
         """
         pairs, priced = self.pairs, self.look()
         least = np.repeat(priced.surplus.max(axis=1), pairs.M) - margin
@@ -110,7 +118,7 @@ class Market:
         return table, priced.resources + float(table.max(axis=1).sum())
 
     def _tangents(self, columns: Ints, points: Floats, seen: Floats) -> Floats:
-        """The greatest surplus that the tangent of V allows each of these pairs, within its server's budgets."""
+        """Bound U for the pairs in `columns`: maximise the surplus of V's tangent within the server's budgets."""
         gains = seen[GAIN_B : GAIN_2 + 1]
         (lam, mu), (B, F) = self.prices[:, self.server[columns]], self.pairs.budgets[:, self.server[columns]]
         clocks = np.minimum(F, self.pairs.rows[G_STAR, columns])
@@ -119,31 +127,31 @@ class Market:
         return np.where(np.isfinite(upper), upper, np.inf)
 
 
-@np.errstate(all="ignore")  # what no user wants has a price that vanishes
+@np.errstate(all="ignore")  # the multiplier of a slack budget tends to 0
 def descend(market: Market, over: Callable[[], bool] = bool) -> list[float]:
-    """Move the prices to where D is least, or until it is over; D at every look."""
+    """Minimise D over the multipliers, or stop early if `over` returns True. Return the estimate of D at every step."""
     looks: list[float] = []
-    stride, M = _STRIDE, market.pairs.M
-    for heat in _HEATS:
+    stride, M = _MAX_STEP, market.pairs.M
+    for heat in _TEMPERATURES:
         last = np.inf
-        for _ in range(_STAGE):
+        for _ in range(_STEPS_PER_STAGE):
             if looks and over():
                 return looks
             priced = market.look()
             looks.append(priced.bound)
-            value, gradient, step = _soft(market, priced, heat * market.scale)
-            stride, last = 0.5 * stride if value > last * (1.0 + 1e-6) else min(_STRIDE, 1.2 * stride), value
+            value, gradient, step = _smoothed_dual(market, priced, heat * market.scale)
+            stride, last = 0.5 * stride if value > last * (1.0 + 1e-6) else min(_MAX_STEP, 1.2 * stride), value
             step *= min(1.0, stride / max(float(np.abs(step[:M]).max()), float(step.max()), 1e-9))
             market.move(market.prices * np.expm1(step.reshape(2, M)))
-            if float(np.linalg.norm(gradient)) < _STILL * value:
+            if float(np.linalg.norm(gradient)) < _GRADIENT_TOLERANCE * value:
                 break
     return looks
 
 
-def _soft(market: Market, priced: Look, heat: float) -> tuple[float, Floats, Floats]:
-    """D with a soft maximum, its gradient in the prices' logarithms (2 M,), and Newton's step to its least."""
+def _smoothed_dual(market: Market, priced: Look, heat: float) -> tuple[float, Floats, Floats]:
+    """Return the smoothed D, its gradient in the logarithms of the multipliers (2 M,), and the Newton step."""
     best = priced.surplus.max(axis=1, keepdims=True)
-    split = np.exp((priced.surplus - best) / heat)  # of each user over the servers
+    split = np.exp((priced.surplus - best) / heat)  # each user's softmax weights over the servers
     split[split < 1e-12] = 0.0  # products of smaller numbers are subnormal, and slow
     total = split.sum(axis=1, keepdims=True)
     split /= total

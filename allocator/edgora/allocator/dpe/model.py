@@ -1,13 +1,16 @@
-"""A dpe instance (dpe.md 1) and what it means: delays, energies, ratios, constraints.
+"""The dpe instance and its formulas: delays, energies, efficiency ratios and constraints (dpe.md 1).
 
-Users are n = 0..N-1 and servers m = 0..M-1. Every quantity is a double in SI units.
+Each user has two ratios of processed bits to cost, where cost is weighted delay plus weighted energy. ratio_u is for
+the data that the user processes locally, and ratio_s for the data that it offloads. The preferences c_n and c_nm weigh
+the ratios:
 
-Every number that is reported about a decision comes from here: a decision is audited (C3-C10; C1 and C2 hold by the
-form of `assoc`) and then valued by the formulas below, never by its solver's own count.
+    user part     sum of c_n ratio_u,n; depends only on the users' CPU frequencies (F1)
+    server part   sum of c_nm ratio_s,n; depends on the association, bandwidths, powers and server CPU frequencies
+    DPE           the sum of both parts: the objective
 
-    user part     sum of c_n ratio_u,n: depends on the users' clocks alone (F1)
-    server part   sum of c_nm ratio_s,n: what association, bandwidths, powers and server clocks decide
-    DPE           their sum, the objective
+Users are n = 0..N-1 and servers m = 0..M-1. Every quantity is a double in SI units. C1 to C10 are the constraints, F1
+to F10 the facts of dpe.md 4, and numbers in parentheses the paper's equations. Every reported number comes from the
+audit and the formulas in this module, never from a solver's own calculation.
 """
 
 import math
@@ -23,30 +26,37 @@ __all__ = ["TOLERANCE", "Audit", "Decision", "DrawSettings", "Instance", "Model"
 
 
 class DrawSettings(Strict, frozen=True, omit_defaults=True):
-    """What `edgora draw dpe --set` takes; in files, `params`: what differs from these defaults, a record only."""
+    """The settings of `edgora draw dpe --set`. `Instance` explains those that share a name with its fields.
+
+    An instance file records the non-default settings under `params`, for information only.
+    """
 
     N: Count = 10
     M: Count = 2
     radius: Positive = 1000.0
-    """Metres around the origin in which users and servers stand."""
+    """Radius of the disc in which users and servers are placed, m."""
     d_min: Positive = 10.0
-    """Metres; closer pairs count as this far."""
+    """Minimum distance for the path loss, m."""
     n0_dbm_hz: Decibels = -174.0
+    """Noise power density, dBm/Hz."""
     pl0: Decibels = 128.1
     """Path loss at 1 km, dB."""
     pl1: Decibels = 37.6
     """Path loss per decade of distance, dB."""
     d_lo: Positive = 500.0
+    """Smallest data size of a user, KB."""
     d_hi: Positive = 2000.0
-    """Range of the data, kilobytes."""
+    """Largest data size of a user, KB."""
     kb_bits: Positive = 8000.0
+    """Bits per KB."""
     block_bits: NotNegative = 64e6
     wire: Positive = 15e6
     """Rate between servers, bit/s."""
     verify_cycles: NotNegative = 1e9
     c: NotNegative = 1e-6
+    """The preference of every user and pair."""
     c_mixed: bool = False
-    """Preferences uniform in [0, c) instead of c."""
+    """Whether to draw each preference uniformly from [0, c) instead of using c."""
     B: float = 10e6
     p_max: float = 0.2
     fu_max: float = 1e9
@@ -64,7 +74,7 @@ class DrawSettings(Strict, frozen=True, omit_defaults=True):
 
 
 TOLERANCE = 1e-6
-"""Of every constraint, relative to its bound; absolute for the shares (dpe.md 1)."""
+"""The tolerance of every constraint: relative to its bound, but absolute for the offloaded shares (dpe.md 1)."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -80,9 +90,9 @@ class Instance:
     d: Floats
     """d_n, data, bit (N,)."""
     p_max: Floats
-    """P_n, W (N,)."""
+    """P_n, the user's maximum transmit power, W (N,)."""
     fu_max: Floats
-    """f_n^max, the user's clock, cycle/s (N,)."""
+    """f_n^max, the user's maximum CPU frequency, cycle/s (N,)."""
     eta_u: Floats
     """Local work, cycle/bit (N,)."""
     kappa_u: Floats
@@ -90,13 +100,13 @@ class Instance:
     c_u: Floats
     """c_n, preference of the user's local part (N,); >= 0."""
     B: Floats
-    """B_m, Hz (M,)."""
+    """B_m, bandwidth that the server's users share, Hz (M,)."""
     fs_max: Floats
-    """F_m, server clock shared by its users, cycle/s (M,)."""
+    """F_m, CPU frequency that the server's users share, cycle/s (M,)."""
     eta_s: Floats
     """Work on the server, cycle/bit (M,)."""
     eta_b: Floats
-    """Work of the block, cycle per block bit (M,)."""
+    """Work to build the block, cycle per block bit (M,)."""
     kappa_s: Floats
     """Switched capacitance of the server (M,); >= 0."""
     t_chain: Floats
@@ -129,27 +139,32 @@ class Instance:
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """Who is served where and with what; every array (N,)."""
+    """The server, offloaded share and resources of each user. Every array has shape (N,)."""
 
     assoc: Ints
     """a(n), the user's server, 0..M-1."""
     phi: Floats
     """Offloaded share of the data."""
     gamma: Floats
-    """Part of `fs` that processes; the rest builds the block."""
+    """The fraction of `fs` that processes data; the rest builds the block."""
     b: Floats
     """Bandwidth towards a(n), Hz."""
     p: Floats
     """Transmit power, W."""
     fu: Floats
-    """The user's own clock, cycle/s."""
+    """The user's own CPU frequency, cycle/s."""
     fs: Floats
-    """Clock that a(n) gives the user, cycle/s."""
+    """The CPU frequency that server a(n) gives the user, cycle/s."""
 
 
 @dataclass(frozen=True, slots=True)
 class Terms:
-    """Equations (1)-(13) at a decision; every array (N,), seconds, joules and weighted sums of both."""
+    """Equations (1)-(13) evaluated at a decision. Every array has shape (N,).
+
+    `t_*` are delays in seconds and `e_*` energies in joules. The suffix `up` is local processing, `ut` the upload, `sp`
+    processing on the server, and `sg` building the block. `cost_u` and `cost_s` are the costs of the local and of the
+    offloaded data.
+    """
 
     rate: Floats
     t_up: Floats
@@ -183,13 +198,13 @@ class Terms:
 
 @dataclass(frozen=True, slots=True)
 class Audit:
-    """Whether a decision is allowed, and how far it is from each limit."""
+    """Whether a decision is feasible, the slack of each constraint, and the violations."""
 
     feasible: bool
     slack: dict[str, Floats]
-    """By constraint: per user, but C6 and C8 per server; negative beyond the limit."""
+    """The slack of each constraint, negative if violated. C6 and C8 have one entry per server, the others per user."""
     violations: tuple[str, ...]
-    """One sentence each; empty exactly when feasible."""
+    """One sentence per violation; empty exactly when the decision is feasible."""
 
 
 class Model:
@@ -198,28 +213,28 @@ class Model:
     def __init__(self, instance: Instance) -> None:
         self.instance = instance
 
-    # ---- what the facts F1, F4 and F6 fix ----------------------------------------------------------------------------
+    # ---- closed forms from F1, F4 and F6 -----------------------------------------------------------------------------
 
     @cached_property
     def best_fu(self) -> Floats:
-        """F1: the user's best clock, min(fu_max, (w_t / (2 w_e kappa_u))^(1/3)), cycle/s (N,)."""
+        """Each user's optimal CPU frequency, min(fu_max, (w_t / (2 w_e kappa_u))^(1/3)), cycle/s (N,) (F1)."""
         e = self.instance
         return np.minimum(e.fu_max, _best_clock(e.w_t, e.w_e, e.kappa_u))
 
     @cached_property
     def user_part(self) -> float:
-        """F1: the user part of DPE at the best clocks, the same for every association and share."""
+        """The user part at the optimal CPU frequencies. It is the same for every association and share (F1)."""
         return math.fsum(self.user_terms(self.best_fu))
 
     @cached_property
     def g_star(self) -> Floats:
-        """F6: the clock above which a part of a server's work only gets dearer, cycle/s (M,); inf where none does."""
+        """g*, the server CPU frequency that minimises the cost per cycle, cycle/s (M,) (F6); inf if energy is free."""
         e = self.instance
         return _best_clock(e.w_t, e.w_e, e.kappa_s)
 
     @cached_property
     def gamma0(self) -> Floats:
-        """F6: the split of the clock that is best for delay alone (M,)."""
+        """The CPU split gamma that minimises delay alone (M,) (F6)."""
         e = self.instance
         processing, block = np.sqrt(e.eta_s), np.sqrt(e.omega_b * e.eta_b)
         split: Floats = processing / (processing + block)
@@ -227,26 +242,26 @@ class Model:
 
     @cached_property
     def snr_hz(self) -> Floats:
-        """c_nm = g_nm / N0: signal-to-noise ratio per W over 1 Hz (N,M)."""
+        """g_nm / N0: the signal-to-noise ratio of 1 W over 1 Hz (N,M)."""
         return self.instance.gain / self.instance.N0
 
     # ---- value -------------------------------------------------------------------------------------------------------
 
     def user_terms(self, fu: Floats) -> Floats:
-        """c_n ratio_u,n at these clocks, by continuity also at phi = 1 (N,)."""
+        """Return c_n ratio_u,n at the CPU frequencies `fu` (N,). If a user offloads everything, this is the limit."""
         e = self.instance
         return e.c_u / (e.eta_u * (e.w_t / fu + e.w_e * e.kappa_u * fu**2))
 
     def rate(self, decision: Decision) -> Floats:
-        """Equation (1), bit/s (N,)."""
+        """Return each user's upload rate by equation (1), bit/s (N,)."""
         snr_hz = np.take_along_axis(self.snr_hz, decision.assoc[:, None], axis=1)[:, 0]
         return decision.b * np.log1p(snr_hz * decision.p / decision.b) / math.log(2.0)
 
     def terms(self, decision: Decision) -> Terms:
-        """Equations (1)-(13) and both ratios of every user. Resources of users with D > 0 must be positive."""
+        """Evaluate equations (1)-(13) and both ratios of every user. A user who offloads needs positive resources."""
         e, x, m = self.instance, decision, decision.assoc
         offloaded = x.phi * e.d
-        with np.errstate(all="ignore"):  # an inadmissible decision may divide by 0; what has no number is audited
+        with np.errstate(all="ignore"):  # an infeasible decision may divide by 0; the audit reports it
             local, g1, g2 = e.d - offloaded, x.gamma * x.fs, (1.0 - x.gamma) * x.fs
             processing, block = offloaded * e.eta_s[m], offloaded * e.omega_b * e.eta_b[m]
             rate = self.rate(x)
@@ -271,7 +286,7 @@ class Model:
     # ---- constraints -------------------------------------------------------------------------------------------------
 
     def audit(self, decision: Decision) -> Audit:
-        """C3-C10 with the tolerance of dpe.md 1; a comparison with NaN counts as broken."""
+        """Check C3-C10 within `TOLERANCE`; NaN counts as a violation. C1 and C2 always hold by the form of `assoc`."""
         e, x = self.instance, decision
         slack, violations = audited(
             ("C3", "phi of user", np.minimum(x.phi - e.phi_min, e.phi_max - x.phi), TOLERANCE),
@@ -288,9 +303,9 @@ class Model:
     # ---- decisions that solvers start from ---------------------------------------------------------------------------
 
     def average(self, assoc: Ints, phi: float, gamma: Floats | float) -> Decision:
-        """Every server's bandwidth and clock in equal shares, full power, the users' clocks at their maximum.
+        """Return a decision in which each server splits its bandwidth and CPU equally among its users.
 
-        `gamma` is one number, or one per server.
+        The users' powers and CPU frequencies are at their caps. `gamma` is a scalar or has one entry per server.
         """
         e = self.instance
         crowd = np.bincount(assoc, minlength=e.M)[assoc]
@@ -306,12 +321,12 @@ class Model:
         )
 
     def gucaa(self) -> Ints:
-        """Users in index order, each to a server with the fewest users so far, ties by gain (dpe.md 3)."""
+        """Return GUCAA's association: each user in turn takes the least loaded server. Gain breaks ties (dpe.md 3)."""
         return spread(self.instance.gain)
 
 
 def _best_clock(w_t: float, w_e: float, kappa: Floats) -> Floats:
-    """Where w_t/f + w_e kappa f^2 is least: (w_t / (2 w_e kappa))^(1/3); inf where energy costs nothing."""
+    """Return the CPU frequency f that minimises w_t/f + w_e kappa f^2; inf if energy is free."""
     with np.errstate(divide="ignore"):
         clock: Floats = np.cbrt(w_t / (2.0 * w_e * kappa))
     return clock

@@ -1,21 +1,25 @@
-"""One Newton step of many pairs towards their best resources at given prices (F4-F6).
+"""One Newton step on the KKT conditions of many user-server pairs (dpe.md F4-F6).
 
-A pair's point is (l, g1, g2): l = ln(1 + SNR) stands for its bandwidth b (see `pairs`), g1 and g2 are its clocks. At
-prices lam and mu its surplus V - lam b - mu (g1 + g2) is greatest where in logarithms of b, g1, g2
+A pair's point is (l, g1, g2). l = ln(1 + SNR) determines its bandwidth b, and g1 and g2 are the server's CPU
+frequencies for the data and for the block. V is the pair's value and K its cost per bit (see `pairs`). `prices` are the
+Lagrange multipliers of the server's budgets: lam for bandwidth and mu for CPU. In the logarithms of b, g1 and g2, the
+surplus V - lam b - mu (g1 + g2) is maximal where
 
     b dV/db = lam b,   g1 dV/dg1 = mu g1,   g2 dV/dg2 = mu g2
 
-`probe` values the points and prepares the step. `balance` moves the prices of groups, that is of users on one server,
-so that both budgets are met: it follows from the sums of what `probe` found. `advance` takes the step, for prices that
-move at the same time.
+A step has three routines:
 
-A pair's Hessian is diagonal minus rank one, so it is inverted in closed form. The diagonal has the pair's own marginal
-values in place of the prices. The two agree at the optimum, and away from it this form is positive semidefinite because
-V is concave (F10).
+- `probe` evaluates the points and solves each pair's Newton system.
+- `balance` computes the step of the multipliers that makes each group, the users of one server, meet both budgets.
+- `advance` moves the points, taking the step of the multipliers into account.
 
-The formulas are written once, for arrays and for single numbers. Arrays are the default: importing numba and loading
-its code takes seconds, and a whole solve takes hundredths of one. `loops` is for processes that live long; it is some
-five times as fast on the few pairs of a group.
+A pair's Hessian is diagonal minus rank one, so it is inverted in closed form. The diagonal uses the pair's own marginal
+values instead of the multipliers. The two agree at the optimum. Elsewhere this choice keeps the matrix positive
+semidefinite, because V is concave (F5).
+
+The same formulas serve NumPy arrays and the scalars of compiled loops. Arrays are the default, because loading numba
+takes seconds and a whole solve only hundredths of a second. `loops` is for long-running processes. It is about five
+times as fast on the few pairs of a group.
 """
 
 import functools
@@ -44,25 +48,37 @@ from edgora.allocator.dpe.pairs import (
 
 __all__ = ["ARRAYS", "GAIN_2", "GAIN_B", "OFF", "ROWS", "SUMS", "TAKEN_B", "TAKEN_F", "WORTH", "kernels", "loops"]
 
-# Rows of what `probe` finds.
-TAKEN_B, TAKEN_F = 0, 1
-"""Bandwidth b and clock g1 + g2 of the point."""
+# The rows of the output of `probe`.
+TAKEN_B = 0
+"""The bandwidth b."""
+TAKEN_F = 1
+"""The total CPU frequency f = g1 + g2."""
 SUMS = slice(0, 7)
-"""b, f, then -db/dlam, -db/dmu = -df/dlam, -df/dmu, and the movement of b and of f at unmoved prices."""
+"""The rows that `balance` sums over each group.
+
+They are b, f, -db/dlam, -db/dmu = -df/dlam, -df/dmu, and the Newton steps of b and f at fixed multipliers.
+"""
 WORTH, GAIN_B, GAIN_1, GAIN_2, OFF, SIGMA, U = range(7, 14)
-"""V; b dV/db, g1 dV/dg1, g2 dV/dg2; the greatest relative residual; -d l/d ln b; and nine rows: the movements of ln b,
-ln g1 and ln g2, each at unmoved prices, per unit of lam and per unit of mu."""
+"""The remaining rows:
+
+WORTH                    V
+GAIN_B, GAIN_1, GAIN_2   b dV/db, g1 dV/dg1, g2 dV/dg2
+OFF                      the largest relative KKT residual
+SIGMA                    -dl/d ln b
+U                        the first of nine rows, three for each of ln b, ln g1 and ln g2: the Newton step at fixed
+                         multipliers, the decrease per unit of lam, and the decrease per unit of mu
+"""
 ROWS = U + 9
 
 _LEAST_CURVE = 1e-12
-"""Least curvature of a pair, and least response of a group to a price, relative."""
+"""A relative floor on a pair's curvature and on a group's response to a multiplier."""
 _TINY = 1e-300
-"""Keeps quotients finite where a user of no worth has no curvature either."""
+"""Added to denominators, to keep quotients finite for a user with zero value and zero curvature."""
 _ALL = slice(None)
 
 
 def _probed(rows: Any, w_t: float, point: Any, lam: Any, mu: Any, i: Any) -> Any:
-    """The rows named above, of the pairs in columns i."""
+    """Return the rows listed above for the pairs in columns `i`."""
     log_snr, g1, g2 = point[0, i], point[1, i], point[2, i]
     b, air_cost, slope_b, bend_b, sigma = air(log_snr, rows, i)
     delay_1, delay_2 = rows[ETA_S, i] * w_t / g1, rows[ETA_B, i] * w_t / g2
@@ -78,7 +94,7 @@ def _probed(rows: Any, w_t: float, point: Any, lam: Any, mu: Any, i: Any) -> Any
     inverse_2 = 1.0 / (q * (delay_2 + 4.0 * energy_2) + gain_2 + _TINY)
     off_1, off_2 = np.abs(r_1) / (q * delay_1 + _TINY), np.abs(r_2) / (q * delay_2 + _TINY)
     least = (log_snr >= rows[L_MOST, i]) & (r_b < 0.0)
-    if some(least):  # these keep their least bandwidth; what is left of their clocks still finds its place
+    if some(least):  # fix these pairs at the minimum bandwidth, and optimise only their CPU frequencies
         r_b, slope_b, inverse_b = choose(least, 0.0, r_b), choose(least, 0.0, slope_b), choose(least, 0.0, inverse_b)
         slowest = least & (np.minimum(g1, g2) <= rows[LEAST_CLOCK, i] * (1.0 + 1e-9))
         stay_1, stay_2 = slowest & (r_1 < 0.0), slowest & (r_2 < 0.0)
@@ -100,10 +116,13 @@ def _probed(rows: Any, w_t: float, point: Any, lam: Any, mu: Any, i: Any) -> Any
 
 
 def _balanced(sums: Any, off: Any, budgets: Any, slack: Any, prices: Any) -> Any:
-    """Movement of both prices of a group, and its greatest relative residual. slack: its clocks need no price."""
+    """Return the steps of a group's lam and mu, and its largest relative residual.
+
+    `slack` is true if the group's CPU budget is not binding, so that mu stays 0.
+    """
     over_b, over_f = sums[0] - budgets[0], sums[1] - budgets[1]
     t_b, t_f = sums[5] + over_b, sums[6] + over_f
-    # Where all members are at their least, the price still falls.
+    # The added floor lets a multiplier decrease even if all members are at their lower bounds.
     h_bb = sums[2] + _LEAST_CURVE * budgets[0] / (prices[0] + _LEAST_CURVE**2)
     h_ff = sums[4] + _LEAST_CURVE * budgets[1] / (prices[1] + _LEAST_CURVE**2)
     determinant = h_bb * h_ff - sums[3] * sums[3] + _TINY
@@ -111,7 +130,7 @@ def _balanced(sums: Any, off: Any, budgets: Any, slack: Any, prices: Any) -> Any
     if some(slack):
         dlam, dmu, over_f = choose(slack, t_b / h_bb, dlam), choose(slack, 0.0, dmu), choose(slack, 0.0, over_f)
     off = np.maximum(off, np.maximum(np.abs(over_b) / budgets[0], np.abs(over_f) / budgets[1]))
-    # No price moves further than to a fifth or to five times itself.
+    # A multiplier changes by at most a factor of five per step.
     dlam = np.minimum(np.maximum(dlam, -0.8 * prices[0]), 4.0 * prices[0])
     return dlam, np.minimum(np.maximum(dmu, -0.8 * prices[1]), 4.0 * prices[1]), off
 
@@ -119,19 +138,23 @@ def _balanced(sums: Any, off: Any, budgets: Any, slack: Any, prices: Any) -> Any
 def _advanced(
     rows: Any, seen: Any, point: Any, dlam: Any, dmu: Any, reach: Any, course: Any, damped: bool, i: Any
 ) -> Any:
-    """The next l, g1 and g2, and the new reach and course (see `continuous`)."""
+    """Return the next l, g1, g2, `reach` and `course`.
+
+    `reach` scales the limit on the step length, and `course` is the previous step of ln g1. With `damped`, `reach`
+    shrinks when that step changes sign, and otherwise grows back towards 1.
+    """
     b = seen[U, i] - dlam * seen[U + 1, i] - dmu * seen[U + 2, i]
     g1 = seen[U + 3, i] - dlam * seen[U + 4, i] - dmu * seen[U + 5, i]
     g2 = seen[U + 6, i] - dlam * seen[U + 7, i] - dmu * seen[U + 8, i]
     if damped:
         reach, course = np.minimum(choose(g1 * course < 0.0, 0.4, 1.3) * reach, 1.0), g1
-    low, high = -3.0 * reach, 2.0 * reach  # furthest steps of a logarithm
+    low, high = -3.0 * reach, 2.0 * reach  # limits on the step of each logarithm
     log_snr = point[0, i] * np.exp(-seen[SIGMA, i] * np.minimum(np.maximum(b, low), high) / point[0, i])
     log_snr = np.minimum(np.maximum(log_snr, rows[L_LEAST, i]), rows[L_MOST, i])
     g1 = np.minimum(point[1, i] * np.exp(np.minimum(np.maximum(g1, low), high)), rows[G_STAR, i])
     g2 = np.minimum(point[2, i] * np.exp(np.minimum(np.maximum(g2, low), high)), rows[G_STAR, i])
     slow = np.minimum(g1, g2) < rows[LEAST_CLOCK, i]
-    if some(slow):  # both at their least, split as is best for so slow a clock
+    if some(slow):  # clamp to the minimum frequency, with the split that minimises delay
         root_1, root_2 = np.sqrt(rows[ETA_S, i]), np.sqrt(rows[ETA_B, i])
         scale = rows[LEAST_CLOCK, i] / np.minimum(root_1, root_2)
         g1, g2 = choose(slow, scale * root_1, g1), choose(slow, scale * root_2, g2)
@@ -190,7 +213,7 @@ ARRAYS = Kernels(_probe, _balance, _advance)
 
 @functools.cache
 def loops() -> Kernels:
-    """The compiled form; the arrays where numba is not installed."""
+    """Return the routines compiled by numba, or the NumPy routines if numba is not installed."""
     from edgora.allocator.compiled import COMPILED, compiled  # imports numba
 
     if not COMPILED:
@@ -201,7 +224,7 @@ def loops() -> Kernels:
     overload(some)(lambda condition: lambda condition: condition)  # noqa: ARG005
     overload(choose)(lambda condition, one, other: lambda condition, one, other: one if condition else other)  # noqa: ARG005
     for formula in (pairs.parts, air, _probed, _balanced, _advanced):
-        register_jitable(error_model="numpy")(formula)  # no check before each division
+        register_jitable(error_model="numpy")(formula)  # no check for division by zero
     return Kernels(compiled(_probe_each), compiled(_balance_each), compiled(_advance_each))
 
 

@@ -1,24 +1,30 @@
-"""What a user costs on a server, and how that changes with its resources: constants of every pair, and curves.
+"""The cost of a user on a server as a function of its resources: constants of all pairs, and the transmission cost.
 
-With everything that can be offloaded offloaded (F2), pair (n, m) is worth
+It is optimal to offload as much as allowed (dpe.md F2). User n on server m then has the value
 
-    V = c_nm / K,   K = tau + A(b) + G1(g1) + G2(g2)     tau = w_t t0_m / D_n
+    V = c_nm / K,   K = tau + A(b) + G1(g1) + G2(g2)
 
-    A    least air cost of a bit over bandwidth b, the power chosen by F4, in weighted cost per bit
-    G1   cost of processing a bit at clock g1: eta_s (w_t/g1 + w_e kappa g1^2);  G2 the same for the block
+    c_nm   the pair's preference
+    K      the cost per offloaded bit: delay with weight w_t, plus energy with weight w_e
+    tau    w_t t0_m / D_n: the server's block propagation time t0_m, spread over the D_n offloaded bits
+    A      the cost of transmitting a bit over bandwidth b at the optimal power p (F4)
+    G1     the cost of processing a bit at CPU frequency g1: eta_s (w_t/g1 + w_e kappa g1^2), with eta_s cycles per
+           bit and the switched capacitance kappa
+    G2     the same for building the block at CPU frequency g2
 
-The curves are written in logarithms of b, g1, g2. A needs no inner search for the power: it is a closed form of
-l = ln(1 + SNR), which therefore stands for the bandwidth. With s = e^l - 1, e = 1 - e^-l and k = l - e,
+Derivatives are taken in the logarithms of b, g1 and g2. A needs no inner search for the power, because both A and b are
+closed forms of l = ln(1 + SNR). So l replaces b as the variable. Let P be the power cap, c the channel gain over the
+noise density, s = exp(l) - 1, e = 1 - exp(-l) and k = l - e. Then
 
-    power at its cap   (l <= l_cap)   b = c P / s,                        A = (w_t + w_e P) ln2 / (b l)
-    power inside       (l >  l_cap)   b = w_t c / (w_e k e^l), p = s b/c, A = w_e ln2 e^l / c
+    power at its cap   (l <= l_cap)   b = c P / s,                           A = (w_t + w_e P) ln2 / (b l)
+    power below it     (l >  l_cap)   b = w_t c / (w_e k exp(l)), p = s b/c, A = w_e ln2 exp(l) / c
 
-where c = g_nm/N0 and l_cap solves l = e (1 + w_t/(w_e P)). -d ln l/d ln b is e / l at the cap, and k / l^2 inside. In
-both, dA/d ln b = -A k/l, and
+where l_cap solves l = e (1 + w_t/(w_e P)). Let sigma = -dl/d ln b, which is e at the cap and k/l below it. In both
+cases
 
-    d2A/d(ln b)2 = A (k^2 + sigma (l e - k)) / l^2       sigma = e at the cap, k/l inside
+    dA/d ln b = -A k/l,   d2A/d(ln b)2 = A (k^2 + sigma (l e - k)) / l^2
 
-The curves join at l_cap with their first derivatives (F5), so Newton may cross it.
+A and its first derivative are continuous at l_cap (F5), so Newton's method may cross that point.
 """
 
 import math
@@ -58,22 +64,32 @@ __all__ = [
 
 _LN2 = math.log(2.0)
 _HUGE = 1e300
-"""Stands for an infinite clock: its products stay finite."""
-_UNWANTED = 1e-14
-"""Least preference of a pair, in parts of the greatest. Without it a pair that is worth nothing has no optimum."""
-_LEAST_B, _MOST_B = 1e-13, 4.0
-"""Range of a pair's bandwidth, in parts of its server's."""
+"""A substitute for an infinite CPU frequency that keeps products finite."""
+_MIN_PREFERENCE = 1e-14
+"""The minimum preference, as a fraction of the largest. A pair with zero preference would have no unique optimum."""
+_LEAST_B = 1e-13
+"""The minimum bandwidth of a pair, as a fraction of its server's."""
+_MOST_B = 4.0
+"""The maximum bandwidth of a pair, as a multiple of its server's."""
 _LEAST_F = 1e-25
-"""Least clock of a pair, in parts of its server's: below what any pair takes at its least bandwidth."""
+"""The minimum CPU frequency of a pair, as a fraction of its server's. Even at minimum bandwidth, pairs want more."""
 
-# Rows of `Pairs.rows`.
+# The rows of `Pairs.rows`:
+#   CAP_B, CAP_A      the constant factors of b and A with the power at its cap
+#   FREE_B, FREE_A    the same with the power below its cap
+#   L_CAP, TAU, C     l_cap, tau and the preference c_nm
+#   ETA_S, ETA_B      cycles per offloaded bit for the data and for the block
+#   KAPPA             w_e kappa
+#   G_STAR            g*, the CPU frequency that minimises G1 and G2 (F6)
+#   LEAST_CLOCK       the minimum CPU frequency
+#   L_LEAST, L_MOST   l at the maximum and at the minimum bandwidth
 CAP_B, FREE_B, CAP_A, FREE_A, L_CAP, TAU, C, ETA_S, ETA_B, KAPPA, G_STAR, LEAST_CLOCK, L_LEAST, L_MOST = range(14)
 ETA = slice(ETA_S, ETA_B + 1)
-"""Work of both clocks, one row each."""
+"""The rows ETA_S and ETA_B together."""
 
 
 class Kernels(NamedTuple):
-    """The parts of a Newton step for many pairs, as arrays or as compiled loops (see `newton`)."""
+    """The three routines of a Newton step, either as NumPy code or as compiled loops (see `newton`)."""
 
     probe: Callable[..., Floats]
     balance: Callable[..., Floats]
@@ -81,7 +97,7 @@ class Kernels(NamedTuple):
 
 
 class Air(NamedTuple):
-    """The air curve at l: bandwidth, cost A, -dA/d ln b, d2A/d(ln b)2, sigma."""
+    """The transmission cost at one l. The fields are b, A, -dA/d ln b, d2A/d(ln b)2 and sigma."""
 
     b: Any
     cost: Any
@@ -97,14 +113,14 @@ class Pairs:
     N: int
     M: int
     rows: Floats
-    """(14, N M), the rows named above."""
+    """One row per constant, as listed above (14, N M)."""
     w_t: float
     budgets: Floats
-    """B and F (2, M)."""
+    """The bandwidth and the CPU frequency of each server (2, M)."""
     g_star: Floats
-    """(M,); `_HUGE` where no clock is too fast."""
+    """g* of each server (M,); `_HUGE` if energy is free."""
     wanted: Floats
-    """Preference over the one that the rows hold, which is never quite 0 (N M,)."""
+    """The true preference divided by row C, which has a positive floor (N M,). It is 1 for ordinary pairs."""
     compiled: bool
     """Whether numba, where installed, compiles the Newton steps."""
 
@@ -117,7 +133,7 @@ class Pairs:
             free_b, free_a, l_cap = e.w_t / e.w_e * snr_hz, e.w_e * _LN2 / snr_hz, _cap(e.w_t / (e.w_e * e.p_max))
         else:  # energy is free: the power is always at its cap
             free_b, free_a, l_cap = np.zeros(shape), np.zeros(shape), np.full(e.N, np.inf)
-        preferred = np.maximum(e.c_s, max(_UNWANTED * float(e.c_s.max()), 1e-30))
+        preferred = np.maximum(e.c_s, max(_MIN_PREFERENCE * float(e.c_s.max()), 1e-30))
         tau = e.w_t * e.t_chain / (e.phi_max * e.d)[:, None]
         cap_a, work = (e.w_t + e.w_e * power) * _LN2, (e.eta_s, e.omega_b * e.eta_b, e.w_e * e.kappa_s)
         rows = (
@@ -142,17 +158,17 @@ class Pairs:
 
 
 def some(condition: Any) -> bool:
-    """Whether a condition holds anywhere: in an array, or as it is in a compiled loop."""
+    """Return whether any entry of `condition` is true. In compiled loops, `condition` is a scalar."""
     return bool(condition.any())
 
 
 def choose(condition: Any, one: Any, other: Any) -> Any:
-    """`np.where`; in a compiled loop, a plain choice."""
+    """Return `np.where(condition, one, other)`. In compiled loops, this is a scalar conditional."""
     return np.where(condition, one, other)
 
 
 def air(log_snr: Any, rows: Any, i: Any) -> Air:
-    """The air curve at l = ln(1 + SNR) > 0, of the pairs in columns i."""
+    """Return the transmission cost and its derivatives at l = `log_snr` > 0, for the pairs in columns `i`."""
     growth = np.exp(log_snr)
     e, k = parts(log_snr, growth)
     share, b = k / log_snr, rows[CAP_B, i] / (e * growth)
@@ -167,7 +183,7 @@ def air(log_snr: Any, rows: Any, i: Any) -> Air:
 
 
 def parts(log_snr: Any, growth: Any) -> Any:
-    """e and k, from l and e^l; where l is small, differences lose digits, and k is summed: l^2/2 - l^3/6 + ..."""
+    """Return e and k, given l and exp(l). For small l, the series k = l^2/2 - l^3/6 + ... avoids cancellation."""
     e = 1.0 - 1.0 / growth
     k, small = log_snr - e, log_snr < 0.05
     if some(small):
@@ -180,7 +196,7 @@ def parts(log_snr: Any, growth: Any) -> Any:
 
 
 def log_snr_at(b: Floats, rows: Floats) -> Floats:
-    """l at these bandwidths, Hz; close enough to start Newton from, which takes its bandwidth from l."""
+    """Return l for the bandwidths `b` in Hz. An approximation suffices, because callers recompute b from l."""
     log_snr: Floats = np.log1p(rows[CAP_B] / b)
     free = log_snr > rows[L_CAP]
     if free.any():
@@ -196,7 +212,7 @@ def log_snr_at(b: Floats, rows: Floats) -> Floats:
 
 
 def _cap(ratio: Floats) -> Floats:
-    """l_cap: the root of l = (1 - e^-l)(1 + ratio) above 0. Newton from above falls onto it."""
+    """Return l_cap, the positive root of l = (1 - exp(-l))(1 + ratio). Newton's method converges to it from above."""
     log_snr: Floats = 1.0 + ratio
     for _ in range(100):
         rest = np.exp(-log_snr)

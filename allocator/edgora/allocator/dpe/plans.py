@@ -1,4 +1,4 @@
-"""A fleet's resources as a dpe instance, and a solution as what each UE gets."""
+"""Convert a live fleet into a dpe instance, and a solution into the resources of each UE."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -44,7 +44,7 @@ class DpePlans:
         )
 
     def resources(self, request: PlanRequest, solution: Any) -> Resources:
-        """The model knows no power down: a server's is shared equally by its UEs."""
+        """Return each UE's resources. The model has no downlink, so a server's UEs share its power equally."""
         assoc = np.asarray(solution.assoc, dtype=np.int64)
         power = np.array([server.power_w for server in request.servers])
         there = np.bincount(assoc, minlength=len(power))[assoc]
@@ -52,7 +52,10 @@ class DpePlans:
         return Resources(assoc=assoc, pu=np.asarray(solution.p), ps=power[assoc] / there, **given)
 
     def reached(self, request: PlanRequest, ran: Sequence[Ran]) -> float:
-        """Both ratios of every UE. The chain's delay is the plan's: tasks do not wait for their blocks alone."""
+        """Return the DPE that a run achieved: the sum of the local and the offloaded ratio of every UE.
+
+        The blockchain delay is the planned one, because a task's wait for its block is not measured separately.
+        """
         costs, eta, total = request.costs, PlanArrays(request).eta, 0.0
         for one in ran:
             share, data = one.share, one.user.fuel / eta
@@ -61,7 +64,7 @@ class DpePlans:
             if "local" in one.ms and one.phi < 1.0:
                 spent = costs.w_t * one.seconds("local") + costs.w_e * one.joules("local")
                 total += (1.0 - one.phi) * data / spent
-            else:  # the ratio's limit: what its own processor would have reached
+            else:  # nothing ran locally: use the ratio's limit, which depends only on the UE's CPU
                 watts = one.user.compute_w * (share.local_speed / one.user.clock) ** 3
                 total += share.local_speed / eta / (costs.w_t + costs.w_e * watts)
         return costs.c * total

@@ -1,16 +1,17 @@
-"""Priced, the platform's own solver: prices first, then the few associations that prices leave open, each exactly.
+"""The platform's own DPE solver: minimise the Lagrangian dual, then solve the associations that it does not exclude.
 
-1. `market.descend` finds prices at which the bound F7 is least; a dozen looks at all pairs.
-2. At these prices an association is worth at most D - sum_n loss_n,a(n), where loss_nm = max_m' U_nm' - U_nm. So only
-   those with a loss below D - best can be better than `best` (F9). `Listing` hands them out by rising loss, each of
-   them once.
-3. `Book` solves each to its optimum (F5). Users compete only with those of their own server (F3), and similar
-   associations share most of their groups, so it keeps the optimum of every group.
-4. When the list runs out, the best association is proven. Its bound is the greatest certificate of those listed.
+1. `market.descend` finds multipliers that minimise the dual bound D (dpe.md F7), in about a dozen Newton steps.
+2. Let U_nm be the surplus of user n on server m at these multipliers. The loss of a pair is its reduced cost, max_m'
+   U_nm' - U_nm, and the loss of an association is the sum over its pairs. An association's value is at most D minus its
+   loss. Only associations with a loss below D - best can therefore beat the best value so far (F9). `Listing`
+   enumerates them by increasing loss.
+3. `Book` solves each association to optimality (F5). The problem separates into groups, the users of one server (F3).
+   Similar associations share most of their groups, so `Book` caches the optimum of every group.
+4. When no candidate is left, the best association is proven optimal. The reported bound is the largest certificate
+   among the enumerated associations.
 
-Every improvement is kept. If the search is cut off, the bound is the most that the next association could be worth. The
-fast mode, `proof=0`, looks at the first 256 associations. No step draws a random number, so the same instance has the
-same answer.
+Every improvement is passed to `search.keep`. If the search is cut off, the bound also covers the associations that were
+not reached. The fast mode, `proof=0`, stops after 256 associations. The solver uses no random numbers.
 """
 
 import heapq
@@ -30,13 +31,15 @@ from edgora.allocator.solvers import Found, Options, Search, Status
 __all__ = ["Book", "Listing", "Priced", "Valued"]
 
 _FAST = 256
-"""Associations that the fast mode looks at."""
-_FIRST, _BATCH = 8, 256
-"""Associations that are solved together, at first and later. A step costs hardly more for many than for few."""
+"""The number of associations after which the fast mode stops."""
+_FIRST_BATCH = 8
+"""The number of associations in the first batch."""
+_BATCH = 256
+"""The number of associations in each later batch. A Newton step costs hardly more for many than for few."""
 _PROOF = 1e-9
 """Relative gap at which a value counts as proven."""
 _ROUNDING = 1e-12
-"""Relative error of sums of surpluses. Associations that miss the threshold by no more are looked at, too."""
+"""The relative rounding error of a sum of surpluses. The threshold on the loss is widened by this much."""
 
 
 class Valued(NamedTuple):
@@ -44,24 +47,24 @@ class Valued(NamedTuple):
 
     assoc: Ints
     worth: float
-    """Server part."""
+    """The server part of the objective."""
     bound: float
-    """Certified upper bound on it."""
+    """A certified upper bound on `worth`."""
 
 
 class Listing:
-    """Associations by rising loss.
+    """Enumerates associations by increasing loss.
 
-    In `base` every user has its best server, so nothing is lost. Any other association is `base` with some users moved
-    to alternatives. A user's alternatives are ordered by their loss, and the users by the loss of their first one. An
-    association has up to three successors:
+    In `base`, every user has its best server, so the loss is 0. Every other association moves some users from `base` to
+    alternative servers. Each user's alternatives are sorted by loss, and the users are sorted by the loss of their
+    first alternative. An association has up to three successors:
 
-    - its last moved user takes its next alternative;
-    - the user after that one moves, too, to its first alternative;
-    - that user moves instead of the last one, if the last one had its first alternative.
+    - the last moved user takes its next alternative;
+    - the next user in the order also moves, to its first alternative;
+    - the next user moves instead of the last moved user, if the latter is at its first alternative.
 
-    No successor loses less, and each association but `base` is the successor of exactly one. So a heap hands out all of
-    them in order.
+    A successor never has a smaller loss, and every association except `base` has exactly one predecessor. A heap
+    therefore yields each association once, in order.
     """
 
     def __init__(self, upper: Floats) -> None:
@@ -72,10 +75,10 @@ class Listing:
         self._servers, self._loss = order.tolist(), sorted_loss.tolist()
         self._users = np.argsort(sorted_loss[:, 1], kind="stable").tolist() if upper.shape[1] > 1 else []
         self._heap: list[tuple[float, tuple[tuple[int, int], ...]]] = [(0.0, ())]
-        """Loss, and (place among `_users`, alternative) of every user that leaves."""
+        """Each entry holds a loss and, for every moved user, its index in `_users` and the rank of its alternative."""
 
     def next(self, most: int, below: float) -> list[tuple[float, Ints]]:
-        """Up to `most` further associations with a loss under `below`; none: there are no more."""
+        """Return up to `most` further (loss, association) pairs with a loss under `below`; empty if none is left."""
         found: list[tuple[float, Ints]] = []
         heap, users, loss = self._heap, self._users, self._loss
         while heap and len(found) < most and heap[0][0] < below:
@@ -108,13 +111,13 @@ class _Group(NamedTuple):
 
 
 class Book:
-    """Optima of groups, each solved once."""
+    """A cache of the optima of groups, so that each group is solved only once."""
 
     def __init__(self, pairs: Pairs, points: Floats) -> None:
-        """`points`: where every pair's Newton starts (3, N M)."""
+        """`points` (3, N M) holds the start of Newton's method for every pair."""
         self.pairs, self._points = pairs, points
         self._known: dict[tuple[int, bytes], _Group] = {}
-        """By server and its users."""
+        """The key is the server and the bytes of the array of its users."""
 
     @property
     def groups(self) -> int:
@@ -132,14 +135,14 @@ class Book:
         return valued
 
     def decision(self, model: Model, assoc: Ints) -> tuple[Decision, float]:
-        """The decision of a valued association, and its greatest KKT residual."""
+        """Return the decision and the largest KKT residual of an association that `value` has solved."""
         groups = [self._known[key] for key in self._keys(assoc)]
         columns, b = np.concatenate([g.columns for g in groups]), np.concatenate([g.b for g in groups])
         point = np.concatenate([g.point for g in groups], axis=1)
         return decision(model, columns, b, point), max(g.residual for g in groups)
 
     def _keys(self, assoc: Ints) -> list[tuple[int, bytes]]:
-        """The groups of an association."""
+        """Return the cache keys of an association's groups."""
         return [(m, np.flatnonzero(assoc == m).tobytes()) for m in np.unique(assoc).tolist()]
 
     def _solve(self, keys: Sequence[tuple[int, bytes]]) -> None:
@@ -158,7 +161,7 @@ class Book:
 
 @dataclass(slots=True)
 class _Run:
-    """The best association so far, and what is proven about the rest."""
+    """The state of the enumeration: the best association so far, and the upper bound."""
 
     model: Model
     search: Search
@@ -166,14 +169,17 @@ class _Run:
     best: Ints
     worth: float
     bound: float = np.inf
-    """Of the server part."""
+    """A proven upper bound on the server part."""
     listed: int = 0
     curve: list[list[float]] = field(default_factory=list)
-    """Associations looked at, objective and bound, after each batch."""
+    """One entry per batch: the number of associations so far, the objective and the bound."""
 
     def look(self, listing: Listing, total: float, most: int) -> Status:
-        """Value associations by rising loss until one of the reasons to end."""
-        certified, size = -np.inf, _FIRST
+        """Solve associations by increasing loss until none is left, `most` are done, or time runs out.
+
+        `total` is the dual bound D.
+        """
+        certified, size = -np.inf, _FIRST_BATCH
         while True:
             below = total - self.worth + _ROUNDING * abs(total)
             batch = listing.next(min(size, most - self.listed), below)
@@ -204,12 +210,12 @@ class _Run:
 
 class Priced(Options, frozen=True):
     proof: bool | Switch = True
-    """Whether to go on until the best is proven; 0: the fast mode."""
+    """Whether to continue until optimality is proven. 0 selects the fast mode."""
     associations: Count = 50_000
-    """Most associations to look at for a proof."""
+    """The maximum number of associations to solve for a proof."""
 
     compiled: bool | Switch = False
-    """Whether numba, where installed, compiles the inner loops: seconds once, then half the time."""
+    """Whether numba, if installed, compiles the inner loops. That takes seconds once, then halves the run time."""
 
     def solve(self, model: Model, search: Search) -> Found:
         pairs = Pairs.of(model, compiled=bool(self.compiled))

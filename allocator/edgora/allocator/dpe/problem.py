@@ -1,4 +1,4 @@
-"""The dpe problem: draw, files, solve, score."""
+"""The registry entry of the dpe problem: its instances, solvers and solutions."""
 
 from collections.abc import Mapping
 
@@ -10,15 +10,15 @@ from edgora.allocator.solvers import Found, Search
 
 __all__ = ["DPE", "SOLVERS", "DpeProblem", "Solver"]
 
-_ROOM = "edgora.allocator.dpe"
+_PACKAGE = "edgora.allocator.dpe"
 SOLVERS: Mapping[str, str] = {
-    "rucaa": f"{_ROOM}.solvers:Rucaa",
-    "gucaa": f"{_ROOM}.solvers:Gucaa",
-    "aauco": f"{_ROOM}.daur:Aauco",
-    "gucro": f"{_ROOM}.solvers:Gucro",
-    "daur": f"{_ROOM}.daur:Daur",
-    "exact": f"{_ROOM}.solvers:Exact",
-    "priced": f"{_ROOM}.priced:Priced",
+    "rucaa": f"{_PACKAGE}.solvers:Rucaa",
+    "gucaa": f"{_PACKAGE}.solvers:Gucaa",
+    "aauco": f"{_PACKAGE}.daur:Aauco",
+    "gucro": f"{_PACKAGE}.solvers:Gucro",
+    "daur": f"{_PACKAGE}.daur:Daur",
+    "exact": f"{_PACKAGE}.solvers:Exact",
+    "priced": f"{_PACKAGE}.priced:Priced",
 }
 
 
@@ -31,7 +31,7 @@ class DpeProblem(DecisionProblem):
         return solver.solve(self.own(instance).model, search)
 
     def nothing(self, instance: object) -> Found:
-        """GUCAA's association in equal shares, everything offloaded."""
+        """Return the fallback answer: GUCAA's greedy association with equal shares and maximal offloading."""
         model = self.own(instance).model
         return Found(model.average(model.gucaa(), model.instance.phi_max, model.gamma0), status="interrupted")
 

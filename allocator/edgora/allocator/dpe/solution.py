@@ -1,7 +1,7 @@
-"""Solutions of DPE: built from a decision, read strictly, scored against their instance (dpe.md 2).
+"""Build, parse and score DPE solutions (dpe.md 2).
 
-What a solution claims is computed here from the audited decision, never taken from its solver. Scoring recomputes
-everything and compares, so a file that was edited, or written by another program, is caught.
+A solution's objective is computed here from the audited decision, never taken from the solver. Scoring recomputes the
+objective and compares, so it catches false claims in a file that was edited or written by another program.
 """
 
 import time
@@ -21,16 +21,16 @@ from edgora.allocator.solvers import Found, Search
 __all__ = ["ARRAYS", "Score", "Solution", "build", "decision", "dump", "load", "score"]
 
 ARRAYS = ("phi", "gamma", "b", "p", "fu", "fs")
-"""The decided quantities beside `assoc`, one number a user."""
+"""The decision's arrays other than `assoc`. `Decision` explains them."""
 
 _CLAIM = 1e-6
 """Relative tolerance between a claimed and the recomputed number."""
 _PROOF = 1e-9
-"""Relative tolerance of a bound against a value: rounding."""
+"""The relative rounding error that is allowed when a bound is compared with an objective value."""
 
 
 class Solution(claims.Solution[Literal["dpe"]], frozen=True, kw_only=True):
-    """The JSON document (dpe.md 2). Its objective is DPE."""
+    """A solution file (dpe.md 2). The objective is DPE. The arrays are those of `Decision`."""
 
     assoc: Sequence[int]
     phi: Sequence[float]
@@ -42,19 +42,20 @@ class Solution(claims.Solution[Literal["dpe"]], frozen=True, kw_only=True):
 
 
 class Score(claims.Score, frozen=True, kw_only=True):
-    """What `edgora score` says about a solution.
+    """The output of `edgora score`.
 
-    slack: C6 and C8 by server, the others of C3-C10 by user. C1 and C2 hold by the form of `assoc`.
+    In `slack`, C6 and C8 have one entry per server, and the rest of C3-C10 one per user. C1 and C2 always hold, because
+    `assoc` gives each user exactly one server.
     """
 
     user_part: float | None
     server_part: float | None
     server_gap: float | None
-    """(bound - DPE) / (bound - user part at the best clocks); null where objective or bound is null."""
+    """The relative gap of the server part, (bound - DPE) / (bound - optimal user part); null without both values."""
 
 
 def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: float, cpu_s: float) -> Solution:
-    """The solution that a decision is: audited, valued, timed."""
+    """Audit and evaluate a solver's decision, and return it as a solution."""
     plan: Decision = found.plan
     objective = instance.model.dpe(plan) if instance.model.audit(plan).feasible else None
     bound, info = proven(found, objective, _PROOF)
@@ -80,7 +81,7 @@ def decision(solution: Solution) -> Decision:
 
 
 def load(data: bytes, instance: Instance) -> Solution:
-    """The solution in a file's bytes, or Refused: unknown or missing field, wrong shape, index out of range."""
+    """Parse a solution file. Raises Refused for an unknown or missing field, a wrong shape or an index out of range."""
     return read_solution(data, Solution, "dpe solution", Decision, instance)
 
 
@@ -92,7 +93,7 @@ def score(instance: Instance, solution: Solution) -> Score:
     problems = [*audit.violations, *wrong("objective", solution.objective, objective, _CLAIM)]
     bound, gap = solution.bound, None
     if bound is not None:
-        known = _known(instance)
+        known = _quick_objective(instance)
         reached = known if objective is None else max(known, objective)
         if bound < reached - _PROOF * abs(reached):
             problems.append(f"bound is claimed {shown(bound)}, but a decision is worth {shown(reached)}")
@@ -114,8 +115,8 @@ def score(instance: Instance, solution: Solution) -> Score:
     )
 
 
-def _known(instance: Instance) -> float:
-    """The worth of a good decision that is quickly had: it disproves a bound that is too low."""
+def _quick_objective(instance: Instance) -> float:
+    """Return the DPE of a quick run of `priced`. A claimed bound below this value is false."""
     model = instance.model
     found = Priced(proof=False).solve(model, Search(deadline=time.monotonic() + 1.0))
     return model.dpe(found.plan)

@@ -1,14 +1,14 @@
-"""The solvers of DPE without prices and without a semidefinite program.
+"""The paper's baselines for DPE (dpe.md 3), and an exact solver for small instances.
 
-    rucaa    random association, average resources                    the paper's baselines (dpe.md 3)
-    gucaa    greedy association, average resources
+    rucaa    random association, equal resource shares
+    gucaa    greedy association, equal resource shares
     gucro    greedy association, optimised resources
-    exact    every partition of up to 12 users over the servers (F8)
+    exact    the best partition of up to 12 users among the servers (dpe.md F8)
 
-Users compete within a server alone (F3), so the worth of every set of users on every server is all there is to know for
-`exact`: M 2^N groups, solved together. The best partition follows by dynamic programming over sets of users: with
-servers 0..m, set S is worth the best of group (T, m) plus what S without T is worth on servers 0..m-1. That takes 3^N
-steps a server.
+Users compete only with users of the same server (F3). For N users and M servers, `exact` therefore solves M 2^N groups
+in batches: every set of users on every server. Dynamic programming over sets then finds the best partition. The value
+of set S on servers 0..m is the maximum, over subsets T of S, of the value of T on server m plus the value of the rest
+on servers 0..m-1. That takes 3^N steps per server.
 """
 
 import dataclasses
@@ -27,7 +27,11 @@ __all__ = ["MOST_USERS", "Exact", "Gucaa", "Gucro", "Rucaa"]
 
 
 class Rucaa(Options, frozen=True):
-    """Every user to a server drawn uniformly; phi = gamma = 1/2, everything else in equal shares and at its cap."""
+    """Assign each user to a uniformly random server.
+
+    Users offload half of their data, and servers split their CPU equally between data and block. All other resources
+    are shared equally or are at their caps.
+    """
 
     def solve(self, model: Model, search: Search) -> Found:
         e = model.instance
@@ -36,19 +40,19 @@ class Rucaa(Options, frozen=True):
 
 
 class Gucaa(Options, frozen=True):
-    """Users in index order, each to a server with the fewest users so far; the rest as RUCAA."""
+    """Assign each user in turn to the server with the fewest users so far. Resources are as in RUCAA."""
 
-    def solve(self, model: Model, search: Search) -> Found:  # noqa: ARG002 - it is over at once
+    def solve(self, model: Model, search: Search) -> Found:  # noqa: ARG002 - needs no seed and no deadline
         return Found(_average(model, model.gucaa()))
 
 
 class Gucro(Strict, frozen=True):
-    """GUCAA's association with everything offloaded and its resources optimised."""
+    """Keep GUCAA's association, offload as much as allowed, and optimise the resources."""
 
     resources: Literal["exact", "fp"] = "exact"
-    """The optimum for this association (F5), or the resource step of DAUR."""
+    """`exact` finds the optimum for this association (dpe.md F5). `fp` runs the resource step of DAUR."""
     solver: Literal["clarabel", "scs", "mosek"] = "clarabel"
-    """Of the resource programs, where resources is fp."""
+    """The convex solver for `resources=fp`."""
 
     default_limit_s: ClassVar[float | None] = None
 
@@ -75,14 +79,14 @@ class Gucro(Strict, frozen=True):
 
 
 def _average(model: Model, assoc: Ints) -> Decision:
-    """Average resources, and half of the data offloaded where the range of phi has its middle."""
+    """Return a decision with equal resource shares and an offloaded share of 1/2, clipped to its range."""
     e = model.instance
     return model.average(assoc, float(np.clip(0.5, e.phi_min, e.phi_max)), 0.5)
 
 
 MOST_USERS = 12
 _CHUNK = 2048
-"""Groups that are solved at once: how often the clock is looked at."""
+"""The number of groups that are solved between two checks of the deadline."""
 
 
 class Exact(Options, frozen=True):
@@ -114,7 +118,7 @@ class Exact(Options, frozen=True):
 
 
 def _partition(worth: Floats, users: int) -> Ints:
-    """The best association; worth[m, T] is that of the set T on server m."""
+    """Return the best association. worth[m, T] is the value on server m of the set of users with bit mask T."""
     servers, everyone = len(worth), (1 << users) - 1
     best, taken = worth[0].copy(), [np.arange(everyone + 1)]
     for m in range(1, servers):
@@ -136,7 +140,7 @@ def _partition(worth: Floats, users: int) -> Ints:
 
 
 def _subsets(of: int) -> Ints:
-    """All subsets of a set of users, the empty one first."""
+    """Return all subsets of the bit mask `of`, starting with the empty set."""
     found = np.zeros(1, dtype=np.int64)
     while of:
         lowest = of & -of

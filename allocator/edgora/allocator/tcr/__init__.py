@@ -1,28 +1,28 @@
-"""Trust-cost ratio of users on servers that also keep a chain (tcr.md).
+"""The TCR problem: maximise the trust-cost ratio of users who offload to servers that also run a blockchain (tcr.md).
 
-instance     how instances are drawn, and their files (section 2)
-model        section 1: an instance and its settings, delays, energies, trust, constraints, audit
-solution     section 2: a solution, built from a decision and scored against its instance
-problem      the problem as the registry knows it
-env          the problem as an environment of Gymnasium
-plans        a live fleet as an instance of it
-paper        all that the platform may ask of the paper
+model        instances, settings, delays, energies, trust, constraints and the audit (section 1)
+instance     drawing, validating, reading and writing instances (section 2)
+solution     building a solution from a decision, and scoring it (section 2)
+problem      the problem's entry in the registry
+env          the problem as a Gymnasium environment
+plans        conversion of a live fleet into an instance
+paper        the entry points that the platform uses
 
-The platform's own solvers (section 4), from the ground up:
+The platform's own solvers (section 4), lowest layer first:
 
 terms        delays, energies and trust with their derivatives
-resources    the best resources of given associations
-climb        local search over associations, by prices
-closed       the closed form of phi = 0
-pairs        upper bounds of what a user can earn alone on a server
-bound        a proven bound of TCR, from those of the pairs
-solvers      priced, exact, gucro-exact;  rucaa, gucaa: the paper's baselines
+resources    an interior-point method for the resources of a fixed association (a server for each user)
+climb        local search over associations, guided by Lagrange multipliers
+closed       the closed-form optimum when nothing is offloaded
+pairs        upper bounds on the Lagrangian subproblem of one user on one server
+bound        a proven upper bound on TCR, built from the bounds of `pairs`
+solvers      priced, exact and gucro-exact, and the paper's baselines rucaa and gucaa
 
-The paper's (section 3):
+The paper's algorithms (section 3):
 
-association  part 1: who is served where, and how much is offloaded
-powers       part 2: bandwidths, powers and clocks
-dashf        both in turns;  aauco: part 1 alone;  gucro: part 2 alone
+association  part 1: each user's server and offloaded share
+powers       part 2: bandwidths, powers and CPU frequencies
+dashf        dashf alternates both parts; aauco runs only part 1, gucro only part 2
 """
 
 from edgora.allocator.tcr.instance import Instance, draw

@@ -1,10 +1,14 @@
-"""Part 1 of DASHF: who is served where and how much is offloaded, with all resources fixed (tcr.md 3).
+"""Part 1 of DASHF: choose each user's server and offloaded share phi, with all resources fixed (tcr.md 3).
 
-The resources of ALL pairs are fixed, connected or not (`Pairs`), and gamma is 1/2. What remains is a QCQP in
-(phi, x) and the system delay T; its lift without the rank is a semidefinite program (`conic.lift`), its solution is
-rounded by the Hungarian method, and with x fixed the QCQP is a linear program in phi and T.
+The objective is V - y C: trust minus the Dinkelbach parameter y times the cost. x[n, m] is 1 if user n is on server m.
+Every user-server pair has fixed resources, whether it is connected or not (`Pairs`). The server's CPU is split equally
+between data and block (gamma = 1/2).
 
-The rounding does not know the objective, so what leaves this step may be worth less than what entered it.
+What remains is a quadratically constrained quadratic program (QCQP) in phi, x and the system delay T. Its semidefinite
+relaxation (`conic.lift`) is solved, and x is rounded by the Hungarian method. With x fixed, the QCQP is a linear
+program in phi and T.
+
+The rounding ignores the objective, so this step can make the decision worse.
 """
 
 import functools
@@ -29,30 +33,30 @@ cp: Any = cvxpy  # partly typed
 
 
 LEAST_PHI = 1e-3
-"""Least phi. At 0 the transfers vanish from part 2, and a user could never offload again."""
+"""The minimum phi. At 0 the transfers vanish from part 2, and the user could never offload again."""
 _GAMMA = 0.5
 _KEPT = 1.0 - 1e-6
-"""Part of its resources that a connected pair keeps, so that the present association is strictly within the budgets."""
+"""The fraction of its resources that a connected pair keeps. It makes the current association strictly feasible."""
 
 
 @dataclass(frozen=True, slots=True)
 class Pairs:
-    """What each pair of user and server would use; fu is the user's own."""
+    """The resources that each user-server pair would use."""
 
     b: Floats
-    """Hz (N,M)."""
+    """Bandwidth, Hz (N,M)."""
     pu: Floats
-    """W (N,M)."""
+    """The user's transmit power, W (N,M)."""
     ps: Floats
-    """W (N,M)."""
+    """The server's transmit power, W (N,M)."""
     fs: Floats
-    """cycle/s (N,M)."""
+    """The server's CPU frequency, cycle/s (N,M)."""
     fu: Floats
-    """cycle/s (N,)."""
+    """The user's CPU frequency, which is the same for every server, cycle/s (N,)."""
 
     @classmethod
     def nominal(cls, e: Instance) -> "Pairs":
-        """Every pair at the L-th part of its server's budgets, pu and fu at their caps; L = ceil(N/M)."""
+        """Give every pair 1/L of its server's budgets, with L = ceil(N/M). pu and fu are at their caps."""
         part, rows = 1.0 / crowd(e.N, e.M), np.ones((e.N, 1))
         return cls(
             rows * (e.B * part),
@@ -63,7 +67,7 @@ class Pairs:
         )
 
     def with_connected(self, decision: Decision) -> "Pairs":
-        """These, but connected pairs keep what a decision gave them, and each user its clock."""
+        """Return a copy in which the pairs that `decision` connects have its resources, and each user has its fu."""
         users = np.arange(len(decision.assoc))
         kept = {"fu": decision.fu * _KEPT}
         for name in ("b", "pu", "ps", "fs"):
@@ -72,11 +76,11 @@ class Pairs:
         return Pairs(**kept)
 
     def with_users(self, decision: Decision) -> "Pairs":
-        """These, but each user keeps its power and clock of a decision, whatever server it would go to."""
+        """Return a copy in which each user has the pu and fu of `decision`, on every server."""
         return replace(self, pu=np.outer(decision.pu, np.ones(self.pu.shape[1])), fu=decision.fu)
 
     def chosen(self, assoc: Ints, phi: Floats) -> Decision:
-        """The decision that takes one pair of each user; its sums may exceed the servers' budgets."""
+        """Return the decision that uses the pairs in `assoc`. It may exceed the servers' budgets."""
         at = np.arange(len(assoc)), assoc
         gamma = np.full(len(assoc), _GAMMA)
         return Decision(assoc, phi, gamma, self.b[at], self.pu[at], self.ps[at], self.fu, self.fs[at])
@@ -84,7 +88,7 @@ class Pairs:
 
 @dataclass(frozen=True, slots=True)
 class Coefficients:
-    """The QCQP's coefficients. Those "per phi" are multiplied by phi."""
+    """The QCQP's coefficients. "Per phi" marks those that multiply phi."""
 
     e: Floats
     """Energy of the pair per phi, J (N,M)."""
@@ -95,11 +99,11 @@ class Coefficients:
     c0: Floats
     """Local delay at phi = 0, s (N,)."""
     c1: Floats
-    """What phi takes off it, s (N,)."""
+    """Local delay saved per phi, s (N,)."""
     e0: Floats
     """Local energy at phi = 0, J (N,)."""
     e1: Floats
-    """What phi takes off it, J (N,)."""
+    """Local energy saved per phi, J (N,)."""
     v: Floats
     """Trust of the pair (N,M)."""
 
@@ -130,15 +134,15 @@ class Coefficients:
 
 @dataclass(frozen=True, slots=True)
 class Placed:
-    """What part 1 decided."""
+    """The result of part 1."""
 
     assoc: Ints
     phi: Floats
     relaxed: Lifted
     solved: Solved
-    """The semidefinite program's solve; its value bounds V - y C of part 1 alone from above."""
+    """The solver's result for the relaxation. Its value is an upper bound for part 1 only, at the fixed resources."""
     fractional: int
-    """Users without an x of at least 0.99 before rounding."""
+    """The number of users with no x of at least 0.99 before rounding."""
 
 
 class Association:
@@ -151,9 +155,9 @@ class Association:
         self.lift, self.program = _program(instance.N, instance.M, self.low, p.phi_max, lift, tight)
 
     def relax(self, y: float, k: Coefficients, pairs: Pairs, solver: Solver = "clarabel", **options: Any) -> Solved:
-        """The semidefinite program at these numbers. `options` are `Program.solve`'s. Raises its errors.
+        """Solve the semidefinite relaxation. `options` go to `Program.solve`, whose errors propagate.
 
-        Its value leaves out the local energy at phi = 0, a constant: subtract y w_e sum e0 for V - y C.
+        The value omits the local energy at phi = 0, which is constant. Subtract y w_e sum(e0) to get V - y C.
         """
         e, p = self.instance, self.instance.params
         return self.program.solve(
@@ -174,7 +178,7 @@ class Association:
         )
 
     def place(self, y: float, pairs: Pairs, solver: Solver = "clarabel") -> Placed:
-        """Relax, round, and offload: who is served where, and how much."""
+        """Run part 1: solve the relaxation, round it to an association, and choose phi."""
         k = Coefficients.of(self.instance, pairs)
         solved = self.relax(y, k, pairs, solver)
         relaxed = self.lift.read(solved.values)
@@ -185,7 +189,7 @@ class Association:
 
 @functools.lru_cache(maxsize=8)
 def _program(users: int, servers: int, low: float, high: float, kind: Kind, tight: Tight) -> tuple[Lift, Program]:
-    """The program of one size and range of phi, compiled on its first solve."""
+    """Build the relaxation for one size and one range of phi. It is compiled on its first solve."""
     lift, shape = Lift(users, servers, low, high, kind, tight), (users, servers)
     delay = cp.Variable(name="T")
     per = {name: cp.Parameter(shape, name=name) for name in ("energy", "trust", "t_user", "t_server")}
@@ -209,7 +213,7 @@ def _program(users: int, servers: int, low: float, high: float, kind: Kind, tigh
 
 
 def offload(e: Instance, y: float, k: Coefficients, assoc: Ints, low: float) -> Floats:
-    """phi of every user at a fixed association: the linear program that the QCQP then is, in (phi, T)."""
+    """Return the optimal phi of every user for a fixed association, from a linear program in (phi, T)."""
     p, at = e.params, (np.arange(e.N), assoc)
     cost = np.append(y * p.w_e * (k.e[at] - k.e1), y * p.w_t)
     user, server = k.t_user[at] - k.c1, k.t_server[at]
@@ -218,6 +222,6 @@ def offload(e: Instance, y: float, k: Coefficients, assoc: Ints, low: float) -> 
     limits = np.concatenate((-k.c0, -e.model.t_chain[assoc]))
     bounds = [(low, p.phi_max)] * e.N + [(0.0, None)]
     found = linprog(cost, A_ub=rows, b_ub=limits, bounds=bounds, method="highs")
-    if found.x is None:  # T is free upwards, so a solution always exists
+    if found.x is None:  # a solver failure: T has no upper bound, so the program is always feasible
         raise ProgramFailed(f"highs ended with: {found.message}", solver="highs", solver_status=str(found.status))
     return np.clip(found.x[:-1], low, p.phi_max)

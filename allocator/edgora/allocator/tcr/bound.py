@@ -1,20 +1,21 @@
-"""A proven upper bound of TCR over all decisions, by prices of everything that users share (tcr.md F7).
+"""A proven upper bound on TCR over all decisions, by Lagrangian relaxation of the servers' budgets (tcr.md F7).
 
-For any prices of the servers' budgets, any T and any y, V - y C is at most
+V is the total trust, C the cost, T the system delay and w_t its weight in C. `prices` are the Lagrange multipliers of
+the budgets. For any multipliers, any T and any ratio y, V - y C is at most the dual function
 
-    D(T) = sum of prices + sum over users of the most that each can earn alone - y w_t T
+    D(T) = sum of multipliers + sum over users of the optimum of the user's subproblem - y w_t T
 
-where `pairs` bounds what a user can earn. If D(T) <= 0 for all T, no decision reaches a TCR above y.
+`pairs` bounds the subproblems from above. If D(T) <= 0 for all T, no decision has a TCR above y.
 
-1. Good prices make D small at the T and TCR of a known decision. The first prices are its multipliers, and column
-   generation improves them: every evaluation finds places that users could take, and a small linear program finds the
-   prices that are best against all places so far.
-2. The boxes of one evaluation bound what users earn at every T by straight lines, so they bound D by a convex function
-   of T. Between two points of a grid this function is below the larger of its values at the two. So one evaluation
-   excludes many intervals of T, each for all y above some value. Further evaluations are made for the interval with the
-   largest y.
+1. Find multipliers that make D small at the incumbent's T and TCR. Column generation improves the incumbent's own
+   multipliers. Each evaluation of D yields feasible points of the subproblems (`Places`), and a small linear program
+   finds the best multipliers against all points so far.
+2. Exclude every T. Each box of the branch and bound gives a bound that is affine in T, so one evaluation bounds D by a
+   convex function of T. Between two grid points, that function is at most the larger of its two end values. One
+   evaluation thus excludes many intervals of T, each for all y above some threshold. The next evaluation is made for
+   the open interval with the largest T.
 
-The bound holds whatever the prices are and wherever the local solver ended: they only decide how close it is.
+The bound is valid for any multipliers and any incumbent. They affect only how tight it is.
 """
 
 import numpy as np
@@ -30,22 +31,25 @@ from edgora.allocator.tcr.terms import Floats, joined, picked
 
 __all__ = ["upper_bound"]
 
-_ROUNDS = 8
-"""Most evaluations for prices."""
+_MAX_ITERATIONS = 8
+"""The maximum number of evaluations in the search for multipliers."""
 _CERTIFICATES = 200
-"""Most evaluations that exclude intervals of T."""
-_CLOSE = 3e-4
-"""Greatest error of a user's bound, in parts of its trust."""
-_ENOUGH = 8e-4
-"""Relative gap at which prices are good enough."""
-_TOGETHER = 4000
-"""Most pairs that are searched at once, to bound memory."""
-_PLACES = 24
-"""Places a user keeps from each evaluation."""
+"""The maximum number of evaluations for excluding intervals of T."""
+_TOLERANCE = 3e-4
+"""The tolerance of a user's bound, relative to the mean trust per user."""
+_TARGET_GAP = 8e-4
+"""The relative duality gap at which the search for multipliers stops."""
+_BATCH_PAIRS = 4000
+"""The maximum number of user-server pairs in one branch and bound. It limits memory use."""
+_POINTS_PER_USER = 24
+"""The number of feasible points kept per user from each evaluation."""
 
 
 def upper_bound(instance: Instance, incumbent: Decision, search: Search) -> float | None:
-    """The bound; None where a weight, phi_min or omega_r is 0, or the search ends before it is proven."""
+    """Return an upper bound on TCR.
+
+    Return None if a weight, phi_min or omega_r is 0, or if time or evaluations run out before the proof is complete.
+    """
     p = instance.params
     if min(p.w_t, p.w_e, p.phi_min, p.omega_r) <= 0.0:
         return None
@@ -59,15 +63,15 @@ class _Proof:
         e = instance
         self.terms = e.model.terms(incumbent)
         self.prices = settle(e, incumbent.assoc[None], variables(e, incumbent), mu=7e-5).prices[0]
-        self.close = _CLOSE * self.terms.trust / e.N
-        step = max(1, _TOGETHER // e.M)
+        self.close = _TOLERANCE * self.terms.trust / e.N
+        step = max(1, _BATCH_PAIRS // e.M)
         self.pairs = [
             Pairs(e, np.repeat(np.arange(n, min(n + step, e.N)), e.M), np.tile(np.arange(e.M), min(step, e.N - n)))
             for n in range(0, e.N, step)
         ]
 
     def _bounds(self, T: float, y: float, prices: Floats, rough: float, upto: float) -> tuple[Leaves, Places]:
-        """Boxes and places of all users; bounds may be `rough` times less close than usual."""
+        """Bound the subproblems of all users, at `rough` times the usual tolerance."""
         asked = {"tolerance": rough * self.close, "upto": upto}
         leaves, places = zip(
             *(pairs.bounds(T, y, prices, over=self.search.over, **asked) for pairs in self.pairs), strict=True
@@ -75,22 +79,22 @@ class _Proof:
         return joined(leaves), joined(places)
 
     def seek_prices(self) -> float:
-        """Lower D at the incumbent's T and TCR; what is left of it."""
+        """Minimise D over the multipliers at the incumbent's T and TCR. Return the smallest D found, at least 0."""
         e, y, T = self.instance, self.terms.tcr, self.terms.T
         delay = y * e.params.w_t * T
         seen: list[Places] = []
-        prices, best, reach = self.prices, np.inf, 0.15  # how far prices may move, in parts of themselves
-        for _ in range(_ROUNDS):
+        prices, best, reach = self.prices, np.inf, 0.15  # reach: the relative trust-region radius
+        for _ in range(_MAX_ITERATIONS):
             if self.search.over():
                 break
             leaves, places = self._bounds(T, y, prices, 2.0, T)
             d = float(prices.sum() + leaves.most(e.N).sum() - delay)
-            seen.append(_kept(places, prices, e.N))
+            seen.append(_best_points(places, prices, e.N))
             if d < best:
                 best, self.prices, reach = d, prices, 1.5 * reach
             else:
                 reach *= 0.4
-            if best < _ENOUGH * self.terms.trust:
+            if best < _TARGET_GAP * self.terms.trust:
                 break
             prices, least = _best_prices(seen, self.prices, reach, e.N)
             if best - (least - delay) < 0.05 * best:
@@ -98,11 +102,14 @@ class _Proof:
         return max(best, 0.0)
 
     def certify(self, gap: float) -> float | None:
-        """The least y, from that of the gap up, at which evaluations exclude every T."""
+        """Return a y at which every T is excluded, or None if time or evaluations run out.
+
+        y starts at the incumbent's TCR plus gap / C, and rises only as far as needed.
+        """
         e, p, known = self.instance, self.instance.params, self.terms
         y = known.tcr + max(gap, 0.5 * self.close) / known.C
-        # No decision is faster than every user's data and block with the whole clock of its best server, and none that
-        # is slower than `longest` can have a better TCR.
+        # T is at least `shortest`, even if each user has the whole CPU of its fastest server. A decision with T above
+        # `longest` cannot beat the incumbent.
         work = p.phi_min * e.d[:, None] * (e.eta_s + p.omega_b * e.eta_b) / e.fs_max + e.model.t_chain
         shortest = float(work.min(axis=1).max())
         longest = e.N * p.v1 * float(np.log1p(p.v2 * (3.0 + e.score.max()))) / (known.tcr * p.w_t)
@@ -113,9 +120,9 @@ class _Proof:
         for _ in range(_CERTIFICATES):
             if self.search.over():
                 break
-            need = self._needs(T, upto, y, grid)
+            need = self._thresholds(T, upto, y, grid)
             across = np.maximum(need[:-1], need[1:])
-            if last is not None and across[last] > y:  # this evaluation was made for that interval
+            if last is not None and across[last] > y:  # raise y to close the interval that was targeted
                 y = float(across[last])
             open_ &= across > y
             if not open_.any():
@@ -124,15 +131,15 @@ class _Proof:
             T = upto = float(grid[last + 1])
         return None
 
-    def _needs(self, T: float, upto: float, y: float, grid: Floats) -> Floats:
-        """The y from which an evaluation at T excludes each T of the grid; infinite above `upto`."""
+    def _thresholds(self, T: float, upto: float, y: float, grid: Floats) -> Floats:
+        """Evaluate at T. Return for each grid point the smallest y that excludes it; infinity above `upto`."""
         e = self.instance
         leaves, _ = self._bounds(T, y, self.prices, 10.0 if abs(T / self.terms.T - 1.0) > 0.15 else 1.0, upto)
         order = np.argsort(leaves.user, kind="stable")
         user, bound, slope = picked(leaves, order)
         at = grid <= upto
         need = np.full(len(grid), np.inf)
-        if len(np.unique(user)) < e.N:  # some user cannot keep `upto` at all
+        if len(np.unique(user)) < e.N:  # some user cannot meet a delay of `upto` on any server
             need[at] = -np.inf
         elif at.any():
             lines = bound + slope * (grid[at, None] - T)
@@ -141,17 +148,20 @@ class _Proof:
         return need
 
 
-def _kept(places: Places, prices: Floats, users: int) -> Places:
-    """The best places of each user, with what they earn before prices."""
+def _best_points(places: Places, prices: Floats, users: int) -> Places:
+    """Return each user's best points, with the cost of the multipliers added back to their values."""
     order = np.lexsort((-places.value, places.user))
     first = np.searchsorted(places.user[order], np.arange(users))
-    best = order[np.arange(len(order)) - first[places.user[order]] < _PLACES]
+    best = order[np.arange(len(order)) - first[places.user[order]] < _POINTS_PER_USER]
     kept = picked(places, best)
     return kept._replace(value=kept.value + (prices[:, kept.server] * kept.shares).sum(axis=0))
 
 
 def _best_prices(seen: list[Places], centre: Floats, reach: float, users: int) -> tuple[Floats, float]:
-    """Prices near `centre` with the least sum of prices and users' best places; and that sum."""
+    """Solve the restricted master problem in a trust region around `centre`. Return the multipliers and the optimum.
+
+    The program minimises the sum of the multipliers plus each user's best value over the points in `seen`.
+    """
     user, server, earned, shares = joined(seen)
     M, L = centre.shape[1], len(user)
     columns = np.concatenate((server, M + server, 2 * M + server, 3 * M + user))

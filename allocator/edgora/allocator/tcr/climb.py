@@ -1,12 +1,13 @@
-"""Local search over associations by price (tcr.md 4, F8).
+"""Local search over associations, guided by Lagrange multipliers (tcr.md 4, F8).
 
-Users affect each other only through the delay T, the ratio y and three prices for each server. `alone` says what each
-user could earn on each of its strongest servers at the prices of the incumbent, the best association so far. The
-differences rank all moves at once, almost as exact solves would. The best moves are then solved in one batch: single
-ones, exchanges of two users, and many at once. The best result becomes the incumbent.
+Users are coupled only through the system delay T, the trust-cost ratio y, and the multipliers of each server's three
+budgets. With these fixed at the values of the incumbent (the best association so far), `alone` solves each user's
+subproblem on its strongest servers. The differences between these values rank all moves almost as well as exact solves
+would. The top moves are then solved in one batch: single moves, swaps of two users, and bundles that move many users at
+once. The best result becomes the incumbent.
 
-A server's power has many local optima, and in each of them one user takes almost all of it (F5). `modes` lets
-others take it.
+The allocation of a server's power has many local optima, and in each of them one user takes almost all of the power
+(F5). `modes` tries the other users in that role.
 """
 
 import numpy as np
@@ -19,30 +20,30 @@ from edgora.allocator.tcr.terms import FU, G1, G2, PS, PU, B, Floats, Ints, join
 
 __all__ = ["Climb"]
 
-_CROWD = 1.3
-"""Most users of a server at the start, in parts of the even load."""
+_MAX_LOAD = 1.3
+"""The maximum number of users per server in the initial association, as a multiple of the mean."""
 _STRONGEST = 5
-"""Servers a user is priced on."""
+"""The number of candidate servers per user. The servers with the largest gains are taken."""
 _SINGLES = 12
-"""Moves of one user that are tried."""
+"""The number of single moves that are tried per iteration."""
 _SWAPS = 12
-"""Exchanges of two users that are tried."""
+"""The number of swaps that are tried per iteration."""
 _BUNDLES_ONLY = 100
-"""Above so many users only bundles are tried."""
-_ROUGH = 1e-4
-"""Last mu of trials."""
-_TOGETHER = 20_000
-"""Users of all associations of one batch: a step of it takes some hundredths of a second."""
+"""With more users than this, only bundles are tried."""
+_TRIAL_MU = 1e-4
+"""The final barrier weight for trial associations."""
+_BATCH_USERS = 20_000
+"""The maximum of associations times users in one batch. A Newton step then takes a few hundredths of a second."""
 _MODE_MU = 5e-3
-"""First mu of power modes: low enough to stay near the local optimum that they start at."""
-_GAIN = 1e-6
-"""Least relative improvement that counts."""
+"""The initial barrier weight in `modes`. It is low enough to stay near the local optimum at the start point."""
+_MIN_IMPROVEMENT = 1e-6
+"""The smallest relative improvement that is accepted."""
 _SLACK = 0.01
-"""A priced user may take longer than the incumbent's delay by this part: the barrier needs room."""
+"""The fraction by which a subproblem may exceed the incumbent's delay. The barrier needs a strictly feasible start."""
 
 
 class Climb:
-    """The search on one instance; every point it meets is offered to the caller's `Search`."""
+    """The local search on one instance. Every improvement is passed to `search.keep`."""
 
     def __init__(self, instance: Instance, search: Search) -> None:
         self.instance, self.search = instance, search
@@ -50,23 +51,23 @@ class Climb:
         self.value = -np.inf
         self.trials = 0
         self.objectives: list[float] = []
-        """Every improvement."""
+        """The TCR after each improvement."""
         self._strong = np.argsort(-instance.gain, axis=1, kind="stable")[:, :_STRONGEST]
 
     def offer(self, chosen: Decision) -> None:
-        """Remember a decision if the model finds it allowed and better than the best."""
+        """Keep a decision if it is feasible and better than the best so far."""
         audit = self.instance.model.audit(chosen)
         if audit.feasible and audit.terms.tcr > self.value:
             self.best, self.value = chosen, audit.terms.tcr
             self.objectives.append(self.value)
             self.search.keep(Found(chosen, status="interrupted"), self.value)
 
-    def settled(self, assoc: Ints, x: Floats | None = None, *, mu: float = COLD, final: float = _ROUGH) -> Points:
-        """Re-solve associations in one batch, or in several where one would take long; the best of them is offered.
+    def settled(self, assoc: Ints, x: Floats | None = None, *, mu: float = COLD, final: float = _TRIAL_MU) -> Points:
+        """Optimise the resources of the associations in batches, and offer the best point of each batch.
 
-        The points are those of the batches that the search had time for, at least one.
+        If time runs out, the result holds only the batches that were started. The first batch always runs.
         """
-        batch, done = max(1, _TOGETHER // assoc.shape[1]), []
+        batch, done = max(1, _BATCH_USERS // assoc.shape[1]), []
         for first in range(0, len(assoc), batch):
             some = slice(first, first + batch)
             start = None if x is None else x[some]
@@ -81,9 +82,9 @@ class Climb:
         return joined(done, 0)
 
     def start(self) -> Ints:
-        """Users at their strongest servers, as far as these have room."""
+        """Return an initial association: assign users greedily by gain, with a cap on the users per server."""
         e = self.instance
-        cap = int(np.ceil(_CROWD * e.N / e.M))
+        cap = int(np.ceil(_MAX_LOAD * e.N / e.M))
         assoc, loads = np.full(e.N, -1), np.zeros(e.M, dtype=np.int64)
         for pair in np.argsort(-e.gain, axis=None, kind="stable").tolist():
             n, m = divmod(pair, e.M)
@@ -92,7 +93,7 @@ class Climb:
         return assoc
 
     def climb(self, point: Points) -> Points:
-        """Move while it pays; `point` holds one association."""
+        """Improve `point`, which holds one association, until no move helps or time runs out."""
         while not self.search.over():
             trials = self._moves(point.assoc[0], self._gains(point))
             better = self._better(point, self.settled(trials)) if len(trials) else None
@@ -102,12 +103,15 @@ class Climb:
         return point
 
     def _better(self, point: Points, others: Points) -> Points | None:
-        """The best of the others, if it improves on the point."""
+        """Return the best of `others` if it improves on `point`, and None otherwise."""
         at = others.best()
-        return others.pick(at) if others.value[at] > point.value[0] * (1.0 + _GAIN) else None
+        return others.pick(at) if others.value[at] > point.value[0] * (1.0 + _MIN_IMPROVEMENT) else None
 
     def _gains(self, point: Points) -> Floats:
-        """What each user would add on each server (N, M); -inf on its own, and where it is not priced."""
+        """Estimate the benefit of moving each user to each server (N, M).
+
+        The entry is -inf for the user's current server and for servers that are not candidates.
+        """
         e, assoc = self.instance, point.assoc[0]
         servers = np.concatenate((self._strong, assoc[:, None]), axis=1)
         users = np.repeat(np.arange(e.N), servers.shape[1])
@@ -125,7 +129,7 @@ class Climb:
         return gains
 
     def _moves(self, assoc: Ints, gains: Floats) -> Ints:
-        """Associations that are worth a trial."""
+        """Return the neighbours of `assoc` to try: bundles, single moves and swaps."""
         e = self.instance
         found: list[Ints] = []
         target, top = gains.argmax(axis=1), gains.max(axis=1)
@@ -149,7 +153,7 @@ class Climb:
                 trial = assoc.copy()
                 trial[n] = m
                 found.append(trial)
-            there = gains[:, assoc]  # of a user in another one's place
+            there = gains[:, assoc]  # there[n, k]: the benefit of moving user n to the server of user k
             for n, other in _greatest(np.where(np.tri(e.N, dtype=bool), -np.inf, there + there.T), _SWAPS):
                 trial = assoc.copy()
                 trial[[n, other]] = assoc[[other, n]]
@@ -158,7 +162,7 @@ class Climb:
         return np.array(fresh, dtype=np.int64).reshape(len(fresh), e.N)
 
     def modes(self, point: Points) -> Points:
-        """Let each other user take its server's power, as long as that pays."""
+        """Try each other user as the one with most of its server's power. Repeat while that improves TCR."""
         while not self.search.over():
             x = self._mode_starts(point)
             if not len(x):
@@ -170,7 +174,7 @@ class Climb:
         return point
 
     def _mode_starts(self, point: Points) -> Floats:
-        """The incumbent's variables, strictly inside, with another user at a server's power (A, 7, N)."""
+        """Return strictly feasible starts (A, 7, N). Each gives most of one server's power to a different user."""
         assoc, inner = point.assoc[0], inside(point.x, 0.02)[0]
         starts = []
         for n in range(len(assoc)):
@@ -183,12 +187,12 @@ class Climb:
         return np.array(starts).reshape(-1, *inner.shape)
 
     def finish(self, point: Points) -> None:
-        """Settle a point to convergence from where it is."""
-        self.settled(point.assoc, inside(point.x), mu=_ROUGH, final=FINAL)
+        """Solve `point` to full accuracy by a warm start."""
+        self.settled(point.assoc, inside(point.x), mu=_TRIAL_MU, final=FINAL)
 
 
 def _greatest(table: Floats, most: int) -> list[tuple[int, int]]:
-    """Where the greatest finite entries stand."""
+    """Return the row and column of the largest finite entries, at most `most` of them."""
     flat = np.argsort(-table, axis=None, kind="stable")[:most]
     rows, columns = np.unravel_index(flat[np.isfinite(table.ravel()[flat])], table.shape)
     return list(zip(rows.tolist(), columns.tolist(), strict=True))

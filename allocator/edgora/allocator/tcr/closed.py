@@ -1,9 +1,12 @@
-"""The closed form of phi = 0: nothing is offloaded, servers only lend trust (tcr.md F6).
+"""The closed-form optimum when nothing is offloaded (phi = 0) and servers only contribute trust (tcr.md F6).
 
-Each server's budgets are shared equally, so k users on server m earn f_m(k) = k v1 ln(1 + v2 (3/k + q_m)), concave in
-k: the best loads are the N greatest of all increments. Every user computes alone at fu = W/T, and the best T is where
-the cost's slope vanishes, or a limit. Where propagation times differ, the slowest server that is used limits T: each
-such time is tried as the greatest allowed.
+Each server shares its three budgets equally. With k users, a server of history score q then yields the trust k v1 ln(1
++ v2 (3/k + q)), where v1 and v2 are constants. This is concave in k, so the best loads for N users follow from the N
+largest increments over all servers.
+
+A user with W cycles of work runs its CPU at W / T, where T is the system delay. The best T is the stationary point of
+the cost, or the lower bound on T if that is larger. The block propagation time of every server in use is such a lower
+bound, so each distinct propagation time is tried as the largest allowed.
 """
 
 from dataclasses import replace
@@ -18,7 +21,7 @@ __all__ = ["local_only"]
 
 
 def local_only(instance: Instance) -> Decision | None:
-    """The best decision with phi = 0 for all users; None where phi_min forbids it."""
+    """Return the best decision with phi = 0 for all users, or None if phi_min forbids that."""
     e, p = instance, instance.params
     if p.phi_min > 0.0:
         return None
@@ -33,7 +36,7 @@ def local_only(instance: Instance) -> Decision | None:
 
 
 def _loads(e: Instance, servers: Ints) -> Ints:
-    """Users on each of these servers that earn the most trust."""
+    """Return the number of users on each of `servers` that maximises total trust."""
     p, k = e.params, np.arange(1, e.N + 1)
     worth = np.zeros((len(servers), e.N + 1))
     worth[:, 1:] = k * p.v1 * np.log1p(p.v2 * (3.0 / k + e.score[servers, None]))
@@ -43,6 +46,7 @@ def _loads(e: Instance, servers: Ints) -> Ints:
 
 
 def _computed_locally(e: Instance, assoc: Ints, chain: float) -> Decision:
+    """Return the decision with phi = 0 and the cheapest delay that is at least `chain` seconds."""
     work = e.d * e.eta_u
     w_t = delay_weight(e)
     ideal = np.cbrt(2.0 * e.params.w_e * float((e.kappa_u * work**3).sum()) / w_t)

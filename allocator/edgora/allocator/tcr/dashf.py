@@ -1,15 +1,19 @@
-"""DASHF, the paper's algorithm, and its halves AAUCO and GUCRO (tcr.md 3): Dinkelbach's loop around two parts.
+"""DASHF, the paper's algorithm, and its two halves AAUCO and GUCRO (tcr.md 3).
 
-    start     GUCAA, y = its TCR
-    part 1    association, phi at fixed resources: semidefinite relaxation, Hungarian rounding, LP   (`association`)
-    part 2    resources at fixed association and phi: fractional programming                           (`powers`)
-    v = TCR of the result; the best is kept; stop when |v - y| <= tol |v|; y = max(y, v)
+DASHF maximises TCR = V / C, trust over cost, by Dinkelbach's method. It starts from GUCAA's decision, with the
+Dinkelbach parameter y set to that decision's TCR. Each iteration works on V - y C in two parts:
 
-AAUCO is part 1 alone: resources are then shared equally, with phi from the linear program at those resources. GUCRO is
-part 2 alone, with the association, phi and gamma of GUCAA.
+1. `association` chooses the servers and the offloaded shares phi at fixed resources. It uses a semidefinite relaxation,
+   Hungarian rounding and a linear program.
+2. `powers` chooses the resources at a fixed association and phi, by fractional programming.
 
-Within one part 2 nothing falls. From round to round the value may fall, because the rounding of part 1 knows nothing of
-the objective. `info` has both, round by round.
+Let v be the TCR of the result. The loop stops if |v - y| <= tol |v|, and otherwise continues with y = max(y, v).
+
+AAUCO runs only part 1. It shares resources equally and takes phi from the linear program at those resources. GUCRO runs
+only part 2, and keeps GUCAA's association, phi and CPU split gamma.
+
+V - y C never decreases within part 2. TCR can decrease between iterations, because the rounding in part 1 ignores the
+objective, so the best decision is kept. `info["rounds"]` records both values for every iteration.
 """
 
 from collections.abc import Callable, Mapping
@@ -31,7 +35,7 @@ Whatif = Literal["mixed", "nominal"]
 
 
 class Best:
-    """The best decision so far, offered to whoever called the search."""
+    """The incumbent: the best decision so far. Every improvement is passed to `search.keep`."""
 
     def __init__(self, instance: Instance, search: Search, first: Decision) -> None:
         self._instance, self._search = instance, search
@@ -39,7 +43,7 @@ class Best:
         search.keep(Found(first, status="interrupted"), self.tcr)
 
     def offer(self, decision: Decision) -> float:
-        """Its TCR."""
+        """Keep `decision` if it improves on the incumbent. Return its TCR in either case."""
         tcr = self._instance.model.terms(decision).tcr
         if tcr > self.tcr:
             self.decision, self.tcr = decision, tcr
@@ -47,16 +51,17 @@ class Best:
         return tcr
 
     def found(self, status: Status, info: Mapping[str, object]) -> Found:
-        """The answer; `status` if the search was not cut off."""
+        """Return the incumbent. Its status is `status` unless the search was cut off."""
         return Found(self.decision, status=self._search.status(status), info=info)
 
 
 class _Loop(Strict, frozen=True, kw_only=True):
-    """Options of all three, and Dinkelbach's loop."""
+    """Dinkelbach's loop, and the options that DASHF, AAUCO and GUCRO share."""
 
     outer: Count = 10
+    """The maximum number of Dinkelbach iterations."""
     tol: Positive = 1e-4
-    """Relative, of Dinkelbach's loop and of part 2."""
+    """Relative stopping tolerance of Dinkelbach's loop and of part 2."""
     solver: Solver = "clarabel"
 
     default_limit_s: ClassVar[float | None] = None
@@ -68,7 +73,10 @@ class _Loop(Strict, frozen=True, kw_only=True):
     def rounds(
         self, best: Best, search: Search, one: Callable[[float], tuple[Decision, dict[str, Any]] | None]
     ) -> Found:
-        """Rounds at the last y until it stays; `one` answers a decision and its record, or None if the time is over."""
+        """Iterate until y converges.
+
+        `one(y)` runs one iteration. It returns a decision and its record for `info`, or None if time has run out.
+        """
         y, converged = best.tcr, False
         done: list[dict[str, Any]] = []
         while len(done) < self.outer and not converged and not search.over():
@@ -87,13 +95,16 @@ class _Loop(Strict, frozen=True, kw_only=True):
 
 class Dashf(_Loop, frozen=True):
     whatif: Whatif = "mixed"
-    """What part 1 believes of the resources of pairs. `mixed`: connected pairs keep their last ones, any other has the
-    L-th part of its server. `nominal`: every pair has the L-th part, with the user's last power and clock."""
+    """The resources that part 1 assumes for each user-server pair, with L = ceil(users / servers).
+
+    `mixed`: connected pairs keep their last resources, and every other pair gets 1/L of its server's budgets.
+    `nominal`: every pair gets 1/L, with the user's last power and CPU frequency.
+    """
     lift: Kind = "blocks"
     tight: Tight = 1
-    """Rows added to the relaxation: 0 none, 1 the signs, 2 also products and range (`conic.lift`)."""
+    """Constraints that tighten the relaxation: 0 none, 1 nonnegativity, 2 also products and range (`conic.lift`)."""
     fp_iters: Count = 9
-    """Most surrogates of one part 2."""
+    """The maximum number of surrogate solves in one run of part 2."""
 
     def solve(self, instance: Instance, search: Search) -> Found:
         require(self.solver)
@@ -134,7 +145,7 @@ class Aauco(_Loop, frozen=True):
 
         return self.rounds(Best(instance, search, model.even(model.spread())), search, one)
 
-    def next_y(self, y: float, v: float) -> float:  # noqa: ARG002 - the last value, also where it fell
+    def next_y(self, y: float, v: float) -> float:  # noqa: ARG002 - use the last TCR even if it decreased
         return v
 
 
@@ -142,7 +153,7 @@ class Gucro(_Loop, frozen=True):
     fp_iters: Count = 9
 
     def solve(self, instance: Instance, search: Search) -> Found:
-        """Each part 2 starts where the last one ended."""
+        """Repeat part 2, each time from the previous result."""
         require(self.solver)
         shared = instance.model.even(instance.model.spread())
         best, powers, nominal = Best(instance, search, shared), Powers(instance), Pairs.nominal(instance)
@@ -159,11 +170,11 @@ class Gucro(_Loop, frozen=True):
 
 
 def place_record(placed: Placed) -> dict[str, object]:
-    """Part 1 as `info` has it."""
+    """Return the record of part 1 for `info`."""
     return {**placed.solved.record(), "fractional": placed.fractional}
 
 
 def climb_record(climb: Climb) -> dict[str, object]:
-    """Part 2 as `info` has it."""
+    """Return the record of part 2 for `info`."""
     solves = [solved.record() for solved in climb.solves]
     return {"surrogate": list(climb.surrogate), "worth": list(climb.worth), "solves": solves}

@@ -1,4 +1,4 @@
-"""`edgora/TCR-v0`: a server for each user; the reward is TCR with the best resources for these servers."""
+"""The environment `edgora/TCR-v0`: the agent picks each user's server. The reward is TCR with optimised resources."""
 
 from edgora.allocator.arrays import Ints
 from edgora.allocator.envs.association import AssociationEnv, Radio
@@ -9,7 +9,7 @@ from edgora.allocator.tcr.resources import decision, settle
 __all__ = ["TcrEnv"]
 
 _FINAL = 1e-6
-"""Last weight of the barrier: the objective is within a millionth of the best, in half of the time."""
+"""The final barrier weight. It gives the objective to about 1e-6, in half the time of the default."""
 
 
 class TcrEnv(AssociationEnv):

@@ -1,6 +1,7 @@
-"""The goals of TCR (benchmarks.md), measured on the profile `delegate`; values as the model audits them.
+"""Measure the TCR goals of benchmarks.md.
 
-Times are CPU seconds of one process and one thread, imports excluded; the first solve of a process is not timed.
+Instances use the profile `delegate` unless a goal says otherwise. A size is users x servers. Objective values come from
+the model's audit. Times are CPU seconds of one thread, without imports. The first solve in a process is not timed.
 """
 
 import dataclasses
@@ -39,26 +40,29 @@ _OPTIMA = (
     1.204772, 1.337491, 1.388004, 1.455942, 1.346624, 1.436587, 1.309058, 1.356830, 1.267529, 1.464679,
 )
 # fmt: on
-"""Of 6x2, seeds 0..19."""
+"""The optimal TCR at 6x2, seeds 0..19."""
 _CHAIN = (1.140336, 1.132714, 1.144761)
-"""The same in profile `chain`, seeds 0..2."""
+"""The optimal TCR at 6x2 in the profile `chain`, seeds 0..2."""
 _BEST: Values = {
     (10, 2): (1.798591, 1.717689, 1.883198, 1.805050, 1.460744),
     (20, 3): (2.479899, 2.311313, 2.904027, 2.511143, 2.453608),
     (30, 4): (3.271089, 3.442891, 3.077031, 3.505555, 3.654314),
 }
+"""The best known TCR by size, seeds 0..4."""
 _DASHF: Values = {
     (10, 2): (1.784121, 1.576182, 1.793589, 1.716346, 1.437458),
     (20, 3): (2.262012, 2.191903, 2.821369, 2.410123, 2.443794),
     (30, 4): (3.087190, 3.072259, 2.802394, 3.277074, 3.564700),
 }
+"""Reference values of DASHF by size, seeds 0..4."""
 _MEANS = {"aauco": (0.908, 1.224, 1.382), "gucro": (1.601, 2.088, 2.921)}
+"""Reference values of the mean TCR, one for each of `_SIZES`."""
 _LOCAL = 4.877042704904
-"""The optimum of `paper` 6x2, seed 0."""
+"""The optimal TCR at 6x2 in the profile `paper`, seed 0. That optimum offloads nothing."""
 
 
 def measure(note: Note) -> Iterator[Measured]:
-    """Every figure of benchmarks.md, in its order."""
+    """Yield every measurement, in the order of benchmarks.md."""
     _solve("gucaa", draw(0))
     _solve("priced", draw(0, {"N": 4, "M": 2}))
     theirs: dict[str, dict[Size, list[float]]] = {}
@@ -71,11 +75,11 @@ def measure(note: Note) -> Iterator[Measured]:
     yield from _profiles()
 
 
-def _worth(solution: Solution) -> float:
+def _objective(solution: Solution) -> float:
     return -math.inf if solution.objective is None else solution.objective
 
 
-def _apart(value: float, known: float) -> float:
+def _relative_error(value: float, known: float) -> float:
     """Relative error."""
     return abs(value / known - 1.0)
 
@@ -85,12 +89,16 @@ def _drawn(size: Size, seeds: int = 5, **more: object) -> list[Instance]:
 
 
 def _with(instance: Instance, **arrays: object) -> Instance:
+    """Return a copy of `instance` with some arrays replaced."""
     kept = {f.name: getattr(instance, f.name) for f in dataclasses.fields(instance) if f.name not in {"seed", "params"}}
     return make(None, instance.params, {**kept, **arrays})
 
 
-def _heard(instance: Instance, limit_s: float) -> list[tuple[float, float]]:
-    """CPU seconds and value of each improvement of `priced`; CPU time, so that a busy machine does not count."""
+def _improvements(instance: Instance, limit_s: float) -> list[tuple[float, float]]:
+    """Run `priced` for at most `limit_s`. Return the CPU time and TCR of each improvement.
+
+    The limit is in CPU seconds too, so that other load on the machine does not affect the result.
+    """
     heard: list[tuple[float, float]] = []
     began = time.process_time()
     search = Search(deadline=began + limit_s, clock=time.process_time)
@@ -99,8 +107,8 @@ def _heard(instance: Instance, limit_s: float) -> list[tuple[float, float]]:
     return heard
 
 
-def _worked() -> float:
-    """TCR of the worked example."""
+def _worked_example() -> float:
+    """Return the TCR of a fixed example decision with 3 users and 2 servers."""
     base = draw(0, {"N": 3, "M": 2, "N0": 4e-21, "wire": 1.6e7, "eta_u": 300, "eta_r": 300, "eta_s": 300, "eta_b": 700})
     gain = [[2.4e-13, 1e-14], [2e-13, 1.4e-12], [3e-14, 4e-14]]
     instance = _with(base, d=[8e6, 12e6, 16e6], score=[0.1, 0.4], gain=gain)
@@ -118,23 +126,27 @@ def _worked() -> float:
 
 
 def _model() -> Iterator[Measured]:
-    yield _figure("1", "relative error of the worked example", _apart(_worked(), 0.294767972861), "", 1e-9)
+    yield _figure(
+        "1", "relative error of the worked example", _relative_error(_worked_example(), 0.294767972861), "", 1e-9
+    )
     small, paper = draw(0, {"N": 6, "M": 2}), draw(0, {"N": 6, "M": 2, "profile": "paper"})
-    yield _figure("1", "relative error of a drawn gain", _apart(small.gain[0, 0], 2.240323204967e-12), "", 1e-12)
+    yield _figure(
+        "1", "relative error of a drawn gain", _relative_error(small.gain[0, 0], 2.240323204967e-12), "", 1e-12
+    )
     local = local_only(paper)
     reached = paper.model.terms(local).tcr if local else 0.0
-    yield _figure("1", "relative error of the closed form, 6x2", _apart(reached, _LOCAL), "", 1e-6)
+    yield _figure("1", "relative error of the closed form, 6x2", _relative_error(reached, _LOCAL), "", 1e-6)
     large = draw(0, {"N": 1000, "M": 20, "profile": "paper"})
     took = median(timed(local_only, large)[1] for _ in range(5))
     yield _figure("1", "median CPU time of the closed form, 1000x20", took, "s", 0.1)
 
 
 def _papers(note: Note, theirs: dict[str, dict[Size, list[float]]]) -> Iterator[Measured]:
-    """The paper's algorithms; fills `theirs` with what they reach.
+    """Measure the paper's algorithms, and store their TCR values in `theirs`.
 
-    An instance that a convex solver gives up counts 0, and `note` hears of it.
+    If a convex solver fails on an instance, the value is 0 and the failure is reported through `note`.
     """
-    from edgora.allocator.tcr.association import Association, Coefficients, Pairs  # cvxpy only where it is measured
+    from edgora.allocator.tcr.association import Association, Coefficients, Pairs  # import cvxpy only when needed
 
     for solver in ("dashf", "aauco", "gucro", "rucaa", "gucaa"):
         theirs[solver] = {}
@@ -143,7 +155,7 @@ def _papers(note: Note, theirs: dict[str, dict[Size, list[float]]]) -> Iterator[
             for instance in _drawn(size):
                 try:
                     solution = _solve(solver, instance)
-                    values.append(_worth(solution))
+                    values.append(_objective(solution))
                     times.append(solution.cpu_s)
                 except EdgoraError as error:
                     note(f"tcr: {solver} fails at {size[0]} x {size[1]}, seed {instance.seed}: {error.detail}")
@@ -162,7 +174,7 @@ def _papers(note: Note, theirs: dict[str, dict[Size, list[float]]]) -> Iterator[
         apart.append(abs(full - blocks) / max(abs(full), 1.0))
     yield _figure("2", "greatest relative difference of the two lifts, 6x2 and 10x2", max(apart), "", 1e-5)
     for solver, reached in (("rucaa", 0.5258831827611), ("gucaa", 0.5449099471532)):
-        apart_by = _apart(_worth(_solve(solver, draw(0, {"N": 6, "M": 2}))), reached)
+        apart_by = _relative_error(_objective(_solve(solver, draw(0, {"N": 6, "M": 2}))), reached)
         yield _figure("3", f"relative error of {solver}, 6x2", apart_by, "", 1e-9)
     for solver, means in _MEANS.items():
         ratio = min(mean(values) / known for values, known in zip(theirs[solver].values(), means, strict=True))
@@ -176,10 +188,10 @@ def _ratios(values: Values, known: Values) -> list[float]:
 def _small() -> Iterator[Measured]:
     instances = _drawn((6, 2), 20)
     exact, priced = ([_solve(solver, e) for e in instances] for solver in ("exact", "priced"))
-    equal = sum(_apart(_worth(s), optimum) <= 1e-5 for s, optimum in zip(exact, _OPTIMA, strict=True))
+    equal = sum(_relative_error(_objective(s), optimum) <= 1e-5 for s, optimum in zip(exact, _OPTIMA, strict=True))
     yield _least("4", "optima that exact finds to 1e-5, 6x2", equal, "instances", 20)
     yield _figure("4", "greatest CPU time of exact, 6x2", max(s.cpu_s for s in exact), "s", 1.0)
-    ratios = [_worth(s) / optimum for s, optimum in zip(priced, _OPTIMA, strict=True)]
+    ratios = [_objective(s) / optimum for s, optimum in zip(priced, _OPTIMA, strict=True)]
     yield _least("5", "least value of priced in parts of the optimum, 6x2", min(ratios), "", 0.999)
     equal = sum(ratio >= 1.0 - 1e-5 for ratio in ratios)
     yield _least("5", "optima that priced finds to 1e-5, 6x2", equal, "instances", 19)
@@ -194,16 +206,16 @@ def _priced(theirs: Mapping[str, Values]) -> Iterator[Measured]:
         name = f"{size[0]}x{size[1]}"
         instances = _drawn(size)
         found = [_solve("priced", instance) for instance in instances]
-        reached[size] = [_worth(s) for s in found]
+        reached[size] = [_objective(s) for s in found]
         yield _figure(f"6 {name}", "median CPU time of priced, 5 instances", median(s.cpu_s for s in found), "s", limit)
-        quick = [_heard(instance, limited)[-1][1] for instance in instances]
+        quick = [_improvements(instance, limited)[-1][1] for instance in instances]
         fast += sum(worth >= known for worth, known in zip(quick, _DASHF[size], strict=True))
         times = []
         for instance, solution, best in zip(instances, found, _BEST[size], strict=True):
             bound, cpu_s = timed(upper_bound, instance, decision(solution, instance), Search())
             times.append(cpu_s)
-            gaps.append(math.inf if bound is None else 100.0 * (bound / _worth(solution) - 1.0))
-            wrong += bound is not None and bound < max(_worth(solution), best * (1.0 - 1e-6))
+            gaps.append(math.inf if bound is None else 100.0 * (bound / _objective(solution) - 1.0))
+            wrong += bound is not None and bound < max(_objective(solution), best * (1.0 - 1e-6))
         yield _figure(f"7 {name}", "median CPU time of the bound, 5 instances", median(times), "s", extra)
     ratios = _ratios(reached, _BEST)
     above = [max(other[size][at] for other in theirs.values()) for size in _SIZES for at in range(5)]
@@ -225,7 +237,7 @@ def _scale() -> Iterator[Measured]:
         ((1000, 20), ((10.0, 28.0), (30.0, 29.5))),
     ):
         (instance,) = _drawn(size, 1)
-        heard = _heard(instance, goals[-1][0])
+        heard = _improvements(instance, goals[-1][0])
         for limit, goal in goals:
             worth = max((worth for cpu, worth in heard if cpu <= limit), default=0.0)
             yield _least(f"8 {size[0]}x{size[1]}", f"value of priced after {limit:g} s", worth, "", goal)
@@ -252,7 +264,7 @@ def _profiles() -> Iterator[Measured]:
         failed += sum(not problem.score(instance, _solve(solver, instance)).holds for solver in problem.solvers)
     yield _figure("10", "solvers whose solution of paper or chain does not hold", failed, "solvers", 0)
     errors = [
-        _apart(_worth(_solve(solver, instance)), optimum)
+        _relative_error(_objective(_solve(solver, instance)), optimum)
         for instance, optimum in zip(_drawn((6, 2), 3, profile="chain"), _CHAIN, strict=True)
         for solver in ("exact", "priced")
     ]

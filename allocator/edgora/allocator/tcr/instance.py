@@ -1,9 +1,9 @@
-"""How tcr instances are drawn and read (tcr.md 2).
+"""Draw, validate, read and write tcr instances (tcr.md 2). N is the number of users and M the number of servers.
 
-Each instance is checked here, whether it is drawn, read or made by hand, so that no model or solver checks again.
+Every instance is validated here, whether drawn, read or built by hand, so models and solvers do not check again.
 
-Every positive quantity lies within 1e-15 .. 1e15, gains and noise within 1e-40 .. 1e15, coefficients that may vanish
-within 0 .. 1e15: no product of the model's formulas overflows then, so no solver guards against infinities.
+Positive quantities must lie within 1e-15 .. 1e15, gains and noise within 1e-40 .. 1e15, and coefficients that may be
+zero within 0 .. 1e15. No product in the model's formulas can then overflow, so solvers need no guard against infinity.
 """
 
 from collections.abc import Mapping
@@ -21,14 +21,14 @@ from edgora.wire.errors import Refused
 __all__ = ["MAX_PAIRS", "PROFILES", "DrawSettings", "Instance", "Params", "Profile", "draw", "dump", "load"]
 
 MAX_PAIRS = 5_000_000
-"""Most N * M and M * M: an absurd size is refused instead of exhausting memory."""
+"""Limit on N * M and on M * M. A larger instance is refused, so that it cannot exhaust memory."""
 
-_FAINTEST = 1e-40
-"""Least gain and noise density: far beyond any link, and snr = h p / (N0 b) stays a double."""
+_MIN_GAIN = 1e-40
+"""Minimum gain and noise density. It is far below any real link, and keeps the SNR within the range of a double."""
 
 
 _FIELDS: Mapping[str, Field] = {
-    "gain": Field("NM", _FAINTEST, LARGEST),
+    "gain": Field("NM", _MIN_GAIN, LARGEST),
     "d": Field("N", SMALLEST, LARGEST),
     "score": Field("M", 0.0, LARGEST),
     "B": Field("M", SMALLEST, LARGEST),
@@ -53,10 +53,10 @@ _FORMAT = Format("tcr", Params, _FIELDS, N="d", M="score")
 
 
 def make(seed: int | None, params: Params, arrays: Mapping[str, object]) -> Instance:
-    """An instance of checked values; `arrays` holds every array field by name. Raises Refused naming the field."""
+    """Validate the values and build an instance. `arrays` holds every array by name. Raises Refused with the field."""
     N, M = _sizes(params)
     read_settings(msgspec.to_builtins(params), Params, "tcr params")
-    number("params.N0", params.N0, _FAINTEST, LARGEST)
+    number("params.N0", params.N0, _MIN_GAIN, LARGEST)
     if params.w_t + params.w_e < SMALLEST:
         raise Refused("params.w_t and params.w_e are both 0: one weight must be positive", field="params.w_t")
     if not 0.0 <= params.phi_min < params.phi_max:
@@ -81,7 +81,7 @@ def make(seed: int | None, params: Params, arrays: Mapping[str, object]) -> Inst
 
 
 def load(data: bytes) -> Instance:
-    """The instance in a file's bytes, or Refused."""
+    """Parse an instance file. Raises Refused if it is invalid."""
     return make(*_FORMAT.read(data))
 
 
@@ -89,9 +89,10 @@ dump = _FORMAT.write
 
 
 def draw(seed: int, settings: Settings | None = None, places: Places | None = None) -> Instance:
-    """The reference draw of tcr.md 2 for one seed. Raises Refused for a setting that is unknown or out of range.
+    """Draw a random instance as tcr.md 2 specifies. Raises Refused for a setting that is unknown or out of range.
 
-    places: where real stations and users are, instead of drawn ones; `side` is then that of the square around them.
+    With `places`, positions come from real stations and users in a square of side `side`. The square grows if it holds
+    too few of them.
     """
     chosen = read_settings(settings or {}, DrawSettings, "tcr draw")
     number("seed", seed, 0, 2**63 - 1)

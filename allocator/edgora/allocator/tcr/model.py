@@ -1,14 +1,20 @@
-"""A tcr instance (tcr.md 1) and what it means: rates, delays, energies, trust, constraints.
+"""The tcr instance and its formulas: rates, delays, energies, trust and constraints (tcr.md 1).
 
-Users are n = 0..N-1 and servers m = 0..M-1. Units are SI: bit, hertz, watt, cycle per second.
+The objective is the trust-cost ratio TCR = V / C. V is the users' total trust. The cost C = w_t T + w_e E weighs the
+system delay T and the total energy E. C1 to C11 are the constraints. T is the smallest delay that satisfies C10 and
+C11, which limit the user-side and the server-side delay of every user.
 
-Every number that is reported about a decision comes from here: a decision is audited and then valued by the formulas
-below, never by its solver's own count. The system delay T is the least that satisfies C10 and C11.
+A decision gives each user:
 
-    t_chain    what every task of a server waits until the other servers have its block and verified it
-    terms      all delays, energies and trusts of one decision, user by user
-    audit      the slack of each constraint, and the value if none is broken
-    even       the baselines' resources of an association: everything at its cap or shared equally (tcr.md 3)
+    assoc     its server
+    phi       the share of its task that it offloads
+    b         its bandwidth
+    pu, ps    the transmit powers of the user and of the server
+    fu, fs    the CPU frequencies of the user and of the server
+    gamma     the fraction of fs that processes data; the rest builds the block
+
+Users are n = 0..N-1 and servers m = 0..M-1. Units are SI: bit, hertz, watt, cycle per second. Every reported number
+comes from the audit and the formulas in this module, never from a solver's own calculation.
 """
 
 from collections.abc import Mapping
@@ -31,7 +37,7 @@ ProfileName = Literal["paper", "delegate", "chain", "custom"]
 
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """Where two delays count, and how little a user may offload (tcr.md 1)."""
+    """A variant of the model: the minimum offloaded share, and two switches that `Params` explains (tcr.md 1)."""
 
     phi_min: float
     ut_on_user: int
@@ -49,7 +55,7 @@ class Params(Strict, frozen=True):
     """The scalars of an instance."""
 
     profile: ProfileName
-    """A record of where the three switches come from; the switches decide."""
+    """The origin of phi_min, ut_on_user and fin_on_server. Only those three values affect the model."""
     N: Count
     M: Count
     N0: float
@@ -60,41 +66,45 @@ class Params(Strict, frozen=True):
     omega_r: NotNegative
     """Returned bits per offloaded data bit."""
     w_t: NotNegative
-    """1/s."""
+    """Weight of delay in the cost, 1/s."""
     w_e: NotNegative
-    """1/J."""
+    """Weight of energy in the cost, 1/J."""
     v1: Positive
     v2: Positive
+    """A user's trust is v1 ln(1 + v2 (its shares of the server's budgets + the server's score))."""
     phi_min: float
     phi_max: Share
     ut_on_user: Switch
     """1: the upload counts in the user's delay; 0: in the server's."""
     fin_on_server: Switch
-    """1: the handling of the result counts in the server's delay too."""
+    """1: the user's processing of the result also counts in the server's delay."""
 
 
 class DrawSettings(Strict, frozen=True):
-    """What `edgora draw tcr --set` takes; one number stands for every user or server."""
+    """The settings of `edgora draw tcr --set`. A value for users or servers applies to all of them."""
 
     N: Count = 20
     M: Count = 3
     profile: ProfileName = "delegate"
     side: Positive = 1000.0
-    """Metres of the square."""
+    """Side of the square in which users and servers are placed, m."""
     d_min: Positive = 10.0
-    """Least distance, m."""
+    """Minimum distance for the path loss, m."""
     n0_dbm_hz: Decibels = -174.0
     N0: float | None = None
-    """W/Hz, instead of n0_dbm_hz."""
+    """Noise power density, W/Hz. Overrides n0_dbm_hz."""
     pl0: Decibels = 128.1
     """Path loss at 1 km, dB."""
     pl1: Decibels = 37.6
-    """Path loss per decade, dB."""
+    """Path loss per decade of distance, dB."""
     d_lo: Positive = 500.0
-    """Least task, KB."""
+    """Smallest task size, KB."""
     d_hi: Positive = 2000.0
+    """Largest task size, KB."""
     kb_bits: Positive = 8000.0
+    """Bits per KB."""
     score_hi: NotNegative = 0.5
+    """Largest history score of a server. `Instance` and `Params` explain the fields below."""
     B: float = 1e7
     ps_max: float = 10.0
     fs_max: float = 2e10
@@ -116,16 +126,16 @@ class DrawSettings(Strict, frozen=True):
     v1: Positive = 1.0
     v2: Positive = 5.0
     phi_min: float | None = None
-    """None: the profile's; any other value makes the profile `custom`, as do the two switches."""
+    """None uses the profile's value. Overriding this or either switch below makes the profile `custom`."""
     phi_max: Share = 1.0
     ut_on_user: Switch | None = None
     fin_on_server: Switch | None = None
 
 
 _PHI_TOLERANCE = 1e-6
-"""Absolute, of C3."""
+"""Absolute tolerance of C3, the range of phi."""
 _SHARE_TOLERANCE = 1e-6
-"""Relative, of C5-C9."""
+"""Relative tolerance of C5-C9, the servers' budgets and the users' caps."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -141,15 +151,15 @@ class Instance:
     score: Floats
     """q_m, history scores (M,)."""
     B: Floats
-    """Hz that each server's users share (M,)."""
+    """Bandwidth that each server's users share, Hz (M,)."""
     ps_max: Floats
-    """P_m, W that each server's users share (M,)."""
+    """P_m, transmit power that each server's users share, W (M,)."""
     fs_max: Floats
-    """F_m, cycle/s that each server's users share (M,)."""
+    """F_m, CPU frequency that each server's users share, cycle/s (M,)."""
     pu_max: Floats
-    """W (N,)."""
+    """Maximum transmit power of each user, W (N,)."""
     fu_max: Floats
-    """cycle/s (N,)."""
+    """Maximum CPU frequency of each user, cycle/s (N,)."""
     eta_u: Floats
     """User's cycles per raw bit (N,)."""
     eta_r: Floats
@@ -159,17 +169,17 @@ class Instance:
     eta_b: Floats
     """Server's cycles per block bit (M,)."""
     kappa_u: Floats
-    """J s^2 / cycle^3 (N,)."""
+    """Switched capacitance of each user's CPU, J s^2 / cycle^3 (N,)."""
     kappa_s: Floats
-    """J s^2 / cycle^3 (M,)."""
+    """Switched capacitance of each server's CPU, J s^2 / cycle^3 (M,)."""
     wire: Floats
     """Wired rate between servers, bit/s (M,M); diagonal 0."""
     verify: Floats
     """Cycles to verify a block (M,)."""
     pos_u: Floats
-    """Places in metres, for maps only (N,2)."""
+    """User positions in metres, used only for maps (N,2)."""
     pos_s: Floats
-    """Places in metres, for maps only (M,2)."""
+    """Server positions in metres, used only for maps (M,2)."""
 
     @property
     def N(self) -> int:  # noqa: N802  # the paper's symbol
@@ -186,7 +196,7 @@ class Instance:
 
 
 Decision = Resources
-"""What is chosen for each user."""
+"""The server, offloaded share and resources of each user."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -198,27 +208,27 @@ class Terms:
     Rd: Floats
     """Download rate, bit/s."""
     t_ut: Floats
-    """Upload, s."""
+    """Upload time, s."""
     t_st: Floats
-    """Download, s."""
+    """Download time, s."""
     t_up: Floats
-    """Local computing, s."""
+    """Time to compute the local share, s."""
     t_fin: Floats
-    """The user's handling of the result, s."""
+    """Time for the user to process the result, s."""
     t_sp: Floats
-    """The server's computing of data, s."""
+    """Time for the server to process the data, s."""
     t_sg: Floats
-    """The server's making of the block, s."""
+    """Time for the server to build the block, s."""
     t_chain: Floats
-    """Propagation and verification of the block, s."""
+    """Time to propagate and verify the block, s."""
     T_u: Floats
-    """User's side, s."""
+    """User-side delay, s."""
     T_s: Floats
-    """Server's side, s."""
+    """Server-side delay, s."""
     E_u: Floats
-    """J."""
+    """Energy that the user spends, J."""
     E_s: Floats
-    """J."""
+    """Energy that the server spends on the user, J."""
     V: Floats
     """Trust."""
     T: float
@@ -235,14 +245,16 @@ class Terms:
 
 @dataclass(frozen=True, slots=True)
 class Audit:
-    """Whether a decision is allowed, how far it is from each limit, and why not."""
+    """Whether a decision is feasible, the slack of each constraint, and the violations."""
 
     feasible: bool
     slack: dict[str, Floats]
-    """Per constraint of tcr.md 1, in its own unit: C3, C4, C6, C8, `positive` (least of b, ps, fs), C10, C11 by user;
-    C5, C7, C9 by server."""
+    """The slack of each constraint of tcr.md 1, in the constraint's unit.
+
+    C5, C7 and C9 have one entry per server, the others one per user. `positive` is the minimum of b, ps and fs.
+    """
     violations: tuple[str, ...]
-    """One sentence each; empty exactly when feasible."""
+    """One sentence per violation; empty exactly when the decision is feasible."""
     terms: Terms
 
 
@@ -254,7 +266,10 @@ class Model:
 
     @cached_property
     def t_chain(self) -> Floats:
-        """S_b / slowest link out of m + slowest verification elsewhere, s (M,); 0 where a server is alone."""
+        """Seconds until all other servers have received and verified a server's block (M,); 0 with a single server.
+
+        This is the transfer over the server's slowest link plus the slowest verification by another server.
+        """
         e = self.instance
         return chain_s(e.wire, e.params.block_bits, e.verify / e.fs_max)
 
@@ -264,16 +279,16 @@ class Model:
         users = np.arange(e.N)
         h, phi, gamma = e.gain[users, a], decision.phi, decision.gamma
         b, pu, ps, fu, fs = decision.b, decision.pu, decision.ps, decision.fu, decision.fs
-        with np.errstate(all="ignore"):  # values out of range are the audit's business
+        with np.errstate(all="ignore"):  # the audit reports values that are out of range
             D = phi * e.d
             R = p.omega_r * D
             Ru, Rd = shannon(b, h * pu / (p.N0 * b)), shannon(b, h * ps / (p.N0 * b))
-            t_ut, t_st = _over(D, Ru), _over(R, Rd)
+            t_ut, t_st = _duration(D, Ru), _duration(R, Rd)
             local, result = (1.0 - phi) * e.d * e.eta_u, R * e.eta_r
-            t_up, t_fin = _over(local, fu), _over(result, fu)
+            t_up, t_fin = _duration(local, fu), _duration(result, fu)
             g1, g2 = gamma * fs, (1.0 - gamma) * fs
             data, block = D * e.eta_s[a], D * p.omega_b * e.eta_b[a]
-            t_sp, t_sg = _over(data, g1), _over(block, g2)
+            t_sp, t_sg = _duration(data, g1), _duration(block, g2)
             t_chain = self.t_chain[a]
             T_u = t_up + t_fin + p.ut_on_user * t_ut
             T_s = t_sp + t_sg + t_st + t_chain + (1 - p.ut_on_user) * t_ut + p.fin_on_server * t_fin
@@ -286,7 +301,7 @@ class Model:
         return Terms(Ru, Rd, t_ut, t_st, t_up, t_fin, t_sp, t_sg, t_chain, T_u, T_s, E_u, E_s, V, T, E, trust, C, tcr)
 
     def audit(self, decision: Decision) -> Audit:
-        """Slacks of C3-C11 and what is broken; C1 and C2 hold by the form of a decision."""
+        """Check C3-C11. C1 and C2 always hold, because `assoc` gives each user exactly one server."""
         e, p, x, a = self.instance, self.instance.params, decision, decision.assoc
         terms = self.terms(x)
         slack, violations = audited(
@@ -299,16 +314,17 @@ class Model:
             ("C9", "clock of server", e.fs_max - np.bincount(a, x.fs, e.M), _SHARE_TOLERANCE * e.fs_max),
             ("positive", "b, ps or fs of user", np.minimum(np.minimum(x.b, x.ps), x.fs), None),
         )
-        with np.errstate(invalid="ignore"):  # endless delays on both sides
+        with np.errstate(invalid="ignore"):  # an infinite delay gives inf - inf
             slack |= {"C10": terms.T - terms.T_u, "C11": terms.T - terms.T_s}
         if not violations and not (np.isfinite(terms.tcr) and np.isfinite(terms.C)):
             violations = ("the delay or the energy is beyond all numbers",)
         return Audit(not violations, slack, violations, terms)
 
     def even(self, assoc: Ints, phi: Floats | None = None) -> Decision:
-        """The baselines' resources: gamma 1/2, pu and fu at their caps, b, ps and fs the budget by users there.
+        """Return the baselines' decision for an association (tcr.md 3).
 
-        phi defaults to max(1/2, phi_min), as far as phi_max allows.
+        Each server splits its budgets equally among its users, pu and fu are at their caps, and gamma is 1/2. phi
+        defaults to 1/2, clipped to its range.
         """
         e, p = self.instance, self.instance.params
         users = np.bincount(assoc, minlength=e.M)[assoc].astype(np.float64)
@@ -325,10 +341,10 @@ class Model:
         )
 
     def spread(self) -> Ints:
-        """GUCAA's association: in index order the server with fewest users so far, ties by larger gain."""
+        """Return GUCAA's association: each user in turn takes the least loaded server. The larger gain wins ties."""
         return spread(self.instance.gain)
 
 
-def _over(work: Floats, speed: Floats) -> Floats:
-    """work / speed, and 0 where there is no work, whatever the speed."""
+def _duration(work: Floats, speed: Floats) -> Floats:
+    """Return work / speed, or 0 where there is no work, whatever the speed."""
     return np.where(work == 0.0, 0.0, work / np.where(work == 0.0, 1.0, speed))

@@ -1,19 +1,23 @@
-"""Proven upper bounds of what a user can earn alone on a server, at a given T, y and prices (tcr.md F3, F7).
+"""Proven upper bounds on the Lagrangian subproblem of one user on one server (tcr.md F3, F7).
 
-What is bounded is the greatest V - y w_e E - prices * shares over the offloaded share, powers, clocks and bandwidth
-with T_u <= T and T_s <= T. It has several local optima in the server's power, so it is bounded by branch and bound:
+The subproblem maximises V - y w_e E - prices * shares. V is the user's trust, w_e E its weighted energy, y a given
+trust-cost ratio, and `prices` are the multipliers of the server's budgets. The variables are the offloaded share phi,
+the bandwidth b, the server's power ps, the user's power and the CPU frequencies. The user-side and the server-side
+delay must both be at most a given T. There are several local optima in ps, so the bound comes from branch and bound:
 
-1. Both limits on the delay get a price, zu and zs, and V is replaced by one of its tangents, of slope s in the sum of
-   shares. Any zu, zs >= 0 and s > 0 give a bound; the right ones give the exact value at a point. The clocks and the
-   rate of the upload can then be chosen one by one, each in a concave problem of one variable.
-2. What is left depends on phi, log b and log ps. In phi it is a straight line, so the ends of an interval are enough.
-   In log b and log ps, costs are convex and lie above their tangents, and what b and ps earn lies below a chord. So a
-   box of (phi, log b, log ps) has a bound whose error falls with the square of its size.
-3. Boxes are cut in two until their bounds are close, for all users and servers at once.
+1. The two delay constraints are dualised with the multipliers zu and zs. V is concave in the sum of the shares, and is
+   replaced by its tangent of slope s. Any zu, zs >= 0 and s > 0 give a bound, and the right ones give the exact value
+   at a point. The CPU frequencies and the upload rate then separate into concave problems of one variable each.
+2. The rest depends on phi, log b and log ps. It is affine in phi, so only the ends of phi's interval matter. In log b
+   and log ps, the costs are convex and lie above their tangents, and the trust from b and ps lies below a chord. The
+   error of a box's bound therefore shrinks with the square of the box's size.
+3. Boxes are split until their bounds are within the tolerance, for all users and servers at once.
 
-The limit of the server's clock is put on its two parts one by one, not on their sum: the bound holds without it.
+The server's CPU budget is imposed on the data and the block separately, not on their sum. This relaxation keeps the
+bound valid.
 
-The bound of a box is a straight line in T, of slope zu + zs. So boxes that were made for one T bound all others too.
+A box's bound is affine in T, with slope zu + zs, so boxes computed for one T also give bounds for other T. In array
+shapes, L is the number of boxes or points.
 """
 
 from collections.abc import Callable
@@ -27,52 +31,52 @@ from edgora.allocator.tcr.terms import Floats, Ints, Links, delay_weight, joined
 
 __all__ = ["Leaves", "Pairs", "Places"]
 
-_FIRST = (2, 3)
-"""Parts into which log b and log ps are cut at first."""
-_TUNES = (8, 4)
-"""Rounds in which zu, zs and s are fitted: to a first box, and to half of a box, which begins with its values."""
+_INITIAL_SPLITS = (2, 3)
+"""The number of initial intervals of log b and of log ps."""
+_FIT_ITERATIONS = (8, 4)
+"""Iterations that fit zu, zs and s: for an initial box, and for a child box, which starts from its parent's values."""
 _IN_TIME = 1.0 + 3e-4
-"""The middle of a box counts as a place that a user could take if its delay is at most this part of T."""
-_MOST = 250
-"""A search stops when there are more boxes than this for each pair."""
+"""A box's centre counts as feasible if its delays are at most this multiple of T."""
+_MAX_BOXES = 250
+"""Branching stops once more than this many boxes per pair have been evaluated."""
 
 
 class Leaves(NamedTuple):
-    """Boxes whose bounds hold together: a user earns at most what the best of its boxes allows."""
+    """The leaves of the branch and bound. A user's optimum is at most the largest bound among the user's leaves."""
 
     user: Ints
     bound: Floats
-    """At the T of the call."""
+    """The bound at the T that was passed to `Pairs.bounds`."""
     slope: Floats
-    """Per second of T."""
+    """The derivative of the bound in T, per second."""
 
     def most(self, users: int) -> Floats:
-        """The bound of each user at the T of the call (N,)."""
+        """Return the largest bound of each user (N,)."""
         greatest = np.full(users, -np.inf)
         np.maximum.at(greatest, self.user, self.bound)
         return greatest
 
 
 class Places(NamedTuple):
-    """Points that keep T, and what they earn. No bound can be lower than that."""
+    """Feasible points of the subproblems. Their values are lower bounds on the optimum."""
 
     user: Ints
     server: Ints
     value: Floats
     shares: Floats
-    """Of b, ps, fs (3, L)."""
+    """Shares of the server's bandwidth, power and CPU (3, L)."""
 
 
 class _Boxes(NamedTuple):
     pair: Ints
     low: Floats
-    """phi, log b, log ps (3, L)."""
+    """The lower corner in (phi, log b, log ps) (3, L)."""
     high: Floats
     z: Floats
     """zu and zs per second, and s (3, L)."""
 
     def halves(self, at: Ints, side: Ints) -> "_Boxes":
-        """Both halves of some boxes, each cut along its side; phi near its low end, where the best place is."""
+        """Split the boxes `at` along the axes `side`. phi is split near its lower end, where the optimum usually is."""
         some, here = picked(self, at), np.arange(len(at))
         low, high = some.low[side, here], some.high[side, here]
         cut = low + np.where(side == 0, 0.25, 0.5) * (high - low)
@@ -81,27 +85,27 @@ class _Boxes(NamedTuple):
         return joined((some._replace(high=lower), some._replace(low=upper, z=some.z.copy())))
 
 
-class _Judged(NamedTuple):
+class _BoxBounds(NamedTuple):
     bound: Floats
     value: Floats
-    """What the middle earns; -inf where it does not keep T with the clocks that fit zu, zs and s."""
+    """The objective at the centre; -inf if the centre exceeds T at the CPU frequencies that zu, zs and s give."""
     shares: Floats
     cut: Ints
-    """The side along which the box is best cut."""
+    """The axis along which to split the box: the one that causes the largest error."""
 
 
 class _Choice(NamedTuple):
-    """The best clocks, and the best rate of the upload, at some phi, zu, zs and s."""
+    """The optimal CPU frequencies and upload rate for given phi, zu, zs and s."""
 
     nats: Floats
-    """Of the upload, nat/s/Hz."""
+    """Spectral efficiency of the upload, nat/s/Hz."""
     fu: Floats
     g: Floats
-    """Clocks for data and block (2, L)."""
+    """Shares of the server's CPU for the data and for the block (2, L)."""
 
 
 class Pairs:
-    """Users on servers: all pairs that are bounded together."""
+    """A batch of user-server pairs that are bounded together."""
 
     def __init__(self, instance: Instance, users: Ints, servers: Ints) -> None:
         self.instance, self.users, self.servers = instance, users, servers
@@ -110,22 +114,22 @@ class Pairs:
     def bounds(
         self, T: float, y: float, prices: Floats, *, tolerance: float, upto: float, over: Callable[[], bool] = bool
     ) -> tuple[Leaves, Places]:
-        """Boxes whose greatest bound is at most about `tolerance`, in trust, above what some point of them earns.
+        """Branch until each user's bound is within about `tolerance`, in units of trust, of its best feasible point.
 
-        prices (3, M). The lines hold for all T up to `upto`, at least T: places that cannot keep that are left out.
-        A search that is `over` leaves the boxes as they are: their bounds hold all the same.
-        Needs phi_min, omega_r, w_t and w_e above 0.
+        `prices` has shape (3, M). The leaves' bounds are valid for all delays up to `upto`, which must be at least T.
+        Points that cannot meet `upto` are pruned. If `over` returns True, branching stops and the bounds are valid but
+        looser. phi_min, omega_r, w_t and w_e must be positive.
         """
-        rent, boxes, tunes = prices[:, self.servers], self._first(upto, y), _TUNES[0]
+        rent, boxes, tunes = prices[:, self.servers], self._initial_boxes(upto, y), _FIT_ITERATIONS[0]
         leaves, places = [], []
         best, total = np.full(self.instance.N, -np.inf), 0
         while len(boxes.pair):
-            judged = self._judge(boxes, T, y, rent, tunes, upto)
-            total, tunes = total + len(boxes.pair), _TUNES[1]
+            judged = self._bound_boxes(boxes, T, y, rent, tunes, upto)
+            total, tunes = total + len(boxes.pair), _FIT_ITERATIONS[1]
             user = self.users[boxes.pair]
             np.maximum.at(best, user, judged.value)
-            open_ = judged.bound > best[user] + tolerance  # no closer than what the user's best place is worth
-            if total > _MOST * len(self.users) or over():
+            open_ = judged.bound > best[user] + tolerance  # branch only on boxes that may beat the user's best point
+            if total > _MAX_BOXES * len(self.users) or over():
                 open_[:] = False
             leaves.append(Leaves(user[~open_], judged.bound[~open_], boxes.z[:2, ~open_].sum(axis=0)))
             kept = np.isfinite(judged.value)
@@ -135,12 +139,12 @@ class Pairs:
             boxes = boxes.halves(again, judged.cut[again])
         return joined(leaves), joined(places)
 
-    def _first(self, upto: float, y: float) -> _Boxes:
-        """Boxes that hold all places where the download alone ends before `upto`."""
+    def _initial_boxes(self, upto: float, y: float) -> _Boxes:
+        """Return initial boxes that cover all points at which download and block propagation end before `upto`."""
         p, k = self.instance.params, self.links
         left = upto - k.chain
         with np.errstate(all="ignore"):
-            need = p.phi_min * k.air[1] / left  # nats per second and hertz of the whole band
+            need = p.phi_min * k.air[1] / left  # the required nat/s/Hz over the whole band
             least_power = np.expm1(need) / k.snr[1]
         able = np.flatnonzero((left > 0.0) & (least_power < 1.0))
         low, high = np.full(len(able), -80.0), np.zeros(len(able))  # log b, by bisection
@@ -152,18 +156,18 @@ class Pairs:
         price = 0.1 * y * delay_weight(self.instance) * one
         z = np.array((price, price, p.v1 * p.v2 / (k.credit[able] + 0.5 * p.v2)))
         parts = []
-        for place in np.ndindex(_FIRST):
-            start, end = (least * (1.0 - (np.array(place) + side) / _FIRST)[:, None] for side in (0, 1))
+        for place in np.ndindex(_INITIAL_SPLITS):
+            start, end = (least * (1.0 - (np.array(place) + side) / _INITIAL_SPLITS)[:, None] for side in (0, 1))
             parts.append(_Boxes(able, np.vstack((p.phi_min * one, start)), np.vstack((p.phi_max * one, end)), z.copy()))
         return joined(parts)
 
-    def _judge(self, boxes: _Boxes, T: float, y: float, rent: Floats, tunes: int, upto: float) -> _Judged:
-        """Bound each box; fits its zu, zs and s in place."""
+    def _bound_boxes(self, boxes: _Boxes, T: float, y: float, rent: Floats, tunes: int, upto: float) -> _BoxBounds:
+        """Bound each box. Updates the boxes' zu, zs and s in place."""
         p, z = self.instance.params, boxes.z
         k, r = picked(self.links, boxes.pair), rent[:, boxes.pair]
         on_user, on_server = p.ut_on_user, p.fin_on_server
 
-        # The download in the middle of each box, and what does not depend on phi.
+        # Compute the download at the centre of each box, and the terms that do not depend on phi.
         middle = 0.5 * (boxes.low + boxes.high)
         b, ps = np.exp(middle[1:])
         snr = k.snr[1] * ps / b
@@ -175,7 +179,7 @@ class Pairs:
         upload_energy = y * k.power[0] / k.snr[0]
 
         def best(phi: Floats, b: Floats) -> _Choice:
-            """The choice at the present zu, zs and s."""
+            """Return the optimal choice at the current zu, zs and s."""
             zu, zs, s = z
             waits = on_user * zu + (1 - on_user) * zs
             free = 1.0 + np.asarray(lambertw((waits / (upload_energy * b) - 1.0) / np.e)).real
@@ -186,7 +190,7 @@ class Pairs:
             g = _clocks(s - r[2], zs * phi * k.work, y * phi * k.work_energy)
             return _Choice(np.clip(free, 1e-9, most_nats), np.clip(fu, 1e-12, 1.0), g)
 
-        # zu, zs and s are fitted to the middle, or to the best corner where the middle cannot keep T at all.
+        # Fit zu, zs and s at the centre, or at the fastest corner if the centre cannot meet T.
         first, least = boxes.low[0], k.work.sum(axis=0)
         b_most, ps_most = np.exp(boxes.high[1:])
         soonest = k.air[1] / (b_most * np.log1p(k.snr[1] * ps_most / b_most))
@@ -204,16 +208,16 @@ class Pairs:
         in_time = ~late & (t_user <= T * _IN_TIME) & (t_server <= left * _IN_TIME)
         never = first * (least + soonest) > upto - k.chain
 
-        # Both delays now have their price, and V its tangent: the bound of the box follows from the ends of phi.
+        # With the delays dualised and V linearised, the bound of a box is attained at one end of phi's interval.
         zu, zs, s = z
         waits = on_user * zu + (1 - on_user) * zs
         constant = p.v1 * np.log(p.v1 * p.v2 / s) - p.v1 + s * k.credit / p.v2 + zu * T + zs * left
-        worth = s - r[:2]  # of b and ps
+        worth = s - r[:2]  # net marginal value of b and of ps
         lines = [_upper_line(w, boxes.low[i], boxes.high[i]) for i, w in enumerate(worth, 1)]
         width = boxes.high - boxes.low
 
         def at(phi: Floats) -> tuple[Floats, Floats, Floats, Floats]:
-            """Bound over b and ps, value in the middle, clocks, and costs of the transfers."""
+            """Return the bound over b and ps, the value at the centre, the CPU share, and the transfer costs."""
             nats, fu, g = best(phi, b)
             local = 1.0 - k.saved * phi
             clocks = (zu * k.local * local + zs * on_server * phi * k.result) / fu + y * k.local_energy * local * fu**2
@@ -229,29 +233,32 @@ class Pairs:
 
         low_bound, value, g_sum, costs = at(first)
         high_bound = at(boxes.high[0])[0]
-        errors = (  # of the bound, by the side that causes them
+        errors = (  # the error of the bound that each axis causes
             np.where(width[0] > 1e-9, np.maximum(high_bound - low_bound, 0.0), 0.0),
             (np.abs(worth[0]) * b + costs) * width[1] ** 2 / 8.0,
             (np.abs(worth[1]) * ps + costs) * width[2] ** 2 / 8.0,
         )
-        value -= zu * (T - t_user) + zs * (left - t_server)  # time to spare earns nothing
+        value -= zu * (T - t_user) + zs * (left - t_server)  # remove the multiplier terms to get the primal value
         bound = np.where(never, -np.inf, np.maximum(low_bound, high_bound))
         shares = np.array((b, ps, g_sum))
-        return _Judged(bound, np.where(in_time, value, -np.inf), shares, np.argmax(errors, axis=0))
+        return _BoxBounds(bound, np.where(in_time, value, -np.inf), shares, np.argmax(errors, axis=0))
 
 
 def _upper_line(k: Floats, low: Floats, high: Floats) -> tuple[Floats, Floats]:
-    """A line in t above k e^t on [low, high], as value in the middle and slope: a chord, or a tangent where k < 0."""
+    """Return the midpoint value and the slope of a line above k e^t on [low, high].
+
+    The line is the chord if k > 0, and the tangent at the midpoint otherwise.
+    """
     least, most, tangent = np.exp(low), np.exp(high), k * np.exp(0.5 * (low + high))
     value = np.where(k > 0.0, k * 0.5 * (most + least), tangent)
     return value, np.where(k > 0.0, k * (most - least) / (high - low), tangent)
 
 
 def _clocks(k: Floats, time: Floats, energy: Floats) -> Floats:
-    """The best g in (0, 1] of k g - time / g - energy g^2, for data and block (2, L).
+    """Maximise k g - time / g - energy g^2 over the CPU share g in (0, 1], for data and block (2, L).
 
-    The slope's root is the one positive root of 2 energy g^3 - k g^2 - time; from above, Newton's iteration descends to
-    it without passing it.
+    The stationary point is the only positive root of 2 energy g^3 - k g^2 - time. Newton's method converges to it
+    monotonically from above.
     """
     energy = np.maximum(energy, 1e-12 * (np.abs(k) + time) + 1e-300)
     g = np.maximum(np.maximum(k, 0.0) / energy, np.cbrt(time / energy))

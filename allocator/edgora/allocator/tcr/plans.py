@@ -1,4 +1,4 @@
-"""A fleet's resources as a tcr instance, and a solution as what each UE gets."""
+"""Convert a live fleet into a tcr instance, and a solution into the resources of each UE."""
 
 import math
 from collections.abc import Sequence
@@ -16,7 +16,7 @@ from edgora.allocator.tcr.instance import PROFILES, Instance, Params, make
 __all__ = ["TCR_PLANS", "TcrPlans"]
 
 _ETA_R = 1e-6
-"""fuel per returned bit on the UE: opening a result is not metered work, and the model wants a number above 0."""
+"""Fuel per returned bit on the UE. Opening a result is not metered, but the model needs a positive number."""
 
 
 class TcrPlans:
@@ -69,7 +69,7 @@ class TcrPlans:
         return decided(Resources, solution, len(request.users), len(request.servers))
 
     def reached(self, request: PlanRequest, ran: Sequence[Ran]) -> float:
-        """Trust for the shares that the UEs had, over the longest delay and all energy."""
+        """Return the TCR that a run achieved, from the UEs' shares, the longest delay and the total energy."""
         costs, trust = request.costs, 0.0
         for _, server, share, *_ in ran:
             radio = share.bandwidth_hz / server.bandwidth_hz + share.power_down_uw / 1e6 / server.power_w

@@ -1,23 +1,24 @@
-"""Part 2 of DASHF: bandwidths, powers and clocks at a fixed association, by fractional programming (tcr.md 3).
+"""Part 2 of DASHF: bandwidths, powers and CPU frequencies by fractional programming (tcr.md 3).
 
-With (assoc, phi, gamma, y) fixed, V - y C is concave but for the transfer energies p D / R(b, p). At the last point
-(p0, R0), with e0 = p0 D / R0,
+The association, the offloaded shares phi and the CPU splits gamma are fixed. The objective is V - y C: trust minus the
+Dinkelbach parameter y times the cost. It is concave except for the transfer energies p D / R(b, p), where D bits are
+sent with power p over bandwidth b at rate R. With p0, R0 and e0 = p0 D / R0 from the previous iterate,
 
     p D / R  <=  (e0 / 2) ((p / p0)^2 + (R0 / R)^2)      equal in value and gradient at (p0, R0)
 
-Replacing both energies by these bounds leaves a convex program; its solution is the next (p0, R0). One program serves
-every association and iteration: what depends on them are its parameters.
+Replacing the upload and download energies by these bounds gives a convex program, the surrogate. Its solution is the
+next iterate. One compiled program serves all associations and iterations, because only its parameters change.
 
-Within one climb neither the surrogate's value nor V - y C falls, and V - y C is at least the surrogate. A solve that
-breaks this by more than the convex solver's accuracy counts as failed.
+From solve to solve, neither the surrogate's value nor V - y C decreases, and V - y C is at least the surrogate. A solve
+that violates this by more than the solver's accuracy counts as failed.
 
-Every variable is a ratio to its value at the last point. So all are near 1, and the interior-point solver meets no
-units. With s = h p0 / (N0 b0) and the ratios b, p, r = R / R0, r R0 <= R(b, p) reads
+Every variable is scaled by its value at the previous iterate, so all variables are dimensionless and near 1. Let s be
+the SNR at that iterate. In the scaled variables b, p and r = R / R0, the rate constraint is
 
     ln(1 + s) r  <=  ln(1 + s) b - rel_entr(b, (b + s p) / (1 + s))
 
-whose cone is at (0, 1, 1) at the last point, whatever s is. u >= 1 / r is one second-order cone that serves both the
-delay D/R = (D/R0) u and the energy (R0/R)^2 = u^2.
+At the previous iterate this exponential cone is at (0, 1, 1), whatever s is. One second-order cone, u >= 1 / r, serves
+both the delay D/R = (D/R0) u and the energy term (R0/R)^2 = u^2.
 """
 
 import functools
@@ -37,26 +38,26 @@ __all__ = ["Climb", "Powers"]
 cp: Any = cvxpy  # partly typed
 
 
-_START = 0.9
-"""Server powers of the first point, in parts of the start's."""
-_STRETCH = 10.0
-"""Factor of the program's objective. Without it the energy of a single user is below the solver's accuracy."""
+_START_POWER = 0.9
+"""The first iterate uses this fraction of the start's server powers."""
+_OBJECTIVE_SCALE = 10.0
+"""Scale factor of the objective. Without it, the energy of a single user is below the solver's accuracy."""
 _ACCURACY = 1e-6
-"""Tolerance of Clarabel, of the stretched objective: about 1e-8 of the terms whose difference V - y C is."""
+"""Clarabel's tolerance on the scaled objective. It is about 1e-8 relative to V and y C."""
 _LEAST = 1e-12
-"""Least amount of a resource, in parts of its cap or budget: amounts must be positive."""
+"""The minimum amount of a resource, as a fraction of its cap or budget. Amounts must be positive."""
 _SLACK = 1e-5
-"""A fall by up to this part of the trust is put down to the solver's accuracy; ten times as much at `almost solved`."""
+"""A decrease up to this fraction of the trust counts as solver error; ten times as much for SCS or `almost solved`."""
 
 
 @dataclass(frozen=True, slots=True)
 class Climb:
-    """One part 2: where it ended, and how it went, one entry a solve."""
+    """The result of one run of part 2. Each sequence has one entry per solve."""
 
     decision: Decision
     surrogate: Sequence[float]
     worth: Sequence[float]
-    """V - y C of each solve's decision, by the model."""
+    """V - y C after each solve, as the model computes it."""
     solves: Sequence[Solved]
 
 
@@ -77,19 +78,19 @@ class Powers:
         solver: Solver = "clarabel",
         over: Callable[[], bool] = lambda: False,
     ) -> Climb:
-        """At most `solves` surrogates from a start (association, phi, gamma; its sums may exceed the budgets).
+        """Solve up to `solves` surrogates, at least one. `start` may exceed the budgets.
 
-        Ends when the surrogate's value changes by less than `tol` relatively, or when `over` says so; at least one
-        solve is done. Raises the errors of `Program.solve`.
+        Stops when the relative change of the surrogate's value is at most `tol`, or when `over` returns True. Raises
+        the errors of `Program.solve`.
         """
         e, v1, accuracy = self.instance, self.instance.params.v1, _ACCURACY if solver == "clarabel" else None
-        decision = replace(start, ps=start.ps * _START)
+        decision = replace(start, ps=start.ps * _START_POWER)
         surrogate: list[float] = []
         worth: list[float] = []
         done: list[Solved] = []
         for _ in range(solves):
-            solved = self.program.solve(solver, tolerance=accuracy, **self._at(decision, y / v1))
-            solved = replace(solved, value=solved.value * v1 / _STRETCH)
+            solved = self.program.solve(solver, tolerance=accuracy, **self._parameters_at(decision, y / v1))
+            solved = replace(solved, value=solved.value * v1 / _OBJECTIVE_SCALE)
             point = self._within(decision, solved)
             terms = e.model.terms(point)
             value = terms.trust - y * terms.C
@@ -114,8 +115,8 @@ class Powers:
                 break
         return Climb(decision, surrogate, worth, done)
 
-    def _at(self, at: Decision, y: float) -> dict[str, Any]:
-        """The program's parameters: the surrogate at a point, in ratios to it; y in units of v1."""
+    def _parameters_at(self, at: Decision, y: float) -> dict[str, Any]:
+        """Return the parameters of the surrogate at the iterate `at`. `y` is already divided by the trust factor v1."""
         e, p, a, users = self.instance, self.instance.params, at.assoc, np.arange(self.instance.N)
         terms = e.model.terms(at)
         unit = terms.T
@@ -155,9 +156,9 @@ class Powers:
         return values
 
     def _within(self, at: Decision, solved: Solved) -> Decision:
-        """A solve's point in SI units, brought within caps and budgets.
+        """Convert a solution to SI units, and bring it within the caps and budgets.
 
-        It may exceed them by the solver's tolerance.
+        The raw solution may exceed them by the solver's tolerance.
         """
         e, a = self.instance, at.assoc
         amounts = {}
@@ -171,7 +172,7 @@ class Powers:
 
 
 class _Parameters(dict[str, Any]):
-    """A parameter with one number a user for each name that is asked for."""
+    """A dictionary that creates a cvxpy parameter, with one entry per user, on the first use of each name."""
 
     def __init__(self, users: int) -> None:
         self.users = users
@@ -183,7 +184,7 @@ class _Parameters(dict[str, Any]):
 
 @functools.lru_cache(maxsize=8)
 def _program(users: int, servers: int, ut_on_user: bool, fin_on_server: bool) -> Program:
-    """The program of one size, compiled on its first solve; all that differs between instances is a parameter."""
+    """Build the surrogate for one size. All instance data are parameters, so it is compiled only on its first solve."""
     k = _Parameters(users)
     part = {name: cp.Parameter((servers, users), name=f"part_{name}", nonneg=True) for name in ("b", "ps", "fs")}
     weight = cp.Parameter(name="weight", nonneg=True)
@@ -209,7 +210,7 @@ def _program(users: int, servers: int, ut_on_user: bool, fin_on_server: bool) ->
     ]
     for power, way in (("pu", "up"), ("ps", "down")):
         heard = cp.multiply(k[f"noise_{way}"], v["b"]) + cp.multiply(k[f"signal_{way}"], v[power])
-        # the cone itself, b exp(x / b) <= heard, saves the variable that rel_entr would add
+        # Writing the cone b exp(x / b) <= heard directly saves the variable that rel_entr would add.
         rows.append(cp.ExpCone(cp.multiply(k[f"rho_{way}"], v[way] - v["b"]), v["b"], heard))
     squares = (
         ("e_up", v["pu"]),
@@ -222,9 +223,9 @@ def _program(users: int, servers: int, ut_on_user: bool, fin_on_server: bool) ->
     energy = cp.sum([cp.sum(cp.multiply(k[name], cp.square(of))) for name, of in squares])
     share = k["v"] + cp.sum([cp.multiply(k[f"v_{name}"], v[name]) for name in ("b", "ps", "fs")])
     worth = cp.sum(cp.log(share)) - weight * delay - energy
-    return Program(cp.Problem(cp.Maximize(_STRETCH * worth), rows), careful=True)
+    return Program(cp.Problem(cp.Maximize(_OBJECTIVE_SCALE * worth), rows), careful=True)
 
 
 def _inverse(x: Any, u: Any) -> Any:
-    """x u >= 1, x >= 0, u >= 0, entry by entry, as ||(2, x - u)|| <= x + u."""
+    """Return the elementwise constraint x u >= 1, x >= 0, u >= 0 as the second-order cone ||(2, x - u)|| <= x + u."""
     return cp.SOC(x + u, cp.vstack([np.full(x.size, 2.0), x - u]))

@@ -1,4 +1,4 @@
-"""The tcr problem: draw, files, solve, score."""
+"""The registry entry of the tcr problem: its instances, solvers and solutions."""
 
 from collections.abc import Mapping
 
@@ -10,16 +10,16 @@ from edgora.allocator.tcr.model import Decision
 
 __all__ = ["SOLVERS", "TCR", "Solver", "TcrProblem"]
 
-_ROOM = "edgora.allocator.tcr"
+_PACKAGE = "edgora.allocator.tcr"
 SOLVERS: Mapping[str, str] = {
-    "priced": f"{_ROOM}.solvers:Priced",
-    "exact": f"{_ROOM}.solvers:Exact",
-    "dashf": f"{_ROOM}.dashf:Dashf",
-    "rucaa": f"{_ROOM}.solvers:Rucaa",
-    "gucaa": f"{_ROOM}.solvers:Gucaa",
-    "aauco": f"{_ROOM}.dashf:Aauco",
-    "gucro": f"{_ROOM}.dashf:Gucro",
-    "gucro-exact": f"{_ROOM}.solvers:GucroExact",
+    "priced": f"{_PACKAGE}.solvers:Priced",
+    "exact": f"{_PACKAGE}.solvers:Exact",
+    "dashf": f"{_PACKAGE}.dashf:Dashf",
+    "rucaa": f"{_PACKAGE}.solvers:Rucaa",
+    "gucaa": f"{_PACKAGE}.solvers:Gucaa",
+    "aauco": f"{_PACKAGE}.dashf:Aauco",
+    "gucro": f"{_PACKAGE}.dashf:Gucro",
+    "gucro-exact": f"{_PACKAGE}.solvers:GucroExact",
 }
 
 
@@ -29,7 +29,7 @@ class TcrProblem(DecisionProblem):
     mapped = True
 
     def nothing(self, instance: object) -> Found:
-        """GUCAA's association with everything shared equally."""
+        """Return the fallback answer: GUCAA's greedy association with equal shares."""
         model = self.own(instance).model
         return Found(model.even(model.spread()), status="interrupted")
 

@@ -1,14 +1,16 @@
-"""Best resources of given associations: a primal-dual interior-point method over many associations at once (tcr.md 4).
+"""Optimise the resources of fixed associations with a batched primal-dual interior-point method (tcr.md 4).
 
-Once the servers are chosen, the rest is a smooth problem in the variables x of `terms`. The method maximises V - y C
-inside a barrier around all limits, and sets y = V / C anew in every step (Dinkelbach). Every point on the way keeps the
-limits, so a search that is cut off still has an answer.
+Once each user has a server, the rest is a smooth problem in the variables x of `terms`. The objective is y = V / C,
+where V is the total trust and the cost C = w_t T + w_e E weighs the system delay T and the energy E. The method
+maximises V - y C with a log barrier of weight mu on all constraints, and updates y in every step (Dinkelbach). Every
+iterate is feasible, so an interrupted solve still has an answer.
 
-Users affect each other only through T and through the budgets of their server. So a Newton step first eliminates the
-seven variables of each user, then the three prices of each server. What remains is one number for each association, the
-step of log T.
+Users are coupled only through T and their server's three budgets: bandwidth b, power ps and CPU frequency fs. `prices`
+are the Lagrange multipliers of these budgets. A Newton step first eliminates the seven variables of each user, then the
+three multipliers of each server. One unknown per association remains: the step of tau = log T.
 
-Axes are (.., association, user) or (.., association, server); what an association has once has the length 1 there.
+Array shapes end in (A, N) or (A, M), for A associations, N users and M servers. A quantity with one value per
+association has shape (A, 1).
 """
 
 from collections.abc import Callable
@@ -23,37 +25,38 @@ from edgora.allocator.tcr.terms import FU, G1, G2, PHI, PS, PU, B, Floats, Ints,
 __all__ = ["Points", "alone", "decision", "inside", "resettle", "settle", "start", "variables"]
 
 COLD = 0.03
-"""First weight of the barrier of a cold start. The unit of all weights is what a user earns with an even share."""
+"""The initial mu of a cold start. All barrier weights are relative to the trust of a user with an equal share."""
 FINAL = 1e-8
-"""Last weight; the value is then within some 1e-8 of its limit."""
+"""The final mu. The objective is then within about 1e-8 of its limit."""
 
 _LEAST_PHI = 1e-4
-"""Least phi, in parts of phi_max. Below it phi has no useful logarithm; phi = 0 has a closed form (`closed`)."""
-_STEPS = 150
-_EDGE = 0.995
-"""Part of the way to the nearest limit that a step may go."""
-_ENOUGH = 0.75
-"""`alone` ends when this part of the users has converged: the last few would take twice the steps."""
-_LONGEST = 3.0
-"""Greatest step of a logarithm."""
+"""Minimum offloaded share phi, as a fraction of phi_max. It keeps log phi usable; `closed` handles phi = 0."""
+_MAX_STEPS = 150
+"""The maximum number of Newton steps."""
+_TO_BOUNDARY = 0.995
+"""Fraction-to-boundary rule: a step covers at most this fraction of the distance to the nearest constraint."""
+_CONVERGED_FRACTION = 0.75
+"""`alone` stops when this fraction of the users has converged. The last few would double the number of steps."""
+_MAX_MOVE = 3.0
+"""The maximum change of any variable in one step."""
 _CENTRED = 0.4
-"""The barrier's weight falls when the next step promises less than this part of the weight for each user."""
+"""mu is reduced when the predicted decrease of the merit function is at most this fraction of mu per user."""
 
 _BUDGET = [2, 2, 0, 1]
-"""Place of the budgets of G1, G2, B and PS among those of b, ps and fs."""
+"""The budget that each of G1, G2, B and PS uses, as an index into (b, ps, fs)."""
 
 
 class Points(NamedTuple):
-    """Resources of A associations within all limits."""
+    """Feasible resources of A associations."""
 
     assoc: Ints
-    """(A, N)"""
+    """The server of each user (A, N)."""
     x: Floats
     """Variables of `terms` (A, 7, N)."""
     tau: Floats
     """log T (A,)."""
     prices: Floats
-    """Worth of the whole budgets of b, ps and fs (A, 3, M)."""
+    """Multipliers of the budgets of b, ps and fs, per whole budget (A, 3, M)."""
     value: Floats
     """TCR (A,)."""
 
@@ -61,12 +64,12 @@ class Points(NamedTuple):
         return int(np.argmax(self.value))
 
     def pick(self, at: int) -> "Points":
-        """One of the points."""
+        """Return point `at` as a batch of one."""
         return Points._make(array[at : at + 1] for array in self)
 
 
 def decision(instance: Instance, points: Points, at: int) -> Decision:
-    """The decision of one of the points."""
+    """Convert point `at` into a decision in SI units."""
     e, a = instance, points.assoc[at]
     phi, fu, pu, g1, g2, b, ps = np.exp(points.x[at])
     return Decision(
@@ -82,7 +85,7 @@ def decision(instance: Instance, points: Points, at: int) -> Decision:
 
 
 def variables(instance: Instance, chosen: Decision) -> Floats:
-    """A decision's variables (1, 7, N), moved strictly inside all limits: the start of a warm solve."""
+    """Return a decision's variables (1, 7, N), moved strictly inside the constraints for a warm start."""
     e, a, c = instance, chosen.assoc, chosen
     clock = c.fs / e.fs_max[a]
     parts = (
@@ -101,7 +104,7 @@ def variables(instance: Instance, chosen: Decision) -> Floats:
 
 
 def inside(x: Floats, margin: float = 2e-3) -> Floats:
-    """Variables (A, 7, N) a little inside the caps and budgets that they keep."""
+    """Return feasible variables x (A, 7, N) moved slightly inside the caps and budgets."""
     x = x.copy()
     x[:, FU : PU + 1] = np.minimum(x[:, FU : PU + 1], -margin)
     x[:, G1:] += np.log1p(-margin)
@@ -109,7 +112,11 @@ def inside(x: Floats, margin: float = 2e-3) -> Floats:
 
 
 def start(instance: Instance, assoc: Ints) -> Floats:
-    """A cold start of each association (A, 7, N): equal shares that leave a tenth, caps nearly reached, little phi."""
+    """Return a strictly feasible cold start for each association (A, 7, N).
+
+    Users share each budget equally and leave at least a tenth unused. Their own CPU frequency and power are near the
+    caps, and phi is near its minimum.
+    """
     A, N = assoc.shape
     seats = np.arange(A)[:, None] * instance.M + assoc
     users = np.bincount(seats.ravel(), minlength=A * instance.M)[seats].astype(np.float64)
@@ -131,10 +138,10 @@ def settle(
     final: float = FINAL,
     over: Callable[[], bool] = bool,
 ) -> Points:
-    """The best resources near a start, for each association (A, N).
+    """Return locally optimal resources for each association in `assoc` (A, N).
 
-    x (A, 7, N) must keep every limit strictly; None is a cold start. mu and final are the first and the last weight of
-    the barrier. `over` is asked in every step and ends it early.
+    The start `x` (A, 7, N) must be strictly feasible; None means a cold start. `mu` and `final` are the initial and the
+    final barrier weight. `over` is called after every step, and stops the solve by returning True.
     """
     assoc = np.ascontiguousarray(assoc, dtype=np.int64)
     terms = Terms.of(instance, np.broadcast_to(np.arange(instance.N), assoc.shape), assoc)
@@ -148,7 +155,10 @@ def settle(
 
 
 def resettle(instance: Instance, chosen: Decision) -> Decision:
-    """The best resources near a decision that was good before gains or sizes changed somewhat; association kept."""
+    """Re-optimise a decision's resources by a warm start after small changes of gains or task sizes.
+
+    The association stays the same.
+    """
     return decision(instance, settle(instance, chosen.assoc[None], variables(instance, chosen), mu=7e-4, final=1e-6), 0)
 
 
@@ -164,10 +174,11 @@ def alone(
     mu: float = COLD,
     final: float = FINAL,
 ) -> Floats:
-    """What each user could earn alone on a server (tcr.md F7, F8) (K,).
+    """Solve the Lagrangian subproblem of K user-server pairs, and return its values (K,) (tcr.md F7, F8).
 
-    That is V - y w_e E - rent * shares, of shares within the server's budgets and delays within T = exp(tau); -inf
-    where the start x (7, K) does not keep these strictly. rent (3, K) is the price of the budgets of b, ps and fs.
+    Each pair maximises V - y w_e E - rent * shares, with shares within the server's budgets and delays within T =
+    exp(tau). `rent` (3, K) holds the multipliers of the budgets of b, ps and fs. The value is -inf where the start `x`
+    (7, K) is not strictly feasible.
     """
     worth = np.full(len(users), -np.inf)
     point = Terms.of(instance, users, servers).at(x)
@@ -176,7 +187,7 @@ def alone(
         given = _Given(tau, y, rent[:, able, None])
         terms = Terms.of(instance, users[able, None], servers[able, None])
         batch = _Batch(terms, np.zeros((len(able), 1), dtype=np.int64), 1, x[:, able, None], mu, final, given)
-        batch.run(bool, enough=_ENOUGH)
+        batch.run(bool, enough=_CONVERGED_FRACTION)
         point = batch.value.point
         worth[able] = (point.trust - y * point.energy - (given.rent * _used(point.shares)).sum(axis=0))[:, 0]
     return worth
@@ -188,12 +199,12 @@ def _phi_range(instance: Instance) -> tuple[float, float]:
 
 
 def _used(shares: Floats) -> Floats:
-    """Shares of the budgets of b, ps and fs, from those of G1, G2, B and PS."""
+    """Convert shares in the order G1, G2, B, PS into shares of the budgets of b, ps and fs."""
     return np.array((shares[2], shares[3], shares[0] + shares[1]))
 
 
 class _Given(NamedTuple):
-    """For users alone: log T and y, which then stay, and the rent of shares (3, A, 1)."""
+    """The quantities that `alone` holds fixed: log T, y, and the multipliers of the budgets (3, A, 1)."""
 
     tau: float
     y: float
@@ -201,57 +212,58 @@ class _Given(NamedTuple):
 
 
 class _Value(NamedTuple):
-    """A point of the batch. What is maximised is trust - y cost + mu logs."""
+    """The function values at an iterate. The method maximises trust - y cost + mu logs."""
 
     point: Point
     slack: Floats
-    """Distance from the limits of T_u, T_s, fu, pu, and of phi from below and above (6, A, N)."""
+    """Slack of the two delays, of the caps of fu and pu, and of the lower and upper bound of phi (6, A, N)."""
     spare: Floats
-    """Part of each budget that is not used (3, A, M)."""
+    """The unused fraction of each budget (3, A, M)."""
     cost: Floats
     trust: Floats
-    """Less rent."""
+    """Total trust. In `alone`, rent * shares is subtracted."""
     logs: Floats
-    """Sum of the logarithms of slack and spare; not a number where a limit is passed."""
+    """The log barrier: the sum of the logarithms of slack and spare. NaN where a constraint is violated."""
 
 
 class _Direction(NamedTuple):
-    """A Newton step before its length is chosen: by how much each quantity would change."""
+    """A Newton direction: the change of each quantity in a full step."""
 
     x: Floats
     tau: Floats
     slack: Floats
     used: Floats
-    """Parts of the budgets (3, A, M)."""
+    """The change of the used fraction of each budget (3, A, M)."""
     z: Floats
+    """The change of the multipliers of `_Value.slack`."""
     prices: Floats
     promised: Floats
-    """What is minimised, to first order (A, 1)."""
+    """The directional derivative of the merit function, which is minimised (A, 1)."""
 
 
 class _Batch:
-    """Associations on their way to the best resources; the last axis but one of its arrays counts them."""
+    """The state of the interior-point method for a batch of associations."""
 
     def __init__(
         self, terms: Terms, seat: Ints, seats: int, x: Floats, mu: float, final: float, given: _Given | None = None
     ) -> None:
-        """seat: the server of each user, below `seats`."""
+        """`seat` (A, N) holds the server of each user, and `seats` is the number of servers."""
         e, p = terms.instance, terms.instance.params
         self.terms, self.seat, self.seats, self.x, self.given = terms, seat, seats, np.ascontiguousarray(x), given
         self.unit = p.v1 * float(np.log1p(p.v2 * (e.score.mean() + 3.0 * min(1.0, e.M / e.N))))
         self.final, self.w_t, self.phi_range = final * self.unit, delay_weight(e), _phi_range(e)
-        if given is None:  # T starts above the slowest user, by less where mu is small: its slack then should be small
+        if given is None:  # start T above the largest delay; a small mu needs a small slack
             self.tau = np.log(terms.at(self.x).delay.max(axis=(0, 2)))[:, None] + min(0.2, 14.0 * mu)
         else:
             self.tau = np.full((len(seat), 1), given.tau)
         self.mu = np.full((len(seat), 1), mu * self.unit)
-        self.value = self._valued(self.x, self.tau)
+        self.value = self._evaluate(self.x, self.tau)
         self.z, self.prices = self.mu / self.value.slack, self.mu / self.value.spare
 
     def run(self, over: Callable[[], bool], enough: float = 1.0) -> None:
-        """Step until this part of the associations has converged."""
-        with np.errstate(all="ignore"):  # what is not a number loses every comparison in `_search`
-            for _ in range(_STEPS):
+        """Iterate until the fraction `enough` of the associations has converged, or a step or time limit is hit."""
+        with np.errstate(all="ignore"):  # the line search rejects a trial point with NaN
+            for _ in range(_MAX_STEPS):
                 if self._step() >= enough or over():
                     break
 
@@ -263,10 +275,10 @@ class _Batch:
         return np.array(sums, dtype=np.float64).reshape(*rows.shape[:-1], self.seats)
 
     def _at_users(self, rows: Floats) -> Floats:
-        """What belongs to a server, at each of its users (.., A, N)."""
+        """Map values per server (.., A, M) to values per user (.., A, N)."""
         return rows[..., np.arange(len(self.seat))[:, None], self.seat]
 
-    def _valued(self, x: Floats, tau: Floats) -> _Value:
+    def _evaluate(self, x: Floats, tau: Floats) -> _Value:
         point = self.terms.at(x)
         low, high = self.phi_range
         slack = np.array((*(tau - np.log(point.delay)), -x[FU], -x[PU], x[PHI] - low, high - x[PHI]))
@@ -278,29 +290,33 @@ class _Batch:
         return _Value(point, slack, spare, cost, trust.sum(axis=1, keepdims=True), logs[:, None])
 
     def _step(self) -> float:
-        """One Newton step of every association; the part of them that has converged."""
+        """Take one Newton step in every association. Return the fraction of associations that have converged."""
         v, mu = self.value, self.mu
         y = v.trust / v.cost if self.given is None else self.given.y
         step = self._direction(y)
 
-        # As far as all limits and multipliers stay positive.
+        # Limit the step lengths so that all slacks and multipliers stay positive.
         closing = np.maximum(
-            _most(-step.slack[2:] / v.slack[2:]), np.maximum(_most(-step.x[G1:]) / 0.95, _most(step.used / v.spare))
+            _max_each(-step.slack[2:] / v.slack[2:]),
+            np.maximum(_max_each(-step.x[G1:]) / 0.95, _max_each(step.used / v.spare)),
         )
-        alpha = np.minimum(_EDGE / np.maximum(closing, _EDGE), _LONGEST / np.maximum(_most(np.abs(step.x)), _LONGEST))
-        falling = np.maximum(_most(-step.z / self.z), _most(-step.prices / self.prices))
-        self._search(step, alpha, y)
-        self.z = self.z + _EDGE / np.maximum(falling, _EDGE) * step.z
-        self.prices = self.prices + _EDGE / np.maximum(falling, _EDGE) * step.prices
+        alpha = np.minimum(
+            _TO_BOUNDARY / np.maximum(closing, _TO_BOUNDARY),
+            _MAX_MOVE / np.maximum(_max_each(np.abs(step.x)), _MAX_MOVE),
+        )
+        falling = np.maximum(_max_each(-step.z / self.z), _max_each(-step.prices / self.prices))
+        self._line_search(step, alpha, y)
+        self.z = self.z + _TO_BOUNDARY / np.maximum(falling, _TO_BOUNDARY) * step.z
+        self.prices = self.prices + _TO_BOUNDARY / np.maximum(falling, _TO_BOUNDARY) * step.prices
 
-        # The barrier's weight falls where a stage is done: stages cut short end in worse local optima.
+        # Reduce mu only after centring is complete: reducing it earlier leads to worse local optima.
         centred = -step.promised <= _CENTRED * mu * self.seat.shape[1]
         lower = np.maximum(0.99 * self.final, mu * np.minimum(0.2, np.sqrt(mu / self.unit)))
         self.mu = np.where(centred, lower, mu)
         return float((centred & (mu <= self.final)).mean())
 
     def _direction(self, y: Floats | float) -> _Direction:
-        """The Newton step of every association: users first, then the prices of their servers, then log T."""
+        """Compute the Newton direction by block elimination: users, then the servers' multipliers, then log T."""
         v, mu, z = self.value, self.mu, self.z
         shares, v1, v2 = v.point.shares, self.terms.instance.params.v1, self.terms.instance.params.v2
         weights = np.array((*(z[:2] / v.point.delay), np.broadcast_to(y, shares.shape[1:])))
@@ -310,15 +326,15 @@ class _Batch:
         rent = 0.0 if self.given is None else self.given.rent[_BUDGET]
 
         def slope(z: Floats, paid: Floats | float) -> Floats:
-            """Derivative of y C - V with these multipliers of the limits, and shares paid for."""
+            """Return the Lagrangian's gradient, with multipliers `z` of the slacks and `paid` of the budgets."""
             found: Floats = y * gradients[2] + z[0] * slower[0] + z[1] * slower[1]
             found[FU : PU + 1] += z[2:4]
             found[PHI] += z[5] - z[4]
             found[G1:] += (paid + rent) * shares - earned
             return found
 
-        # Each user's 7 x 7 block. The magnitude of the slope on its diagonal keeps steps below about one, and vanishes
-        # at the solution.
+        # Solve each user's 7 x 7 block. Adding the magnitude of the Lagrangian's gradient to the diagonal keeps steps
+        # below about one. This regularisation vanishes at the solution.
         paid, tight = self._at_users(self.prices)[_BUDGET], z / v.slack
         gradient = slope(mu / v.slack, 0.0)
         diagonal = np.abs(slope(z, paid))
@@ -328,13 +344,13 @@ class _Batch:
         hessian += np.einsum("fi...,fj...->ij...", (tight[:2] - z[:2])[:, None] * slower, slower)
         hessian[G1:, G1:] += earned[:, None] * earned / v1
         hessian[range(7), range(7)] += diagonal
-        sides = np.zeros((7, 5, *self.seat.shape))  # gradient, log T, and the budgets of b, ps, fs
+        sides = np.zeros((7, 5, *self.seat.shape))  # right-hand sides: gradient, log T, budgets of b, ps, fs
         pull = -(tight[:2, None] * slower).sum(axis=0)
         sides[:, 0], sides[:, 1] = gradient, pull
         sides[range(G1, 7), [2 + k for k in _BUDGET]] = shares
-        moves = _solved(hessian, sides)
+        moves = _solve_blocks(hessian, sides)
 
-        # The prices of each server, then the step of log T.
+        # Solve for the multipliers of each server, then for the step of log T.
         by_server = self._by_server(_used(shares[:, None] * moves[G1:])).transpose(2, 3, 0, 1)
         prices, spare = self.prices.transpose(1, 2, 0), v.spare.transpose(1, 2, 0)
         block = by_server[..., 2:] + (spare / prices)[..., None] * np.eye(3)
@@ -358,14 +374,17 @@ class _Batch:
         promised += (mu / v.spare * dused).sum(axis=(0, 2))[:, None]
         return _Direction(dx, dtau, dslack, dused, dz, dprices, promised)
 
-    def _search(self, step: _Direction, alpha: Floats, y: Floats | float) -> None:
-        """Halve each association's step until the merit falls, and take it. Shares move linearly, as budgets are."""
+    def _line_search(self, step: _Direction, alpha: Floats, y: Floats | float) -> None:
+        """Take a step by backtracking line search on the merit function.
+
+        Shares move linearly, not in their logarithms, because the budget constraints are linear in the shares.
+        """
         v, mu = self.value, self.mu
         allowed = y * v.cost - v.trust - mu * v.logs + 1e-11 * np.abs(v.trust)
         for halvings in range(21):
             x, tau = self.x + alpha * step.x, self.tau + alpha * step.tau
             x[G1:] = self.x[G1:] + np.log1p(alpha * step.x[G1:])
-            new = self._valued(x, tau)
+            new = self._evaluate(x, tau)
             bad = ~(y * new.cost - new.trust - mu * new.logs <= allowed + 1e-4 * alpha * step.promised)
             if not bad.any():
                 break
@@ -373,17 +392,18 @@ class _Batch:
         self.x, self.tau, self.value = x, tau, new
 
 
-def _most(rows: Floats) -> Floats:
-    """The greatest of each association (A, 1)."""
+def _max_each(rows: Floats) -> Floats:
+    """Return the maximum within each association (A, 1)."""
     greatest: Floats = rows.max(axis=(0, 2))[:, None]
     return greatest
 
 
-def _solved(matrix: Floats, sides: Floats) -> Floats:
-    """matrix^-1 sides, for symmetric matrices (7, 7, ..); overwrites both.
+def _solve_blocks(matrix: Floats, sides: Floats) -> Floats:
+    """Solve symmetric linear systems (7, 7, ..) by Gaussian elimination. Overwrites both arguments.
 
-    A pivot that is not positive is replaced by its magnitude, so that every direction descends. B and PS, in which the
-    problem can be non-convex, come last: their pivots are curvatures with all others at their best.
+    A non-positive pivot is replaced by its magnitude, so the result is always a descent direction. The problem can be
+    non-convex in B and PS. They are eliminated last, so their pivots are the curvatures with the other variables
+    optimised.
     """
     size = len(matrix)
     for i in range(size):

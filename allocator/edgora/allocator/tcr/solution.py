@@ -1,8 +1,8 @@
-"""Solutions of TCR: built from a decision, read strictly, scored against their instance (tcr.md 2).
+"""Build, parse and score TCR solutions (tcr.md 2).
 
-What a solution claims is computed here from the audited decision, never taken from its solver. A decision that breaks
-a constraint has objective null. Scoring recomputes everything and compares, so a file that was edited, or written by
-another program, is caught.
+A solution's objective is computed here from the audited decision, never taken from the solver. It is null if the
+decision violates a constraint. Scoring recomputes the objective and compares, so it catches false claims in a file that
+was edited or written by another program.
 """
 
 from collections.abc import Sequence
@@ -24,7 +24,7 @@ _CLAIM = 1e-6
 
 
 class Solution(claims.Solution[Literal["tcr"]], frozen=True, kw_only=True):
-    """The JSON document (tcr.md 2). Its objective is TCR."""
+    """A solution file (tcr.md 2). The objective is TCR. `model` explains the arrays, which have one entry per user."""
 
     assoc: Sequence[int]
     phi: Sequence[float]
@@ -37,9 +37,9 @@ class Solution(claims.Solution[Literal["tcr"]], frozen=True, kw_only=True):
 
 
 class Score(claims.Score, frozen=True, kw_only=True):
-    """What `edgora score` says about a solution.
+    """The output of `edgora score`.
 
-    slack: C3, C4, C6, C8, C10, C11 and `positive` by user; C5, C7, C9 by server.
+    In `slack`, C5, C7 and C9 have one entry per server. C3, C4, C6, C8, C10, C11 and `positive` have one per user.
     """
 
     T: float | None
@@ -50,7 +50,7 @@ class Score(claims.Score, frozen=True, kw_only=True):
 
 
 def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: float, cpu_s: float) -> Solution:
-    """The solution that a decision is: audited, valued, timed."""
+    """Audit and evaluate a solver's decision, and return it as a solution."""
     chosen: Decision = found.plan
     audit = instance.model.audit(chosen)
     terms = audit.terms
@@ -71,12 +71,12 @@ def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: floa
 
 
 def decision(source: object, instance: Instance) -> Decision:
-    """A `Decision` of what has its fields as attributes or keys. Raises Refused naming the field."""
+    """Build a `Decision` from the attributes or keys of `source`. Raises Refused with the invalid field."""
     return decided(Decision, source, instance.N, instance.M)
 
 
 def load(data: bytes, instance: Instance) -> Solution:
-    """The solution in a file's bytes, or Refused: unknown or missing field, wrong shape, index out of range."""
+    """Parse a solution file. Raises Refused for an unknown or missing field, a wrong shape or an index out of range."""
     return read_solution(data, Solution, "tcr solution", Decision, instance)
 
 
@@ -87,7 +87,7 @@ def score(instance: Instance, solution: Solution) -> Score:
     terms = audit.terms
     objective = terms.tcr if audit.feasible else None
     problems = [*audit.violations, *wrong("objective", solution.objective, objective, _CLAIM)]
-    if solution.bound is not None:  # disproved by the decision's own value, or by the simplest one
+    if solution.bound is not None:  # a valid bound is at least the TCR of this decision and of GUCAA's
         reached = max(model.terms(model.even(model.spread())).tcr, 0.0 if objective is None else objective)
         if solution.bound < reached * (1.0 - _CLAIM):
             problems.append(f"bound is claimed {shown(solution.bound)}, but a decision reaches {shown(reached)}")

@@ -1,12 +1,12 @@
-"""The solvers of TCR without a convex program: the paper's baselines (tcr.md 3), and ours (tcr.md 4).
+"""The TCR solvers that need no convex solver library: the paper's baselines (tcr.md 3) and our own (tcr.md 4).
 
-    rucaa, gucaa    an association, and everything at its cap or shared equally
-    priced          moves by price, at any size
-    gucro-exact     GUCAA's association with the best resources
-    exact           every association, up to 4096 of them
+    rucaa, gucaa    a random or greedy association, with every resource at its cap or shared equally
+    priced          local search guided by Lagrange multipliers, for any size
+    gucro-exact     GUCAA's association with optimised resources
+    exact           enumeration of all associations, up to 4096
 
-Our own have an answer from the first millisecond, with everything shared equally. It is only ever replaced by a better
-one that the model has audited.
+Our solvers start from a decision with equal shares, so they have an answer at once. They replace it only with a better
+decision that passes the model's audit.
 """
 
 import importlib
@@ -23,14 +23,15 @@ from edgora.wire.errors import Refused
 __all__ = ["MOST", "Exact", "Gucaa", "GucroExact", "Priced", "Rucaa"]
 
 MOST = 4096
-"""Associations that `exact` enumerates at most."""
+"""The maximum number of associations that `exact` enumerates."""
 _CHUNK = 512
-_BEST = 4
-"""Associations whose power modes `exact` searches."""
+"""The number of associations that `exact` solves between two checks of the deadline."""
+_TOP_ASSOCIATIONS = 4
+"""The number of top associations for which `exact` also searches the local optima of server power."""
 
 
 class Rucaa(Options, frozen=True):
-    """A random server for each user: seeded by the instance's seed (null: 0) and the solver's."""
+    """Assign each user to a random server. The draw depends on the instance's seed (0 if null) and the solver's."""
 
     def solve(self, instance: Instance, search: Search) -> Found:
         rng = np.random.default_rng([instance.seed or 0, search.seed])
@@ -38,14 +39,14 @@ class Rucaa(Options, frozen=True):
 
 
 class Gucaa(Options, frozen=True):
-    """In index order the server with fewest users so far, ties by larger gain."""
+    """Assign each user in turn to the server with the fewest users so far. The larger gain wins ties."""
 
-    def solve(self, instance: Instance, search: Search) -> Found:  # noqa: ARG002 - draws nothing and ends by its own rule
+    def solve(self, instance: Instance, search: Search) -> Found:  # noqa: ARG002 - needs no seed and no deadline
         return Found(instance.model.even(instance.model.spread()))
 
 
 class Priced(Options, frozen=True):
-    """Options of `priced`. `descents` and `kicks` are released and change nothing: one climb is enough."""
+    """Local search over associations. `descents` and `kicks` are kept for compatibility and have no effect."""
 
     descents: Count = 3
     kicks: CountOrNone = 0
@@ -53,11 +54,11 @@ class Priced(Options, frozen=True):
     """1: also report an upper bound of TCR over all decisions."""
 
     def __post_init__(self) -> None:
-        if self.bound:  # SciPy, only where it is asked for, and before the solver's clock starts
+        if self.bound:  # import SciPy only on demand, and before the solver is timed
             importlib.import_module("edgora.allocator.tcr.bound")
 
     def solve(self, instance: Instance, search: Search) -> Found:
-        climb = _opened(instance, search)
+        climb = _initial_climb(instance, search)
         point = climb.climb(climb.settled(climb.start()[None]))
         if not search.over():
             climb.finish(point)
@@ -70,7 +71,7 @@ class Priced(Options, frozen=True):
 
 
 class GucroExact(Options, frozen=True):
-    """phi, gamma and resources together."""
+    """Keep GUCAA's association. Optimise the offloaded shares, the CPU splits and all resources jointly."""
 
     def solve(self, instance: Instance, search: Search) -> Found:
         climb = Climb(instance, search)
@@ -82,30 +83,31 @@ class GucroExact(Options, frozen=True):
 
 class Exact(Options, frozen=True):
     def solve(self, instance: Instance, search: Search) -> Found:
-        """The best of all associations. Raises Refused if they are too many.
+        """Return the best of all associations. Raises Refused if there are too many.
 
-        For the best few, each other user is also tried as the one that takes its server's power (F5).
+        In each local optimum, one user per server takes nearly all of the server's power (tcr.md F5). For the best few
+        associations, every other user is also tried in that role.
         """
         N, M = instance.N, instance.M
         if M > 1 and N * np.log(M) > np.log(MOST + 0.5):
             detail = f"exact enumerates M^N associations, at most {MOST}: N = {N}, M = {M} has more; use priced"
             raise Refused(detail, field="N")
-        climb = _opened(instance, search)
+        climb = _initial_climb(instance, search)
         every = np.arange(M**N)[:, None] // M ** np.arange(N - 1, -1, -1) % M
         values = np.full(len(every), -np.inf)
         for first in range(0, len(every), _CHUNK):
             if search.over():
                 break
             values[first : first + _CHUNK] = climb.settled(every[first : first + _CHUNK]).value
-        for at in np.argsort(-values, kind="stable")[:_BEST].tolist():
+        for at in np.argsort(-values, kind="stable")[:_TOP_ASSOCIATIONS].tolist():
             if search.over():
                 break
             climb.finish(climb.modes(climb.settled(every[at : at + 1])))
         return _found(climb, search)
 
 
-def _opened(instance: Instance, search: Search) -> Climb:
-    """A climb that has an answer already: GUCAA with equal shares, or phi = 0 where that is allowed and better."""
+def _initial_climb(instance: Instance, search: Search) -> Climb:
+    """Return a search that starts with GUCAA's decision, or with offloading nothing if that is allowed and better."""
     climb = Climb(instance, search)
     for simple in (instance.model.even(instance.model.spread()), local_only(instance)):
         if simple is not None:

@@ -1,13 +1,19 @@
-"""Delays, energies and trust of users on given servers, with their derivatives, for the solvers of resources.
+"""Delays, energies and trust of users on given servers, with the derivatives that the resource solvers need.
 
-What a user is given has seven logarithms, in this order:
+Each user has seven variables x. They are the logarithms of these quantities, in this order:
 
-    PHI  phi         FU  fu / fu_max     PU  pu / pu_max     G1  gamma fs / F     G2  (1 - gamma) fs / F
-    B    b / B       PS  ps / P          the last four are its shares of the server's budgets F, B and P
+    PHI   phi                       the offloaded share of the task
+    FU    fu / fu_max               the user's CPU frequency, relative to its cap
+    PU    pu / pu_max               the user's transmit power, relative to its cap
+    G1    gamma fs / fs_max         the share of the server's CPU that processes the data
+    G2    (1 - gamma) fs / fs_max   the share of the server's CPU that builds the block
+    B     b / B                     the share of the server's bandwidth
+    PS    ps / ps_max               the share of the server's transmit power
 
-In these logarithms x, every delay and energy of tcr.md 1 is a sum of terms c exp(e x), as in a geometric program, and
-so are their derivatives. `_EXPONENTS` has the row e of each term. The last four terms, those of the two transfers, are
-also divided by ln(1 + SNR), which changes their exponents a little from point to point.
+T_u is the user-side delay, T_s the server-side delay, E the energy and w_e its weight in the cost (tcr.md 1). Each is a
+sum of monomials c exp(e x), as in a geometric program, and so are its derivatives. `_EXPONENTS` holds the row e of each
+term. The last four terms belong to the upload and the download. They are also divided by ln(1 + SNR), so their
+effective exponents vary a little with x.
 """
 
 from collections.abc import Sequence
@@ -43,76 +49,79 @@ PHI, FU, PU, G1, G2, B, PS = range(7)
 
 _EXPONENTS = np.array(
     [  # phi fu pu g1 g2 b ps
-        [0, -1, 0, 0, 0, 0, 0],  # time of the whole task on the user's processor
-        [1, -1, 0, 0, 0, 0, 0],  # what offloading takes off it
-        [1, -1, 0, 0, 0, 0, 0],  # time to handle the result, where the server's side waits for it
-        [1, 0, 0, -1, 0, 0, 0],  # time of the server for data
-        [1, 0, 0, 0, -1, 0, 0],  # and for the block
+        [0, -1, 0, 0, 0, 0, 0],  # time to compute the whole task locally
+        [1, -1, 0, 0, 0, 0, 0],  # local time that offloading saves
+        [1, -1, 0, 0, 0, 0, 0],  # time to process the result, if it counts in the server-side delay
+        [1, 0, 0, -1, 0, 0, 0],  # server time for the data
+        [1, 0, 0, 0, -1, 0, 0],  # server time for the block
         [0, 0, 0, 0, 0, 0, 0],  # time until the other servers have the block
-        [0, 2, 0, 0, 0, 0, 0],  # energy of the whole task on the user's processor
-        [1, 2, 0, 0, 0, 0, 0],  # what offloading takes off it
-        [1, 0, 0, 2, 0, 0, 0],  # energy of the server for data
-        [1, 0, 0, 0, 2, 0, 0],  # and for the block
+        [0, 2, 0, 0, 0, 0, 0],  # energy to compute the whole task locally
+        [1, 2, 0, 0, 0, 0, 0],  # local energy that offloading saves
+        [1, 0, 0, 2, 0, 0, 0],  # server energy for the data
+        [1, 0, 0, 0, 2, 0, 0],  # server energy for the block
         [1, 0, 0, 0, 0, -1, 0],  # time of the upload
-        [1, 0, 0, 0, 0, -1, 0],  # and of the download
+        [1, 0, 0, 0, 0, -1, 0],  # time of the download
         [1, 0, 1, 0, 0, -1, 0],  # energy of the upload
-        [1, 0, 0, 0, 0, -1, 1],  # and of the download
+        [1, 0, 0, 0, 0, -1, 1],  # energy of the download
     ],
     dtype=np.float64,
 )
-_TIMES, _ENERGIES = slice(10, 12), slice(12, 14)
-"""Terms of the two transfers."""
+_TIMES = slice(10, 12)
+"""The rows of the upload and download times."""
+_ENERGIES = slice(12, 14)
+"""The rows of the upload and download energies."""
 
 
 def joined(parts: Sequence[T], axis: int = -1) -> T:
-    """Named tuples of arrays as one, put together along an axis."""
+    """Concatenate named tuples of arrays, field by field, along `axis`."""
     kind: Any = type(parts[0])
     found: T = kind(*(np.concatenate(arrays, axis) for arrays in zip(*parts, strict=True)))
     return found
 
 
 def picked(table: T, at: Any) -> T:
-    """The entries of a named tuple of arrays at some places of the last axis."""
+    """Index the last axis of every array in a named tuple with `at`."""
     kind: Any = type(table)
     found: T = kind(*(array[..., at] for array in table))  # type: ignore[attr-defined]
     return found
 
 
 def delay_weight(instance: Instance) -> float:
-    """w_t; where it vanishes 1e-9 w_e, so that the best delay stays finite."""
+    """Return the delay weight w_t, but at least 1e-9 w_e, so that the optimal delay stays finite."""
     return max(instance.params.w_t, 1e-9 * instance.params.w_e)
 
 
 class Links(NamedTuple):
-    """What users on servers have at full use of everything: seconds, and joules times w_e.
+    """Constants of user-server pairs: times and energies for the whole task, with every resource at its maximum.
 
-    The first five have a row for the upload and one for the download, or one for data and one for the block.
+    Times are in seconds, and energies in joules times w_e. `air`, `snr` and `power` have one row for the upload and one
+    for the download. `work` and `work_energy` have one row for the data and one for the block.
     """
 
     air: Floats
-    """Seconds of the transfer of the whole task at 1 nat/s/Hz."""
+    """Transfer time at a spectral efficiency of 1 nat/s/Hz."""
     snr: Floats
     """Signal-to-noise ratio of the transfer."""
     power: Floats
     """w_e times the power of the transfer."""
     work: Floats
-    """Seconds of the server for data and block of the whole task."""
+    """Computing time on the server."""
     work_energy: Floats
     local: Floats
-    """Seconds of the whole task on the user's processor."""
+    """Computing time on the user's CPU."""
     saved: Floats
-    """Part of `local` that offloading everything takes off."""
+    """The fraction of `local` that is saved by offloading everything."""
     local_energy: Floats
     result: Floats
-    """Seconds in which the user handles the result of the whole task."""
+    """Time for the user to process the result."""
     chain: Floats
     """Seconds until the other servers have verified the block."""
     credit: Floats
-    """1 + v2 q of the server."""
+    """The constant inside the logarithm of trust: 1 + v2 times the server's history score."""
 
     @classmethod
     def of(cls, e: Instance, users: Ints, servers: Ints) -> "Links":
-        """Of these users on these servers, two arrays of one shape."""
+        """Return the constants of the pairs in `users` and `servers`, two index arrays of the same shape."""
         p, d, F = e.params, e.d[users], e.fs_max[servers]
         bits = np.array((d, p.omega_r * d))
         powers = np.array((e.pu_max[users], e.ps_max[servers]))
@@ -134,29 +143,29 @@ class Links(NamedTuple):
 
 
 class Point(NamedTuple):
-    """What users have at some x; the last axes are those of the users."""
+    """The function values at one x. The trailing axes index the users."""
 
     terms: Floats
     snr: Floats
     delay: Floats
     """T_u and T_s, s."""
     energy: Floats
-    """w_e E."""
+    """Weighted energy, w_e E."""
     shares: Floats
-    """Of the server's clock for data and block, its bandwidth and its power."""
+    """Shares of the server's budgets, in the order G1, G2, B, PS."""
     trust: Floats
 
 
 @dataclass(frozen=True, slots=True)
 class Terms:
-    """The functions of x for some users on some servers."""
+    """Delays, energy and trust as functions of x, for given user-server pairs."""
 
     instance: Instance
     coefficients: Floats
     snr: Floats
     credit: Floats
     parts: Floats
-    """(3, 14): which terms T_u, T_s and w_e E are the sums of."""
+    """A 0/1 matrix (3, 14) that selects the terms of T_u, T_s and w_e E."""
 
     @classmethod
     def of(cls, instance: Instance, users: Ints, servers: Ints) -> "Terms":

@@ -1,10 +1,10 @@
-"""The table and the figures of the DPE paper, made again (reproductions.md).
+"""Reproduce the table and the figures of the DPE paper (reproductions.md).
 
-methods      who is compared, how a run is timed, means and intervals
-table2       times and iterations by size, both lifts
-relaxation   fig2 and fig3: five roundings from random starts; the rank penalty, and what it is worth
-chain        fig4: the chain of problems
-comparison   fig5, fig6 and fig7: convergence, methods, value against time, and against the settings
+methods      the compared methods, timing of runs, means and confidence intervals
+table2       times and iterations by size, for both forms of the semidefinite relaxation
+relaxation   fig2 and fig3: five roundings from random starts, and the effect of the rank penalty
+chain        fig4: the sequence of problem transformations
+comparison   fig5 to fig7: convergence, the methods' results, DPE against time, and parameter sweeps
 """
 
 from edgora.allocator.dpe.reproduction.chain import fig4

@@ -1,4 +1,4 @@
-"""fig4: the chain of problems that DAUR solves, drawn from the code that solves them."""
+"""fig4: a diagram of the sequence of problems that DAUR solves, labelled with the functions that solve them."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -19,7 +19,7 @@ class Stage:
     name: str
     says: str
     code: Sequence[Callable[..., Any]]
-    """What does it, by the code's own names."""
+    """The functions and classes that implement this stage. The box shows their names."""
     x: float
     y: float
 
@@ -61,7 +61,7 @@ ARROWS = (
 )
 
 
-def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - a diagram has one size
+def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - the diagram has no quick mode
     note("dpe.fig4: the chain of problems")
     from matplotlib.figure import Figure
 

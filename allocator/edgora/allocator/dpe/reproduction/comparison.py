@@ -1,6 +1,8 @@
-"""The methods compared. fig5: how the convex programs converge, and what each method reaches. fig6: DPE against time.
+"""The figures that compare the methods.
 
-fig7: DPE against bandwidth, server clock, user clock, power, weights and preference.
+fig5   convergence of the convex programs, and the DPE of each method
+fig6   DPE against CPU time
+fig7   DPE against bandwidth, server and user CPU frequency, power, weights and preference
 """
 
 from collections.abc import Mapping, Sequence
@@ -27,7 +29,7 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
     for part, name, steps in (("a", "qcqp", qcqp), ("b", "fp", resources)):
         for k, step in enumerate(steps):
             table.append((f"fig5{part}", k, name, 0, step.primal, None, None))
-            if k > 1:  # the first ones are far off
+            if k > 1:  # the first iterates are far from the optimum and would distort the axis
                 points += [(f"objective of {name}", way, (k, getattr(step, way))) for way in ("primal", "dual")]
     runs = []
     for seed in setting.seeds(20):
@@ -65,11 +67,11 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
 
 
 def traces(model: Model) -> tuple[Sequence[Step], Sequence[Step]]:
-    """The iterations of the first relaxation and of the first resource program of a run of DAUR."""
+    """Return the solver's iterations for DAUR's first relaxation and for its first resource program."""
     e = model.instance
     run("aauco", model, rank="drop")
     lifted = relaxation(e.N, e.M, e.phi_min, e.phi_max, "blocks", False)
-    qcqp = lifted.program.steps()  # parameters keep their values
+    qcqp = lifted.program.steps()  # the cached program still holds the parameters of that run
     run("daur", model, outer=1, fp_iters=1)
     return qcqp, fp.program(e.N, e.M).steps()
 
@@ -88,7 +90,7 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
         association, resources = runs["daur"].steps[:2]
         curves["daur"].append(by_solve(model, resources, association["cpu_s"], association["dpe"]))
         curves["gucro"].append(by_solve(model, run("gucro", model, resources="fp").found.info))
-        for name in ("rucaa", "gucaa", "aauco"):  # they have no steps
+        for name in ("rucaa", "gucaa", "aauco"):  # these methods yield a single point
             curves[name].append(np.array([[runs[name].cpu_s, runs[name].dpe]]))
         for name, made in curves.items():
             for k, (cpu_s, dpe) in enumerate(made[-1].tolist(), 1):
@@ -138,9 +140,10 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
 
 
 def by_solve(model: Model, step: Mapping[str, Any], began_s: float = 1e-5, first: float | None = None) -> Floats:
-    """CPU seconds and DPE at the start and after each solve of a resource step (k,2).
+    """Return rows of (CPU seconds, DPE): one for the start of a resource step, and one after each solve.
 
-    Without a step before it, it begins with equal shares, which take less than the clock tells.
+    `began_s` and `first` are the time and the DPE at the end of the preceding step. Without a preceding step, the curve
+    starts from equal shares, which take too little time to measure.
     """
     seconds = began_s + np.cumsum([0.0, *(solve["cpu_s"] for solve in step["solves"])])
     dpe = model.user_part + np.array(step["server_parts"])
@@ -149,21 +152,21 @@ def by_solve(model: Model, step: Mapping[str, Any], began_s: float = 1e-5, first
 
 
 def mean_curve(curves: Sequence[Floats]) -> Floats:
-    """Means over networks; a network that ended earlier stays at its last value."""
+    """Average the curves over networks. A shorter curve is padded with its last point."""
     steps = np.arange(max(map(len, curves)))
     mean: Floats = np.mean([curve[np.minimum(steps, len(curve) - 1)] for curve in curves], axis=0)
     return mean
 
 
 class Sweep(NamedTuple):
-    """One panel: a setting of the generator, and where the paper's figures stand."""
+    """One panel of fig7: the values of one draw setting, and the paper's results for comparison."""
 
     part: str
     label: str
     points: Mapping[str, Mapping[str, object]]
-    """Tick label to what is changed."""
+    """The draw settings to override, by tick label."""
     printed: Mapping[str, str]
-    """The paper's DAUR, by tick label."""
+    """The DPE that the paper reports for DAUR, by tick label."""
 
 
 def _scaled(name: str, unit: float, values: Sequence[float]) -> dict[str, dict[str, object]]:
@@ -190,7 +193,7 @@ SWEEPS = (
 )
 
 QUICK = ("1", "10", "2", "20", "0.1", "0.02", "0.2", "0.5", "low", "mixed")
-"""Points of a quick run."""
+"""The tick labels that a quick run computes."""
 
 
 def fig7(setting: Setting, note: Note) -> Reproduction:

@@ -1,8 +1,7 @@
-"""Who is compared in the DPE figures, how a run is timed, and how means are shown.
+"""The methods that the DPE figures compare, and helpers to run, time and tabulate them.
 
-CPU seconds are those of this process, with the convex programs of the size compiled before (`warm`): a compilation is
-paid once for a size, not once for a network. AAUCO is the first step of DAUR, so its value and time are read off
-DAUR's own record.
+A run's CPU time excludes compiling the convex programs. `warm` does that beforehand, because it is needed once per
+size, not once per network. AAUCO is the first step of DAUR, so its value and time come from DAUR's record.
 """
 
 from collections.abc import Iterator, Mapping
@@ -38,7 +37,7 @@ COLUMNS = ("item", "x", "method", "seed", "dpe", "server_part", "cpu_s")
 METHODS = ("rucaa", "gucaa", "aauco", "gucro", "daur", "optimum")
 LABELS: Mapping[str, str] = {name: name if name == "optimum" else name.upper() for name in METHODS}
 PAPER: Mapping[str, float] = {"rucaa": 80.78, "gucaa": 80.38, "aauco": 83.25, "gucro": 84.82, "daur": 87.87}
-"""DPE as printed for one random network of 10 users and 2 servers."""
+"""The DPE that the paper reports for one random network of 10 users and 2 servers."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,16 +51,16 @@ class Run:
 
     @property
     def steps(self) -> Any:
-        """What DAUR or AAUCO did, one record a step."""
+        """The record of each step of DAUR or AAUCO."""
         return self.found.info["steps"]
 
     def below(self, best: "Run") -> float:
-        """How far the server part is below the best one, %."""
+        """Return the percentage by which this run's server part is below that of `best`."""
         return 100.0 * (best.server_part - self.server_part) / best.server_part
 
 
 def run(name: str, model: Model, **settings: object) -> Run:
-    """Run a solver by its name and options; its decision is audited and valued here."""
+    """Run and time the solver `name`, then audit and evaluate its decision."""
     found, cpu_s = timed(DPE.solver(name, settings).solve, model, Search())
     plan: Decision = found.plan
     audit = model.audit(plan)
@@ -70,7 +69,7 @@ def run(name: str, model: Model, **settings: object) -> Run:
 
 
 def warm(users: int, servers: int, **settings: object) -> None:
-    """Compile the convex programs of a size, and whatever else the first run does once."""
+    """Compile the convex programs for one size, and trigger all other one-time initialisation."""
     model = draw(0, {"N": users, "M": servers}).model
     run("daur", model, outer=1, dc_rounds=1, fp_iters=1, **settings)
     run("gucro", model)
@@ -78,7 +77,7 @@ def warm(users: int, servers: int, **settings: object) -> None:
 
 
 def compare(model: Model) -> dict[str, Run]:
-    """Every method on one network; the optimum is enumerated up to 12 users, proven by `priced` beyond."""
+    """Run every method on one network. The optimum comes from `exact` up to 12 users, and from `priced` above that."""
     found = {name: ours(model) if name == "optimum" else run(name, model) for name in METHODS if name != "aauco"}
     first = found["daur"].steps[0]
     aauco = Run(first["dpe"], first["dpe"] - model.user_part, first["cpu_s"], found["daur"].found)
@@ -90,6 +89,6 @@ def ours(model: Model) -> Run:
 
 
 def rows(item: str, x: Cell, seed: int, runs: Mapping[str, Run]) -> Iterator[tuple[Cell, ...]]:
-    """Lines of the CSV."""
+    """Yield one CSV row per method."""
     for method, made in runs.items():
         yield item, x, method, seed, made.dpe, made.server_part, made.cpu_s

@@ -1,6 +1,7 @@
-"""fig2: five roundings of the same relaxations, from random start resources.
+"""Two figures on the semidefinite relaxation in DAUR's association step.
 
-fig3: the rank penalty, and what it is worth.
+fig2 compares five roundings of the same relaxed solutions, starting from random resources. fig3 shows how the rank
+penalty's weight affects the rank gap, and how much the penalty improves the objective.
 """
 
 import dataclasses
@@ -21,7 +22,7 @@ ROUNDINGS: tuple[Rounding, ...] = ("hungarian", "random", "secondary", "rank1", 
 RANKS: dict[Rank, str] = {"drop": "rank dropped", "keep": "rank penalty"}
 
 STARTS = 25
-"""Random starts of each of 20 networks: 500 runs."""
+"""The number of random starts per network. With 20 networks, that gives 500 runs."""
 
 
 def fig2(setting: Setting, note: Note) -> Reproduction:
@@ -94,7 +95,10 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
 
 
 def random_start(model: Model, assoc: Ints, rng: np.random.Generator) -> Shares:
-    """b, p and f of every user uniform; b and f scaled so that the users of a server share all of it."""
+    """Draw each user's bandwidth, power and server CPU frequency uniformly at random.
+
+    Bandwidths and CPU frequencies are then scaled so that the users of each server use its whole budgets.
+    """
     e = model.instance
 
     def shared(budget: Floats) -> Floats:
@@ -107,8 +111,9 @@ def random_start(model: Model, assoc: Ints, rng: np.random.Generator) -> Shares:
 
 
 WEIGHTS = (1.0, 5.0, 25.0, 50.0, 100.0, 175.0, 250.0)
+"""The penalty weights tau_w that part (a) of fig3 compares."""
 SEEDS = {(10, 2): 10, (20, 3): 6, (30, 4): 6}
-"""Networks of part (b), as in dpe.md 3."""
+"""The number of networks in part (b) of fig3, by (users, servers)."""
 
 
 def fig3(setting: Setting, note: Note) -> Reproduction:

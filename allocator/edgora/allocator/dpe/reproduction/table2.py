@@ -1,4 +1,8 @@
-"""table2: iterations and times of DAUR by size, and what the full lift of the paper costs."""
+"""table2: iterations and run times of DAUR by size, and the run time of the paper's full lift.
+
+The full lift is the semidefinite relaxation with a single matrix over all users. FP is the resource step (fractional
+programming), and QCQP the association step (a quadratically constrained quadratic program).
+"""
 
 from typing import Any
 
@@ -17,14 +21,14 @@ PAPER = {
     (20, 3): (2, 25, 13.88, 0.10, 13.98),
     (30, 4): (1, 41, 228.78, 0.08, 228.86),
 }
-"""As printed: FP rounds, QCQP iterations, seconds of the QCQP, of FP, in all."""
+"""The paper's values by (users, servers): FP iterations, QCQP iterations, QCQP seconds, FP seconds, total seconds."""
 
 SCS_S = 120.0
-"""Most seconds for the one full lift that only a first-order solver is asked for."""
+"""The time limit in seconds for the largest full lift, which is given only to the first-order solver SCS."""
 
 
 def cost(made: Run) -> dict[str, float]:
-    """What one run of DAUR took: outer rounds, programs of both kinds, iterations of a relaxation, CPU seconds."""
+    """Summarise a run of DAUR: outer iterations, solves of each kind, mean iterations per relaxation, CPU seconds."""
     sdps, fps = (
         [solve for step in made.steps if step["step"] == kind for solve in step["solves"]]
         for kind in ("association", "resources")
@@ -111,7 +115,7 @@ def table2(setting: Setting, note: Note) -> Reproduction:
 
 
 def full_lift(users: int, servers: int) -> tuple[str, float | None]:
-    """What the one matrix over all users costs on network 0, in words and CPU seconds."""
+    """Time the full lift on network 0. Return a description and the CPU seconds."""
     model = draw(0, {"N": users, "M": servers}).model
     if users == 10:
         run("aauco", model, lift="full", rank="drop")  # compile
@@ -128,7 +132,7 @@ def full_lift(users: int, servers: int) -> tuple[str, float | None]:
 
 
 def one_relaxation(model: Model, solver: Any, *, full: bool = True) -> tuple[float, float]:
-    """Value and CPU seconds of the first relaxation of a run; SCS to 1e-4."""
+    """Return the value and the CPU seconds of DAUR's first relaxation. SCS runs with a tolerance of 1e-4."""
     e = model.instance
     program = relaxation(e.N, e.M, e.phi_min, e.phi_max, "full" if full else "blocks", False)
     shares = nominal(model, e.p_max, model.gamma0)

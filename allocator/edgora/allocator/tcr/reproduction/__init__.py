@@ -1,9 +1,9 @@
-"""The table and the figures of the TCR paper, made again (reproductions.md).
+"""Reproduce the table and the figures of the TCR paper (reproductions.md).
 
-methods       who is compared, how a run is timed, means and intervals
-table2        CPU and wall time by size, both lifts, growth
-convergence   fig4 and fig5: part 1, part 2, the whole loop
-comparison    fig3, fig6 to fig9: who serves whom, what each method consumes, and all of it against the settings
+methods       the compared methods, timing of runs, means and confidence intervals
+table2        CPU and wall time by size, for both forms of the semidefinite relaxation
+convergence   fig4 and fig5: convergence of part 1, part 2 and the outer loop of DASHF
+comparison    fig3 and fig6 to fig9: a map of associations, the methods' results, and parameter sweeps
 """
 
 from edgora.allocator.tcr.reproduction.comparison import fig3, fig6, fig7, fig8, fig9

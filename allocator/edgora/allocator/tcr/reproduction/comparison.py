@@ -1,6 +1,10 @@
-"""The methods compared. fig3: who serves whom. fig6: delay, energy, trust, cost and TCR, and our bound.
+"""The figures that compare the methods.
 
-fig7: TCR against bandwidth; fig8: against server clocks; fig9: against the weights of delay and energy.
+fig3   a map of which server serves which user
+fig6   delay, energy, trust, cost and TCR of each method, and our upper bound
+fig7   TCR against bandwidth
+fig8   TCR against the servers' CPU frequency
+fig9   delay, energy, trust and TCR against the weights of delay and energy
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -31,7 +35,7 @@ from edgora.allocator.tcr.reproduction.methods import (
 __all__ = ["fig3", "fig6", "fig7", "fig8", "fig9"]
 
 
-def fig3(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - one map has one size
+def fig3(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - the map has no quick mode
     note("tcr.fig3: the map of seed 0")
     e = instance(0, (("N", 20), ("M", 3)))
     chosen = {name: run(name, e) for name in ("dashf", "priced")}
@@ -43,7 +47,7 @@ def fig3(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - one ma
     for name, made in chosen.items():
         for user, m in zip(e.pos_u, assocs[name], strict=True):
             links = (f"{LABELS[name]}: TCR {made.tcr:.3f}", f"server {m}")
-            points += [(*links, user), (*links, e.pos_s[m])]  # there and back: the line is a star around the server
+            points += [(*links, user), (*links, e.pos_s[m])]  # return to the server, so that one polyline draws a star
     nearest = np.linalg.norm(e.pos_u[:, None] - e.pos_s, axis=2).argmin(axis=1)
     agree = {name: int((assoc == nearest).sum()) for name, assoc in assocs.items()}
     loads = {name: ", ".join(map(str, np.bincount(assoc, minlength=e.M))) for name, assoc in assocs.items()}
@@ -150,7 +154,7 @@ class Sweep(NamedTuple):
 
     setting: Setting
     runs: Mapping[str, Mapping[float, Sequence[Mapping[str, Run]]]]
-    """Profile, point: the runs of every seed by method."""
+    """The runs by profile, sweep point, seed and method."""
     table: Rows
 
     def mean(self, point: float, method: str, field: str = "tcr", profile: str = "delegate") -> float:
@@ -160,7 +164,7 @@ class Sweep(NamedTuple):
         return list(self.runs["delegate"])
 
     def ordered(self) -> str:
-        """At how many points the means stand in the paper's order."""
+        """Return, as text, at how many points the mean TCRs follow the paper's ranking."""
         holds = sum(all(self.mean(x, a) > self.mean(x, b) for a, b in pairwise(ORDER)) for x in self.points())
         return f"at {holds} of {len(self.points())} points"
 
@@ -169,7 +173,7 @@ class Sweep(NamedTuple):
 
     @property
     def proven(self) -> str:
-        """How good our solver is, by the bound on seed 0; a quick run does not know."""
+        """A sentence on our solver's proven optimality gap on seed 0. A quick run has no bounds, so it is empty."""
         ours = [runs[0]["priced"] for runs in self.runs["delegate"].values()]
         gaps = [one.found.bound / one.tcr - 1.0 for one in ours if one.found.bound is not None]
         return f" On seed 0 our values are proven to within {100 * max(gaps):.2f} % at every point." if gaps else ""
@@ -177,7 +181,7 @@ class Sweep(NamedTuple):
     def curves(
         self, panel: str, value: Callable[[Run], float], methods: Sequence[str] = METHODS, profile: str = "delegate"
     ) -> list[tuple[str, str, Sequence[float]]]:
-        """Means and intervals of a value of each run, as `lines` takes them."""
+        """Return the mean and the confidence interval of `value` at each point, in the format of `lines`."""
         points: list[tuple[str, str, Sequence[float]]] = []
         for x, runs in self.runs[profile].items():
             for name in methods:
@@ -186,18 +190,18 @@ class Sweep(NamedTuple):
         return points
 
     def against(self, label: str) -> object:
-        """TCR over the points, a panel for each profile."""
+        """Plot TCR against the swept setting, with one panel per profile."""
         points = [at for profile in self.runs for at in self.curves(profile, attrgetter("tcr"), profile=profile)]
         return lines(points, label, "TCR", yscale="log")
 
     def listed(self, method: str) -> str:
-        """Its TCR at some of the points."""
+        """Return, as text, the mean TCR of `method` at a few of the points."""
         points = self.points()
         chosen = points if len(points) <= 5 else points[:: max(1, len(points) // 3)]
         return ", ".join(f"{x:g}: {self.mean(x, method):.3g}" for x in chosen)
 
     def item(self, title: str, paragraph: str, drawing: object, printed: Sequence[Printed]) -> Reproduction:
-        """The figure, made again."""
+        """Build the `Reproduction` of this sweep."""
         return Reproduction(
             title=title,
             how=f"20 x 3, {len(seeds(self.setting))} seeds, the same at every point, {' and '.join(self.runs)}; means "

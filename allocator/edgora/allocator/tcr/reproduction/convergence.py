@@ -1,4 +1,7 @@
-"""fig4: how part 1 and part 2 of DASHF converge. fig5: the whole of DASHF, round by round."""
+"""The convergence of DASHF: fig4 shows its two parts, and fig5 its outer iterations.
+
+Both parts maximise V - y C: trust minus the Dinkelbach parameter y times the cost.
+"""
 
 import itertools
 from collections.abc import Sequence
@@ -15,12 +18,16 @@ from edgora.allocator.tcr.reproduction.methods import instance, run, seeds
 __all__ = ["fig4", "fig5"]
 
 LONG = 40
-"""Solves of part 2 that are shown: the paper's cap is nine."""
+"""The maximum number of solves of part 2 in fig4."""
 CAP = 9
+"""The number of iterations within which the paper reports convergence."""
 
 
 def first_round(e: Instance) -> tuple[list[tuple[float, float]], Sequence[float]]:
-    """A first round of DASHF: V - y C of the relaxation by iteration, primal and dual; part 2's surrogate by solve."""
+    """Run the first outer iteration of DASHF.
+
+    Return the relaxation's primal and dual V - y C at each solver iteration, and part 2's surrogate after each solve.
+    """
     model = e.model
     y = model.terms(model.even(model.spread())).tcr
     pairs = Pairs.nominal(e)
@@ -33,12 +40,12 @@ def first_round(e: Instance) -> tuple[list[tuple[float, float]], Sequence[float]
 
 
 def stops(surrogate: Sequence[float]) -> str:
-    """Solves after which the surrogate changes by less than 1e-4 relatively."""
+    """Return, as text, the number of solves until the surrogate's relative change is at most 1e-4."""
     change = np.abs(np.diff(surrogate)) <= 1e-4 * np.abs(surrogate[1:])
     return str(int(np.argmax(change)) + 2) if change.any() else f"not within {LONG}"
 
 
-def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - seconds in any case
+def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - it takes only seconds, so it has no quick mode
     table: Rows = []
     points: list[tuple[str, str, tuple[float, float]]] = []
     iterations, near, ends, gains = {}, [], {}, []

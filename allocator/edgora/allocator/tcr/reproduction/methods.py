@@ -1,7 +1,7 @@
-"""Who is compared in the TCR figures, how a run is timed, and how means are shown.
+"""The methods that the TCR figures compare, and helpers to run, time and tabulate them.
 
-CPU seconds are those of this process for one run, compilation of its convex programs included and imports excluded:
-`warm` imports. Runs are remembered by instance, since three figures share the default point.
+A run's CPU time includes compiling its convex programs. It excludes imports, which `warm` does beforehand. Runs are
+cached by instance, because three figures share the default settings.
 """
 
 import time
@@ -42,14 +42,14 @@ COLUMNS = ("item", "profile", "x", "method", "seed", "tcr", "T_s", "E_J", "trust
 METHODS = ("rucaa", "gucaa", "aauco", "gucro", "dashf", "priced")
 LABELS: Mapping[str, str] = {name: "priced (ours)" if name == "priced" else name.upper() for name in METHODS}
 ORDER = ("dashf", "gucro", "aauco", "gucaa", "rucaa")
-"""The paper's order of TCR, best first."""
+"""The paper's ranking of the methods by TCR, best first."""
 PROFILES = ("delegate", "paper")
 Settings = tuple[tuple[str, object], ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """One method on one instance, valued by the model."""
+    """The result of one method on one instance. T is the system delay in seconds, E the energy in joules."""
 
     tcr: float
     T: float
@@ -75,7 +75,7 @@ def instance(seed: int, settings: Settings) -> Instance:
 
 
 def run(name: str, e: Instance, **options: object) -> Run:
-    """Run a solver by its name and options; its decision is audited and valued here."""
+    """Run and time the solver `name`, then audit and evaluate its decision."""
     solver = TCR.solver(name, options)
     wall, cpu = time.perf_counter(), time.process_time()
     found = TCR.search(solver, e, Search())
@@ -88,13 +88,13 @@ def run(name: str, e: Instance, **options: object) -> Run:
 
 @lru_cache(maxsize=1024)
 def compare(seed: int, settings: Settings) -> Mapping[str, Run]:
-    """Every method on one instance."""
+    """Run every method on one instance."""
     return {name: run(name, instance(seed, settings)) for name in METHODS}
 
 
 @lru_cache(maxsize=1024)
 def bound(seed: int, settings: Settings) -> Run:
-    """Our solver with its proven upper bound."""
+    """Run `priced` and also compute its proven upper bound."""
     return run("priced", instance(seed, settings), bound=1)
 
 
@@ -112,6 +112,6 @@ def profiles(setting: Setting) -> tuple[str, ...]:
 
 
 def rows(item: str, profile: str, x: Cell, seed: int, runs: Mapping[str, Run]) -> Iterator[tuple[Cell, ...]]:
-    """Lines of the CSV."""
+    """Yield one CSV row per method."""
     for name, r in runs.items():
         yield item, profile, x, name, seed, r.tcr, r.T, r.E, r.trust, r.cost, r.found.bound, r.cpu_s, r.wall_s

@@ -1,4 +1,4 @@
-"""table2: what DASHF costs by size, in both lifts, and what our solver costs."""
+"""table2: run times by size of our solver and of DASHF, with the block and the full form of its relaxation (lift)."""
 
 import statistics
 
@@ -14,8 +14,9 @@ from edgora.allocator.tcr.reproduction.methods import COLUMNS, instance, rows, r
 __all__ = ["table2"]
 
 PAPER = {(10, 2): 3.07, (20, 3): 26.94, (30, 4): 1600.09}
-"""Seconds as printed, with MOSEK on the paper's machine."""
+"""The paper's run times in seconds by (users, servers), measured with MOSEK on the authors' machine."""
 SCS_S = 120.0
+"""The time limit of SCS for the largest full lift, in seconds."""
 SCS_TOLERANCE = 1e-4
 
 
@@ -76,7 +77,7 @@ def table2(setting: Setting, note: Note) -> Reproduction:
 
 
 def full_lift(size: tuple[int, int]) -> tuple[str, float | None]:
-    """What the one matrix over all users costs on seed 0, in words and CPU seconds."""
+    """Time the full lift, a single matrix over all users, on seed 0. Return a description and the CPU seconds."""
     n, m = size
     e = instance(0, (("N", n), ("M", m)))
     if n == 10:
@@ -92,7 +93,7 @@ def full_lift(size: tuple[int, int]) -> tuple[str, float | None]:
 
 
 def one_relaxation(size: tuple[int, int], lift: Kind, solver: Solver) -> tuple[float, float]:
-    """Value and CPU seconds of the first relaxation of a run."""
+    """Return the value and the CPU seconds of DASHF's first relaxation on seed 0."""
     e = instance(0, (("N", size[0]), ("M", size[1])))
     y = e.model.terms(e.model.even(e.model.spread())).tcr
     pairs = Pairs.nominal(e)
