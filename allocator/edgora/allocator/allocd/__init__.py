@@ -1,13 +1,13 @@
-"""The allocation service: one policy answers the rounds of one node (market.md 4).
+"""The allocation service: it runs one policy on the rounds of one node (market.md 4).
 
-It holds no key, and nothing is lost when it stops, fails or is late: the market then allocates greedily and says why.
+The service holds no key. If it stops, fails or is late, the market falls back to its greedy plan and reports why.
 
-    worker     takes rounds from the bus and publishes a proposal, or the reason why there is none
-    engine     computes the policy beside the event loop, in a thread or a process
-    planner    plans for fleets, and tells each server its part
-    jobs       long runs: training, evaluation, searches
-    child      a process for work that may hang or crash; engine, planner and jobs use it
-    app        health, status, metrics and plans over REST
+    worker     reads rounds from the bus and publishes a proposal for each, or the reason why there is none
+    engine     runs the policy outside the event loop, in a thread or a child process
+    planner    computes radio plans for fleets and sends each server its part
+    jobs       long-running training, evaluation and solver jobs
+    child      a child process for work that may hang or crash; used by engine, planner and jobs
+    app        the REST API: health, status, metrics and plans
     __main__   `python -m edgora.allocator.allocd`
 """
 

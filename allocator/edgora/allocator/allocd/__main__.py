@@ -1,10 +1,10 @@
-"""Serve one policy to one node, or take long runs as jobs, or both.
+"""Command line of the allocation service: run a policy for one node, accept long-running jobs, or both.
 
     python -m edgora.allocator.allocd --redis URL --node I --policy NAME [--solve-ms N] [--jobs DIR]
     python -m edgora.allocator.allocd --jobs DIR
 
-The second form needs no bus. Exit codes: 0 after SIGINT or SIGTERM, 1 if it failed, 2 for bad usage or a policy that
-cannot be served.
+The second form needs no bus. The exit code is 0 after SIGINT or SIGTERM, 1 after a failure, and 2 for bad usage or a
+policy that cannot be served.
 """
 
 import argparse
@@ -31,31 +31,41 @@ from edgora.telemetry.tracing import from_environment, open_tracing
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
 
 LEAST_MEMORY_MB = 256
-"""What a job's libraries take by themselves."""
+"""Lowest allowed --jobs-memory-mb. A job's libraries alone need this much."""
 
 
 def _arguments(arguments: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(
-        prog="python -m edgora.allocator.allocd", description="Serve one policy to one node."
+        prog="python -m edgora.allocator.allocd",
+        description="Run an allocation policy for one node, accept long-running jobs, or both.",
     )
-    parser.add_argument("--redis", metavar="URL", help="redis://host:port/0")
-    parser.add_argument("--prefix", default="edgora", help="of the streams' names")
+    parser.add_argument("--redis", metavar="URL", help="Redis server of the node's bus, as redis://host:port/0")
+    parser.add_argument("--prefix", default="edgora", help="prefix of the Redis stream names")
     parser.add_argument("--node", type=int, help="server id of the node")
-    parser.add_argument("--policy", help="as in a scenario: SOLVER, PAPER:SOLVER or module:object")
-    parser.add_argument("--solve-ms", type=int, metavar="N", help="cap on the budget that rounds bring")
-    parser.add_argument("--floor-bps", type=int, default=10_000, help="the market's floor_bps")
-    parser.add_argument("--seed", type=int, default=0, help="the policy's seed")
+    parser.add_argument("--policy", help="policy to run, named as in a scenario: SOLVER, PAPER:SOLVER or module:object")
+    parser.add_argument("--solve-ms", type=int, metavar="N", help="upper limit on a round's time budget, in ms")
+    parser.add_argument(
+        "--floor-bps",
+        type=int,
+        default=10_000,
+        help="the market's floor_bps: minimum value of a proposal, in 1/10,000 of the greedy plan's value",
+    )
+    parser.add_argument("--seed", type=int, default=0, help="random seed of the policy")
     parser.add_argument(
         "--allocation",
         default="",
-        help="users' policies that plans may be asked of, PAPER:module:object, separated by commas",
+        help="user-defined policies that POST /plan may run, as a comma-separated list of PAPER:module:object",
     )
-    parser.add_argument("--host", default="127.0.0.1", help="of /healthz, /readyz, /status, /metrics and /plan")
-    parser.add_argument("--port", type=int, default=8190, help="of the same")
-    parser.add_argument("--jobs", type=Path, metavar="DIR", help="take long runs as jobs, and keep them here")
+    parser.add_argument("--host", default="127.0.0.1", help="address that the REST API listens on")
+    parser.add_argument("--port", type=int, default=8190, help="port that the REST API listens on")
+    parser.add_argument("--jobs", type=Path, metavar="DIR", help="accept long-running jobs and store them in DIR")
     limits = Limits()
-    parser.add_argument("--jobs-running", type=int, default=limits.running, metavar="N", help="jobs at a time")
-    parser.add_argument("--jobs-memory-mb", type=int, default=limits.memory_mb, metavar="N", help="memory of each")
+    parser.add_argument(
+        "--jobs-running", type=int, default=limits.running, metavar="N", help="maximum number of jobs that run at once"
+    )
+    parser.add_argument(
+        "--jobs-memory-mb", type=int, default=limits.memory_mb, metavar="N", help="memory limit of each job, in MiB"
+    )
     settings = parser.parse_args(arguments)
     serving = [settings.redis is not None, settings.node is not None, settings.policy is not None]
     if not (all(serving) or (settings.jobs is not None and not any(serving))):
@@ -66,7 +76,7 @@ def _arguments(arguments: list[str]) -> argparse.Namespace:
 
 
 async def serve(settings: argparse.Namespace) -> None:
-    """Serve until a signal. Raises EdgoraError."""
+    """Run the service until SIGINT or SIGTERM. Raises EdgoraError."""
     jobs = None
     if settings.jobs is not None:
         jobs = Jobs(settings.jobs, Limits(running=settings.jobs_running, memory_mb=settings.jobs_memory_mb))
@@ -74,7 +84,7 @@ async def serve(settings: argparse.Namespace) -> None:
         if settings.redis is None:
             await _until_signal(settings, create_jobs_app(jobs), jobs)
             return
-    from edgora.adapters.redis_bus import RedisBus  # slow to load, and jobs alone need none
+    from edgora.adapters.redis_bus import RedisBus  # slow to import, and not needed for jobs alone
 
     bus = RedisBus(settings.redis, prefix=settings.prefix)
     metrics = Metrics(settings.policy, settings.node)
@@ -99,7 +109,7 @@ async def serve(settings: argparse.Namespace) -> None:
 async def _until_signal(
     settings: argparse.Namespace, app: FastAPI, jobs: Jobs | None, *work: Coroutine[Any, Any, object]
 ) -> None:
-    """Serve the routes, and do some work beside. Raises what ended either before a signal."""
+    """Serve `app` and run the `work` coroutines until a signal arrives or one of them ends. Re-raises its exception."""
     server = uvicorn.Server(uvicorn.Config(app, host=settings.host, port=settings.port, log_level="warning"))
     serving = asyncio.create_task(_listen(server))
     others = [asyncio.create_task(each) for each in (end_signal().wait(), *work)]
@@ -107,7 +117,7 @@ async def _until_signal(
     for task in others:
         task.cancel()
     if jobs is not None:
-        await jobs.close()  # ends the open streams, too
+        await jobs.close()  # also ends the open event streams
     server.should_exit = True
     await asyncio.gather(serving, *others, return_exceptions=True)
     for task in done:
@@ -117,7 +127,7 @@ async def _until_signal(
 async def _listen(server: uvicorn.Server) -> None:
     try:
         await server._serve()  # noqa: SLF001 - serve() would take over the signals
-    except SystemExit:  # uvicorn's answer to a port in use; it has logged which
+    except SystemExit:  # uvicorn exits if the port is in use, after logging the details
         raise Unavailable(f"cannot listen on {server.config.host}:{server.config.port}") from None
 
 

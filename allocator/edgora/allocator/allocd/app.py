@@ -1,11 +1,11 @@
-"""The REST of an allocation service.
+"""The REST API of the allocation service.
 
-GET /healthz   the process answers
-GET /readyz    200 if the policy computes and the bus is reached, else 503 with what is missing
-GET /status    counts and the last round
-GET /metrics   the same for Prometheus
-POST /plan     a PlanRequest -> a RadioPlan, which the servers have been told
-/jobs          long runs, if the service has a folder for them (jobs.routes)
+GET /healthz   200 while the process is alive
+GET /readyz    200 if the engine is ready and the bus is reachable; otherwise 503 with the state of both
+GET /status    counters and the last round
+GET /metrics   Prometheus metrics
+POST /plan     takes a PlanRequest, sends the servers their shares, and returns the RadioPlan
+/jobs          long-running jobs, if the service was started with a jobs folder (jobs.routes)
 """
 
 from collections.abc import Callable
@@ -25,11 +25,11 @@ from edgora.wire.errors import Refused
 __all__ = ["MAX_REQUEST_OCTETS", "Metrics", "create_app"]
 
 MAX_REQUEST_OCTETS = 1_048_576
-"""Of a plan request: some four times what 256 UEs and 64 servers take."""
+"""Maximum size of a plan request in bytes: about four times the size for 256 UEs and 64 servers."""
 
 
 class Metrics:
-    """Prometheus series of one worker; `observe` is the worker's."""
+    """The Prometheus metrics of one worker. Pass `observe` to the worker as its callback."""
 
     def __init__(self, policy: str, node: int) -> None:
         self.registry = CollectorRegistry()
@@ -65,7 +65,7 @@ class Metrics:
 def create_app(
     status: Callable[[], WorkerStatus], metrics: Metrics, planner: Planner, jobs: Jobs | None = None
 ) -> FastAPI:
-    """The routes over one worker's status, the planner beside it, and the jobs of its folder."""
+    """Create the application that serves a worker's status and metrics, the planner, and optionally the jobs."""
     app = FastAPI(title="Edgora allocator", docs_url=None, redoc_url=None)
     install_problems(app)
     if jobs is not None:
@@ -98,7 +98,7 @@ def create_app(
 
     @app.post("/plan")
     async def plan(request: Request) -> Response:
-        if "origin" in request.headers:  # else any page that is open on this machine could change the servers' shares
+        if "origin" in request.headers:  # otherwise any web page open on this machine could change the shares
             raise Refused("a page of a browser cannot ask for plans", field="header.Origin")
         made = await planner.plan(read_request(await bounded(request, MAX_REQUEST_OCTETS, "a plan request")))
         return Response(msgspec.json.encode(made), media_type="application/json")

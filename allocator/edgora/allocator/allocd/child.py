@@ -1,7 +1,7 @@
-"""A process beside the service, for work that may hang, crash or take too much memory.
+"""A child process for work that may hang, crash or use too much memory.
 
-It computes one call at a time. Calls and answers are pickles on its stdin and stdout; answers have their length in
-front. What libraries print goes to its stderr.
+The child runs one function call at a time. It reads pickled calls from stdin and writes length-prefixed pickled replies
+to stdout. Anything that libraries print is redirected to stderr.
 """
 
 import asyncio
@@ -26,11 +26,11 @@ _LENGTH = struct.Struct(">Q")
 
 
 class Lost(Unavailable):
-    """The process ended before it had answered; says how."""
+    """The child process ended before it replied. The detail is its exit status or signal."""
 
 
 class Child:
-    """A running process. Whoever started it has to `end` it."""
+    """A handle on a running child process. The caller of `start` must call `end`."""
 
     def __init__(self, process: Process) -> None:
         assert process.stdin is not None
@@ -39,7 +39,7 @@ class Child:
 
     @classmethod
     async def start(cls, name: str, **options: Any) -> Self:
-        """name: what lists of processes show. options: as `asyncio.create_subprocess_exec` takes them."""
+        """Start a child. `name` appears in process listings; `options` go to `asyncio.create_subprocess_exec`."""
         code = f"from {__name__} import serve; serve()"
         return cls(
             await asyncio.create_subprocess_exec(sys.executable, "-c", code, name, stdin=PIPE, stdout=PIPE, **options)
@@ -48,9 +48,10 @@ class Child:
     async def call(
         self, function: Callable[..., T], *arguments: object, hear: Callable[[Any], Awaitable[None]] | None = None
     ) -> T:
-        """What the function returns there. Raises what it raises, as an EdgoraError, and Lost.
+        """Call the function in the child and return its result.
 
-        hear: gets what the function tells meanwhile.
+        An exception in the child is raised here as an EdgoraError. Raises Lost if the child ends without replying.
+        `hear` is called with each value that the function passes to `tell` while it runs.
         """
         self._calls.write(pickle.dumps((function, arguments)))
         while True:
@@ -69,39 +70,39 @@ class Child:
                 await hear(value)
 
     def stop(self) -> None:
-        """Close its stdin: it ends after the call that it has. A long one may look for that itself."""
+        """Close the child's stdin, so that it exits after the current call. A call can watch stdin to end early."""
         self._calls.close()
 
     async def end(self) -> None:
-        """Kill it if it still runs, and wait for its end."""
+        """Kill the child if it is still running, and wait for it to exit."""
         if self._process.returncode is None:
             with contextlib.suppress(ProcessLookupError):
                 self._process.kill()
             await self._process.wait()
 
 
-# ---- in the process --------------------------------------------------------------------------------------------------
+# ---- in the child process --------------------------------------------------------------------------------------------
 
 
 @cache
 def _stdout() -> BinaryIO:
-    """Where answers go. From the first call on, what is printed goes to stderr."""
+    """Return the stream for replies, a duplicate of the original stdout. The first call redirects stdout to stderr."""
     stream = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)
     return stream
 
 
 def tell(value: object, what: str = "told") -> None:
-    """Have the service hear something before the function returns."""
+    """Send a value to the parent. By default it is an interim message for the `hear` callback of `Child.call`."""
     data = pickle.dumps((what, value))
-    with contextlib.suppress(BrokenPipeError):  # the service is gone, and stdin has ended too
+    with contextlib.suppress(BrokenPipeError):  # the parent is gone, so stdin is closed too and `serve` will return
         _stdout().write(_LENGTH.pack(len(data)) + data)
         _stdout().flush()
 
 
 def serve() -> None:
     """Answer calls until stdin ends."""
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is the service's to handle
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent handles Ctrl-C
     _stdout()
     while True:
         try:

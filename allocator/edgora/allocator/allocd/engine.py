@@ -1,8 +1,8 @@
-"""Where a policy computes: beside the event loop.
+"""Engines, which run a policy outside the event loop.
 
-An engine has one job at a time. If the caller gives up waiting, the engine stays busy until the job has ended. A
-thread cannot be ended from outside, so only the embedded platform uses one. The service uses a child process, kills
-it when it takes too long, and starts another.
+An engine runs one computation at a time. If the caller stops waiting, the engine stays busy until the computation ends.
+A thread cannot be killed, so only the embedded platform uses `ThreadEngine`. The service uses `ProcessEngine`, which
+kills and replaces its child process when a computation takes too long.
 """
 
 import asyncio
@@ -25,8 +25,8 @@ __all__ = ["WARM_UP", "Engine", "ProcessEngine", "ThreadEngine"]
 Round = RoundInstance | GrantsInstance
 Proposed = Allocation | GrantsPayload | Reason
 
-_AGAIN_S = 1.0
-"""Pause before another try to start a process that did not come up."""
+_RETRY_S = 1.0
+"""Seconds to wait before retrying when a child process fails to start."""
 
 WARM_UP = RoundInstance(
     round=0,
@@ -35,25 +35,25 @@ WARM_UP = RoundInstance(
     tasks=tuple(OpenTask(bytes(32), bytes(20), 0, 2, 5 + j, 1, 1, 1, 2**40, ()) for j in range(2)),
     servers=tuple(LiveServer(i, 1, 2, 1, 1 + i, 1, 0, 2, 0) for i in range(2)),
 )
-"""Two tasks that both want the cheaper server, which has room for one: even `exact` has to search."""
+"""A tiny round for warming up a policy. Two tasks compete for a server that fits one, so even `exact` must search."""
 
 
 class Engine(Protocol):
     policy: str
-    """Name of the policy that it runs."""
+    """Name of the policy that the engine runs."""
 
     async def start(self) -> None:
-        """Be ready for jobs. Raises Refused if the policy cannot be served, ever."""
+        """Prepare the engine. Raises Refused if the policy cannot be served at all."""
         ...
 
     def busy_ms(self) -> int | None:
-        """How long a job has been running, or None if the engine is free. `solve` only when it is free."""
+        """Return how long the engine has been busy, or None if it is free. Call `solve` only when it is free."""
         ...
 
     async def solve(self, instance: Round, budget_ms: int) -> Proposed:
-        """The policy's plan for a round, or its hash power for a work round, or why there is none.
+        """Return the policy's plan for a round, its grants for a work round, or the reason why there is no result.
 
-        May be cancelled; raises Unavailable if the computation was lost.
+        The call may be cancelled. Raises Unavailable if the computation was lost.
         """
         ...
 
@@ -61,7 +61,7 @@ class Engine(Protocol):
 
 
 def _answer(policy: LivePolicy, instance: Round, budget_ms: int, floor_bps: int) -> Proposed:
-    """What the policy proposes, or why it proposes nothing, whatever it does."""
+    """Run the policy on a round. An exception from the policy becomes a FAILED reason."""
     try:
         if isinstance(instance, GrantsInstance):
             return propose_grants(instance, policy, budget_ms / 1000.0)
@@ -109,11 +109,11 @@ class ThreadEngine:
         return await answer
 
     async def close(self) -> None:
-        """A running job is left to end by itself."""
+        """Do nothing: a running thread cannot be stopped and is left to finish."""
 
 
 class ProcessEngine:
-    """Runs the policy in a process of its own, which is replaced if it ends, or runs `grace_ms` beyond a budget."""
+    """Runs the policy in a child process, which is replaced if it dies or exceeds a budget by `grace_ms`."""
 
     def __init__(self, policy: str, *, seed: int = 0, floor_bps: int = 10_000, grace_ms: int = 1_000) -> None:
         self.policy = policy
@@ -123,7 +123,7 @@ class ProcessEngine:
         self._renewal: asyncio.Task[None] | None = None
         self._since: float | None = time.monotonic()
         self.lost = 0
-        """Processes that ended, killed or by themselves, while the engine was open."""
+        """Number of child processes that died or timed out while the engine was open."""
 
     async def start(self) -> None:
         self._child = await Child.start(f"policy {self.policy}")
@@ -143,7 +143,7 @@ class ProcessEngine:
             raise Unavailable(f"the process of policy {self.policy} is not free")
         self._since = time.monotonic()
         self._work = asyncio.create_task(self._ask(self._child, instance, budget_ms))
-        # Shielded: when the caller gives up, the job goes on until it ends or is killed, and the engine stays busy.
+        # Shielded: if the caller stops waiting, the engine stays busy until the computation ends or is killed.
         outcome = await asyncio.shield(self._work)
         if outcome is None:
             raise Unavailable(f"the process of policy {self.policy} ended")
@@ -158,7 +158,7 @@ class ProcessEngine:
             await self._child.end()
 
     async def _ask(self, child: Child, instance: Round, budget_ms: int) -> Proposed | None:
-        """The policy's answer; None if the process was lost."""
+        """Return the policy's answer. If the child dies or times out, start replacing it and return None."""
         try:
             async with asyncio.timeout((budget_ms + self._grace_ms) / 1000.0):
                 outcome = await child.call(_propose, self.policy, self._seed, self._floor_bps, instance, budget_ms)
@@ -170,16 +170,16 @@ class ProcessEngine:
         return outcome
 
     async def _renew(self, child: Child) -> None:
-        """Start another process; busy meanwhile."""
+        """Kill the child and start a new one, retrying until that succeeds. The engine stays busy meanwhile."""
         await child.end()
         while self._since is not None:
             try:
                 await self.start()
-            except (Refused, OSError):  # it was served before, and memory may be short for a moment only
-                await asyncio.sleep(_AGAIN_S)
+            except (Refused, OSError):  # the policy started before, so the cause may be temporary, like low memory
+                await asyncio.sleep(_RETRY_S)
 
 
-# ---- in the process --------------------------------------------------------------------------------------------------
+# ---- in the child process --------------------------------------------------------------------------------------------
 
 
 @cache
@@ -188,7 +188,7 @@ def _policy(name: str, seed: int) -> LivePolicy:
 
 
 def _warm(name: str, seed: int, floor_bps: int) -> None:
-    """Solve a small round, so that everything is imported when the first budget runs."""
+    """Solve a small round, so that imports do not use up the budget of the first real round."""
     propose(WARM_UP, _policy(name, seed), 1.0, floor_bps=floor_bps)
 
 

@@ -1,8 +1,8 @@
-"""Plans for fleets (`radio_plan`), and each server's part of them.
+"""Computes plans for fleets (`radio_plan`) and sends each server its part.
 
-One plan is made at a time: in a thread of the embedded platform, or in a child process of the service. The fleet gets
-the plan as the answer. The servers get the computing shares of their UEs over the bus, and pace the UEs' runs by
-them. If the policy fails, the plan is the nearest server and equal shares, with the reason.
+Only one plan is computed at a time: in a thread on the embedded platform, or in a child process in the service. The
+fleet gets the plan in the response. Each server gets the computing shares of its UEs over the bus and paces their tasks
+accordingly. If the policy fails, a fallback plan gives each UE its nearest server and an equal share, and says why.
 """
 
 import asyncio
@@ -23,16 +23,16 @@ __all__ = ["Planner", "Solve", "solve_in_child", "solve_in_thread"]
 Solve = Callable[[PlanRequest], Awaitable[RadioPlan]]
 
 GRACE_S = 10.0
-"""What a child may take beyond the solver's budget: its start, its libraries' compilation, the audit."""
+"""Seconds that the child process gets beyond the solver's budget, for startup, compilation and the plan's audit."""
 
 
 async def solve_in_thread(request: PlanRequest) -> RadioPlan:
-    """For policies that are trusted to end. Raises Refused."""
+    """Compute the plan in a thread, which cannot be killed, so the policy must be trusted to end. Raises Refused."""
     return await asyncio.to_thread(solve_plan, request)
 
 
 async def solve_in_child(request: PlanRequest) -> RadioPlan:
-    """In a process of its own; the fallback if that ends badly or not in time. Raises Refused."""
+    """Compute the plan in a child process. Return the fallback plan if the child dies or times out. Raises Refused."""
     begun = time.monotonic()
     child = await Child.start("plan")
     try:
@@ -48,14 +48,15 @@ async def solve_in_child(request: PlanRequest) -> RadioPlan:
 
 
 class Planner:
-    """Plans on request, and tells the servers."""
+    """Computes a plan on request and publishes each server's shares."""
 
     def __init__(
         self, bus: Bus, solve: Solve, *, own: str | None = None, now_ms: Callable[[], int] | None = None
     ) -> None:
-        """own: the users' policies (`tcr:module:object`, as `fleet.allocation`) that may be asked for; None allows any.
+        """`own` lists the user-defined policies that requests may name; None allows any.
 
-        Whoever names a module has it imported here, so a service takes the name from its operator, not from a request.
+        The format is that of `fleet.allocation`, such as `tcr:module:object`. Running such a policy imports its module,
+        so a service must take the allowed names from its operator, not from a request.
         """
         self._bus, self._solve, self._own = bus, solve, own
         self._now_ms = now_ms or (lambda: time.time_ns() // 1_000_000)
@@ -65,10 +66,10 @@ class Planner:
         self.last: RadioPlan | None = None
 
     async def plan(self, request: PlanRequest) -> RadioPlan:
-        """A plan, told to its servers already.
+        """Compute a plan, publish its shares to the servers, and return it.
 
-        Raises Refused for a request that is wrong in itself, TooMany while another plan is made. Servers that could not
-        be told go on as before, and the plan says so.
+        Raises Refused for an invalid request, and TooMany while another plan is being computed. If the bus is
+        unavailable, the servers not yet reached keep their old shares, and the plan's `untold` field gives the error.
         """
         foreign = ":" in request.policy.partition(":")[2]
         if foreign and self._own is not None and request.policy not in policies_of(self._own):
@@ -84,13 +85,13 @@ class Planner:
             self.plans += 1
             self.fallbacks += bool(made.fallback)
             try:
-                await self._tell(request, made)
+                await self._publish_shares(request, made)
             except Unavailable as error:
                 made = msgspec.structs.replace(made, untold=error.detail)
             self.last = made
         return made
 
-    async def _tell(self, request: PlanRequest, made: RadioPlan) -> None:
+    async def _publish_shares(self, request: PlanRequest, made: RadioPlan) -> None:
         now = self._now_ms()
         until = now + int(1000 * request.valid_s)
         for server in request.servers:

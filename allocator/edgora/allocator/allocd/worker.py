@@ -1,17 +1,17 @@
-"""The worker of one policy: rounds come from the bus, answers go back, and none is late.
+"""The worker that reads rounds from the bus, runs one policy on them, and publishes an answer within the time budget.
 
-Each round gets one answer. It is `Proposed` with a plan, or `Skipped` with a reason whose numbers begin with the
-round's:
+Each round gets one answer: `Proposed` with a plan, or `Skipped` with a reason. A reason's first number is the round
+number; the numbers after it are shown in parentheses:
 
-    LATE_ARRIVAL             the round waited on the bus longer than its budget    (waited ms, budget ms)
-    SUPERSEDED               a newer round is here                                 (newer round)
-    BUSY                     the engine still computes an earlier round            (busy for ms)
-    LATE                     the policy had no answer within the budget            (budget ms)
+    LATE_ARRIVAL             the round used up its budget waiting on the bus       (waited ms, budget ms)
+    SUPERSEDED               a newer round has already arrived                     (newer round)
+    BUSY                     the engine is still computing an earlier round        (busy for ms)
+    LATE                     the policy did not answer within the budget           (budget ms)
     EMPTY, BELOW_FLOOR, NOT_ALLOWED, FAILED                                        see `live.propose`
 
-The budget runs from the moment at which the node sent the round. An answer that comes later is dropped, since the
-round is closed. The bus entry is acknowledged after the answer is published. A crash in between repeats the answer,
-which does no harm: a node knows its rounds by number.
+The budget starts when the node sends the round. A plan that the policy finishes later is dropped, because the round has
+closed. The bus entry is acknowledged after the answer is published. A crash between the two causes a duplicate answer,
+which is harmless, because the node identifies rounds by number.
 """
 
 import asyncio
@@ -48,16 +48,17 @@ __all__ = ["AllocatorWorker", "WorkerStatus"]
 _log = logging.getLogger(__name__)
 _requests: msgspec.msgpack.Decoder[RoundRequest | GrantsRequest] = msgspec.msgpack.Decoder(RoundRequest | GrantsRequest)
 
-_TAKEN = 16
-"""Rounds taken at once: all but the newest are superseded."""
+_BATCH_SIZE = 16
+"""Maximum number of bus entries read at once. All rounds in a batch except the newest are superseded."""
 _WAIT_MS = 1_000
+"""How long one read from the bus blocks while waiting for an entry."""
 _RETRY_S = 0.5
-"""Pause after the bus could not be reached."""
+"""Seconds to wait before retrying when the bus is unavailable."""
 
 
 @dataclass(slots=True)
 class WorkerStatus:
-    """What the worker has done and why it waits."""
+    """The worker's counters and readiness."""
 
     policy: str
     node: int
@@ -67,9 +68,9 @@ class WorkerStatus:
     rounds: int = 0
     proposed: int = 0
     skipped: Counter[str] = field(default_factory=Counter)
-    """By reason code."""
+    """Number of skipped rounds, by reason code."""
     unreadable: int = 0
-    """Entries that are no RoundRequest."""
+    """Number of bus entries that could not be decoded as a RoundRequest or a GrantsRequest."""
     last_round: int | None = None
     last_solver_ms: int | None = None
 
@@ -83,7 +84,7 @@ def _wall_ms() -> int:
 
 
 class AllocatorWorker:
-    """Serves one (node, policy)."""
+    """Answers the rounds of one node with one policy."""
 
     def __init__(
         self,
@@ -97,14 +98,14 @@ class AllocatorWorker:
         observe: Callable[[Answer], None] | None = None,
         tracing: Tracing = NO_TRACING,
     ) -> None:
-        """solve_ms caps the budget that rounds bring; observe hears every answer that is published."""
+        """`solve_ms` caps the time budget of each round. `observe` is called with every published round answer."""
         self._bus, self._node, self._engine = bus, node, engine
         self._solve_ms, self._consumer, self._now_ms = solve_ms, consumer, now_ms
         self._observe, self._tracing = observe, tracing
         self.status = WorkerStatus(engine.policy, node)
 
     async def run(self) -> None:
-        """Serve rounds until cancelled; a round in hand is given out again then, to a successor.
+        """Answer rounds until cancelled. The bus redelivers an unfinished round to the next worker.
 
         Raises Refused if the policy cannot be served.
         """
@@ -115,7 +116,7 @@ class AllocatorWorker:
             while True:
                 try:
                     taken = await self._bus.take(
-                        topic, self._engine.policy, self._consumer, limit=_TAKEN, wait_ms=_WAIT_MS
+                        topic, self._engine.policy, self._consumer, limit=_BATCH_SIZE, wait_ms=_WAIT_MS
                     )
                     await self._serve(taken)
                     self.status.bus_problem = None
@@ -144,7 +145,7 @@ class AllocatorWorker:
             await self._grant(work_rounds[-1])
 
     async def _grant(self, asked: GrantsRequest) -> None:
-        """Propose hash power for the newest work round, if the policy grants any and is not busy with tasks."""
+        """Publish the policy's hash power grants for a work round. Does nothing if the engine is busy."""
         if self._engine.busy_ms() is not None:
             return
         try:
@@ -190,7 +191,7 @@ class AllocatorWorker:
         return found
 
     def _trace(self, opened: RoundRequest, answer: Allocation | Reason, began_ms: int) -> None:
-        """What this policy made of a round, in the trace of each of its tasks."""
+        """Record the policy's answer as a span in the trace of each task of the round."""
         if not self._tracing.on:
             return
         now, number = self._now_ms(), opened.instance.round

@@ -1,23 +1,38 @@
-"""Multi-task allocation between edge servers (mta.md).
+"""Multi-task allocation between edge servers, a generalized assignment problem (mta.md).
 
-instance        how instances are drawn, and their files (section 2)
-model           sections 1 and 3: an instance, derived quantities, feasibility, utilities, rewards, settlement, audit
-solution        section 2: a solution, built from a plan and scored against its instance
-solvers         sections 3 and 4: every solver by its name
-problem         the problem as the registry knows it
-env             the problem as an environment of Gymnasium
-paper           all that the platform may ask of the paper
+instance        random instances and instance files (section 2)
+model           the instance and its formulas: feasibility, utilities, rewards, settlement, audit (sections 1 and 3)
+solution        the solution file, built from a plan and scored against its instance (section 2)
+solvers         all solvers, by name (sections 3 and 4)
+problem         the entry for the problem registry
+env             the Gymnasium environment
+paper           the entry points through which the platform uses this package
 
-`priced` and `exact` are made of the same parts (section 4):
+The solvers `priced` and `exact` share these modules (section 4):
 
-anytime         the steps of a search, which can end at any moment
-budget          how much of its time, or of a number of rounds, a search has spent
-prices          server prices, the bound that they prove, and the core problem;  smoothed_dual: how they are found
-core_problem    the tasks that a good plan may hold
-ruin_recreate   a plan from prices, and better ones;  knapsack: the best tasks for one server
-exchange        exchanges between tasks of one weight
-lagrange        a stronger bound, and a plan from it;  bundle: how it is found
-selection       the best plan near that bound
+anytime         the steps of the search, each of which can be interrupted
+budget          the time limit or iteration limit of a search
+prices          dual prices of the server capacities, their upper bound, and the choice of the core problem
+smoothed_dual   Newton's method for the dual prices
+core_problem    the problem restricted to the tasks that a good plan may contain
+ruin_recreate   a construction heuristic, and local search with simulated annealing
+knapsack        the 0-1 knapsack problem of one server
+exchange        cyclic exchanges between tasks of equal weight
+lagrange        a tighter bound by Lagrangian relaxation, and a diving heuristic
+bundle          the bundle method that minimizes the Lagrangian bound
+selection       branch and bound over the plans near the Lagrangian bound
+
+These modules maximize, so every bound is an upper bound. They use these terms:
+
+pair             a server i and a task j, with value W_ij and weight w_ij
+room             the capacity of a server, in units of weight
+worth            the objective value of a plan
+incumbent        the best plan found so far
+gap              the upper bound minus the value of the incumbent
+nu, u            the dual prices of the servers; the Lagrange multipliers of the tasks
+reduced profit   W_ij - nu_i w_ij
+reduced cost     how far a pair's reduced profit is below the best option for its task, rejection included
+(n,m), (n,c)     array shapes: n servers, m tasks in the table, c tasks in the core problem
 """
 
 from edgora.allocator.mta.instance import Instance, draw, nested

@@ -1,15 +1,15 @@
-"""One anytime search on an assignment table: prices, a plan, better plans, tighter bounds (mta.md 4).
+"""An anytime search on an assignment table: it improves a plan and an upper bound until it is stopped (mta.md 4).
 
-`priced` and `exact` are two orders of the same steps, each of which can be cut short at any moment:
+The solvers `priced` and `exact` each call these steps in their own order. Every step can be interrupted.
 
-    first     prices and their bound; a plan built from them
-    cool      colder prices and plans from them, where rooms are wide
-    improve   ruin and recreate with annealing
-    tighten   the Lagrangian bound; pairs that no better plan holds leave the search
-    dive      a plan from what the bound ends with; the best one where servers hold few tasks
-    select    the best plan near the bound, or a lower bound, where tasks are few
+    first     compute dual prices and their bound, and construct a plan from them
+    cool      refine the prices and construct new plans; for servers that hold many tasks
+    improve   run ruin and recreate with simulated annealing
+    tighten   minimize the Lagrangian bound, and eliminate the pairs that cannot be in a better plan
+    dive      round the fractional Lagrangian solution to a plan; works best if servers hold few tasks
+    select    search the plans near the Lagrangian bound by branch and bound; for small core problems
 
-How far the search has come is a share of its time or of a number of rounds (`budget`).
+A step's `until` argument is the fraction of the whole budget (see `budget`) at which the step must stop.
 """
 
 from functools import cache, cached_property
@@ -31,45 +31,62 @@ from edgora.allocator.table import REJECTED, Plan, Table
 __all__ = ["PROOF", "Anytime", "ready"]
 
 PROOF = 1e-9
-"""Relative gap at which a plan counts as proven."""
-_EVALUATION = 10
-"""What an evaluation of the Lagrangian costs, in rounds of ruin and recreate."""
-_HEAT, _SMALL_HEAT, _SMALL = (0.007, 0.0002), (0.5, 0.02), 2_000
-"""First and last temperature of annealing, as shares of the mean worth of an assigned task. In cores of up to _SMALL
-pairs it begins so hot that it hardly matters which plan was there before."""
-_SHAKE = 0.03
-"""How far prices are shaken in a round."""
-_ALL_PAIRS, _NEAR = 60_000, 48
-"""Ruin and recreate looks at all pairs of a core with up to _ALL_PAIRS. In a larger one it looks at _NEAR tasks for
-each server, and at three more for each task that the server holds."""
-_TIGHT_PAIRS = 1_000_000
-"""Largest core that the Lagrangian bound is computed for."""
-_HELD, _ROUGHLY = 4.0, 5e-3
-"""Room is `scarce` if servers hold fewer than _HELD tasks of mean weight. Prices are then cooled to _ROUGHLY only."""
-_SETTLED, _FLAT = 0.01, 5e-5
-"""The Lagrangian bound has settled when a step promises less than these parts: of the gap, and of the bound."""
-_FIRST_PLAN, _NEXT_PLAN = 0.5, 1.5
-"""Time kept for building a plan: at first this part of the budget, then so many times what the last plan took."""
-_COLDER, _COLDEST = 0.25, 1e-7
-"""Where rooms are wide, prices are cooled by the factor _COLDER before each further plan, at most to _COLDEST."""
-_NEAREST, _FURTHER = 1 / 16, 1.5
-"""`select` looks at plans that lose up to _NEAREST of the gap first, then at _FURTHER times as much, and so on."""
-_MOST_SETS = 10_000
-"""Most sets of a server that it lists."""
-_OFFER = 16
-"""Slices of improvement between two offers of the best plan so far: an offer takes time."""
+"""Relative gap at or below which the incumbent counts as proven optimal."""
+_EVALUATION_COST = 10
+"""Budget charged for one evaluation of the Lagrangian, in ruin-and-recreate iterations."""
+_TEMPERATURES = (0.007, 0.0002)
+"""Initial and final annealing temperature, as fractions of the mean value of an assigned task.
+
+A higher temperature accepts worse plans more often.
+"""
+_SMALL_CORE_TEMPERATURES = (0.5, 0.02)
+"""Replaces _TEMPERATURES in a small core problem. Annealing starts so hot that the initial plan hardly matters."""
+_SMALL_CORE_PAIRS = 2_000
+"""A core problem with at most this many pairs counts as small."""
+_PRICE_NOISE = 0.03
+"""Maximum relative random change of a dual price in one ruin-and-recreate iteration."""
+_UNCAPPED_PAIRS = 60_000
+"""Up to this many pairs in the core problem, ruin and recreate uses every pair whose reduced cost is within the gap."""
+_CANDIDATES_PER_SERVER = 48
+"""In a larger core problem, a server gets at most this many candidate tasks, plus three for each task that it holds."""
+_MAX_LAGRANGIAN_PAIRS = 1_000_000
+"""The Lagrangian bound is skipped if its core problem would have more pairs than this."""
+_SCARCE_TASKS = 4.0
+"""Capacity counts as `scarce` if the average server fits fewer than this many tasks of mean weight."""
+_SCARCE_COLD = 5e-3
+"""Final smoothing temperature (see `smoothed_dual`) if capacity is scarce. It is faster but rougher than COLD."""
+_GAP_TOLERANCE = 0.01
+"""`tighten` stops once a step's predicted decrease is at most this fraction of the gap, if _BOUND_TOLERANCE is met."""
+_BOUND_TOLERANCE = 5e-5
+"""For `tighten` to stop, the predicted decrease must also be at most this fraction of the bound."""
+_FIRST_BUILD_RESERVE = 0.5
+"""Fraction of the time budget that pricing must leave for constructing the first plan."""
+_NEXT_BUILD_RESERVE = 1.5
+"""Time that pricing must leave for each later plan, as a multiple of the duration of the previous construction."""
+_COOLING = 0.25
+"""Factor by which `cool` lowers the smoothing temperature before each new plan."""
+_COLDEST = 1e-7
+"""`cool` stays above this smoothing temperature, a fraction of the mean best task value."""
+_FIRST_LOSS_LIMIT = 1 / 16
+"""The first pass of `select` searches the plans that are within this fraction of the gap from the Lagrangian bound."""
+_LOSS_LIMIT_GROWTH = 1.5
+"""Factor by which each further pass of `select` widens that distance."""
+_MAX_SETS = 10_000
+"""`select` gives up if it would have to enumerate more task sets than this for one server."""
+_SLICES_PER_OFFER = 16
+"""`improve` updates the incumbent once per this many time slices, because an update is slow."""
 
 
 @cache
 def ready() -> None:
-    """Have every kernel compiled, or loaded, before a clock runs: solvers call it when they are made."""
+    """Compile all numba functions, or load them from the cache. Solvers call this before their clock starts."""
     if not COMPILED:
         return
     value, ones = np.array([[2.0, 1.0, 1.0], [2.0, 1.0, 0.0]]), np.ones(3, dtype=np.int64)
     found = priced(Table(value, ones, ones[:2], value > 0.0))
     core, nu, plan = found.core, found.nu, np.array([0, REJECTED, REJECTED])
     build(core, nu, np.arange(2))
-    RuinRecreate(core, nu, plan, candidates(core, nu, plan, 1.0, 1), 0).run(1, 1.0, _SHAKE)
+    RuinRecreate(core, nu, plan, candidates(core, nu, plan, 1.0, 1), 0).run(1, 1.0, _PRICE_NOISE)
     exchanged(core, nu, plan)
     lagrangian = Lagrangian(core, np.ones(2), 0.0, 4.0)
     lagrangian.run(3)
@@ -79,7 +96,10 @@ def ready() -> None:
 
 
 class Anytime:
-    """The state of one search. `worth` and `bound` hold for the whole table at any moment."""
+    """The state of one search.
+
+    `plan` is the incumbent and `worth` its value. `bound` is at all times a valid upper bound for the whole table.
+    """
 
     def __init__(self, table: Table, search: Search, rounds: int | None) -> None:
         self.table, self._search, self.budget = table, search, Budget(search, rounds)
@@ -87,36 +107,40 @@ class Anytime:
         self.worth, self.bound = 0.0, float(table.value.max(initial=0.0)) * table.m
         self.rounds = self.evaluations = 0
         self._build_s: float | None = None
-        """Seconds that building a plan from prices took last."""
+        """Duration of the last plan construction, in seconds."""
         self._built: Ints = table.rejected()
-        """The plan of a core that was built last."""
+        """The plan that was constructed last, indexed by the tasks of its core problem."""
         self._priced: Priced | None = None
         self._improvement: RuinRecreate | None = None
         self._tight: tuple[Lagrangian, CoreProblem] | None = None
-        """The Lagrangian, and the core with all its pairs."""
+        """The Lagrangian relaxation, and its core problem before any pair was eliminated."""
 
-    # ---- how far ---------------------------------------------------------------------------------------------------
+    # ---- progress --------------------------------------------------------------------------------------------------
 
     def over(self) -> bool:
         return self.proven or self.budget.over()
 
     def _plan_s(self) -> float:
-        """Seconds to leave for a plan from prices and its exchanges."""
-        return _FIRST_PLAN * self.budget.horizon_s if self._build_s is None else _NEXT_PLAN * self._build_s
+        """Return the seconds that pricing must leave for constructing a plan and running exchanges on it."""
+        return (
+            _FIRST_BUILD_RESERVE * self.budget.horizon_s
+            if self._build_s is None
+            else _NEXT_BUILD_RESERVE * self._build_s
+        )
 
     def _time_to_build(self) -> bool:
-        """Whether another plan from prices would be ready in time."""
+        """Whether enough time is left to construct another plan."""
         return not self.over() and self.budget.covers(self._build_s or 0.0)
 
     @cached_property
     def scarce(self) -> bool:
-        """Whether servers hold so few tasks that a price of their room says little. Then `dive` builds better plans."""
+        """Whether servers fit so few tasks that dual prices are a poor guide. `dive` then builds better plans."""
         table = self.table
-        return bool(table.m) and float(table.room.sum()) < _HELD * table.n * float(table.weight.mean())
+        return bool(table.m) and float(table.room.sum()) < _SCARCE_TASKS * table.n * float(table.weight.mean())
 
     @property
     def pairs(self) -> int:
-        """Pairs that a better plan can hold, as far as is known."""
+        """The number of pairs that have not been eliminated."""
         assert self._priced is not None
         core = self._priced.core if self._tight is None else self._tight[0].core
         return int((core.value > 0.0).sum())
@@ -135,18 +159,21 @@ class Anytime:
     # ---- steps -----------------------------------------------------------------------------------------------------
 
     def first(self) -> None:
-        """Prices, bound, and a plan built from them."""
-        found = self._price(priced(self.table, self.budget.without(self._plan_s()), _ROUGHLY if self.scarce else COLD))
+        """Compute dual prices and their bound, and construct the first plan from them."""
+        found = self._price(
+            priced(self.table, self.budget.without(self._plan_s()), _SCARCE_COLD if self.scarce else COLD)
+        )
         self._build(found)
 
     def cool(self, until: float) -> None:
-        """Where exchanges are worthwhile: make colder prices, a plan from them, and exchanges in it, again and again.
+        """Repeatedly refine the prices at a lower temperature, construct a plan, and improve it by cyclic exchanges.
 
-        Exchanges hardly change how many tasks of each weight a server holds. A new plan from better prices does.
+        Does nothing unless exchanges are `worthwhile`. Exchanges hardly change how many tasks of each weight a server
+        holds, so each pass constructs a new plan from the better prices.
         """
         found, took = self._priced, 0.0
         assert found is not None
-        hot, cold = TEPID if found.sampled else COLD, _COLDER * COLD
+        hot, cold = TEPID if found.sampled else COLD, _COOLING * COLD
         while worthwhile(found.core) and cold > _COLDEST and self._time_to_build():
             began = self.budget.share()
             if began + took >= until:
@@ -156,43 +183,43 @@ class Anytime:
                 self._build(found)
             if not self.over():
                 self._offer(found.core, exchanged(found.core, found.nu, self._built, self.budget.cut))
-            hot, cold, took = cold, _COLDER * cold, self.budget.share() - began
+            hot, cold, took = cold, _COOLING * cold, self.budget.share() - began
 
     def _price(self, found: Priced) -> Priced:
-        """Take these prices, and their bound."""
+        """Adopt the prices, and their bound if it is tighter."""
         self._priced, self.bound = found, min(self.bound, found.bound)
         return found
 
     def _build(self, found: Priced) -> None:
-        """A plan of the core from the prices, offered."""
+        """Construct a plan from the prices and offer it as the incumbent."""
         began = self._search.clock()
         self._built = build(found.core, found.nu, np.argsort(-found.nu, kind="stable"), self.budget.cut)
         self._offer(found.core, self._built)
         self._build_s = self._search.clock() - began
 
     def improve(self, until: float) -> None:
-        """Ruin and recreate until the budget's share `until`, annealing from hot to cold."""
+        """Run ruin and recreate. The annealing temperature falls geometrically to its final value at `until`."""
         assert self._priced is not None
         core = self._priced.core
         if not len(core.tasks) or self.over():
             return
         if self._improvement is None:
             plan = self._in_core(core)
-            cap = core.value.size if core.value.size <= _ALL_PAIRS else _NEAR
+            cap = core.value.size if core.value.size <= _UNCAPPED_PAIRS else _CANDIDATES_PER_SERVER
             pairs = candidates(core, self._priced.nu, plan, self._priced.bound - self.worth, cap)
             self._improvement = RuinRecreate(core, self._priced.nu, plan, pairs, self._search.seed)
         improvement = self._improvement
         scale = self.worth / max(1, int((self.plan != REJECTED).sum()))
-        hot, cold = _SMALL_HEAT if core.value.size <= _SMALL else _HEAT
+        hot, cold = _SMALL_CORE_TEMPERATURES if core.value.size <= _SMALL_CORE_PAIRS else _TEMPERATURES
         begin, slices = self.budget.share(), 0
 
         def work(rounds: int) -> bool:
             nonlocal slices
             cooled = min(1.0, (self.budget.share() - begin) / max(until - begin, 1e-9))
-            improvement.run(rounds, scale * hot * (cold / hot) ** cooled, _SHAKE)
+            improvement.run(rounds, scale * hot * (cold / hot) ** cooled, _PRICE_NOISE)
             self.rounds += rounds
             slices += 1
-            if slices % _OFFER == 0 or improvement.best_worth >= self.bound:
+            if slices % _SLICES_PER_OFFER == 0 or improvement.best_worth >= self.bound:
                 offer()
             return self.proven
 
@@ -204,7 +231,7 @@ class Anytime:
         offer()
 
     def tighten(self, until: float) -> None:
-        """Descend the Lagrangian bound to its least point; then leave out what cannot be better."""
+        """Minimize the Lagrangian bound, then eliminate the pairs that cannot be in a better plan."""
         if self.over():
             return
         if self._tight is None:
@@ -220,38 +247,42 @@ class Anytime:
             settled = lagrangian.run(evaluations, self.worth)
             self.evaluations += lagrangian.evaluations - before
             self.bounded(lagrangian.bound)
-            trifle = min(_SETTLED * (self.bound - self.worth), _FLAT * self.bound)
+            trifle = min(_GAP_TOLERANCE * (self.bound - self.worth), _BOUND_TOLERANCE * self.bound)
             return settled or self.proven or lagrangian.bundle.settled(trifle)
 
-        self.budget.in_slices(until, _EVALUATION, work)
+        self.budget.in_slices(until, _EVALUATION_COST, work)
         if not self.over() and lagrangian.evaluations >= lagrangian.probing:
             lagrangian.probe(self.worth, self._search.over)
-            self.budget.spend(_EVALUATION * self.pairs // max(1, self.table.n))
-            self._keep_to_pairs()
+            self.budget.spend(_EVALUATION_COST * self.pairs // max(1, self.table.n))
+            self._restrict_improvement()
 
     def dive(self) -> None:
-        """A plan from the shares that the Lagrangian bound ends with."""
+        """Round the fractional Lagrangian solution to a plan, and offer that plan as the incumbent."""
         if self._tight is not None and not self.over():
             lagrangian, core = self._tight
             self._offer(core, dive(lagrangian, self.budget.cut))
 
     @property
     def selects(self) -> bool:
-        """Whether `select` can be of use: a set of tasks must fit into a number, and listing sets must not take long."""
+        """Whether `select` can run.
+
+        It needs the Lagrangian bound and few enough tasks for a bit mask. Under a time limit it also needs numba,
+        because enumerating task sets in plain Python is too slow.
+        """
         return (
             self._tight is not None and len(self._tight[1].tasks) <= MOST_TASKS and (COMPILED or not self.budget.timed)
         )
 
     def select(self, until: float) -> None:
-        """Search the plans near the Lagrangian bound, ever further from it."""
+        """Search the plans near the Lagrangian bound, allowing a larger distance from the bound in each pass."""
         assert self._tight is not None
         lagrangian, core = self._tight
         top = lagrangian.at(lagrangian.best_u)[0]
         while not self.over() and self.budget.share() < until:
             gap = top - self.worth
-            most = min(gap, max(_NEAREST * gap, _FURTHER * (top - self.bound)))
+            most = min(gap, max(_FIRST_LOSS_LIMIT * gap, _LOSS_LIMIT_GROWTH * (top - self.bound)))
             sets = []
-            for tasks, loss in lagrangian.sets(most, _MOST_SETS):
+            for tasks, loss in lagrangian.sets(most, _MAX_SETS):
                 if not len(tasks) or self.budget.cut():
                     return
                 sets.append((tasks, loss))
@@ -265,8 +296,8 @@ class Anytime:
             if not selection.ended or plan is not None:
                 return
 
-    def _keep_to_pairs(self) -> None:
-        """Have plans improved in the pairs that are left alone."""
+    def _restrict_improvement(self) -> None:
+        """Restrict ruin and recreate to the remaining pairs and those of the incumbent, and restart it from there."""
         assert self._priced is not None
         assert self._tight is not None
         lagrangian, core = self._tight
@@ -276,7 +307,7 @@ class Anytime:
             self._improvement.restart(plan)
 
     def reduced(self) -> Table:
-        """The table with the pairs alone that a better plan can hold."""
+        """Return the table with all eliminated pairs marked infeasible."""
         if self._tight is None:
             return self.table
         lagrangian, core = self._tight
@@ -287,15 +318,15 @@ class Anytime:
     # ---- between core and table ------------------------------------------------------------------------------------
 
     def _offer(self, core: CoreProblem, plan: Ints) -> None:
-        """A plan of the core's tasks, completed with what else fits, if it is the best so far."""
+        """Extend a plan of the core problem to the whole table, fill it up greedily, and offer it as the incumbent."""
         whole = self.table.rejected()
         whole[core.tasks] = plan
-        if not self.table.allows(whole):  # real weights, added up in another order
+        if not self.table.allows(whole):  # real weights can exceed a capacity when summed in another order
             whole = self.table.without_overload(whole)
         self.offer(self.table.fill(whole))
 
     def offer(self, plan: Plan) -> None:
-        """An allowed plan of the table, kept if it is the best so far."""
+        """Make a feasible plan of the whole table the incumbent, if it is better."""
         worth = self.table.worth(plan)
         if worth > self.worth or self._search.best is None:
             self.plan, self.worth = plan, worth
@@ -303,22 +334,25 @@ class Anytime:
             self._search.keep(Found(plan, self.bound, "interrupted"), worth)
 
     def bounded(self, bound: float) -> None:
-        """A bound on the plans that use no excluded pair: the others are worth no more than the best."""
+        """Tighten the upper bound.
+
+        `bound` only has to hold for plans without eliminated pairs, because no other plan beats the incumbent.
+        """
         self.bound = max(self.worth, min(self.bound, bound))
 
     def _in_core(self, core: CoreProblem) -> Ints:
-        """The best plan on the core's tasks, less pairs that are of no use there."""
+        """Return the incumbent restricted to the core's tasks, without pairs that have no positive value there."""
         plan = self.plan[core.tasks].copy()
         tasks = np.flatnonzero(plan != REJECTED)
         plan[tasks[core.value[plan[tasks], tasks] <= 0.0]] = REJECTED
         return plan
 
     def _whole_core(self) -> CoreProblem | None:
-        """The core and every other task that a better plan may hold; None where these are too many."""
+        """Return the core problem plus every other task that a better plan may contain; None if that is too large."""
         assert self._priced is not None
         core, outside = self._priced.core, self._priced.outside
         joining = np.flatnonzero(outside > -(self._priced.bound - self.worth))
-        if (len(core.tasks) + len(joining)) * self.table.n > _TIGHT_PAIRS:
+        if (len(core.tasks) + len(joining)) * self.table.n > _MAX_LAGRANGIAN_PAIRS:
             return None
         if not len(joining):
             return core

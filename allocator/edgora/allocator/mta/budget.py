@@ -1,6 +1,7 @@
 """The budget of a search, and how much of it is spent.
 
-A budget is time, or a number of rounds. With rounds, the same seed gives the same result, digit for digit.
+A budget is either a time or a number of ruin-and-recreate iterations (`rounds`). With an iteration budget, the same
+seed gives bit-identical results.
 """
 
 import dataclasses
@@ -11,35 +12,36 @@ from edgora.allocator.solvers import Search
 __all__ = ["Budget"]
 
 _HORIZON_S = 60.0
-"""The budget where none is given."""
-_BATCH = 50
-"""Rounds between two looks at the rounds left."""
-_SLICE = 0.01
-"""Share of the budget between two looks at the clock, and at most _SLICE_S seconds."""
-_SLICE_S = 0.005
+"""Time budget, in seconds, of a search that has no deadline."""
+_SLICE_ITERATIONS = 50
+"""Iterations per slice of work under an iteration budget. The budget is checked between slices."""
+_SLICE_FRACTION = 0.01
+"""Target duration of a slice of work under a time budget, as a fraction of that budget."""
+_MAX_SLICE_S = 0.005
+"""Upper limit on the target duration of a slice, in seconds."""
 
 
 class Budget:
-    """Counts rounds if their number is set, else seconds. A deadline of the search ends it in both cases."""
+    """Counts iterations if `rounds` is given, else seconds. The search's deadline applies in both cases."""
 
     def __init__(self, search: Search, rounds: int | None) -> None:
         self._search, self._rounds, self._spent = search, rounds, 0
         self._begun = search.clock()
         self.horizon_s = min(search.left_s(), _HORIZON_S) if search.deadline is None else search.left_s()
-        """Seconds that shares are shares of."""
+        """The whole time budget, in seconds."""
 
     @property
     def timed(self) -> bool:
         return self._rounds is None
 
     def share(self) -> float:
-        """Share of the budget that is spent."""
+        """Return the fraction of the budget that is spent."""
         if self._rounds is not None:
             return self._spent / self._rounds
         return min(1.0, (self._search.clock() - self._begun) / max(self.horizon_s, 1e-9))
 
     def after(self, share: float) -> float:
-        """The share of the whole budget that is spent once this share of what is left now is spent, too."""
+        """Return the fraction of the whole budget that will be spent after using `share` of what remains."""
         spent = min(1.0, self.share())
         return spent + share * (1.0 - spent)
 
@@ -47,32 +49,35 @@ class Budget:
         return self.share() >= 1.0 or self._search.over()
 
     def cut(self) -> bool:
-        """Whether to end a step early. With rounds only the caller of the search can ask for that."""
+        """Whether to interrupt the current step. With an iteration budget, only a stop by the caller interrupts it."""
         return self._search.over() if self.timed else self._search.stopped()
 
     def covers(self, seconds: float) -> bool:
-        """Whether at least this much time is left. Always true where rounds are counted."""
+        """Whether at least `seconds` are left. Always true with an iteration budget."""
         return not self.timed or self._search.left_s() >= seconds
 
     def without(self, seconds: float) -> Search | None:
-        """The search, to end this much earlier. None where rounds are counted: a step then takes the time it needs."""
+        """Return a copy of the search whose deadline is `seconds` earlier.
+
+        With an iteration budget, return None: steps then run to completion.
+        """
         deadline = self._search.deadline
         if not self.timed:
             return None
         return dataclasses.replace(self._search, deadline=None if deadline is None else deadline - seconds)
 
     def spend(self, rounds: int) -> None:
-        """Count these rounds as spent."""
+        """Charge `rounds` iterations to the budget."""
         self._spent += rounds
 
     def in_slices(self, until: float, cost: int, work: Callable[[int], bool]) -> None:
-        """Call work(k) again and again, until this share of the budget is spent or a call returns True.
+        """Call work(k) repeatedly, until the fraction `until` of the budget is spent or a call returns True.
 
-        k is how much to do in one call; it costs k * `cost` rounds. Where time counts, k grows until a call takes about
-        as long as the time between two looks at the clock.
+        k is the number of work units for that call, and each unit is charged as `cost` iterations. With a time budget,
+        k adapts so that a call takes about one time slice.
         """
-        clock, slice_s = self._search.clock, min(_SLICE * self.horizon_s, _SLICE_S)
-        size = 1 if self.timed else max(1, _BATCH // cost)
+        clock, slice_s = self._search.clock, min(_SLICE_FRACTION * self.horizon_s, _MAX_SLICE_S)
+        size = 1 if self.timed else max(1, _SLICE_ITERATIONS // cost)
         while self.share() < until and not self.over():
             before = clock()
             done = work(size)

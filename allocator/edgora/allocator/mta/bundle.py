@@ -1,25 +1,27 @@
-"""The least point of a Lagrangian bound, by a proximal bundle method (Lemaréchal 1975; Kiwiel 1990).
+"""A proximal bundle method that minimizes a Lagrangian bound (Lemaréchal 1975; Kiwiel 1990).
 
-For multipliers u >= 0 of the tasks, L(u) = sum_j u_j + sum_g h_g(u), where h_g is the most that group g of servers,
-mostly a single one, earns at u with a set of tasks that fits. Each known set S, worth V_S, gives a plane below h_g:
+For task multipliers u >= 0, L(u) = sum_j u_j + sum_g h_g(u). Here h_g(u) is the largest profit that group g can make
+at u with a task set that fits. (In `lagrange`, each group is one server.) Each known set S with value V_S gives a
+cutting plane below h_g:
 
     V_S - sum of u_j over the tasks j of S
 
-The model of h_g is the greatest of its planes, and 0. From the best multipliers so far, the centre c, a step goes to
-the least point of
+The model of h_g is the maximum of its cutting planes and 0. The stability centre c holds the best multipliers so far,
+and `reach` is the step size. Each step evaluates L at the minimizer of
 
     sum_j u_j + sum_g model_g(u) + |u - c|^2 / (2 reach)
 
-and L is evaluated there. If L falls, the centre moves. In any case the models learn the sets that L is attained with.
-This takes some twenty evaluations, where subgradient steps take hundreds and stop short.
+If L decreases, the centre moves there. Either way, the sets chosen in the evaluation become new cutting planes. The
+method needs about twenty evaluations; the subgradient method needs hundreds and stalls above the minimum.
 
-The step is computed from its dual: each group holds shares of its sets that add up to 1. Near the least point of L they
-solve the linear programme of Dantzig and Wolfe, and plans are made of them (`lagrange.dive`).
+The step is computed from the dual of this subproblem, whose variables are the shares: the coefficients of a convex
+combination of each group's sets. Near the minimum of L, the shares solve the Dantzig-Wolfe master LP, and
+`lagrange.dive` rounds them to a plan.
 
-A descent is a loop around its own way to evaluate L:
+The caller evaluates L itself, in a loop:
 
     propose(models, u)
-    total = ...                     L(u), and what each group takes
+    total = ...                     # L(u), and the tasks that each group takes
     settled = learn(models, total, taken, worth, u)
 """
 
@@ -32,55 +34,82 @@ from edgora.allocator.compiled import compiled
 
 __all__ = ["Bundle", "Models", "learn", "propose"]
 
-_SETS = 32
-"""Most sets of a model, with the empty one. A new set replaces the one that was taken longest ago."""
-_PASSES, _MOVES = 10, 3
-"""Most passes over all groups to compute a step, and most moves of shares of a group in each."""
-_EXACT, _FIRST = 0.1, 0.01
-"""A step is computed to within _EXACT of what the last one promised, or of _FIRST of the bound if that is less."""
-_GOOD, _LONGER, _SHORTER = 0.5, 1.7, 0.6
-"""The reach grows by _LONGER after a step that brings _GOOD of what it promised, and shrinks by _SHORTER after one that
-loses more than it promised."""
-_SETTLED = 1e-9
-"""Relative: a step that promised less was the last one."""
-_BOUND, _REACH, _PROMISED, _GROWING, _EVALUATIONS, _MODEL = range(6)
-"""Places in `Models.state`: the least L so far; the reach; what the last step promised, and whether the reach grew
-after it; the number of evaluations; the models' value where L is evaluated next."""
+_MAX_SETS = 32
+"""Maximum number of sets per group, including the empty set.
+
+When a model is full, a new set replaces the least recently chosen set whose share is zero.
+"""
+_MAX_PASSES = 10
+"""Maximum number of passes over all groups when computing one step."""
+_MAX_MOVES = 3
+"""Maximum number of share transfers between two sets, per group and pass."""
+_STEP_TOLERANCE = 0.1
+"""Accuracy to which a step's subproblem is solved, as a fraction of the previous step's predicted decrease."""
+_PREDICTION_CAP = 0.01
+"""Cap on the predicted decrease used with _STEP_TOLERANCE, as a fraction of the bound. The first step uses the cap."""
+_GOOD_STEP = 0.5
+"""A step is good if L falls by more than this fraction of the predicted decrease."""
+_STEP_GROWTH = 1.7
+"""Factor on the step size after a good step."""
+_STEP_SHRINK = 0.6
+"""Factor on the step size after a step that is not good, in two cases.
+
+Either the step found no new set, or L rose by more than the predicted decrease.
+"""
+_CONVERGED = 1e-9
+"""The method has converged when the predicted decrease is at most this fraction of the bound."""
+_BOUND, _REACH, _PREDICTED, _GROWING, _EVALUATIONS, _MODEL = range(6)
+"""Indices into `Models.state`.
+
+_BOUND         the lowest L so far
+_REACH         the step size
+_PREDICTED     the decrease of L that the models predicted for the last step
+_GROWING       1 if the step size grew after the last step, else 0
+_EVALUATIONS   the number of evaluations so far
+_MODEL         the predicted value of L at the proposed multipliers
+"""
 
 
 class Models(NamedTuple):
-    """What is known of each group, and where the descent is. A named tuple, which compiled loops can take."""
+    """The cutting-plane models of all groups, and the method's state. A named tuple, so that numba functions accept it.
+
+    In the shapes, g counts groups, k sets per group, t tasks per set, and c all tasks.
+    """
 
     sets: Ints
     """Tasks of each set (g,k,t); the first set of each group is the empty one."""
     size: Ints
-    """How many tasks (g,k)."""
+    """Number of tasks in each set (g,k)."""
     worth: Floats
-    """What the group earns with the set (g,k)."""
+    """Value V_S of each set (g,k)."""
     share: Floats
-    """How much of each set its group holds, 1 in all (g,k)."""
+    """Coefficient of each set in its group's convex combination (g,k)."""
     seen: Ints
-    """The evaluation that took the set last (g,k)."""
+    """Number of the last evaluation that chose each set (g,k)."""
     known: Ints
-    """How many sets each group has (g,)."""
+    """Number of sets stored for each group (g,)."""
     centre: Floats
-    """Multipliers of the least L so far (c,)."""
+    """The stability centre: the multipliers with the lowest L so far (c,)."""
     state: Floats
 
 
 class Bundle:
-    """A descent."""
+    """One run of the bundle method."""
 
     def __init__(self, groups: int, most: int, centre: Floats, reach: float) -> None:
-        """most: greatest number of tasks in a set; reach: how far multipliers probably are from their best values."""
-        share = np.zeros((groups, _SETS))
+        """Start at the multipliers `centre`.
+
+        `most` is the maximum number of tasks in a set. `reach` is the initial step size: an estimate of how far the
+        multipliers are from their optimal values.
+        """
+        share = np.zeros((groups, _MAX_SETS))
         share[:, 0] = 1.0
         self.models = Models(
-            np.zeros((groups, _SETS, most), dtype=np.int64),
-            np.zeros((groups, _SETS), dtype=np.int64),
-            np.zeros((groups, _SETS)),
+            np.zeros((groups, _MAX_SETS, most), dtype=np.int64),
+            np.zeros((groups, _MAX_SETS), dtype=np.int64),
+            np.zeros((groups, _MAX_SETS)),
             share,
-            np.zeros((groups, _SETS), dtype=np.int64),
+            np.zeros((groups, _MAX_SETS), dtype=np.int64),
             np.ones(groups, dtype=np.int64),
             centre,
             np.array([np.inf, max(reach, 1e-300), np.inf, 1.0, 0.0, 0.0]),
@@ -88,7 +117,7 @@ class Bundle:
 
     @property
     def bound(self) -> float:
-        """The least L so far; infinite before the first evaluation."""
+        """The lowest L so far; infinite before the first evaluation."""
         return float(self.models.state[_BOUND])
 
     @bound.setter
@@ -100,8 +129,8 @@ class Bundle:
         return int(self.models.state[_EVALUATIONS])
 
     def settled(self, fall: float) -> bool:
-        """Whether the bound will hardly fall by more: the last step promised no more, and its reach was long enough."""
-        return bool(self.models.state[_PROMISED] <= fall and not self.models.state[_GROWING])
+        """Whether the last step predicted a decrease of at most `fall`, and the step size has stopped growing."""
+        return bool(self.models.state[_PREDICTED] <= fall and not self.models.state[_GROWING])
 
     def copy(self) -> "Bundle":
         other = Bundle(0, 0, self.models.centre, 0.0)
@@ -109,21 +138,21 @@ class Bundle:
         return other
 
     def forget(self, out: Bools) -> None:
-        """Drop the sets with a task that is out for their group (g,c); the others share what these held."""
+        """Drop every set that contains a task masked for its group in `out` (g,c), and renormalize the shares."""
         _forget(self.models, out)
 
     def held(self) -> Floats:
-        """How much of each task each group holds (g,c)."""
+        """Return the fractional assignment of tasks to groups that the shares imply (g,c)."""
         held = np.zeros((len(self.models.known), len(self.models.centre)))
         _add_held(self.models, held)
-        return np.minimum(held, 1.0)  # sums of shares round
+        return np.minimum(held, 1.0)  # rounding can push a sum of shares above 1
 
 
 @compiled
 def learn(models: Models, total: float, taken: Bools, worth: Floats, u: Floats) -> Any:
-    """Learn from an evaluation: L(u) is `total`, and groups take these tasks (g,c), worth so much (g,).
+    """Update the models, the centre and the step size after an evaluation. Return whether the method has converged.
 
-    Returns whether the descent is at its end.
+    `total` is L(u), `taken` (g,c) marks the set that each group chose, and `worth` (g,) holds the values of these sets.
     """
     state = models.state
     state[_EVALUATIONS] += 1.0
@@ -132,21 +161,21 @@ def learn(models: Models, total: float, taken: Bools, worth: Floats, u: Floats) 
         state[_BOUND] = total
         return False
     fall, promised = state[_BOUND] - total, state[_BOUND] - state[_MODEL]
-    state[_PROMISED] = max(0.0, promised)
+    state[_PREDICTED] = max(0.0, promised)
     if fall > 0.0:
         state[_BOUND] = total
         models.centre[:] = u
-    state[_GROWING] = fall > _GOOD * promised
+    state[_GROWING] = fall > _GOOD_STEP * promised
     if state[_GROWING]:
-        state[_REACH] *= _LONGER
-    elif -fall > promised or not fresh:  # nothing fresh: the step was computed badly; a shorter one is computed better
-        state[_REACH] *= _SHORTER
-    return promised <= _SETTLED * state[_BOUND]
+        state[_REACH] *= _STEP_GROWTH
+    elif -fall > promised or not fresh:  # no new set means an inexact step; shorter steps are more accurate
+        state[_REACH] *= _STEP_SHRINK
+    return promised <= _CONVERGED * state[_BOUND]
 
 
 @compiled
 def _remember(models: Models, taken: Bools, worth: Floats) -> Any:
-    """Add the sets that groups take to their models. Returns whether one of them is new."""
+    """Add the chosen sets to their groups' models. Return whether any set was new."""
     now, share = int(models.state[_EVALUATIONS]), models.share
     held, fresh = np.empty(models.sets.shape[2], np.int64), False
     for g in range(len(models.known)):
@@ -155,7 +184,7 @@ def _remember(models: Models, taken: Bools, worth: Floats) -> Any:
             if taken[g, j]:
                 held[found] = j
                 found += 1
-        place = _known(models, g, held[:found])
+        place = _find_set(models, g, held[:found])
         if place >= 0:
             models.seen[g, place] = now
             continue
@@ -163,7 +192,7 @@ def _remember(models: Models, taken: Bools, worth: Floats) -> Any:
         place = models.known[g]
         if place < share.shape[1]:
             models.known[g] += 1
-        else:  # of the sets without a share the one that was not taken for longest
+        else:  # the model is full: evict the least recently chosen set with zero share
             place = -1
             for k in range(1, share.shape[1]):
                 if share[g, k] == 0.0 and (place < 0 or models.seen[g, k] < models.seen[g, place]):
@@ -176,8 +205,8 @@ def _remember(models: Models, taken: Bools, worth: Floats) -> Any:
 
 
 @compiled
-def _known(models: Models, g: int, held: Ints) -> Any:
-    """Where a group's model has this set, or -1."""
+def _find_set(models: Models, g: int, held: Ints) -> Any:
+    """Return the index of the set `held` in the model of group g, or -1."""
     for k in range(models.known[g]):
         if models.size[g, k] == len(held):
             same = True
@@ -218,10 +247,11 @@ def _forget(models: Models, out: Bools) -> None:
 
 @compiled
 def propose(models: Models, u: Floats) -> None:
-    """Fill u with the multipliers to evaluate L at next; and the shares.
+    """Solve the step's subproblem: update the shares, and write the next multipliers to evaluate into `u`.
 
-    At given shares the best u is max(0, c - reach (1 - held)), where held is how much of each task all groups hold. So
-    only the shares are searched, group by group: the set that earns least at u gives share to the one that earns most.
+    For given shares, the optimal u is max(0, c - reach (1 - held)), where held is each task's fractional assignment
+    summed over all groups. So only the shares are optimized. Group by group, share moves from the set with the lowest
+    profit at u to the set with the highest.
     """
     sets, size, worth, share, count, state = (
         models.sets,
@@ -234,7 +264,7 @@ def propose(models: Models, u: Floats) -> None:
     if state[_BOUND] == np.inf:
         u[:] = models.centre
         return
-    near = _EXACT * min(state[_PROMISED], _FIRST * state[_BOUND]) / max(1, len(count))
+    near = _STEP_TOLERANCE * min(state[_PREDICTED], _PREDICTION_CAP * state[_BOUND]) / max(1, len(count))
     held, differ = np.zeros(len(u)), np.zeros(len(u), np.int64)
     for g in range(len(count)):
         for k in range(count[g]):
@@ -243,10 +273,10 @@ def propose(models: Models, u: Floats) -> None:
                     held[sets[g, k, t]] += share[g, k]
     for j in range(len(u)):
         u[j] = max(0.0, models.centre[j] - state[_REACH] * (1.0 - held[j]))
-    for _ in range(_PASSES):
+    for _ in range(_MAX_PASSES):
         farthest = 0.0
         for g in range(len(count)):
-            for _move in range(_MOVES):
+            for _move in range(_MAX_MOVES):
                 best, most, worst, least = 0, -np.inf, 0, np.inf
                 for k in range(count[g]):
                     profit = worth[g, k]
@@ -262,7 +292,8 @@ def propose(models: Models, u: Floats) -> None:
                 _move_share(models, g, best, worst, most - least, u, held, differ)
         if farthest <= near:
             break
-    state[_MODEL] = 0.0  # by the shares: while these are not exact it is below the models, and the step promises more
+    # Predict L from the shares. Inexact shares underestimate the models, so they overstate the predicted decrease.
+    state[_MODEL] = 0.0
     for j in range(len(u)):
         state[_MODEL] += u[j] * (1.0 - held[j])
     for g in range(len(count)):
@@ -274,7 +305,10 @@ def propose(models: Models, u: Floats) -> None:
 def _move_share(
     models: Models, g: int, best: int, worst: int, gain: float, u: Floats, held: Floats, differ: Ints
 ) -> None:
-    """Move share from a group's worst set to its best, as far as that pays; `differ` is all 0 before and after."""
+    """Move share from set `worst` to set `best` of group g, by a line search, and update `u` and `held`.
+
+    `gain` is the profit difference of the two sets. `differ` is scratch space that is all zero before and after.
+    """
     sets, size, share, reach = models.sets[g], models.size[g], models.share[g], models.state[_REACH]
     apart = 0
     for t in range(size[best]):

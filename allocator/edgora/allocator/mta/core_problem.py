@@ -1,7 +1,7 @@
-"""The core problem: the part of a table that a good plan is made of, with all servers and some tasks.
+"""The core problem: a table restricted to the tasks that a good plan may contain. It keeps all servers.
 
-The term is that of knapsack problems (Balas and Zemel 1980): most tasks are clearly worth it or clearly not, and a
-solver needs to look at the others alone.
+The term comes from knapsack problems (Balas and Zemel 1980): most items are clearly in or clearly out, so a solver
+only needs to consider the rest.
 """
 
 from typing import NamedTuple
@@ -13,29 +13,29 @@ from edgora.allocator.table import Table
 
 __all__ = ["CoreProblem", "core_of", "reachable"]
 
-_FEW_FIT = 8.0
-"""Tasks of mean weight. A room that holds more of them can nearly always be filled to the brim."""
-_MOST_SUMS = 1 << 14
-"""Largest room for which `reachable` lists what sets of tasks may weigh."""
+_MAX_TASKS_FITTING = 8.0
+"""`reachable` skips a server that fits more tasks of mean weight than this: it can nearly always be filled exactly."""
+_MAX_SUBSET_SUM = 1 << 14
+"""`reachable` also skips capacities above this many weight units, because it needs one bit per unit."""
 
 
 class CoreProblem(NamedTuple):
-    """Some tasks with their values, weights and rooms. A named tuple, which compiled loops can take."""
+    """A subset of a table's tasks, with all its servers. A named tuple, so that numba functions accept it."""
 
     tasks: Ints
-    """The table's index of each task, ascending (c,)."""
+    """Index of each task in the table, ascending (c,)."""
     value: Floats
-    """W (n,c); -inf where the pair is infeasible or earns nothing."""
+    """Values W (n,c); -inf where the pair is infeasible or its value is not positive."""
     weight: Floats
-    """w (1,c) where it does not depend on the server, else (n,c); the row of server i is i % len(weight)."""
+    """Weights w: (1,c) if they are the same on all servers, else (n,c). Server i uses row i % len(weight)."""
     room: Floats
-    """What each server can be filled with (`reachable`), at most its room (n,)."""
+    """Capacity of each server (n,), possibly tightened by `reachable`."""
     whole: bool
-    """Whether all weights are whole numbers."""
+    """Whether all weights are integers."""
 
 
 def core_of(table: Table, tasks: Ints, room: Floats | None = None) -> CoreProblem:
-    """The core problem of these tasks; `room` where it is not the table's."""
+    """Build the core problem of `tasks`. If given, `room` replaces the table's capacities."""
     value = table.value[:, tasks]
     value[~table.feasible[:, tasks] | (value <= 0.0)] = -np.inf
     weight = np.ascontiguousarray(table.weight[None, tasks] if table.shared_weight else table.weight[:, tasks])
@@ -45,24 +45,25 @@ def core_of(table: Table, tasks: Ints, room: Floats | None = None) -> CoreProble
 
 
 def reachable(table: Table) -> Floats:
-    """Rooms without what no set of feasible tasks can fill, where weights are small integers and few tasks fit (n,).
+    """Return the capacities (n,), each tightened to the largest subset sum of feasible task weights that fits.
 
-    A server of room 27 whose feasible tasks weigh 10 and 11 holds 22 at most. No plan loses anything by it, but every
-    bound from prices falls by the price of the 5 that stay empty.
+    For example, a server of capacity 27 whose feasible tasks weigh 10 and 11 can hold at most 22. Tightening excludes
+    no plan, but it lowers the dual bound by the price of the 5 unusable units. It is only done for small integer
+    weights that are the same on all servers, and only on servers that fit few tasks.
     """
     room = table.room.astype(np.float64)
     if table.weight.dtype.kind != "i" or not table.shared_weight or not table.m:
         return room
     order = np.argsort(table.weight, kind="stable")
     sizes, first, counts = np.unique(table.weight[order], return_index=True, return_counts=True)
-    few = np.flatnonzero(room <= min(_FEW_FIT * float(table.weight.mean()), _MOST_SUMS))
+    few = np.flatnonzero(room <= min(_MAX_TASKS_FITTING * float(table.weight.mean()), _MAX_SUBSET_SUM))
     for i in few.tolist():
         held = int(table.room[i])
-        sums, within = 1, (1 << (held + 1)) - 1  # bit s: some set weighs s
+        sums, within = 1, (1 << (held + 1)) - 1  # bit s of `sums` is set if some subset weighs s
         for kind in np.flatnonzero(np.logical_or.reduceat(table.feasible[i].take(order), first)).tolist():
             size, step = int(sizes[kind]), 1
             left = min(int(counts[kind]), held // size)
-            while left:  # so many of one weight, by binary splitting
+            while left:  # add up to `left` tasks of this weight, by binary splitting
                 step = min(step, left)
                 sums |= (sums << (step * size)) & within
                 left, step = left - step, 2 * step

@@ -1,7 +1,8 @@
-"""`edgora/MTA-v0`: the most valuable task first, each to a server with room, or to none.
+"""The Gymnasium environment `edgora/MTA-v0`.
 
-Instances of the paper and live rounds are the same tables, and what is seen of them has no unit. So what was learnt on
-one plays the other.
+Tasks come in order of decreasing value. Each step assigns one task to a server with enough capacity, or rejects it.
+Paper instances and live rounds have the same table form, and observations are dimensionless, so an agent trained on
+one can run on the other.
 """
 
 from typing import Any
@@ -36,7 +37,12 @@ class _Tasks(Episode):
         return int(self._order[self._at])
 
     def figures(self) -> tuple[Floats, Floats]:
-        """Of each server: value, part of its room that the task takes, part that is left, whether it fits."""
+        """Return the observation for the current task: features per server, and global features.
+
+        A server's features are the task's relative value, the fraction of capacity that the task needs, the fraction
+        that is free, and whether the task is allowed there. The global features are the fraction of tasks still to
+        come, and their demand relative to the free capacity, mapped into 0..1.
+        """
         task, fits, room = self._task, self.allowed(), np.maximum(self._table.room, 1e-9)
         value, weight = self._value[:, task] / (self._best[0] or 1.0), self._weight[:, task] / room
         each = np.stack((value * fits, weight * fits, self._left / room, fits), axis=1)
@@ -61,7 +67,7 @@ class _Tasks(Episode):
 
 
 class MtaEnv(AllocationEnv):
-    """The reward of a task is its value; they add up to the settled utility."""
+    """The reward for assigning a task is its value, so the rewards of an episode add up to the settled utility."""
 
     optional = True
 

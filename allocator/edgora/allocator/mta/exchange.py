@@ -1,15 +1,17 @@
-"""Cyclic exchanges of tasks of one weight, found as negative cycles (Thompson and Psaraftis 1993).
+"""Cyclic exchanges of tasks of equal weight, found as negative cycles (Thompson and Psaraftis 1993).
 
-Tasks that weigh the same can change places without a look at rooms: one leaves server t for u, another leaves u for v,
-and so on, until the last one goes to t, or to a server with room for it. Where rooms are wide, a plan that is built
-from prices has many tasks on servers that are not their best, though each server is filled as it should be. Ruin and
-recreate frees a few servers at a time and would find each exchange by chance.
+Tasks of equal weight can trade places without any capacity check: one moves from server t to u, another from u to v,
+and so on, until the last one moves to t or to a server with spare capacity. This helps when servers hold many tasks. A
+plan constructed from dual prices then fills each server well, but leaves many tasks on a server that is not their best.
+Ruin and recreate empties only a few servers at a time, so it would find such exchanges only by chance.
 
-The graph of one weight has a node for each server and one for nowhere. The edge from t to u costs what the best task
-for this move loses by it. A task without a server may come in from nowhere, and one with a server may go there. The
-edge to nowhere is free from a server with room for one task more, as nothing need leave it. A negative cycle is an
-exchange that gains its length. Bellman-Ford starts at the prices, with which hardly any edge is short at the optimum,
-so it soon finds a cycle or that there is none.
+Each weight has its own graph, with one node per server and a dummy node that holds the unassigned tasks. The cost of
+the edge from t to u is the smallest loss of value from moving one task from t to u. The edge to the dummy node costs
+nothing if the server can fit one more task, because no task then has to leave. A negative cycle is an exchange that
+improves the plan by the magnitude of its cost.
+
+Bellman-Ford starts with the dual prices as node potentials. Near the optimum, few edges violate these potentials, so it
+quickly finds a cycle or shows that there is none.
 """
 
 from collections.abc import Callable
@@ -23,14 +25,15 @@ from edgora.allocator.mta.core_problem import CoreProblem
 
 __all__ = ["exchanged", "worthwhile"]
 
-_TRIFLE = 1e-9
-"""Least gain of a cycle, as a share of the mean of tasks' best values: well above the rounding of sums along it."""
+_MIN_GAIN = 1e-9
+"""Smallest improvement that Bellman-Ford accepts, as a fraction of the mean best task value; well above rounding."""
 
 
 def worthwhile(core: CoreProblem) -> bool:
-    """Whether exchanges are likely to pay.
+    """Whether exchanges are likely to improve a plan.
 
-    Weights must be whole and the same on every server, and there must be as many tasks of each as servers, on average.
+    Weights must be integers and the same on every server. On average, each distinct weight must have at least as many
+    tasks as there are servers.
     """
     if not core.whole or len(core.weight) != 1:
         return False
@@ -38,17 +41,17 @@ def worthwhile(core: CoreProblem) -> bool:
 
 
 def exchanged(core: CoreProblem, nu: Floats, plan: Ints, over: Callable[[], bool] = lambda: False) -> Ints:
-    """The plan after all gainful rotations of each weight; never worth less, and no server holds more than it may.
+    """Return a copy of the plan with all improving cycles applied, one weight after another. Capacities are respected.
 
-    `over` ends them between two weights.
+    `over` is checked before each weight and stops the work early.
     """
     better, weight = plan.copy(), core.weight[0]
     left = core.room - np.bincount(better[better >= 0], weights=weight[better >= 0], minlength=len(core.room))
-    shortest = _TRIFLE * float(core.value.max(axis=0, initial=0.0).mean())
+    shortest = _MIN_GAIN * float(core.value.max(axis=0, initial=0.0).mean())
     for size in np.unique(weight).tolist():
         if over():
             break
-        _rotate(core.value, np.flatnonzero(weight == size), size, nu, shortest, better, left)
+        _cancel_cycles(core.value, np.flatnonzero(weight == size), size, nu, shortest, better, left)
     return better
 
 
@@ -56,11 +59,11 @@ def exchanged(core: CoreProblem, nu: Floats, plan: Ints, over: Callable[[], bool
 def _edges(
     value: Floats, tasks: Ints, size: float, plan: Ints, left: Floats, t: int, cost: Floats, mover: Ints
 ) -> None:
-    """Costs of the edges from node t, and which task moves along each; -1: none does."""
+    """Compute the cost of each edge out of node t, and the task that moves along it (-1 for none)."""
     n = len(left)
     cost[t, :], mover[t, :] = np.inf, -1
     if t == n:
-        cost[t, :n] = 0.0  # nothing comes in: the cycle begins at a server that one task leaves
+        cost[t, :n] = 0.0  # no task enters: the chain starts at a server that only gives up a task
     elif left[t] >= size:
         cost[t, n] = 0.0
     here = t if t < n else -1
@@ -78,7 +81,10 @@ def _edges(
 
 @compiled
 def _cycle(cost: Floats, dist: Floats, parent: Ints, shortest: float) -> Any:
-    """A node of a negative cycle among the parents, or -1: Bellman-Ford from `dist`, looking at what changed last."""
+    """Run Bellman-Ford from the potentials `dist`. Return a node on a negative cycle in `parent`, or -1.
+
+    Each pass relaxes only the edges out of nodes that changed in the previous pass.
+    """
     nodes = len(dist)
     parent[:] = -1
     fresh, after = np.ones(nodes, np.bool_), np.zeros(nodes, np.bool_)
@@ -107,7 +113,10 @@ def _cycle(cost: Floats, dist: Floats, parent: Ints, shortest: float) -> Any:
 
 
 @compiled
-def _rotate(value: Floats, tasks: Ints, size: float, nu: Floats, shortest: float, plan: Ints, left: Floats) -> None:
+def _cancel_cycles(
+    value: Floats, tasks: Ints, size: float, nu: Floats, shortest: float, plan: Ints, left: Floats
+) -> None:
+    """Apply negative cycles among `tasks`, which all weigh `size`, until none is left. Updates `plan` and `left`."""
     n = len(left)
     cost, mover = np.empty((n + 1, n + 1)), np.empty((n + 1, n + 1), np.int64)
     for t in range(n + 1):
@@ -123,7 +132,7 @@ def _rotate(value: Floats, tasks: Ints, size: float, nu: Floats, shortest: float
             length += cost[parent[u], u]
             touched[count] = u
             count, u = count + 1, parent[u]
-        if length >= 0.0:  # no more than rounding
+        if length >= 0.0:  # the cycle was only a rounding error
             return
         for k in range(count):
             u = touched[k]

@@ -1,7 +1,8 @@
-"""The goals of benchmarks.md, measured: integer draws with default parameters unless a line says otherwise, one thread.
+"""Measures the mta goals of benchmarks.md, on one thread. Instances are default integer draws unless stated otherwise.
 
-A budget is CPU seconds of this process: the search's clock is `time.process_time`. Kernels are compiled before anything
-is timed. Gaps of 20 x 50 are to the proven optimum that `exact` finds first, or to its bound where it has no proof.
+Budgets are CPU seconds of this process: the search's clock is `time.process_time`. Numba functions are compiled before
+anything is timed. At 20 x 50, gaps are measured against the optimum that `exact` proves first, or against its bound if
+it finds no proof.
 """
 
 import math
@@ -29,16 +30,17 @@ __all__ = ["live_round", "measure"]
 
 _figure, _least = partial(figure, "mta"), partial(figure, "mta", least=True)
 
-_DEFAULTS = range(24)
-"""Seeds of the 20 x 50 lines."""
+_DEFAULT_SEEDS = range(24)
+"""Seeds of the 20 x 50 instances."""
 _SEEDS = range(5)
-"""Seeds of the larger ones."""
+"""Seeds of the larger instances."""
 _LIMIT_S = 60.0
+"""Time limit of `exact`, in CPU seconds."""
 
 
 @dataclass
 class _Timed:
-    """A run and its first plan, with CPU seconds from the start, building the table included."""
+    """The final result and the first plan of one run, each with its CPU seconds, which include building the table."""
 
     table: Table
     found: Found
@@ -51,7 +53,7 @@ class _Timed:
         return self.table.worth(self.found.plan)
 
     def gap(self, best: float | None = None, *, first: bool = False) -> float:
-        """To the best plan, or to its own bound, %."""
+        """Return the gap in percent to `best`, or else to the run's own bound. `first` selects the first plan."""
         found = self.first if first else self.found
         limit = best or found.bound or math.inf
         return 100.0 * (limit - self.table.worth(found.plan)) / limit
@@ -79,15 +81,15 @@ def _runs(solver: Priced | Exact, seeds: Iterable[int], budget_s: float, **setti
 
 
 def _mean_gap(runs: Iterable[_Timed]) -> float:
-    """To their own bounds, %."""
+    """Return the mean gap of the runs to their own bounds, in percent."""
     return fmean(run.gap() for run in runs)
 
 
 def measure(note: Note) -> Iterator[Measured]:
-    _run(Priced(), 0, 0.05, {})  # whatever is made on first use
+    _run(Priced(), 0, 0.05, {})  # warm-up, so that one-time initialization is not measured
 
     note("exact, 20 x 50, 24 instances")
-    proofs = _runs(Exact(), _DEFAULTS, _LIMIT_S)
+    proofs = _runs(Exact(), _DEFAULT_SEEDS, _LIMIT_S)
     optimum = [run.worth if run.found.status == "optimal" else float(run.found.bound or 0.0) for run in proofs]
     proven = sum(run.found.status == "optimal" for run in proofs)
     yield _least("15 exact 20x50", "proven, of 24", proven, "instances", 24)
@@ -97,7 +99,7 @@ def measure(note: Note) -> Iterator[Measured]:
     for budget_s, mean, worst in ((0.03, 0.08, 0.30), (0.1, 0.04, 0.25), (1.0, 0.010, 0.10)):
         goal = f"15 priced 20x50, {budget_s * 1000:g} ms"
         note(f"{goal}, 24 instances")
-        runs = _runs(Priced(), _DEFAULTS, budget_s)
+        runs = _runs(Priced(), _DEFAULT_SEEDS, budget_s)
         gaps = [run.gap(best) for best, run in zip(optimum, runs, strict=True)]
         yield _figure(goal, "mean gap to the optimum", fmean(gaps), "%", mean)
         yield _figure(goal, "worst gap to the optimum", max(gaps), "%", worst)
@@ -108,10 +110,10 @@ def measure(note: Note) -> Iterator[Measured]:
             goal = "15 priced 20x50, first plan"
             yield _figure(goal, "median CPU time", median(1000.0 * run.first_s for run in runs), "ms", 4.0)
             yield _figure(goal, "mean gap to the optimum", fmean(first), "%", 0.45)
-            learned = sum(solve("mta", "qlearning", draw(seed), seed=seed).objective for seed in _DEFAULTS)
+            learned = sum(solve("mta", "qlearning", draw(seed), seed=seed).objective for seed in _DEFAULT_SEEDS)
             reached, goal = sum(run.worth for run in runs), "15 against the learner"
             yield _least(goal, "priced at 30 ms over qlearning, mean utilities", reached / learned, "", 1.43)
-            # The proven optima reach 1.427, so 1.43 is out of reach. What counts is the share of the optima.
+            # The proven optima reach 1.427, so 1.43 is out of reach. The next goal compares with the optima instead.
             yield _least(goal, "that as a share of what the optima reach", reached / sum(optimum), "", 0.9958)
 
     for n, m, budget_s, limit in ((50, 500, 0.1, 0.05), (50, 500, 3.0, 0.015), (200, 2_000, 2.0, 0.08)):
@@ -140,21 +142,21 @@ def measure(note: Note) -> Iterator[Measured]:
     goal = "15 qlearning 20x50, K = 500"
     moment = median(solve("mta", "qlearning", draw(seed), seed=seed).cpu_s for seed in _SEEDS)
     yield _figure(goal, "median CPU time, compiled", moment, "s", 0.05)
-    yield _figure(goal, "median CPU time, without numba", _printed(_PLAIN), "s", 0.15)
+    yield _figure(goal, "median CPU time, without numba", _printed(_WITHOUT_NUMBA), "s", 0.15)
 
     note("priced, real draws and live tables, 100 ms")
-    gap = _mean_gap(_runs(Priced(), _DEFAULTS, 0.1, draw="real"))
+    gap = _mean_gap(_runs(Priced(), _DEFAULT_SEEDS, 0.1, draw="real"))
     yield _figure("15 priced real 20x50, 100 ms", "mean gap to its own bound", gap, "%", 0.1)
     gap = _mean_gap(_run(Priced(), seed, 0.1, {}, LiveRound(live_round(seed)).table) for seed in _SEEDS)
     yield _figure("15 priced live 64x256, 100 ms", "mean gap to its own bound", gap, "%", 0.1)
 
     note("memory at 200 x 20,000")
     what = "greatest resident size of a solving process"
-    yield _figure("15 memory 200x20000", what, _printed(_LARGE), "MiB", 600)
+    yield _figure("15 memory 200x20000", what, _printed(_PEAK_MEMORY), "MiB", 600)
 
 
 def live_round(seed: int, servers: int = 64, tasks: int = 256) -> RoundInstance:
-    """A full round of the market: prices, asks and deadlines spread as a busy fleet's are, and contention."""
+    """Generate a full, contended market round whose prices, asks and deadlines vary like those of a busy fleet."""
     rng, now = np.random.default_rng(seed), 1_800_000_000_000
     live = tuple(
         LiveServer(
@@ -188,7 +190,7 @@ def live_round(seed: int, servers: int = 64, tasks: int = 256) -> RoundInstance:
     return RoundInstance(seed, now, 500, opened, live)
 
 
-_PLAIN = """
+_WITHOUT_NUMBA = """
 import statistics, sys
 sys.modules["numba"] = None
 from edgora.allocator import solve
@@ -198,7 +200,7 @@ assert not COMPILED
 print(statistics.median(solve("mta", "qlearning", draw(seed), seed=seed).cpu_s for seed in range(5)))
 """
 
-_LARGE = """
+_PEAK_MEMORY = """
 import resource
 from pathlib import Path
 from edgora.allocator import solve
@@ -211,10 +213,14 @@ if status.exists():
 else:
     print(resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 2**20)
 """
-"""Linux counts `ru_maxrss` of a child from its parent's, so it is read on macOS only, where it is in octets."""
+"""A program that prints its peak resident memory in MiB after solving a 200 x 20,000 instance.
+
+On Linux a child inherits its parent's `ru_maxrss`, so the program reads VmHWM there. It uses `ru_maxrss` only on macOS,
+where the unit is bytes.
+"""
 
 
 def _printed(program: str) -> float:
-    """The number that a program prints, run by a Python of its own."""
+    """Run `program` in a new Python process and return the number that it prints."""
     done = subprocess.run([sys.executable, "-c", program], check=True, capture_output=True, text=True)
     return float(done.stdout)

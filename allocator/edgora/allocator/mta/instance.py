@@ -1,6 +1,6 @@
-"""How mta instances are drawn and read (mta.md 2).
+"""Random generation, loading and validation of mta instances (mta.md 2).
 
-Each instance is checked here, whether it is drawn, read or made by hand, so that no model or solver checks again.
+Every instance is validated here, whether it is drawn, loaded or built by hand. Models and solvers do not check again.
 """
 
 from collections.abc import Mapping
@@ -17,7 +17,7 @@ from edgora.wire.errors import Refused
 __all__ = ["MAX_PAIRS", "DrawSettings", "Instance", "Params", "draw", "dump", "load", "nested"]
 
 MAX_PAIRS = 50_000_000
-"""Most n * m: each (n,m) array is then at most 400 MB, and an absurd size is refused instead of exhausting memory."""
+"""Limit on n * m. It keeps each (n,m) array within 400 MB, so that an absurd size cannot exhaust memory."""
 
 _RANGES = {
     "price": (1, 10),
@@ -30,7 +30,7 @@ _RANGES = {
     "power": (5, 10),
     "gain": (5, 10),
 }
-"""Closed ranges, in the order in which the reference generator draws them (mta.md 1, 2)."""
+"""Inclusive range of each random field, in the order in which the reference generator draws them (mta.md 1, 2)."""
 
 _FIELDS: Mapping[str, Field] = {
     "price": Field("m", 0.0, LARGEST),
@@ -47,12 +47,12 @@ _FIELDS: Mapping[str, Field] = {
     "fee": Field("", 0.0, 1.0),
     "noise": Field("", SMALLEST, 1.0),
 }
-"""In the order of the JSON document (mta.md 2)."""
+"""Shape and valid range of each field, in the order of the JSON document (mta.md 2)."""
 _FORMAT = Format("mta", Params, _FIELDS, n="capacity", m="price")
 
 
 def make(seed: int | None, params: Params, values: Mapping[str, Any]) -> Instance:
-    """An instance of checked values; `values` holds every field by name. Raises Refused naming the field."""
+    """Validate `values`, which holds every field by name, and build the instance. Raises Refused naming the field."""
     n, m = params.n, params.m
     _expect_size(n, m)
     taken: dict[str, Any] = {
@@ -64,7 +64,7 @@ def make(seed: int | None, params: Params, values: Mapping[str, Any]) -> Instanc
 
 
 def load(data: bytes) -> Instance:
-    """The instance in a file's bytes, or Refused."""
+    """Parse an instance file. Raises Refused if it is invalid."""
     return make(*_FORMAT.read(data))
 
 
@@ -72,7 +72,7 @@ dump = _FORMAT.write
 
 
 def draw(seed: int, settings: Settings | None = None) -> Instance:
-    """The reference draw of mta.md 2 for one seed. Raises Refused for a setting that is unknown or out of range."""
+    """Draw the reference instance of a seed (mta.md 2). Raises Refused for an unknown or out-of-range setting."""
     chosen = read_settings(settings or {}, DrawSettings, "mta draw")
     number("seed", seed, 0, 2**63 - 1)
     _expect_size(chosen.n, chosen.m)
@@ -91,9 +91,9 @@ def draw(seed: int, settings: Settings | None = None) -> Instance:
 
 
 def nested(largest: Instance, n: int, m: int) -> Instance:
-    """The first n servers and m tasks of one draw, origins dealt anew (mta.md 2): a point of a sweep over n or m.
+    """Return the first n servers and m tasks of `largest`, with new random origins (mta.md 2).
 
-    All points of a sweep come from one `largest`, so that a curve shows the size effect alone.
+    A sweep over n or m cuts all its instances from one `largest`, so that its curve shows only the effect of size.
     """
     number("n", n, 1, largest.n)
     number("m", m, 0, largest.m)
@@ -105,7 +105,7 @@ def nested(largest: Instance, n: int, m: int) -> Instance:
 
 
 def _deal(order: Ints, n: int) -> Ints:
-    """Origins: the permuted tasks cut into n nearly equal groups, as numpy.array_split cuts; group i is server i's."""
+    """Return each task's origin: split `order` into n groups as numpy.array_split does; group i goes to server i."""
     origin = np.empty(len(order), dtype=np.int64)
     sizes = np.full(n, len(order) // n)
     sizes[: len(order) % n] += 1

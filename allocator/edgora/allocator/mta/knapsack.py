@@ -1,12 +1,13 @@
-"""The knapsack of one server: which of its tasks together earn most.
+"""The 0-1 knapsack problem of one server: choose the most profitable tasks that fit.
 
     maximise sum p_t x_t   subject to   sum w_t x_t <= room,   x binary,   p > 0
 
-1. A greedy solution takes the items by falling efficiency p/w. The first one that does not fit, the break item, gives
-   Dantzig's bound. An item whose other decision would lose more than the gap between the two is decided.
-2. The rest is searched depth first under the same bound (Horowitz and Sahni 1974). Mostly that takes microseconds.
-3. Where it takes longer, a dynamic programme over the room follows: exact for small whole weights. For a plan, which
-   needs no proof, other weights are rounded up to 1/2047 of the room; for a bound, Dantzig's is what is known.
+1. A greedy solution takes the items in order of decreasing efficiency p/w. The first item that does not fit, the break
+   item, gives Dantzig's upper bound. Items whose reduced cost exceeds the gap between the two are fixed.
+2. Depth-first branch and bound decides the free items (Horowitz and Sahni 1974). This usually takes microseconds.
+3. If the search reaches its work limit, dynamic programming over the capacity takes over. It is exact for small integer
+   weights. Other weights are rounded up to multiples of 1/2047 of the capacity if the caller only needs a good
+   solution. A caller that needs a bound gets Dantzig's bound in that case.
 """
 
 import math
@@ -19,38 +20,40 @@ from edgora.allocator.compiled import compiled
 
 __all__ = ["Work", "Workspace", "pack", "workspace"]
 
-_LOOKS, _QUICK_LOOKS = 300_000, 300
-"""Most looks at items in a search: for a bound, and for a plan."""
-_CELLS = 1 << 22
-"""Most cells of the dynamic programme: room times items."""
-_MOST_ROOM = 1 << 16
-"""Largest room of whole weights that the programme goes over."""
+_MAX_VISITS = 300_000
+"""Work limit of branch and bound, in items visited, when the caller needs a bound."""
+_MAX_QUICK_VISITS = 300
+"""Work limit of branch and bound, in items visited, when the caller only needs a good solution (`quick`)."""
+_MAX_CELLS = 1 << 22
+"""Maximum size of the dynamic programming table, in cells: capacity times items."""
+_MAX_EXACT_CAPACITY = 1 << 16
+"""Largest integer capacity, in weight units, for which a workspace supports exact dynamic programming."""
 _GRID = 2047
-"""Parts of the room that weights are rounded up to."""
-_SAME = 1e-12
-"""Relative difference up to which two profits are one; bounds are widened by it."""
+"""Approximate dynamic programming divides the capacity into this many units and rounds weights up to whole units."""
+_TOLERANCE = 1e-12
+"""Relative tolerance within which two profits count as equal. It is also added to bounds as a safety margin."""
 
 
 class Workspace(NamedTuple):
-    """The items of a knapsack, which the caller fills in; the answer; and scratch space.
-
-    It is used again from call to call.
-    """
+    """Reusable buffers for `pack`: the items, which the caller fills in, the solution, and scratch space."""
 
     item: Ints
-    """What the caller knows each item by."""
+    """The caller's id of each item."""
     profit: Floats
     weight: Floats
     take: Bools
-    """The answer."""
+    """The solution: whether each item is packed."""
     real: Floats
+    """Scratch rows of floats. Rows 0 and 1 hold the profits and weights of the free items."""
     whole: Ints
+    """Scratch rows of indices: the free items, the fixed items, the best solution, and the current search path."""
     kept: Bools
+    """The decision table of dynamic programming, flattened."""
 
 
 def workspace(items: int, room: float = 0.0) -> Workspace:
-    """Space for knapsacks of up to `items` items, and for rooms up to this where weights are whole."""
-    cells = int(max(room, _GRID) if room <= _MOST_ROOM else _GRID) + 2
+    """Allocate buffers for up to `items` items. If weights are integers, pass the largest capacity as `room`."""
+    cells = int(max(room, _GRID) if room <= _MAX_EXACT_CAPACITY else _GRID) + 2
     count = items + 2
     return Workspace(
         np.empty(count, dtype=np.int64),
@@ -59,16 +62,16 @@ def workspace(items: int, room: float = 0.0) -> Workspace:
         np.empty(count, dtype=np.bool_),
         np.empty((7, max(count, cells))),
         np.empty((4, count), dtype=np.int64),
-        np.empty(min(_CELLS, cells * count), dtype=np.bool_),
+        np.empty(min(_MAX_CELLS, cells * count), dtype=np.bool_),
     )
 
 
 @compiled
 def pack(count: int, room: float, whole: bool, quick: bool, work: Workspace) -> Any:
-    """Solve over the first `count` items of `work`; sets `work.take`. Returns the value and a proven bound.
+    """Solve the knapsack of the first `count` items of `work`. Set `work.take`; return the value and an upper bound.
 
-    The two are equal up to rounding if the solution is proven. whole: all weights are whole numbers; quick: a plan is
-    wanted, not a bound.
+    Value and bound are equal up to rounding if the solution is proven optimal. `whole` says that all weights are
+    integers. `quick` asks for a good solution fast rather than for a tight bound.
     """
     p, w, take = work.profit, work.weight, work.take
     total, gain = 0.0, 0.0
@@ -91,10 +94,10 @@ def pack(count: int, room: float, whole: bool, quick: bool, work: Workspace) -> 
         elif at_break < 0:
             at_break, edge = at, p[t] / w[t]
             bound = value + (room - used) * edge
-    if bound <= value * (1.0 + _SAME):
+    if bound <= value * (1.0 + _TOLERANCE):
         return value, max(value, bound)
 
-    # Decide the items whose other decision loses too much; the others stay in order.
+    # Fix the items whose reduced cost exceeds the gap. The free items stay sorted by efficiency.
     item, fixed, profit, weight = work.whole[0], work.whole[1], work.real[0], work.real[1]
     left, free, certain, decided = room, 0, 0.0, 0
     for at in range(len(order)):
@@ -112,15 +115,15 @@ def pack(count: int, room: float, whole: bool, quick: bool, work: Workspace) -> 
     cells = math.floor(left) + 1.0 if whole else math.inf
     on_cells = cells * free <= len(work.kept) and cells <= work.real.shape[1]
     found, done = -1, False
-    more = value - certain  # what the free items bring so far
+    more = value - certain  # the profit of the free items in the greedy solution
     if not (quick and on_cells):
-        more, found, done = _by_search(free, left, more, _QUICK_LOOKS if quick else _LOOKS, work)
+        more, found, done = _branch_and_bound(free, left, more, _MAX_QUICK_VISITS if quick else _MAX_VISITS, work)
     if not done:
         if on_cells:
-            more, better = _by_cells(free, int(cells), 1.0, more, work)
+            more, better = _dynamic_program(free, int(cells), 1.0, more, work)
             done = True
         elif quick and left > 0.0 and (_GRID + 1) * free <= len(work.kept):
-            more, better = _by_cells(free, _GRID + 1, left / _GRID, more, work)
+            more, better = _dynamic_program(free, _GRID + 1, left / _GRID, more, work)
         else:
             better = -1
         found = better if better >= 0 else found
@@ -131,12 +134,12 @@ def pack(count: int, room: float, whole: bool, quick: bool, work: Workspace) -> 
         for k in range(found):
             take[item[work.whole[2, k]]] = True
         value = certain + more
-    return value, min(bound, value * (1.0 + _SAME)) if done else max(value, bound)
+    return value, min(bound, value * (1.0 + _TOLERANCE)) if done else max(value, bound)
 
 
 @compiled
 def _by_efficiency(order: Ints, p: Floats, w: Floats) -> Ints:
-    """These items by falling efficiency."""
+    """Sort the item indices `order` by decreasing profit per weight."""
     falling = np.empty(len(order))
     for at in range(len(order)):
         t = order[at]
@@ -145,17 +148,18 @@ def _by_efficiency(order: Ints, p: Floats, w: Floats) -> Ints:
 
 
 @compiled
-def _by_search(count: int, room: float, least: float, most_looks: int, work: Workspace) -> Any:
-    """The greatest profit of free items, if it is above `least`.
+def _branch_and_bound(count: int, room: float, least: float, most_looks: int, work: Workspace) -> Any:
+    """Search the free items by branch and bound for a solution with a profit above `least`.
 
-    Returns the profit, the number of items (-1: none are better than `least`), and whether that is proven.
+    Return the best profit, the number of items in that solution (-1 if nothing beats `least`), and whether the search
+    completed. The solution's items are written to `work.whole[2]`.
     """
     profit, weight, lightest, brought, left = work.real[0], work.real[1], work.real[2], work.real[3], work.real[4]
     best, held = work.whole[2], work.whole[3]
     lightest[count] = math.inf
     for at in range(count - 1, -1, -1):
         lightest[at] = min(lightest[at + 1], weight[at])
-    most, margin, found = least, _SAME * abs(least), -1
+    most, margin, found = least, _TOLERANCE * abs(least), -1
     brought[0], left[0] = 0.0, room
     depth, following, looks = 0, 0, 0
     while looks <= most_looks:
@@ -168,7 +172,7 @@ def _by_search(count: int, room: float, least: float, most_looks: int, work: Wor
             looks += at - following + 1
             if (reach if at == count else reach + free * profit[at] / weight[at]) <= most + margin:
                 break
-            if left[depth] < 2.0 * lightest[following]:  # one more item fits: the best one
+            if left[depth] < 2.0 * lightest[following]:  # only one more item fits, so take the best
                 looks += count - following
                 for t in range(following, count):
                     if weight[t] <= left[depth] and brought[depth] + profit[t] > most:
@@ -191,8 +195,12 @@ def _by_search(count: int, room: float, least: float, most_looks: int, work: Wor
 
 
 @compiled
-def _by_cells(count: int, cells: int, cell: float, least: float, work: Workspace) -> Any:
-    """The same by dynamic programming over the room in cells of this size; weights are rounded up to them."""
+def _dynamic_program(count: int, cells: int, cell: float, least: float, work: Workspace) -> Any:
+    """Pack the free items by dynamic programming, with weights rounded up to multiples of `cell`.
+
+    Return the best profit and the number of items in that solution (-1 if nothing beats `least`). The solution's items
+    are written to `work.whole[2]`.
+    """
     profit, weight, best = work.real[0], work.real[1], work.whole[2]
     now, then = work.real[5], work.real[6]
     now[:cells] = 0.0
@@ -201,7 +209,7 @@ def _by_cells(count: int, cells: int, cell: float, least: float, work: Workspace
         row = work.kept[at * cells : (at + 1) * cells]
         then[: min(need, cells)] = now[: min(need, cells)]
         row[: min(need, cells)] = False
-        taken, before, after = row[need:], now[need:], then[need:]  # indices from 0 allow vector instructions
+        taken, before, after = row[need:], now[need:], then[need:]  # zero-based slices let the loop vectorize
         for c in range(len(taken)):
             grown = now[c] + gain
             taken[c], after[c] = grown > before[c], max(grown, before[c])

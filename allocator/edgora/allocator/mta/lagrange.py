@@ -1,21 +1,20 @@
-"""The Lagrangian bound over tasks, and plans from what it ends with.
+"""Lagrangian relaxation of the constraints "at most one server per task", with probing and a diving heuristic.
 
-It is as strong as column generation over the servers' sets of tasks (Dantzig and Wolfe 1960), and needs no LP.
-
-For multipliers u >= 0 of the tasks,
+For task multipliers u >= 0, the problem splits into one knapsack per server:
 
     L(u) = sum_j u_j + sum_i max { sum_j (W_ij - u_j) x_ij : sum_j w_ij x_ij <= room_i, x binary }
 
-is at least what any plan is worth. Where servers hold few tasks, its least value is far below the bound of the LP. The
-descent starts from the multipliers that server prices imply (`bundle`). A knapsack that was not solved to the end
-counts with its proven bound, so L(u) always holds.
+L(u) is an upper bound on the value of every plan. Its minimum equals the bound of column generation over the servers'
+task sets (Dantzig and Wolfe 1960), but needs no LP solver. If servers hold few tasks, it is far below the bound of the
+LP relaxation. The bundle method (`bundle`) minimizes L, starting from the multipliers that the servers' dual prices
+imply. A knapsack that was not solved to optimality contributes its upper bound, so L(u) is always valid.
 
-At any u a pair (i,j) can be probed: if server i must serve task j, its knapsack loses a known amount. Pairs that lose
-more than the gap to the best plan are in no better plan, and leave the problem.
+Probing forces task j onto server i and computes how much L(u) falls. If it falls by more than the gap, the pair cannot
+be in a plan better than the incumbent and is eliminated.
 
-Near the least L(u) each server holds shares of its sets, and most servers have one set alone. So `dive` makes a plan:
-these keep it, and so do some of the others, those with the largest share first. Their tasks then leave the problem. A
-few steps of the descent say what the remaining tasks are worth to the other servers, and the next ones keep their sets.
+Near the minimum of L, the bundle method gives each server a convex combination of task sets, and for most servers that
+is a single set. `dive` rounds this fractional solution. It fixes the sets with the largest coefficients, removes their
+servers and tasks, updates the multipliers with a few bundle steps, and repeats.
 """
 
 import copy
@@ -35,20 +34,23 @@ from edgora.allocator.table import REJECTED
 __all__ = ["MOST_TASKS", "Lagrangian", "dive", "evaluate"]
 
 MOST_TASKS = 62
-"""Of a problem whose sets of tasks are listed: a set is the bits of one number, whose sign stays free."""
+"""Maximum number of tasks for which task sets can be enumerated: a set is a bit mask in a signed 64-bit integer."""
 _ROUNDING = 1e-12
-"""Rooms of real weights are taken larger by this share, and L(u) widened by it: more than the rounding of the sums."""
-_REACH = 0.05
-"""First reach of a step, as a share of the mean of tasks' best values."""
-_PROBING = 25
-"""Least number of evaluations before a probe, which costs as much as several of them."""
+"""Relative margin added to L(u), and to capacities if weights are real. It exceeds the rounding error of the sums."""
+_INITIAL_STEP = 0.05
+"""Initial step size of the bundle method, as a fraction of the mean best task value."""
+_MIN_EVALUATIONS_TO_PROBE = 25
+"""Minimum number of evaluations of L before probing, which itself costs as much as several evaluations."""
 
 
 class Lagrangian:
-    """The descent of L(u). Pairs that are excluded have the value -inf in its own copy of the core problem."""
+    """Minimizes L(u). It keeps its own copy of the core problem, in which eliminated pairs have the value -inf."""
 
     def __init__(self, core: CoreProblem, nu: Floats, least_worth: float, lp_bound: float) -> None:
-        """lp_bound: L(nu) of these very prices. A pair that loses more at them than the gap is left out at once."""
+        """Start from the dual prices `nu`, and eliminate every pair whose reduced cost exceeds the gap.
+
+        `lp_bound` must be the dual bound of exactly these prices. `least_worth` is the value of the incumbent.
+        """
         earns = core.value - nu[:, None] * core.weight
         u = earns.max(axis=0, initial=0.0)
         value = np.where(u - earns > lp_bound - least_worth * (1.0 - 1e-9), -np.inf, core.value)
@@ -56,18 +58,18 @@ class Lagrangian:
         n, count = value.shape
         self.work = workspace(count, float(core.room.max(initial=0.0)) if core.whole else 0.0)
         usual = float(core.value.max(axis=0, initial=0.0).mean()) if count else 0.0
-        self.bundle = Bundle(n, _most_held(self.core), u, _REACH * usual)
+        self.bundle = Bundle(n, _most_held(self.core), u, _INITIAL_STEP * usual)
         self._servers, self._taken = np.zeros(n), np.zeros((n, count), dtype=np.bool_)
         self._nu = nu
 
     @property
     def best_u(self) -> Floats:
-        """Multipliers of the least L(u) so far."""
+        """The multipliers with the lowest L(u) so far."""
         return self.bundle.models.centre
 
     @property
     def bound(self) -> float:
-        """Least L(u) so far. Plans that use excluded pairs may be worth up to `least_worth` more."""
+        """The lowest L(u) so far. It does not cover plans with eliminated pairs, which cannot beat the incumbent."""
         return self.bundle.bound
 
     @property
@@ -76,31 +78,31 @@ class Lagrangian:
 
     @property
     def probing(self) -> int:
-        """After how many evaluations a probe is worth its cost: the bound is low enough then."""
-        return max(_PROBING, int((self.core.value > 0.0).sum()) // (4 * max(1, len(self._nu))))
+        """The number of evaluations after which the bound should be tight enough for probing to pay off."""
+        return max(_MIN_EVALUATIONS_TO_PROBE, int((self.core.value > 0.0).sum()) // (4 * max(1, len(self._nu))))
 
     def run(self, evaluations: int, target: float = -math.inf) -> bool:
-        """Make so many steps, or fewer if the bound comes down to `target`.
+        """Run up to `evaluations` bundle steps, stopping early if the bound reaches `target`.
 
-        Returns whether the bound can hardly fall any more.
+        Return whether the method has converged.
         """
         return bool(_descend(evaluations, target, self.core, self._servers, self._taken, self.work, self.bundle.models))
 
     def leave_out(self, pairs: Bools) -> None:
-        """Go on without these pairs (n,c): the bound holds for the plans that have none of them."""
+        """Eliminate the pairs in this mask (n,c). The bound then only covers plans that use none of them."""
         self.core.value[pairs] = -np.inf
         self.bundle.forget(pairs)
         if self.evaluations:
             self.bundle.bound = min(self.bound, self.at(self.best_u)[0])
 
     def copy(self) -> "Lagrangian":
-        """Another descent from here; the two share nothing but what neither changes, and scratch space."""
+        """Return a copy that can continue independently. The two share only read-only data and scratch space."""
         other = copy.copy(self)
         other.core, other.bundle = self.core._replace(value=self.core.value.copy()), self.bundle.copy()
         return other
 
     def give(self, plan: Ints) -> None:
-        """Take the tasks of this plan (c,), and the servers that have them, out of the problem and its bound."""
+        """Remove the tasks assigned in this partial plan (c,), and their servers, from the problem. Reset the bound."""
         given = plan != REJECTED
         self.core.value[plan[given]], self.core.value[:, given] = -np.inf, -np.inf
         self.best_u[given] = 0.0
@@ -108,11 +110,14 @@ class Lagrangian:
         self.bundle.bound = math.inf
 
     def at(self, u: Floats) -> tuple[float, Floats]:
-        """L(u) at other multipliers, and each server's part of it (n,)."""
+        """Evaluate L(u). Also return each server's knapsack value (n,), in a buffer that the next evaluation reuses."""
         return evaluate(self.core, u, self._servers, self._taken, self.work), self._servers
 
     def probe(self, worth: float, over: Callable[[], bool]) -> None:
-        """Exclude the pairs that no plan better than `worth` holds, seen from the best multipliers; none if cut off."""
+        """Probe all pairs at the best multipliers, and eliminate those that cannot be in a plan better than `worth`.
+
+        Nothing is eliminated if `over` interrupts the probing.
+        """
         u = self.best_u
         most = self.at(u)[0] - worth * (1.0 - 1e-9)
         loss, out = np.empty(self.core.value.shape), np.zeros(len(u))
@@ -123,10 +128,11 @@ class Lagrangian:
         self.leave_out(loss + out > most)
 
     def sets(self, loss: float, most: int) -> Iterator[tuple[Ints, Floats]]:
-        """For each server the sets of tasks, as bits, that lose at most `loss` at the best multipliers, and what they lose.
+        """Yield, server by server, the task sets (bit masks) whose loss is at most `loss`, and the loss of each set.
 
-        A plan is worth L(u) less what the sets of all servers lose, so a set that loses more than a better plan may is
-        in none. A server that has more than `most` sets gets none.
+        The loss of a set is how far its profit at the best multipliers is below the server's optimal knapsack. A plan's
+        value is at most L(u) minus the losses of its sets, so a set that loses more than the gap is in no better plan.
+        A server with more than `most` such sets yields empty arrays.
         """
         u, parts = self.best_u, self.at(self.best_u)[1].tolist()
         for i, part in enumerate(parts):
@@ -136,7 +142,7 @@ class Lagrangian:
 
 
 def _most_held(core: CoreProblem) -> int:
-    """Most tasks that some server can hold."""
+    """Return the largest number of tasks that fit on any one server."""
     most = 0
     for i, row in enumerate(core.value):
         load = np.sort(core.weight[i % len(core.weight)][row > 0.0])
@@ -146,9 +152,10 @@ def _most_held(core: CoreProblem) -> int:
 
 @compiled
 def _sets(profit: Floats, weight: Floats, room: float, need: float, most: int) -> Any:
-    """All sets of items that fit and bring `need`, as bits, and what they bring; none if these are more than `most`.
+    """Enumerate the item sets that fit and have a profit of at least `need`. Return their bit masks and profits.
 
-    Items come by falling efficiency. After each one those sets go that the items still to come cannot lift to `need`.
+    Items are added in order of decreasing profit per weight. After each item, partial sets whose Dantzig bound is below
+    `need` are pruned. If more than `most` sets remain at any point, the result is empty.
     """
     sets, brought, left, count = np.zeros(2 * most, np.int64), np.zeros(2 * most), np.full(2 * most, room), 1
     items = np.flatnonzero(profit > -np.inf)
@@ -181,7 +188,7 @@ def _sets(profit: Floats, weight: Floats, room: float, need: float, most: int) -
 
 @compiled
 def _items(core: CoreProblem, i: int, u: Floats, work: Workspace) -> Any:
-    """List what server i would gain by at u as the items of a knapsack. How many there are."""
+    """Write the knapsack items of server i into `work`: the tasks that fit and have W_ij > u_j. Return their number."""
     value, weight, found = core.value[i], core.weight[i % len(core.weight)], 0
     for j in range(len(u)):
         if value[j] > u[j] and weight[j] <= core.room[i]:
@@ -192,7 +199,7 @@ def _items(core: CoreProblem, i: int, u: Floats, work: Workspace) -> Any:
 
 @compiled
 def evaluate(core: CoreProblem, u: Floats, servers: Floats, taken: Bools, work: Workspace) -> Any:
-    """L(u); fills each server's part of it and the pairs that attain it."""
+    """Return L(u). Write each server's knapsack bound into `servers` (n,), and its chosen tasks into `taken` (n,c)."""
     total = 0.0
     taken[:] = False
     for i in range(len(servers)):
@@ -240,10 +247,13 @@ def _losses(
     spare: Floats,
     work: Workspace,
 ) -> None:
-    """What server i, whose knapsack brings `best`, loses if it must serve a task, or may not serve one it takes (c,).
+    """Probe server i, whose knapsack has the value `best`, and write the result for each task into `loss` (c,).
 
-    In the second case the loss is negative, and is added to `spare`. Where the loss by the server's price is above
-    `most` already, it is enough.
+    For a task outside the knapsack, loss[j] is the profit lost by forcing the task in. The exact computation is skipped
+    if a cheap estimate from the dual price `price` already exceeds `most`.
+
+    For a task in the knapsack, the profit lost by forcing the task out is added to spare[j], and loss[j] is its
+    negative. Once all servers are probed, assigning task j to server i therefore lowers L(u) by loss[j] + spare[j].
     """
     value, weight, room = core.value[i], core.weight[i % len(core.weight)], core.room[i]
     found = _items(core, i, u, work)
@@ -262,7 +272,7 @@ def _losses(
             loss[j] = best - by_price + price * weight[j] - profit
             if loss[j] > most:
                 continue
-        if inside:  # leave it out of the knapsack
+        if inside:  # temporarily remove task j from the items
             last_p, last_w = p[found - 1], w[found - 1]
             p[k], w[k] = last_p, last_w
         _, others = pack(found - inside, room if taken[j] else room - weight[j], core.whole, False, work)
@@ -276,18 +286,19 @@ def _losses(
             loss[j] = max(0.0, best - profit - others)
 
 
-_SURE = 0.98
-"""A server that holds at least this share of one of its sets keeps the set in the next round."""
-_PART = 0.25
-"""Least part of the remaining servers that keep a set in a round, sure or not."""
-_EVALUATIONS = 3
-"""Evaluations of L between two rounds."""
+_FIX_THRESHOLD = 0.98
+"""`dive` fixes a server's task set if the set's coefficient in the fractional solution is at least this."""
+_MIN_FIXED_FRACTION = 0.25
+"""Each pass of `dive` tries to fix at least this fraction of the remaining servers, even below _FIX_THRESHOLD."""
+_DIVE_EVALUATIONS = 3
+"""Bundle steps between two passes of `dive`, to adapt the multipliers to the remaining problem."""
 
 
 def dive(lagrangian: Lagrangian, over: Callable[[], bool]) -> Ints:
-    """A plan of the core (c,), made from the shares that the descent ends with.
+    """Round the bundle method's fractional solution to a plan of the core problem (c,).
 
-    When the time is over, all servers that are left keep their sets, as far as these are free.
+    Once `over` returns True, one last pass gives each remaining server its set with the largest coefficient, unless a
+    task in that set is already taken.
     """
     path = lagrangian.copy()
     plan = np.full(path.core.value.shape[1], REJECTED, dtype=np.int64)
@@ -297,7 +308,11 @@ def dive(lagrangian: Lagrangian, over: Callable[[], bool]) -> Ints:
         last, models = over(), path.bundle.models
         greatest = models.share[left].max(axis=1)
         order = np.argsort(-greatest, kind="stable")
-        wanted = len(left) if last else max(int((greatest >= _SURE).sum()), math.ceil(_PART * len(left)))
+        wanted = (
+            len(left)
+            if last
+            else max(int((greatest >= _FIX_THRESHOLD).sum()), math.ceil(_MIN_FIXED_FRACTION * len(left)))
+        )
         given = np.full_like(plan, REJECTED)
         done: list[int] = []
         for server in left[order].tolist():
@@ -312,5 +327,5 @@ def dive(lagrangian: Lagrangian, over: Callable[[], bool]) -> Ints:
         left = np.setdiff1d(left, done)
         if not last:
             path.give(given)
-            path.run(_EVALUATIONS)
+            path.run(_DIVE_EVALUATIONS)
     return plan

@@ -1,17 +1,17 @@
-"""An mta instance (mta.md 1) and what it means: derived quantities, constraints, utilities, rewards.
+"""An mta instance (mta.md 1) and its formulas: derived quantities, constraints, utilities and rewards.
 
-Servers are i = 0..n-1 and tasks j = 0..m-1 in arrival order. Units are the paper's abstract cycle, data unit, time unit
-and money.
+Servers are i = 0..n-1, and tasks are j = 0..m-1 in arrival order. Units are the paper's abstract cycle, data unit, time
+unit and money. C1 is the capacity constraint and C2 the deadline constraint.
 
-Every number that is reported about a plan comes from here: a plan is audited (length, index range, C1, C2) and then
-valued by the formulas below, never by its solver's own count. Comparisons are `<=` with a relative tolerance of 1e-9.
+Every number reported about a plan comes from this module, never from the solver. A plan is first audited (length, index
+range, C1, C2) and then evaluated. Comparisons are `<=` with a relative tolerance of 1e-9.
 
-    settled utility   the objective: what the servers earn together; the fee is a transfer and cancels
-    literal utility   the paper's printed sum, which also pays the origins of rejected tasks; reproduction only
-    reward sum        what the paper plots: table entries of the chosen actions; not the objective
-    settlement        a plan's admissible part, task by task in arrival order; compares plans that break a constraint
+    settled utility   the objective: the total earnings of all servers; the fee is a transfer and cancels out
+    literal utility   the sum as printed in the paper, which also pays the origins of rejected tasks; reproduction only
+    reward sum        the sum of the Q-learning rewards of the chosen pairs; the paper plots it instead of the objective
+    settlement        what remains of a plan if tasks are admitted in arrival order; used to compare infeasible plans
 
-Arrays are (n,m) with server first, computed on first use and kept. What a plan is worth is computed from its own pairs.
+Arrays have shape (n,m), server first, and are cached on first use. Evaluating a plan computes only the plan's pairs.
 """
 
 import math
@@ -33,7 +33,7 @@ Family = Literal["integer", "real"]
 
 
 class Params(Strict, frozen=True):
-    """How the instance was drawn; n and m equal the array lengths, the rest is a record."""
+    """The parameters that the instance was drawn with. n and m must match the arrays; the rest is informational."""
 
     n: Count
     m: CountOrNone
@@ -44,14 +44,14 @@ class Params(Strict, frozen=True):
 
 
 class DrawSettings(Strict, frozen=True):
-    """What `edgora draw mta --set` takes."""
+    """The settings of `edgora draw mta --set`."""
 
     n: Count = 20
     m: CountOrNone = 50
     draw: Family = "integer"
-    """Uniform on the integers of each range, or on the reals."""
+    """Whether values are drawn uniformly from the integers or from the real numbers of their ranges."""
     cap_scale: NotNegative = 1.0
-    """Multiplies capacity, to keep the default contention when m/n grows."""
+    """Factor on every server's capacity. Raise it with m/n to keep the default contention."""
     price_scale: NotNegative = 1.0
     size_scale: Positive = 1.0
     arch: float = 1e-5
@@ -64,13 +64,16 @@ TOLERANCE = 1e-9
 """Relative tolerance of C1 and C2 (mta.md 1)."""
 
 _ROOM_TOLERANCE = 0.99 * TOLERANCE
-"""Room of the table: below TOLERANCE by more than the rounding of any sum of weights, so that what a table allows
-always passes the audit, which adds up mu_ij instead of D_j."""
+"""Relative tolerance added to the table's capacities.
+
+It is below TOLERANCE by more than the rounding error of any sum of weights. A plan that is feasible in the table, which
+sums D_j, therefore always passes the audit, which sums mu_ij.
+"""
 
 _BLOCK_PAIRS = 1 << 14
-"""Pairs of a block of the table."""
-_EXACT = 2**53
-"""Up to here doubles hold every integer."""
+"""Number of pairs that `Model.table` computes at a time, so that intermediate arrays stay in the CPU cache."""
+_MAX_EXACT_INTEGER = 2**53
+"""Doubles represent every integer up to this limit exactly."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -100,9 +103,9 @@ class Instance:
     power: Floats
     """H_i, money per time unit of sending; > 0."""
     gain: Floats
-    """G_i; > 0."""
+    """G_i, channel gain; > 0."""
     fee: float
-    """lambda, the intermediary's share of the payment; 0..1."""
+    """lambda, the fraction of the payment that the origin keeps if another server executes the task; 0..1."""
     noise: float
     """delta, noise amplitude; 0 < delta <= 1, enters squared."""
 
@@ -121,13 +124,13 @@ class Instance:
 
     @property
     def table(self) -> Table:
-        """The assignment table: what a policy that also runs live reads (`live.LiveRound` has it too)."""
+        """The assignment table. `live.LiveRound` has one too, so a policy that reads only the table also runs live."""
         return self.model.table
 
 
 @dataclass(frozen=True, slots=True)
 class Audit:
-    """Whether a plan is allowed, how far it is from each limit, and why not."""
+    """The result of checking a plan: its feasibility, the slack of each constraint, and the violations."""
 
     feasible: bool
     capacity_slack: Floats
@@ -135,13 +138,13 @@ class Audit:
     deadline_slack: Floats
     """tau_j - T_ij, time units (m,); NaN where the task is rejected."""
     violations: tuple[str, ...]
-    """One sentence each; empty exactly when feasible."""
+    """One sentence per violation; empty if and only if the plan is feasible."""
 
 
 class Pairs:
-    """Quantities of pairs (servers[.], tasks[.]), element by element of the two index arrays as they broadcast.
+    """The model's formulas for (server, task) pairs, which are given as two index arrays that broadcast together.
 
-    One set of formulas for the whole (n,m) grid, for a block of it, and for the pairs of one plan.
+    The same code serves the whole (n,m) grid, a block of the grid, and the pairs of one plan.
     """
 
     def __init__(self, model: "Model", servers: Ints, tasks: Ints | slice) -> None:
@@ -150,7 +153,7 @@ class Pairs:
 
     @cached_property
     def cycles(self) -> Floats:
-        """mu_ij = D_j theta_i. By the product first: integer data can then meet a deadline exactly."""
+        """mu_ij = D_j theta_i. Multiplying before dividing by f_i lets integer data meet a deadline exactly."""
         return self._e.theta[self._i] * self._e.size[self._j]
 
     @cached_property
@@ -171,7 +174,7 @@ class Pairs:
 
     @cached_property
     def time(self) -> Floats:
-        """T_ij: computing, and sending unless the origin executes."""
+        """T_ij: the computing time, plus the sending time unless i is the origin of j."""
         return self.compute_time + np.where(self.own, 0.0, self._model.send_time[self._j])
 
     @cached_property
@@ -192,7 +195,7 @@ class Pairs:
 
     @cached_property
     def reward(self) -> Floats:
-        """R_ij of Algorithm 1 (mta.md 3), T_ij taken as if 1_ij = 1."""
+        """R_ij of Algorithm 1 (mta.md 3). T_ij is computed as if j were assigned to i, that is with 1_ij = 1."""
         fee = self._e.fee
         consolation = fee * self.payment - self._model.send_energy[self._j]
         own = np.where(self.feasible, self.payment - self.compute_energy, consolation)
@@ -201,7 +204,7 @@ class Pairs:
 
 
 class Model(Pairs):
-    """The formulas of one instance; its own quantities of pairs are those of the whole grid (n,m)."""
+    """The formulas of one instance. The properties inherited from `Pairs` cover the whole (n,m) grid."""
 
     def __init__(self, instance: Instance) -> None:
         self.instance = instance
@@ -218,7 +221,7 @@ class Model(Pairs):
 
     @cached_property
     def send_time(self) -> Floats:
-        """Tcomm_j = D_j / r_o(j): sent by the origin only (m,)."""
+        """Tcomm_j = D_j / r_o(j), the time that the origin needs to send task j (m,)."""
         return self.instance.size / self.rate[self.instance.origin]
 
     @cached_property
@@ -228,9 +231,9 @@ class Model(Pairs):
 
     @cached_property
     def table(self) -> Table:
-        """The instance as an assignment table: weight D_j on every server, room mu_i / theta_i (mta.md 4).
+        """The instance as an assignment table: weight D_j on every server, and `room` mu_i / theta_i (mta.md 4).
 
-        It is filled a few servers at a time, so that what it takes to compute a value stays in the processor's cache.
+        The table is computed a few servers at a time, so that intermediate arrays stay in the CPU cache.
         """
         e = self.instance
         value, feasible = np.empty((e.n, e.m)), np.empty((e.n, e.m), dtype=np.bool_)
@@ -240,9 +243,9 @@ class Model(Pairs):
             block = self.pairs(self._i[rows], slice(None))
             value[rows], feasible[rows] = block.value, block.feasible
         room = e.capacity * (1.0 + _ROOM_TOLERANCE) / e.theta
-        if bool((e.size == np.floor(e.size)).all()) and math.fsum(e.size) <= _EXACT:
+        if bool((e.size == np.floor(e.size)).all()) and math.fsum(e.size) <= _MAX_EXACT_INTEGER:
             total = int(e.size.sum())
-            whole = np.minimum(np.floor(room), total).astype(np.int64)  # more room than all tasks need changes nothing
+            whole = np.minimum(np.floor(room), total).astype(np.int64)  # capacity beyond the total size is never used
             return Table(value, e.size.astype(np.int64), whole, feasible)
         return Table(value, e.size, room, feasible)
 
@@ -278,11 +281,14 @@ class Model(Pairs):
         return Audit(not violations, e.capacity - used, e.deadline - needed, tuple(violations))
 
     def settled_utility(self, plan: Plan) -> float:
-        """U(a), the objective, of a plan that passes the audit."""
+        """Return the objective U(a) of a plan that passes the audit."""
         return math.fsum(self._chosen(plan).value)
 
     def literal_utility(self, plan: Plan) -> float:
-        """U_lit(a): every origin of a task that it does not execute gets lambda p_j mu_oj - Ecomm_j, done or not."""
+        """Return U_lit(a), the utility as printed in the paper.
+
+        An origin that does not execute its own task gets lambda p_j mu_oj - Ecomm_j, even if the task is rejected.
+        """
         every = np.arange(self.instance.m)
         at_home, chosen = self.pairs(self.instance.origin, every), self._chosen(plan)
         consolation = self.instance.fee * at_home.payment - self.send_energy
@@ -291,7 +297,7 @@ class Model(Pairs):
         return math.fsum(np.concatenate((consolation, paid, -consolation[own])))
 
     def reward_sum(self, plan: Plan) -> float:
-        """TS(a): rewards of the chosen actions, whether or not they can be executed."""
+        """Return TS(a), the sum of the rewards of the plan's pairs, whether or not they are feasible."""
         return math.fsum(self._chosen(plan).reward)
 
     def _chosen(self, plan: Plan) -> Pairs:
@@ -300,7 +306,7 @@ class Model(Pairs):
         return self.pairs(plan[tasks], tasks)
 
     def settle(self, plan: Plan) -> Plan:
-        """The admissible part: in arrival order, a task is admitted when its pair is feasible and still fits."""
+        """Return the plan's admissible part: in arrival order, keep each task whose pair is feasible and still fits."""
         e = self.instance
         admitted = np.full(e.m, REJECTED, dtype=np.int64)
         used = [0.0] * e.n
@@ -314,7 +320,7 @@ class Model(Pairs):
         return admitted
 
     def server_utility(self, plan: Plan) -> Floats:
-        """What each server earns in the settled sense (n,); adds up to the settled utility."""
+        """Return each server's earnings after fees and energy costs (n,). They add up to the settled utility."""
         e = self.instance
         chosen, tasks = self._chosen(plan), np.flatnonzero(plan != REJECTED)
         fee = np.where(chosen.own, 0.0, e.fee * chosen.payment)
@@ -325,5 +331,5 @@ class Model(Pairs):
 
 
 def _within(amount: Floats, limit: Floats) -> Bools:
-    """Amount <= limit, with the relative tolerance of mta.md 1; limits are >= 0."""
+    """Return amount <= limit, with the relative tolerance of mta.md 1. Limits must be >= 0."""
     return amount <= limit * (1.0 + TOLERANCE)

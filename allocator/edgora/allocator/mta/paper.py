@@ -1,4 +1,4 @@
-"""What the platform may ask of the mta paper."""
+"""The entry points through which the platform uses the mta paper."""
 
 from edgora.allocator.papers import Growth, Paper
 

@@ -1,17 +1,16 @@
-"""Server prices of a whole table, the bound that they prove, and the core problem that they leave (mta.md 4).
+"""Dual prices of the server capacities, the upper bound that they give, and the choice of the core problem (mta.md 4).
 
-A table of up to _WHOLE_PAIRS pairs is priced as it is (`smoothed_dual`). Of a larger one,
+A table with up to _MAX_UNSAMPLED_PAIRS pairs is priced directly (`smoothed_dual`). A larger table takes four steps:
 
-1. a sample of the tasks that are worth most per unit of weight is priced first;
-2. servers that hardly any task of the sample suits are priced one by one over the whole table;
-3. every task that earns something at these prices, or nearly, is core, and a few cold steps on it are enough for a
-   first plan;
-4. the other tasks are looked at again at the new prices: those that would earn something join the core, which is priced
-   anew.
+1. Compute prices on a sample of the tasks with the highest value per weight.
+2. Price separately, on the whole table, each server that can run too few of the sampled tasks.
+3. Form the core problem from the tasks whose best reduced profit is positive or nearly so. Refine the prices on the
+   core with a few low-temperature steps, which is enough for a first plan.
+4. Add the outside tasks that are profitable at the new prices to the core, reprice, and repeat.
 
-What remains outside earns nothing, or is added to the bound. So the bound is one for the whole table, and memory beyond
-the table's own grows with servers times core. The table is gone through server by server, because a row stays in the
-processor's cache.
+Any positive reduced profit that remains outside the core is added to the bound, so the bound holds for the whole table.
+Extra memory grows only with servers times core tasks. Loops read the table one server at a time, because one row fits
+in the CPU cache.
 """
 
 import math
@@ -27,80 +26,90 @@ from edgora.allocator.table import Table
 
 __all__ = ["COLD", "TEPID", "Priced", "colder", "dual", "least", "priced"]
 
-_WHOLE_PAIRS = 500_000
-"""Up to here all tasks are core."""
-_FILL, _SAMPLE = 1.35, 200
-"""A sample is drawn from the best tasks, as many as fill _FILL times all room. It has _SAMPLE tasks, or one for each
-server if these are more."""
-_SUITED, _FEW = 3.0, 4.0
-"""A sample says enough about a server if the tasks that suit it fill _SUITED times its room and _FEW tasks more."""
-_SLACK = 1e-3
-"""Tasks that lose no more than this at the prices are core, as a share of the mean of tasks' best values."""
+_MAX_UNSAMPLED_PAIRS = 500_000
+"""Up to this many pairs, no sample is drawn and every task with a positive value is in the core problem."""
+_POOL_FILL = 1.35
+"""The sample is drawn from the tasks with the best value per weight, up to this multiple of the total capacity."""
+_SAMPLE_SIZE = 200
+"""Target number of tasks in the sample. If there are more servers than this, the target is one task per server."""
+_MIN_COVERAGE = 3.0
+"""A server is priced separately if the sampled tasks that it can run weigh less than this multiple of its capacity.
+
+The capacity is first scaled down to the sample, then padded by _COVERAGE_PADDING.
+"""
+_COVERAGE_PADDING = 4.0
+"""Padding of the capacity in that test, in tasks of mean weight."""
+_CORE_SLACK = 1e-3
+"""A task is in the core if its best reduced profit is above minus this fraction of the mean best task value."""
 _NEGLIGIBLE = 1e-5
-"""Tasks outside the core must join it if together they earn more than this share of the bound."""
-TEPID, _WARM = 4e-3, 1e-3
-"""First temperature of the whole core after a sample, and of a core that has grown."""
-_SAFE = 1e-12
-"""The bound is widened by this share: more than the rounding of its sums."""
+"""The core stops growing once the reduced profits outside it add up to at most this fraction of the bound."""
+TEPID = 4e-3
+"""Initial smoothing temperature (see `smoothed_dual`) for refining prices that came from a sample."""
+_WARM = 1e-3
+"""Initial smoothing temperature for repricing after tasks have joined the core."""
+_ROUNDING = 1e-12
+"""Relative margin added to the bound. It exceeds the rounding error of the sums."""
 
 Core = CoreProblem  # released name
 
 
 @dataclass(frozen=True, eq=False)
 class Priced:
+    """Dual prices `nu` (n,), with their core problem and their bound."""
+
     core: CoreProblem
     nu: Floats
     bound: float
-    """L(nu) of the whole table."""
+    """L(nu), an upper bound for the whole table."""
     sampled: bool
-    """Whether the prices come from a sample, and a few cold steps."""
+    """Whether the prices come from a sample and have had only a few refinement steps on the core."""
     outside: Floats
-    """What each task of the table outside the core would earn at the prices, at most 0 but for trifles; -inf inside."""
+    """Best reduced profit of each task outside the core (m,), normally not above 0; -inf for tasks in the core."""
 
 
 def priced(table: Table, search: Search | None = None, cold: float = COLD) -> Priced:
-    """Prices that make the bound nearly least, and the core that they leave; a search that is over ends it early.
+    """Compute prices that nearly minimize the dual bound, and their core problem. Stops early once `search` is over.
 
-    cold: where to stop cooling in a table that is priced whole.
+    `cold` is the final smoothing temperature. It only applies to tables that are priced without a sample.
     """
     room, density = reachable(table), _densities(table)
     useful = np.flatnonzero(density > 0.0)
-    if table.n * len(useful) <= _WHOLE_PAIRS:
+    if table.n * len(useful) <= _MAX_UNSAMPLED_PAIRS:
         core = core_of(table, useful, room)
         if not len(useful):
             return Priced(core, np.zeros(table.n), 0.0, False, np.full(table.m, -np.inf))
-        nu = least(core, _half_worth(core), HOT, search, cold)
-        return Priced(core, nu, dual(core, nu) * (1.0 + _SAFE), False, np.full(table.m, -np.inf))
+        nu = least(core, _initial_prices(core), HOT, search, cold)
+        return Priced(core, nu, dual(core, nu) * (1.0 + _ROUNDING), False, np.full(table.m, -np.inf))
     sampled, stride = _sample(table, density, room)
     sample = core_of(table, sampled, room / stride)
-    nu = _unsuited(table, sample, least(sample, _half_worth(sample), HOT, search), room)
-    inside = _earnings(table, nu) > -_SLACK * scale_of(sample)
+    nu = _reprice_undersampled(table, sample, least(sample, _initial_prices(sample), HOT, search), room)
+    inside = _reduced_profits(table, nu) > -_CORE_SLACK * scale_of(sample)
     core = core_of(table, np.flatnonzero(inside & (density > 0.0)), room)
-    return _closed(table, core, least(core, nu, COLD, search), True, search)
+    return _grow_core(table, core, least(core, nu, COLD, search), True, search)
 
 
 def colder(table: Table, found: Priced, hot: float, cold: float, search: Search | None = None) -> Priced:
-    """The same, cooled further between these temperatures."""
-    return _closed(table, found.core, least(found.core, found.nu, hot, search, cold), False, search)
+    """Refine the prices in `found`, lowering the smoothing temperature from `hot` to `cold`."""
+    return _grow_core(table, found.core, least(found.core, found.nu, hot, search, cold), False, search)
 
 
-def _closed(table: Table, core: CoreProblem, nu: Floats, sampled: bool, search: Search | None) -> Priced:
-    """Prices and core once nothing outside would earn, beyond trifles, that the core does not hold."""
+def _grow_core(table: Table, core: CoreProblem, nu: Floats, sampled: bool, search: Search | None) -> Priced:
+    """Add profitable outside tasks to the core and reprice, until the profit left outside is negligible."""
     while True:
-        outside = _earnings(table, nu)
+        outside = _reduced_profits(table, nu)
         outside[core.tasks] = -np.inf
         joining = np.maximum(outside, 0.0)
         bound = dual(core, nu) + math.fsum(joining)
         if joining.sum() <= _NEGLIGIBLE * bound or (search is not None and search.over()):
-            return Priced(core, nu, bound * (1.0 + _SAFE), sampled, outside)
-        inside = outside > -_SLACK * scale_of(core)
+            return Priced(core, nu, bound * (1.0 + _ROUNDING), sampled, outside)
+        inside = outside > -_CORE_SLACK * scale_of(core)
         inside[core.tasks] = True
         core = core_of(table, np.flatnonzero(inside), core.room)
         nu = least(core, nu, _WARM, search)
 
 
 def _densities(table: Table) -> Floats:
-    """What each task is worth per unit of weight on its best server; 0: no use to anyone (m,)."""
+    """Return each task's best value per unit of weight (m,); 0 if no feasible server gives it a positive value."""
     density, row = np.zeros(table.m), np.empty(table.m)
     for i in range(table.n):
         np.multiply(table.value[i], table.feasible[i], out=row)
@@ -110,8 +119,8 @@ def _densities(table: Table) -> Floats:
     return density / np.maximum(table.weight, 1e-300) if table.shared_weight else density
 
 
-def _earnings(table: Table, nu: Floats) -> Floats:
-    """What each task would earn on its best server at the prices, negative where it would lose (m,)."""
+def _reduced_profits(table: Table, nu: Floats) -> Floats:
+    """Return each task's best reduced profit over its feasible servers (m,). It can be negative."""
     earns, weights = np.full(table.m, -np.inf), table.weights()
     for value, weight, feasible, price in zip(table.value, weights, table.feasible, nu, strict=True):
         row = value - price * weight
@@ -120,29 +129,30 @@ def _earnings(table: Table, nu: Floats) -> Floats:
 
 
 def _sample(table: Table, density: Floats, room: Floats) -> tuple[Ints, int]:
-    """Of the tasks that are worth most per unit and fill _FILL times all room, every so many-th, and this stride."""
+    """Sample evenly from the tasks with the best value per weight. Return the sampled tasks and the stride."""
     order = np.flatnonzero(density > 0.0)
     order = order[np.argsort(-density[order], kind="stable")]
     lightest = table.weight if table.shared_weight else table.weight.min(axis=0)
     filled = np.cumsum(lightest[order].astype(np.float64))
-    count = min(len(order), int(np.searchsorted(filled, _FILL * float(room.sum()))) + 1)
-    stride = max(1, count // max(_SAMPLE, table.n))
+    count = min(len(order), int(np.searchsorted(filled, _POOL_FILL * float(room.sum()))) + 1)
+    stride = max(1, count // max(_SAMPLE_SIZE, table.n))
     return np.sort(order[:count][stride // 2 :: stride]), stride
 
 
-def _unsuited(table: Table, sample: CoreProblem, nu: Floats, room: Floats) -> Floats:
-    """The prices, with better ones for servers that hardly any task of the sample suits: it says nothing about them.
+def _reprice_undersampled(table: Table, sample: CoreProblem, nu: Floats, room: Floats) -> Floats:
+    """Return `nu` with new prices for the servers that can run too few sampled tasks to be priced from the sample.
 
-    Each is priced in turn at what its marginal task gains there over what it would earn elsewhere.
+    These servers are priced one at a time, on the whole table. The price is the gain per unit of weight, over the best
+    alternative server, of the first task that no longer fits.
     """
     suits = np.where(np.isfinite(sample.value), sample.weight, 0.0).sum(axis=1)
-    little = _SUITED * (sample.room + _FEW * sample.weight.mean())
+    little = _MIN_COVERAGE * (sample.room + _COVERAGE_PADDING * sample.weight.mean())
     servers = np.flatnonzero((suits < little) & (room > 0.0))
     if not len(servers):
         return nu
     nu = nu.copy()
-    nu[servers] = 1e300  # nothing earns there
-    elsewhere = np.maximum(_earnings(table, nu), 0.0)
+    nu[servers] = 1e300  # makes every task unprofitable on these servers
+    elsewhere = np.maximum(_reduced_profits(table, nu), 0.0)
     for i in servers[np.argsort(-table.value[servers].max(axis=1), kind="stable")].tolist():
         weight = table.weights()[i]
         tasks = np.flatnonzero(table.feasible[i] & (table.value[i] > elsewhere))
@@ -154,8 +164,8 @@ def _unsuited(table: Table, sample: CoreProblem, nu: Floats, room: Floats) -> Fl
     return nu
 
 
-def _half_worth(core: CoreProblem) -> Floats:
-    """Half the mean worth of a unit of weight on each server: the usual guess."""
+def _initial_prices(core: CoreProblem) -> Floats:
+    """Return the initial guess for the prices: half of each server's mean value per unit of weight."""
     useful = np.isfinite(core.value)
     weight = np.where(useful, core.weight, 0.0).sum(axis=1)
     half: Floats = 0.5 * np.where(useful, core.value, 0.0).sum(axis=1) / np.maximum(weight, 1e-300)

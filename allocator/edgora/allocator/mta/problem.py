@@ -1,4 +1,4 @@
-"""The mta problem: draw, files, solve, score."""
+"""The mta entry of the problem registry: drawing instances, reading and writing files, solving and scoring."""
 
 from edgora.allocator.mta import instance as instances
 from edgora.allocator.mta import solution as solutions
@@ -26,11 +26,11 @@ class MtaProblem(PaperProblem):
         raise Refused(f"{name} reproduces the paper and needs a paper instance, not a {type(instance).__name__}")
 
     def nothing(self, instance: object) -> Found:
-        """The plan that is always allowed: reject every task."""
+        """Return the plan that rejects every task, which is always feasible."""
         return Found(table_of(instance).rejected(), status="interrupted")
 
     def foreign(self, answer: object, instance: object) -> Found:
-        """What a user's policy answered, as a plan: a Solution, anything with `plan` and `bound`, or the bare plan."""
+        """Convert the answer of a user's policy: a Solution, any object with `plan` and `bound`, or a bare plan."""
         return table_answer(answer, table_of(instance))
 
 

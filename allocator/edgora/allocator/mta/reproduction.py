@@ -1,8 +1,8 @@
-"""The figures of the MTA paper, made again (reproductions.md).
+"""Reproduces the figures of the MTA paper (reproductions.md).
 
-The paper prints curves without numbers; the figures "as read off" are those of the authors' notebook,
-for orientation. Every plan is audited and valued by the settled utility; the paper's axis, the reward sum, stands
-beside it. Points of a sweep are nested instances of one draw (mta.md 2), all methods see the same instances.
+The paper prints curves without numbers. The values quoted as "read off" come from the authors' notebook and are only a
+rough guide. Every plan is audited and evaluated by its settled utility. The reward sum, which the paper plots, is shown
+next to it. The points of a size sweep are nested instances of one draw (mta.md 2). All methods get the same instances.
 """
 
 import statistics
@@ -18,7 +18,7 @@ __all__ = ["fig2", "fig3", "fig4"]
 
 _SEEDS = 24
 _ROUNDS = 20_000
-"""Rounds of `priced`: about 0.1 s at 20 x 50, and the same plan each time."""
+"""Iteration budget of `priced`. It takes about 0.1 s at 20 x 50 and, unlike a time limit, is reproducible."""
 _METHODS = (
     "random-naive",
     "random",
@@ -32,11 +32,11 @@ _METHODS = (
 
 
 class Panel(NamedTuple):
-    """A sweep of all methods."""
+    """One panel of a figure: the results of all methods over one swept parameter."""
 
     name: str
     label: str
-    """Of the axis."""
+    """The label of the x axis."""
     points: Sequence[float]
     curves: dict[tuple[str, str], list[Spread]]
     """(method, "settled utility" or "reward sum") -> means over seeds, one for each point."""
@@ -45,7 +45,7 @@ class Panel(NamedTuple):
         return self.curves[method, measure]
 
     def above(self, one: tuple[str, str], other: tuple[str, str]) -> int:
-        """At how many points the one mean is above the other."""
+        """Count the points at which the mean of curve `one` is above that of curve `other`."""
         return sum(a.mean > b.mean for a, b in zip(self.curves[one], self.curves[other], strict=True))
 
 
@@ -58,15 +58,15 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
     by_m = [draw(seed, {"n": 20, "m": tasks[-1]}) for seed in seeds]
     a = _sweep("a", "servers n, m = 50", servers, lambda n: [nested(e, n, 50) for e in by_n], note)
     b = _sweep("b", "tasks m, n = 20", tasks, lambda m: [nested(e, 20, m) for e in by_m], note)
-    best_a, best_b = _said(a.of("priced")), _said(b.of("priced"))
+    best_a, best_b = _format_means(a.of("priced")), _format_means(b.of("priced"))
     printed = []
     for name, paper_a, paper_b, method in (
         ("learning", "~28,200, flat", "~35,400, flat", "qlearning-paper"),
         ("greedy", "~27,200, flat", "~32,800, flat", "greedy-naive"),
         ("random", "~20,500, jumpy", "~23,800, flat", "random-naive"),
     ):
-        printed.append(Printed(f"(a) {name}, reward sum", paper_a, _said(a.of(method, "reward sum"))))
-        printed.append(Printed(f"(b) {name}, reward sum", paper_b, _said(b.of(method, "reward sum"))))
+        printed.append(Printed(f"(a) {name}, reward sum", paper_a, _format_means(a.of(method, "reward sum"))))
+        printed.append(Printed(f"(b) {name}, reward sum", paper_b, _format_means(b.of(method, "reward sum"))))
     printed.append(Printed("(a) optimum, settled utility (ours, within its bound)", "-", best_a))
     printed.append(Printed("(b) optimum, settled utility (ours, within its bound)", "-", best_b))
     learner = [c.above(("qlearning", "settled utility"), ("greedy", "settled utility")) for c in (a, b)]
@@ -177,7 +177,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
 
 
 def _sweep(name: str, label: str, points: Sequence[float], instances: Any, note: Note) -> Panel:
-    """Every method on every point's instances."""
+    """Run every method on `instances(point)` for each point."""
     panel = Panel(name, label, points, {})
     for point in points:
         chosen: list[Instance] = instances(point)
@@ -197,13 +197,13 @@ def _sweep(name: str, label: str, points: Sequence[float], instances: Any, note:
 
 
 def _learned(instances: Sequence[Instance], settings: Settings) -> list[list[float]]:
-    """Each instance's reward sum by episode, learned by `qlearning-paper`."""
+    """Run `qlearning-paper` on each instance, and return the reward sum of every episode."""
     found = [solve("mta", "qlearning-paper", e, seed=seed, settings=settings) for seed, e in enumerate(instances)]
     return [list(s.info["curve"]) for s in found]
 
 
 def _swept(title: str, how: str, panels: Sequence[Panel], paragraph: str, printed: Sequence[Printed]) -> Reproduction:
-    """Both measures of each panel: the settled utility, and the paper's reward sum."""
+    """Build the report of a figure, with the settled utility and the paper's reward sum for each panel."""
     rows = [
         (panel.name, point, method, measure, mean.mean, mean.half)
         for panel in panels
@@ -223,7 +223,7 @@ def _swept(title: str, how: str, panels: Sequence[Panel], paragraph: str, printe
     )
 
 
-def _said(means: Sequence[Spread]) -> str:
+def _format_means(means: Sequence[Spread]) -> str:
     return ", ".join(f"{mean.mean:,.0f}" for mean in means)
 
 
@@ -236,7 +236,7 @@ def _listed(points: Sequence[float]) -> str:
 
 
 def _widest(sweeps: Sequence[Panel]) -> float:
-    """The greatest distance of `priced` from its bound over all points, % of the bound."""
+    """Return the largest gap, over all points, between the mean value and the mean bound of `priced`, in percent."""
     return max(
         100.0 * (bound.mean - plan.mean) / bound.mean
         for panel in sweeps

@@ -1,11 +1,11 @@
-"""Plans from server prices: built server by server, then improved by ruin and recreate (Schrimpf et al. 2000).
+"""Construction of a plan from dual prices, and its improvement by ruin and recreate (Schrimpf et al. 2000).
 
-Build: servers in order of falling price. Each takes the best knapsack of the tasks that are left, where a task counts
-with what it earns here beyond what it would earn, at the prices, on the best server still to come.
+Construction fills the servers in order of decreasing price. Each server solves a knapsack over the unassigned tasks.
+A task's profit is its value on this server minus its opportunity cost: its best reduced profit on a later server.
 
-Ruin and recreate: a few servers that compete for tasks give up theirs and are filled again in the same way, with prices
-shaken a little, in the order of prices or any other. A worse plan is accepted as in simulated annealing. Only candidate
-pairs take part: those that lose least at the prices against the task's best server.
+Each iteration of ruin and recreate empties a few servers that compete for tasks and refills them in the same way, with
+slightly perturbed prices, in price order or in random order. Simulated annealing decides whether to accept a worse
+plan. The search only uses candidate pairs, which are those with the lowest reduced costs.
 """
 
 from collections.abc import Callable
@@ -22,20 +22,20 @@ from edgora.allocator.table import REJECTED
 __all__ = ["Candidates", "RuinRecreate", "build", "candidates"]
 
 _ROUNDING = 1e-12
-"""Rooms of real weights are taken smaller by this share, so that sums in another order still fit."""
-_MOST_FREED = 8
-"""Most servers of a round."""
+"""Relative margin taken off capacities if weights are real, so that a load still fits when summed in another order."""
+_MAX_FREED = 8
+"""Maximum number of servers that one iteration empties and refills."""
 
 
 class Candidates(NamedTuple):
-    """The pairs that plans are improved in, by server: tasks[start[i] : start[i + 1]]."""
+    """The pairs that ruin and recreate may use. The candidate tasks of server i are tasks[start[i] : start[i + 1]]."""
 
     start: Ints
     tasks: Ints
 
     @classmethod
     def of(cls, pairs: Bools, plan: Ints) -> "Candidates":
-        """These pairs (n,c), and those of the plan."""
+        """Build the candidates from the mask `pairs` (n,c), plus the pairs of `plan`."""
         pairs, tasks = pairs.copy(), np.flatnonzero(plan != REJECTED)
         pairs[plan[tasks], tasks] = True
         start = np.concatenate(([0], np.cumsum(pairs.sum(axis=1))))
@@ -43,7 +43,10 @@ class Candidates(NamedTuple):
 
 
 def candidates(core: CoreProblem, nu: Floats, plan: Ints, most_regret: float, cap: int) -> Candidates:
-    """The pairs that lose at most `most_regret` at the prices; of a server at most `cap` and thrice what it holds."""
+    """Select the pairs whose reduced cost is at most `most_regret`, plus the pairs of `plan`.
+
+    Each server keeps only its best candidates: `cap` of them, plus three for each task that it holds in `plan`.
+    """
     earns = core.value - nu[:, None] * core.weight
     regret = np.where(core.value > 0.0, earns.max(axis=0, initial=0.0) - earns, np.inf)
     near = regret <= most_regret
@@ -55,12 +58,15 @@ def candidates(core: CoreProblem, nu: Floats, plan: Ints, most_regret: float, ca
 
 
 def _room(core: CoreProblem) -> Floats:
-    """Rooms whose sums are safe."""
+    """Return the capacities, less a margin for rounding errors if weights are real."""
     return core.room if core.whole else core.room * (1.0 - _ROUNDING)
 
 
 def build(core: CoreProblem, nu: Floats, order: Ints, over: Callable[[], bool] = lambda: False) -> Ints:
-    """A plan of the core's tasks (c,). `over` ends it between two servers: those that are left then hold nothing."""
+    """Construct a plan of the core problem (c,), filling the servers in the given order.
+
+    `over` is checked before each server. Once it returns True, the remaining servers stay empty.
+    """
     count = len(core.tasks)
     plan = np.full(count, REJECTED, dtype=np.int64)
     if count:
@@ -77,7 +83,7 @@ def build(core: CoreProblem, nu: Floats, order: Ints, over: Callable[[], bool] =
 
 @compiled
 def _opportunity(core: CoreProblem, nu: Floats, order: Ints, elsewhere: Floats) -> None:
-    """elsewhere[k, j]: the most that task j would earn at the prices on a server after the k-th, at least 0."""
+    """Set elsewhere[k, j] to the best reduced profit of task j on any server after order[k], or 0 if that is higher."""
     for k in range(len(order) - 2, -1, -1):
         i = order[k + 1]
         value, weight = core.value[i], core.weight[i % len(core.weight)]
@@ -87,7 +93,7 @@ def _opportunity(core: CoreProblem, nu: Floats, order: Ints, elsewhere: Floats) 
 
 @compiled
 def _fill(i: int, core: CoreProblem, elsewhere: Floats, plan: Ints, work: Workspace) -> None:
-    """Give server i the best knapsack of the tasks that no server has, by what they earn beyond `elsewhere`."""
+    """Fill server i with unassigned tasks, by a knapsack whose profits are the values minus `elsewhere`."""
     value, weight, found = core.value[i], core.weight[i % len(core.weight)], 0
     for j in range(len(value)):
         if plan[j] < 0 and value[j] > elsewhere[j]:
@@ -100,25 +106,25 @@ def _fill(i: int, core: CoreProblem, elsewhere: Floats, plan: Ints, work: Worksp
 
 
 class RuinRecreate:
-    """One improvement: the current plan, and the best so far."""
+    """The state of one local search: its current plan and its best plan so far."""
 
     def __init__(self, core: CoreProblem, nu: Floats, plan: Ints, pairs: Candidates, seed: int) -> None:
         self._core, self._nu = core._replace(room=_room(core)), nu
         self.plan, self.best = plan.copy(), plan.copy()
         self._worth = np.zeros(2)
-        """Of the current plan and of the best."""
+        """The values of the current plan and of the best plan."""
         self._random = np.random.default_rng(seed)
         self.restrict(pairs)
         self.restart(plan)
 
     def restrict(self, pairs: Candidates) -> None:
-        """Stay within these pairs from now on; they must hold every pair of the current plan."""
+        """Use only these pairs from now on. They must include every pair of the current plan."""
         longest, room = int(np.diff(pairs.start).max(initial=0)), self._core.room
         self._pairs = pairs
         self._work = workspace(longest, float(room.max(initial=0.0)) if self._core.whole else 0.0)
 
     def restart(self, plan: Ints) -> None:
-        """Go on from this plan; the best so far stays if it is better."""
+        """Make `plan` the current plan, and also the best plan if it is better."""
         tasks = np.flatnonzero(plan >= 0)
         worth = float(self._core.value[plan[tasks], tasks].sum())
         self.plan[:], self._worth[0] = plan, worth
@@ -130,7 +136,7 @@ class RuinRecreate:
         return float(self._worth[1])
 
     def run(self, rounds: int, temperature: float, shake: float) -> None:
-        """So many rounds at a temperature; prices are shaken by this share at most."""
+        """Run `rounds` iterations at one temperature. `shake` is the maximum relative perturbation of a price."""
         _rounds(
             rounds,
             temperature,
@@ -151,13 +157,17 @@ Rebuilder = RuinRecreate  # released name
 
 @compiled
 def _choose(freed: Ints, pairs: Candidates, plan: Ints, random: np.random.Generator) -> Any:
-    """Two servers or more: one by chance, and holders of tasks that it could take. Returns how many."""
+    """Choose the servers to empty, write them into `freed`, and return their number.
+
+    The first server is random. The others hold tasks that are candidates of the first; where the drawn task is
+    unassigned, a random server is used instead.
+    """
     n = len(pairs.start) - 1
-    wanted = min(n, 2 + int(random.random() * (_MOST_FREED - 1)))
+    wanted = min(n, 2 + int(random.random() * (_MAX_FREED - 1)))
     freed[0] = int(random.random() * n)
     low, high = pairs.start[freed[0]], pairs.start[freed[0] + 1]
     count = 1
-    for _ in range(4 * _MOST_FREED):
+    for _ in range(4 * _MAX_FREED):
         if count == wanted:
             break
         i = -1
@@ -186,20 +196,20 @@ def _rounds(
     work: Workspace,
 ) -> None:
     value, weights, start, tasks = core.value, core.weight, pairs.start, pairs.tasks
-    freed, price = np.empty(_MOST_FREED, np.int64), np.empty(_MOST_FREED)
-    held, bounds = np.empty(_MOST_FREED * len(work.item), np.int64), np.zeros(_MOST_FREED + 1, np.int64)
+    freed, price = np.empty(_MAX_FREED, np.int64), np.empty(_MAX_FREED)
+    held, bounds = np.empty(_MAX_FREED * len(work.item), np.int64), np.zeros(_MAX_FREED + 1, np.int64)
     for _ in range(rounds):
         count = _choose(freed, pairs, plan, random)
         for k in range(count):
             price[k] = nu[freed[k]] * (1.0 + shake * (2.0 * random.random() - 1.0))
-        if random.random() < 0.5:  # by falling price, else as chosen
+        if random.random() < 0.5:  # half of the time, refill in order of decreasing price
             for k in range(1, count):
                 at = k
                 while at > 0 and price[at - 1] < price[at]:
                     price[at - 1], price[at] = price[at], price[at - 1]
                     freed[at - 1], freed[at] = freed[at], freed[at - 1]
                     at -= 1
-        # Ruin. What server k held is held[bounds[k] : bounds[k + 1]].
+        # Ruin. The tasks of server freed[k] are saved in held[bounds[k] : bounds[k + 1]], for undoing the move.
         taken, before = 0, 0.0
         for k in range(count):
             i = freed[k]

@@ -1,11 +1,13 @@
-"""The best of the plans that lose little against the Lagrangian bound (mta.md 4).
+"""Branch and bound over the plans whose value is close to the Lagrangian bound (mta.md 4).
 
-At multipliers u every plan is worth L(u) less what it loses (`lagrange`): the set of tasks of a server loses something
-against that server's best set, and a task without a server loses its u_j. Few sets lose little. So the plans that are
-made of them can be searched through. That finds exchanges which ruin and recreate misses, and it proves a lower bound.
+At multipliers u, the value of a plan is L(u) minus its losses (see `lagrange`). Each server loses the profit difference
+between its optimal knapsack and its task set in the plan, and each unassigned task loses u_j. Few sets have a small
+loss, so their combinations can be searched exhaustively. The search either finds an improvement that ruin and recreate
+missed, or proves a tighter upper bound.
 
-The search is depth first. The next server is the one whose best free set loses most. A branch ends where the chosen
-sets lose too much together with what the other servers lose at least beside them.
+The search is depth first. It branches on the server whose best available set has the largest loss; a set is available
+if none of its tasks is assigned yet. A branch is pruned once the loss so far, plus the minimum loss of the remaining
+servers, reaches the limit.
 """
 
 from collections.abc import Sequence
@@ -19,46 +21,50 @@ from edgora.allocator.table import REJECTED
 
 __all__ = ["Selection"]
 
-_NODES = 25
-"""How many nodes take as long as a round of ruin and recreate."""
+_NODES_PER_ITERATION = 25
+"""Number of search nodes that take about as long as one ruin-and-recreate iteration."""
 
 
 class _Sets(NamedTuple):
-    """Sets of tasks to choose from. A named tuple, which compiled loops can take."""
+    """The candidate task sets of all servers, concatenated. A named tuple, so that numba functions accept it."""
 
     tasks: Ints
-    """Each set as the bits of a number (k,)."""
+    """Each set as a bit mask (k,)."""
     loss: Floats
-    """What it loses; rising for each server (k,)."""
+    """The loss of each set, ascending within each server (k,)."""
     start: Ints
-    """Server i may hold one of the sets start[i] : start[i + 1]."""
+    """The sets of server i are those at start[i] : start[i + 1]."""
     union: Ints
-    """All tasks that a server may hold, as bits (n,)."""
+    """The union of each server's sets, as a bit mask (n,)."""
 
 
 class _Path(NamedTuple):
-    """Where the search is: at each depth the server whose turn it is, and what was chosen before."""
+    """The stack of the depth-first search. All arrays except `given` are indexed by depth."""
 
     server: Ints
+    """The server to branch on."""
     row: Ints
-    """Its set that is tried."""
+    """Index of the set that is being tried for that server."""
     held: Ints
-    """All tasks of the sets chosen before, as bits."""
+    """Bit mask of the tasks assigned at smaller depths."""
     lost: Floats
-    """What these sets lose."""
+    """Total loss of the sets chosen at smaller depths."""
     others: Floats
-    """What the servers without a set lose at least, but for this one."""
+    """Lower bound on the loss still to come, not counting the branching server."""
     free: Ints
-    """The first set of each server that is free of the held tasks (depths,n)."""
+    """Index of each server's first set that is disjoint from `held` (depths,n)."""
     given: Bools
-    """Which servers have a set (n,)."""
+    """Whether each server has been given a set (n,)."""
 
 
 class Selection:
-    """A search that can be continued."""
+    """A branch-and-bound search that can be paused and resumed."""
 
     def __init__(self, sets: Sequence[tuple[Ints, Floats]], u: Floats, most: float) -> None:
-        """sets: for each server those that it may hold, at least one, and what they lose; most: what a plan may lose."""
+        """Prepare a search for plans whose total loss is below `most`.
+
+        `sets` holds, for each server, its candidate task sets (at least one) and their losses.
+        """
         n, orders = len(sets), [np.argsort(loss, kind="stable") for _, loss in sets]
         self._sets = _Sets(
             np.concatenate([tasks[order] for (tasks, _), order in zip(sets, orders, strict=True)]),
@@ -72,19 +78,19 @@ class Selection:
         self._path.free[0] = self._sets.start[:n]
         self._u, self._depth, self._rows = u, -1, np.full(n, -1)
         self.least = most
-        """What the best plan so far loses. Once the search has ended, none loses less."""
+        """The loss of the best plan found, or `most` if there is none. After a complete search, no plan loses less."""
         self.ended = False
 
     def run(self, rounds: int) -> bool:
-        """Go on for as long as so many rounds of ruin and recreate take. Returns whether the search has ended."""
+        """Search for about as long as `rounds` ruin-and-recreate iterations take. Return whether the search is done."""
         self._depth, self.least = _search(
-            self._sets, self._u, self._path, self._depth, self.least, self._rows, _NODES * rounds
+            self._sets, self._u, self._path, self._depth, self.least, self._rows, _NODES_PER_ITERATION * rounds
         )
         self.ended = self._depth < 0
         return self.ended
 
     def plan(self) -> Ints | None:
-        """The best plan so far (c,)."""
+        """Return the best plan found (c,), or None."""
         if self._rows[0] < 0:
             return None
         plan = np.full(len(self._u), REJECTED)
@@ -95,13 +101,13 @@ class Selection:
 
 @compiled
 def _search(sets: _Sets, u: Floats, path: _Path, depth: int, least: float, best: Ints, nodes: int) -> Any:
-    """The depth at which to go on, or -1; and what the best plan loses."""
+    """Visit up to `nodes` nodes. Return the depth to resume at (-1 if the search is done) and the lowest loss found."""
     tasks, loss, start, union = sets
     server, row, held, lost, others, free, given = path
     n = len(union)
     if depth < 0:
         depth = 0
-        _turn(sets, u, path, 0)
+        _choose_branch(sets, u, path, 0)
     for _ in range(nodes):
         i, k = server[depth], row[depth] + 1
         while k < start[i + 1] and tasks[k] & held[depth]:
@@ -112,7 +118,7 @@ def _search(sets: _Sets, u: Floats, path: _Path, depth: int, least: float, best:
             depth += 1
             held[depth], lost[depth] = held[depth - 1] | tasks[k], lost[depth - 1] + loss[k]
             free[depth] = free[depth - 1]
-            _turn(sets, u, path, depth)
+            _choose_branch(sets, u, path, depth)
             if depth < n:
                 continue
             if lost[n] + others[n] < least:
@@ -126,10 +132,10 @@ def _search(sets: _Sets, u: Floats, path: _Path, depth: int, least: float, best:
 
 
 @compiled
-def _turn(sets: _Sets, u: Floats, path: _Path, depth: int) -> None:
-    """Find the server that loses most among those without a set, and what all others lose at least.
+def _choose_branch(sets: _Sets, u: Floats, path: _Path, depth: int) -> None:
+    """Choose the server to branch on at this depth, and compute a lower bound on the loss of the other open servers.
 
-    Tasks that no server can take any more are lost, too.
+    The lower bound includes u_j for every task that no open server can take.
     """
     tasks, loss, start, union = sets
     held, free = path.held[depth], path.free[depth]

@@ -1,11 +1,12 @@
-"""The least point of the dual of mta.md 4, found on a smooth function that comes ever closer to it.
+"""Minimization of the dual function of mta.md 4, by log-sum-exp smoothing and Newton's method.
 
-For prices nu >= 0 per unit of weight,
+For dual prices nu >= 0 per unit of weight,
 
     L(nu) = sum_i nu_i room_i + sum_j max(0, max_i (W_ij - nu_i w_ij))
 
-is at least what any plan is worth. L is convex and piecewise linear. With every max replaced by T log sum exp(. / T) it
-is smooth, and projected Newton steps find its least point. Lowering the temperature T geometrically finds that of L.
+is an upper bound on the value of every plan. L is convex and piecewise linear. Replacing every max by
+T log sum exp(. / T) makes it smooth, so projected Newton steps can minimize it. As the smoothing temperature T falls
+geometrically, the minimizer approaches that of L. Temperature constants and arguments are fractions of `scale_of`.
 """
 
 import math
@@ -20,57 +21,63 @@ from edgora.allocator.solvers import Search
 
 __all__ = ["COLD", "HOT", "dual", "least", "scale_of"]
 
-HOT, COLD = 0.1, 2e-5
-"""First and last temperature, as shares of the mean of tasks' best values. HOT is for prices that are a guess."""
+HOT = 0.1
+"""Initial temperature when the starting prices are only a guess, as a fraction of the mean best task value."""
+COLD = 2e-5
+"""Default final temperature, in the same unit. A lower one gives more accurate prices and takes more steps."""
 _COOLING = 0.4
-"""Each temperature as a share of the last one."""
-_STEPS, _MOST_STEPS = 2, 6
-"""Newton steps at a temperature; and at most, while some price has still far to go."""
-_NEAR = 1e-3
-"""A step is left out if it would lower the function by less than this share of temperature times tasks."""
-_REACH = 8.0
-"""A step changes no price by more than so many temperatures per usual weight: the quadratic model holds no further."""
-_STRIDE = 4.0
-"""A price that reached this limit, and would go on in the same direction, may go so many times as far the next time."""
-_SHORTENED, _SHORTEST = 0.4, 1e-3
-"""A step that brings too little is shortened by _SHORTENED, until it is below _SHORTEST of its length."""
-_FAINT = -20.0
-"""A server this many temperatures below a task's best has no share in it."""
-_SLIGHT = 2e-3
-"""Shares below this are left out of the Hessian off its diagonal, where they enter squared."""
-_MANY = 0.2
-"""If more than this part of all servers has a share in a task, whole rows of the Hessian are quicker than single entries."""
+"""Factor by which the temperature falls from one stage to the next."""
+_STEPS = 2
+"""Usual number of Newton steps per temperature."""
+_MAX_STEPS = 6
+"""Maximum number of Newton steps per temperature. Steps beyond _STEPS run only while a price hits its step limit."""
+_MIN_DECREASE = 1e-3
+"""A stage ends when the next step's predicted decrease is below this fraction of temperature * number of tasks."""
+_STEP_LIMIT = 8.0
+"""Limit on a price's change per step, in units of temperature / mean weight. The quadratic model fails beyond it."""
+_STEP_LIMIT_GROWTH = 4.0
+"""Factor by which a price's step limit grows if the price hit the limit and the gradient still pushes the same way."""
+_BACKTRACK = 0.4
+"""Factor by which the line search shortens a step that does not decrease the function enough."""
+_MIN_STEP_LENGTH = 1e-3
+"""The line search gives up at this fraction of the full Newton step."""
+_MIN_EXPONENT = -20.0
+"""Softmax terms with an exponent at or below this are dropped. The exponent is minus reduced cost / temperature."""
+_MIN_PROBABILITY = 2e-3
+"""Softmax probabilities up to this are left out of the Hessian's off-diagonal entries, which are products of two."""
+_DENSE_FRACTION = 0.2
+"""If a task's softmax covers more than this fraction of the servers, dense Hessian row updates beat sparse ones."""
 
 
 class _Point(NamedTuple):
-    """What the smoothed dual looks like at some prices.
+    """The softmax terms of the smoothed dual at one price vector.
 
-    The servers that count for task j are server[j, : listed[j]].
+    The servers with a non-negligible term for task j are server[j, : listed[j]].
     """
 
     top: Floats
-    """The most that the task earns on a server, at least 0 (c,)."""
+    """Each task's best reduced profit, at least 0 (c,)."""
     listed: Ints
     server: Ints
     share: Floats
-    """exp of how far each is below the top, in temperatures (c,n)."""
+    """The term of each listed server: exp((reduced profit - top) / temperature) (c,n)."""
     mass: Floats
-    """Their sum, and that of earning nothing (c,)."""
+    """Each task's softmax denominator: the sum of its terms, plus the term for rejecting the task (c,)."""
 
 
 def scale_of(core: CoreProblem) -> float:
-    """Mean of tasks' best values: the unit of temperatures."""
+    """Return the mean over all tasks of the task's best value. Temperatures are given as fractions of it."""
     return float(core.value.max(axis=0).mean())
 
 
 def dual(core: CoreProblem, nu: Floats) -> float:
-    """L(nu) over the core's tasks."""
+    """Return L(nu), summed over the core's tasks only."""
     best = (core.value - nu[:, None] * core.weight).max(axis=0, initial=0.0)
     return math.fsum(best) + math.fsum(nu * core.room)
 
 
 def least(core: CoreProblem, nu: Floats, hot: float = HOT, search: Search | None = None, cold: float = COLD) -> Floats:
-    """The prices with the least L that were seen between these temperatures, from nu on."""
+    """Minimize L, starting at `nu` and cooling from `hot` to `cold`. Return the prices with the lowest L seen."""
     n, tasks = core.value.shape
     scale, usual = scale_of(core), float(core.weight.mean())
     point = _Point(
@@ -82,7 +89,7 @@ def least(core: CoreProblem, nu: Floats, hot: float = HOT, search: Search | None
     )
     gradient, hessian, step = np.empty(n), np.empty((n, n)), np.empty(n)
     best = np.zeros(n)
-    lowest = float(_true(core, best, point.top))
+    lowest = float(_unsmoothed(core, best, point.top))
 
     def smoothed(at: Floats) -> float:
         nonlocal best, lowest
@@ -93,36 +100,36 @@ def least(core: CoreProblem, nu: Floats, hot: float = HOT, search: Search | None
 
     temperature = hot * scale
     while temperature >= min(hot, cold) * scale:
-        value, reach = smoothed(nu), np.full(n, _REACH * temperature / usual)
-        _derive(core, temperature, point, gradient, hessian)
-        for taken in range(_MOST_STEPS):
+        value, reach = smoothed(nu), np.full(n, _STEP_LIMIT * temperature / usual)
+        _derivatives(core, temperature, point, gradient, hessian)
+        for taken in range(_MAX_STEPS):
             if search is not None and search.over():
                 return best
             slope = float(_newton(gradient, hessian, nu, reach, step))
-            if slope > -_NEAR * temperature * tasks:
+            if slope > -_MIN_DECREASE * temperature * tasks:
                 break
             length = 1.0
-            while length > _SHORTEST:
+            while length > _MIN_STEP_LENGTH:
                 tried = np.maximum(nu + length * step, 0.0)
                 reached = smoothed(tried)
                 if reached < value + 0.1 * length * slope:
                     break
-                length *= _SHORTENED
+                length *= _BACKTRACK
             else:
                 break
             nu, value = tried, reached
-            _derive(core, temperature, point, gradient, hessian)
+            _derivatives(core, temperature, point, gradient, hessian)
             onward = (np.abs(step) >= reach) & (gradient * step < 0.0)
             if taken >= _STEPS - 1 and not onward.any():
                 break
-            reach = np.where(onward, _STRIDE * reach, _REACH * temperature / usual)
+            reach = np.where(onward, _STEP_LIMIT_GROWTH * reach, _STEP_LIMIT * temperature / usual)
         temperature *= _COOLING
     return best
 
 
 @compiled
-def _true(core: CoreProblem, nu: Floats, top: Floats) -> Any:
-    """L(nu); top becomes each task's greatest earning."""
+def _unsmoothed(core: CoreProblem, nu: Floats, top: Floats) -> Any:
+    """Return the unsmoothed L(nu), and write each task's best reduced profit (at least 0) into `top`."""
     top[:] = 0.0
     total = 0.0
     for i in range(len(nu)):
@@ -137,19 +144,19 @@ def _true(core: CoreProblem, nu: Floats, top: Floats) -> Any:
 
 @compiled
 def _smoothed(core: CoreProblem, nu: Floats, temperature: float, point: _Point) -> Any:
-    """L(nu) and the smoothed dual; fills the point.
+    """Return L(nu) and the smoothed dual, and write the softmax terms into `point`.
 
-    Of a task's servers only those within _FAINT temperatures of its best count, often a few of many.
+    Only terms with an exponent above _MIN_EXPONENT are kept, which often leaves a few servers per task.
     """
     top, listed, server, share, mass = point
-    true = _true(core, nu, top)
+    true = _unsmoothed(core, nu, top)
     total = true
     listed[:] = 0
     for i in range(len(nu)):
         price, value, weight = nu[i], core.value[i], core.weight[i % len(core.weight)]
         for j in range(len(top)):
             below = value[j] - price * weight[j] - top[j]
-            if below > _FAINT * temperature:
+            if below > _MIN_EXPONENT * temperature:
                 server[j, listed[j]] = i
                 share[j, listed[j]] = math.exp(below / temperature)
                 listed[j] += 1
@@ -163,16 +170,16 @@ def _smoothed(core: CoreProblem, nu: Floats, temperature: float, point: _Point) 
 
 @compiled
 def _subtract(row: Floats, times: float, other: Floats) -> None:
-    """Subtract a multiple of the other row. Indices from 0 let the compiler use vector instructions."""
+    """Compute row -= times * other. The zero-based loop lets the compiler vectorize it."""
     for t in range(len(row)):
         row[t] -= times * other[t]
 
 
 @compiled
-def _derive(core: CoreProblem, temperature: float, point: _Point, gradient: Floats, hessian: Floats) -> None:
-    """The smoothed dual's gradient, and the upper half of its Hessian in nu.
+def _derivatives(core: CoreProblem, temperature: float, point: _Point, gradient: Floats, hessian: Floats) -> None:
+    """Compute the gradient of the smoothed dual and the upper triangle of its Hessian.
 
-    It overwrites the lists of the point, so it is called once for each point.
+    This overwrites the lists in `point`, so call it only once after each `_smoothed`.
     """
     _, listed, server, share, mass = point
     n = len(gradient)
@@ -186,10 +193,10 @@ def _derive(core: CoreProblem, temperature: float, point: _Point, gradient: Floa
             part = shares[k] / mass[j]
             gradient[i] -= part * weight
             hessian[i, i] += part * (1.0 - part) * weight * weight
-            if part > _SLIGHT:
+            if part > _MIN_PROBABILITY:
                 servers[kept], shares[kept] = i, part * weight
                 kept += 1
-        if kept > _MANY * n:
+        if kept > _DENSE_FRACTION * n:
             dense = np.zeros(n)
             dense[servers[:kept]] = shares[:kept]
             for i in servers[:kept]:
@@ -204,9 +211,9 @@ def _derive(core: CoreProblem, temperature: float, point: _Point, gradient: Floa
 
 @compiled
 def _newton(gradient: Floats, hessian: Floats, nu: Floats, reach: Floats, step: Floats) -> Any:
-    """The Newton step by Cholesky (upper half, in place), cut to `reach`; returns the slope along it.
+    """Write the Newton step, clipped to `reach`, into `step`. Return the directional derivative along the step.
 
-    Prices at 0 that would fall stay where they are.
+    The Cholesky factorization overwrites the upper triangle of `hessian`. A price at 0 that would fall stays at 0.
     """
     n = len(nu)
     ridge = 0.0

@@ -1,8 +1,9 @@
-"""Solutions of MTA: built from a plan, read strictly, scored against their instance (mta.md 2).
+"""Solutions of mta: building one from a plan, loading one strictly, and scoring one against its instance (mta.md 2).
 
-What a solution claims is computed here from the audited plan, never taken from its solver. A plan that breaks C1 or
-C2 has objective null; `settlement` then values its admissible part, and `server_utility` divides that part up.
-Scoring recomputes everything and compares, so a file that was edited, or written by another program, is caught.
+The values in a solution are computed here from the audited plan, never taken from the solver. If the plan breaks C1 or
+C2, the objective is null, `settlement` is the value of the plan's admissible part, and `server_utility` splits that
+value among the servers. Scoring recomputes and compares every value, so it catches errors in a file that was edited or
+written by another program.
 """
 
 from collections.abc import Sequence
@@ -22,7 +23,7 @@ from edgora.wire.errors import Refused
 
 __all__ = ["Score", "Solution", "build", "dump", "load", "score"]
 
-_CLAIM = 1e-9
+_CLAIM_TOLERANCE = 1e-9
 """Relative tolerance between a claimed and the recomputed number."""
 
 
@@ -38,14 +39,14 @@ class Solution(claims.Solution[Literal["mta"]], frozen=True, kw_only=True):
     reward_sum: float
     server_utility: Sequence[float]
     settlement: float | None = None
-    """Present exactly where objective is null: value of the admissible part."""
+    """The value of the plan's admissible part. Set only if the objective is null."""
 
 
 class Score(claims.Score, frozen=True, kw_only=True):
-    """What `edgora score` says about a solution.
+    """The result of `edgora score` for one solution.
 
-    slack: `capacity`: cycles left on each server (C1); `deadline`: time left of each task, null if rejected (C2);
-    `assignment`: servers each task could still be given to (C3, 0 or 1).
+    `slack` has three entries. `capacity` holds the unused cycles of each server (C1). `deadline` holds the spare time
+    of each task, null if the task is rejected (C2). `assignment` is 1 for a rejected task and 0 otherwise (C3).
     """
 
     settlement: float
@@ -57,13 +58,13 @@ class Score(claims.Score, frozen=True, kw_only=True):
 
 
 def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: float, cpu_s: float) -> Solution:
-    """The solution that a plan is: audited, valued, timed. Raises Refused if the plan has no valid shape."""
+    """Audit and evaluate a solver's plan, and return it as a solution. Raises Refused if the plan is malformed."""
     audit = instance.model.audit(found.plan)
     if not len(audit.capacity_slack):
         raise Refused(f"solver {solver}: {audit.violations[0]}", field="plan")
     claims = _claims(instance, found.plan, audit)
     objective: float | None = claims["objective"]
-    bound, info = proven(found, objective, _CLAIM)
+    bound, info = proven(found, objective, _CLAIM_TOLERANCE)
     return Solution(
         problem="mta",
         version=1,
@@ -71,7 +72,7 @@ def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: floa
         seed=seed,
         plan=found.plan.tolist(),
         bound=bound,
-        proven=objective is not None and bound is not None and bound - objective <= _CLAIM * abs(bound),
+        proven=objective is not None and bound is not None and bound - objective <= _CLAIM_TOLERANCE * abs(bound),
         gap=_gap(objective, bound),
         wall_s=wall_s,
         cpu_s=cpu_s,
@@ -81,7 +82,7 @@ def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: floa
 
 
 def _claims(instance: Instance, plan: Plan, audit: Audit) -> dict[str, Any]:
-    """What a solution says of its plan."""
+    """Compute the fields of a solution that follow from its plan."""
     model, settled = instance.model, instance.model.settle(plan)
     return {
         "objective": model.settled_utility(plan) if audit.feasible else None,
@@ -92,7 +93,7 @@ def _claims(instance: Instance, plan: Plan, audit: Audit) -> dict[str, Any]:
 
 
 def load(data: bytes, instance: Instance) -> Solution:
-    """The solution in a file's bytes, or Refused: unknown or missing field, wrong shape, index out of range."""
+    """Parse a solution file. Raises Refused for an unknown or missing field, a wrong shape or an index out of range."""
     solution = read_json(data, Solution, "mta solution")
     indices("plan", solution.plan, instance.m, REJECTED, instance.n - 1)
     if len(solution.server_utility) != instance.n:
@@ -111,7 +112,7 @@ def score(instance: Instance, solution: Solution) -> Score:
     true = {**claims, "settlement": settlement, "gap": gap}
     problems = [
         *audit.violations,
-        *differences(msgspec.to_builtins(solution), true, _CLAIM),
+        *differences(msgspec.to_builtins(solution), true, _CLAIM_TOLERANCE),
         *_bound(instance, solution, objective),
     ]
     return Score(
@@ -142,14 +143,17 @@ def _gap(objective: float | None, bound: float | None) -> float | None:
 
 
 def _bound(instance: Instance, solution: Solution, objective: float | None) -> list[str]:
-    """A bound is disproved by any better plan: the solution's own, or the offline greedy's."""
+    """Return the problems with the claimed bound and proof.
+
+    The bound must not be below the value of the solution's own plan, or of the global greedy plan.
+    """
     bound = solution.bound
     if bound is None:
         return ["proven is claimed without a bound"] if solution.proven else []
     table = instance.table
     reached = max(table.worth(table.fill(table.rejected())), objective if objective is not None else 0.0)
-    if bound < reached - _CLAIM * abs(reached):
+    if bound < reached - _CLAIM_TOLERANCE * abs(reached):
         return [f"bound is claimed {shown(bound)}, but a plan is worth {shown(reached)}"]
-    if solution.proven and (objective is None or bound - objective > _CLAIM * abs(bound)):
+    if solution.proven and (objective is None or bound - objective > _CLAIM_TOLERANCE * abs(bound)):
         return [f"proven is claimed, but the bound is {shown(bound)} and the objective {shown(objective)}"]
     return []

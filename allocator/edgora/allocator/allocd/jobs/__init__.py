@@ -1,10 +1,10 @@
-"""Long runs as jobs: training, evaluation, searches.
+"""Long-running jobs: training, evaluation and solver runs.
 
-queue      jobs wait, run a few at a time, and can be cancelled and resumed
-requests   what a job is asked for, and what is told about it
-folder     a job on disk
-process    where a job runs
-routes     all of it over REST
+queue      queues jobs, runs a limited number at a time, and cancels and resumes them
+requests   the JSON types of requests, job records and events
+folder     the files of a job on disk
+process    the child process that runs a job
+routes     the REST API
 """
 
 from edgora.allocator.allocd.jobs.queue import Jobs, Limits

@@ -1,14 +1,14 @@
-"""A job on disk.
+"""The files of a job on disk.
 
-    ID/job.json       the `Job`, always replaced as a whole
-    ID/events.jsonl   its events, one a line, only appended to
-    ID/log            what its process wrote to stderr in the newest attempt
-    ID/lock           held by the process that works in `files`
-    ID/files/         what the job leaves; only these are given out
+    ID/job.json       the `Job` record, always replaced atomically
+    ID/events.jsonl   the job's events, one per line, append-only
+    ID/log            the stderr of the job's process in the latest attempt
+    ID/lock           locked by the process that writes to `files`
+    ID/files/         the job's output; the API serves only these files
 
-The record is written before the event that tells of it. After a crash between the two, `Jobs.open` adds the event; a
-torn last line is cut off. A process that starts waits for the lock: the one before may still be writing its
-checkpoint.
+A state change is written to the record first and to the event log second. After a crash between the two, `Jobs.open`
+adds the missing event. A partly written last line is truncated. A new process waits for the lock, because the previous
+process may still be writing its checkpoint.
 """
 
 import contextlib
@@ -30,10 +30,11 @@ from edgora.wire.errors import Broken, NotFound, Refused, Unavailable
 __all__ = ["Folder", "exclusive", "folders"]
 
 _LOG_TAIL = 2_000
+"""Number of bytes at the end of the log in which `complaint` looks for the last line."""
 
 
 class Folder:
-    """One job's place."""
+    """The folder of one job."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -43,7 +44,7 @@ class Folder:
 
     @classmethod
     def make(cls, root: Path) -> "Folder":
-        """An empty one with a new id. Raises Unavailable where nothing can be written."""
+        """Create an empty job folder with a new random id. Raises Unavailable if it cannot be created."""
         folder = cls(root / secrets.token_hex(8))
         try:
             folder.files.mkdir(parents=True)
@@ -57,10 +58,10 @@ class Folder:
         return self.path.name
 
     def load(self) -> Job:
-        """The record, and what only its events hold: their number and the progress. Raises Broken."""
+        """Read the job's record, with the last event id and the progress taken from the event log. Raises Broken."""
         try:
             job = msgspec.json.decode((self.path / "job.json").read_bytes(), type=Job)
-            events = self._mended()
+            events = self._repaired_events()
         except (OSError, msgspec.DecodeError) as error:
             raise Broken(f"job {self.id} has no record that can be read: {error}") from None
         progress = job.progress
@@ -69,8 +70,8 @@ class Folder:
         return msgspec.structs.replace(job, event=events[-1].id if events else 0, progress=progress)
 
     def save(self, job: Job) -> None:
-        """Replace the record, whole or not at all. It is on disk then, and so are the names of the job's files."""
-        with contextlib.suppress(FileNotFoundError):  # somebody has cleared them away
+        """Replace the record atomically and durably. Also fsyncs the directory of the job's output files."""
+        with contextlib.suppress(FileNotFoundError):  # the output directory was deleted externally
             sync_directory(self.files)
         write_whole(self.path / "job.json", msgspec.json.encode(msgspec.structs.replace(job, files=())))
         sync_directory(self.path)
@@ -80,7 +81,7 @@ class Folder:
             file.write(msgspec.json.encode(event) + b"\n")
 
     def events(self, offset: int) -> tuple[list[JobEvent], int]:
-        """Events from this octet on, and where the next ones will stand."""
+        """Return the complete events from byte `offset` on, and the offset at which to continue reading."""
         try:
             with self._events.open("rb") as file:
                 file.seek(offset)
@@ -91,12 +92,12 @@ class Folder:
         return [msgspec.json.decode(line, type=JobEvent) for line in whole.splitlines()], offset + len(whole)
 
     def newest_state(self) -> str | None:
-        """What the events told last."""
+        """Return the state in the latest state event, or None if there is none."""
         told = [event.state for event in self.events(0)[0] if event.type == "state"]
         return told[-1] if told else None
 
     def listing(self) -> tuple[File, ...]:
-        """What the job has left so far: regular files, hidden and temporary ones excluded."""
+        """List the job's output so far: regular files, except hidden and temporary ones."""
         try:
             entries = sorted(os.scandir(self.files), key=lambda entry: entry.name)
         except FileNotFoundError:
@@ -104,7 +105,7 @@ class Folder:
         found = []
         for entry in entries:
             if entry.is_file(follow_symlinks=False) and not entry.name.startswith("."):
-                with contextlib.suppress(FileNotFoundError):  # replaced while we look
+                with contextlib.suppress(FileNotFoundError):  # the file was replaced during the scan
                     found.append(File(entry.name, entry.stat(follow_symlinks=False).st_size))
         return tuple(found)
 
@@ -115,7 +116,7 @@ class Folder:
         return self.files / name
 
     def complaint(self) -> str:
-        """The end of what the process wrote to stderr, one line."""
+        """Return the last line that the job's process wrote to stderr, cut to 300 characters."""
         with contextlib.suppress(OSError):
             lines = self.log.read_bytes()[-_LOG_TAIL:].decode(errors="replace").strip().splitlines()
             return lines[-1][:300] if lines else ""
@@ -124,8 +125,8 @@ class Folder:
     def remove(self) -> None:
         shutil.rmtree(self.path)
 
-    def _mended(self) -> list[JobEvent]:
-        """All events; a torn line is cut off."""
+    def _repaired_events(self) -> list[JobEvent]:
+        """Return all events, and truncate a partly written last line from the file."""
         events, end = self.events(0)
         if self._events.exists() and self._events.stat().st_size != end:
             os.truncate(self._events, end)
@@ -133,7 +134,7 @@ class Folder:
 
 
 def folders(root: Path) -> Iterator[Folder]:
-    """Every job's folder under a root; a submission that never ended is cleared away."""
+    """Yield every job folder under `root`. Folders without a record come from aborted submissions and are deleted."""
     for path in sorted(root.iterdir()):
         if path.is_dir() and ID.fullmatch(path.name):
             if (path / "job.json").exists():
@@ -144,7 +145,10 @@ def folders(root: Path) -> Iterator[Folder]:
 
 @contextlib.contextmanager
 def exclusive(path: Path, *, wait: bool) -> Iterator[IO[bytes]]:
-    """Hold a lock file; it is free when we end, however we end. Raises Refused where it is held and we do not wait."""
+    """Hold an exclusive lock on a file. The operating system releases the lock if the process dies.
+
+    Raises Refused if the file is already locked and `wait` is false.
+    """
     with path.open("ab") as file:
         try:
             fcntl.flock(file, fcntl.LOCK_EX | (0 if wait else fcntl.LOCK_NB))

@@ -1,7 +1,7 @@
-"""The process of a job, and what it does there.
+"""The child process of a job: how the service starts it, and the code that runs inside it.
 
-`check` does all that a job does before its first slot. `run` runs the job. The kernel limits the process's memory and
-files, and the process is nice, so that live rounds on the same cores go first.
+`check` validates a request by running only the job's setup. `run` runs the job. The process has operating system limits
+on memory and file size. A job also runs at a lower priority, so that live rounds on the same cores come first.
 """
 
 import asyncio
@@ -42,41 +42,42 @@ __all__ = ["GRACE_S", "Ended", "check", "run", "verify"]
 
 T = TypeVar("T")
 GRACE_S = 30.0
-"""Longest time from the wish to stop a job to its end."""
-_CHECK_S = 120.0
-"""Longest time for a check. It starts Python, loads libraries and draws an instance."""
+"""Seconds that a job gets to stop after it is asked to. Its process then exits by force."""
+_CHECK_TIMEOUT_S = 120.0
+"""Timeout of a check, in seconds. A check has to start Python, import libraries and draw an instance."""
 _LARGEST_FILE = 2**31
+"""Maximum size, in bytes, of any file that a job writes."""
 _ONE_THREAD = {f"{library}_NUM_THREADS": "1" for library in ("OMP", "OPENBLAS", "MKL", "RAYON", "NUMBA")}
-"""One thread for each job. So its figures do not depend on the number of cores, and live rounds keep the others."""
+"""Limits a job to one thread, so that its results do not depend on the core count and other cores stay free."""
 
 
 class Ended(msgspec.Struct, frozen=True):
-    """How a job ended that did not fail."""
+    """The outcome of a job that did not fail."""
 
     finished: bool
-    """False: it was stopped."""
+    """False if the job was stopped before it finished."""
     result: dict[str, Any] | None = None
 
 
 class _Stopped(Exception):
-    """Ends an evaluation, which has nothing to keep."""
+    """Aborts an evaluation, which has no checkpoint to save."""
 
 
 # ---- in the service --------------------------------------------------------------------------------------------------
 
 
 async def check(request: JobRequest, root: Path, memory_mb: int) -> None:
-    """Find out whether a job can run, in a process that is killed when it takes too long. Raises what the job would."""
+    """Validate a request in a child process, with a timeout. Raises the errors that the job's setup would raise."""
     child = await _start("check")
     try:
-        async with asyncio.timeout(_CHECK_S):
+        async with asyncio.timeout(_CHECK_TIMEOUT_S):
             await child.call(_limited, memory_mb, verify, request, root)
     except TimeoutError:
-        detail = f"checking the request took more than {_CHECK_S:.0f} s"
+        detail = f"checking the request took more than {_CHECK_TIMEOUT_S:.0f} s"
         raise Refused(detail, field="job", fix="ask for less") from None
     except Lost as error:
         raise Unavailable(f"the process that checks requests ended with {error.detail}", field="job") from None
-    except NotFound as error:  # the request's fault, and no missing page
+    except NotFound as error:  # an unknown name in the request is a 400, not a 404
         raise Refused(error.detail, field=error.field, fix=error.fix) from None
     finally:
         await child.end()
@@ -85,7 +86,7 @@ async def check(request: JobRequest, root: Path, memory_mb: int) -> None:
 async def run(
     folder: Folder, memory_mb: int, stop: asyncio.Event, progress: Callable[[Step], Awaitable[None]]
 ) -> Ended:
-    """Run a job to its end, or until `stop` is set. Raises what the job raises, and Lost if its process ends."""
+    """Run a job until it ends or `stop` is set. Raises the job's own errors, and Lost if its process dies."""
     with folder.log.open("wb") as log:
         child = await _start(str(folder.path), log)
     working = asyncio.create_task(child.call(_limited, memory_mb, _work, folder.path, hear=progress))
@@ -108,11 +109,11 @@ async def _start(name: str, log: IO[bytes] | None = None) -> Child:
     return await Child.start(name, stderr=log, env={**os.environ, **_ONE_THREAD}, start_new_session=True)
 
 
-# ---- in the process --------------------------------------------------------------------------------------------------
+# ---- in the child process --------------------------------------------------------------------------------------------
 
 
 def _limited(memory_mb: int, work: Callable[..., T], *arguments: object) -> T:
-    """Do something within a job's limits."""
+    """Apply a job's memory and file size limits to this process, then call `work`."""
     memory = memory_mb * 2**20
     with contextlib.suppress(ValueError, OSError):  # macOS refuses limits on memory
         resource.setrlimit(resource.RLIMIT_DATA, (memory, memory))
@@ -125,37 +126,38 @@ def _limited(memory_mb: int, work: Callable[..., T], *arguments: object) -> T:
 
 
 def verify(request: JobRequest, root: Path) -> None:
-    """Do all that comes before a job's first slot. Raises EdgoraError."""
+    """Run a job's setup without starting the actual work. Raises EdgoraError if the request is invalid."""
     settings = _resolved(request.settings, root)
     match request:
         case TrainJob():
-            # A training that is stopped before its first slot has looked at everything it was given.
-            with tempfile.TemporaryDirectory() as folder, _under("settings", settings):
+            # Training validates all its inputs before the first time slot, so start it and stop it at once.
+            with tempfile.TemporaryDirectory() as folder, _field_prefix("settings", settings):
                 learning, out = registry.learning(request.problem), Path(folder) / "run"
                 learning.train(request.algo, out, request.seed, settings, lambda _: None, lambda: True)
         case EvaluateJob():
             learning = registry.learning(request.problem)
-            with _under("settings", settings):
+            with _field_prefix("settings", settings):
                 learning.check_evaluation(str(_policy_path(request.policy, root, "policy")), _seeds(request), settings)
         case SolveJob():
             problem = registry.problem(request.problem)
             if request.trace:
-                settings["trace"] = str(root / "trace.npz")  # refused by a solver that leaves none
-            with _under("settings", request.settings):
+                settings["trace"] = str(root / "trace.npz")  # a solver that cannot write a trace refuses this
+            with _field_prefix("settings", request.settings):
                 registry.policy(request.problem, request.solver, seed=request.seed, settings=settings)
             if request.instance is None:
-                with _under("draw", request.draw):
+                with _field_prefix("draw", request.draw):
                     problem.draw(request.draw_seed, dict(request.draw))
             else:
-                with _under("instance"):
+                with _field_prefix("instance"):
                     problem.load_instance(msgspec.json.encode(request.instance))
 
 
 @contextlib.contextmanager
-def _under(part: str, given: Mapping[str, object] | None = None) -> Iterator[None]:
-    """Name the field of a refusal as in the request, where it is within this part: `U` becomes `settings.U`.
+def _field_prefix(part: str, given: Mapping[str, object] | None = None) -> Iterator[None]:
+    """Rewrite the field name of a Refused error to its path in the request: `U` becomes `settings.U`.
 
-    given: what the part holds; any other field is one of the request itself, as `algo` for `--algo`.
+    `part` is the prefix to add, and `given` holds the keys of that part of the request. A field that is not in `given`
+    is a top-level field and gets no prefix: `--algo` becomes `algo`. Without `given`, every field gets the prefix.
     """
     try:
         yield
@@ -167,10 +169,10 @@ def _under(part: str, given: Mapping[str, object] | None = None) -> Iterator[Non
 
 
 def _work(folder: Path) -> Ended:
-    """Run the job of a folder."""
+    """Run the job that is stored in `folder`."""
     os.nice(10)
     stop = threading.Event()
-    threading.Thread(target=_listen, args=(stop,), daemon=True).start()
+    threading.Thread(target=_watch_stdin, args=(stop,), daemon=True).start()
 
     def note(progress: Progress) -> None:
         tell(Step(done=progress.done, total=progress.total, figures=progress.figures))
@@ -186,8 +188,11 @@ def _work(folder: Path) -> Ended:
                 return _solve(job.request, folder, note, stop.is_set)
 
 
-def _listen(stop: threading.Event) -> None:
-    """The service closes stdin when the job is to stop, or by ending."""
+def _watch_stdin(stop: threading.Event) -> None:
+    """Set `stop` when stdin closes, and exit the process if it is still running GRACE_S later.
+
+    Stdin closes when the service asks the job to stop, or when the service itself ends.
+    """
     while sys.stdin.buffer.read(4096):
         pass
     stop.set()
@@ -244,11 +249,11 @@ def _solve(request: SolveJob, folder: Path, note: Note, stopped: Stopped) -> End
         report=report,
     )
     write_whole(files / "solution.json", problem.dump_solution(solution))
-    return Ended(not stopped(), _short(document(solution)))
+    return Ended(not stopped(), _summarize(document(solution)))
 
 
-def _short(solution: Mapping[str, Any]) -> dict[str, Any]:
-    """What a job tells of a solution: all but its arrays and the path of its trace."""
+def _summarize(solution: Mapping[str, Any]) -> dict[str, Any]:
+    """Summarize a solution for the job's result: drop its arrays and the path of its trace."""
     whole = {key: value for key, value in solution.items() if not isinstance(value, list) and key != "trace"}
     if isinstance(whole.get("info"), Mapping):
         whole["info"] = {k: v for k, v in whole["info"].items() if not isinstance(v, list | dict) and k != "trace"}
@@ -264,7 +269,7 @@ def _resolved(settings: Settings, root: Path) -> dict[str, object]:
 
 
 def _policy_path(value: object, root: Path, field: str) -> object:
-    """Replace `job:ID` by the path of the policy that this job left. Any other value stays. Raises Refused."""
+    """Resolve `job:ID` to the path of that job's policy file. Other values are returned unchanged. Raises Refused."""
     job = reference(value)
     if job is None:
         return value

@@ -1,17 +1,17 @@
-"""Long runs as jobs: queued, a few at a time, each in a process of its own, kept on disk.
+"""The persistent job queue. It runs a limited number of jobs at a time, each in its own process.
 
     queued -> running -> finished
-                      -> failed        the run said why
-                      -> cancelled     somebody asked for it, also while it was queued
-                      -> interrupted   the service or the process ended
+                      -> failed        the job raised an error
+                      -> cancelled     a client cancelled it, which is also possible while it is queued
+                      -> interrupted   the service or the job's process ended
     failed, cancelled, interrupted -> queued   by `resume`
 
-A training that is resumed goes on from its checkpoint and ends with the same weights as one that was never stopped.
-Evaluations and searches have no checkpoint: they start over, on the same draws.
+A resumed training job continues from its checkpoint and ends with the same weights as an uninterrupted one. Evaluation
+and solver jobs have no checkpoint, so they start over with the same seeds.
 
-A job is queued only after another process has checked its request. Every change is on disk before it is answered. So
-after a crash, what was running is interrupted and what was queued runs. The numbers of jobs, of files' octets, of
-events and of streams are bounded.
+A request is validated in a child process before it is queued. Every state change is on disk before the client gets a
+response. After a crash, jobs that were running become interrupted, and queued jobs still run. The number of jobs, the
+size of their files, and the numbers of events and streams are all limited.
 """
 
 import asyncio
@@ -50,61 +50,65 @@ __all__ = ["Jobs", "Limits"]
 
 _log = logging.getLogger(__name__)
 
-_FINENESS = 1_000
-"""Most events of progress in one attempt, if the length of the run is known."""
+_PROGRESS_STEPS = 1_000
+"""If a job's length is known, it emits at most one progress event per 1/_PROGRESS_STEPS of that length."""
 _KEEPALIVE_S = 15.0
-_MOST_CHECKS = 8
-"""Requests that may wait for their check, one being checked at a time."""
+"""Seconds without an event after which a stream gets a keepalive."""
+_MAX_CHECKS = 8
+"""Maximum number of requests that are being validated or waiting for it. Validation runs one request at a time."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Limits:
     running: int = 1
+    """Maximum number of jobs that run at once."""
     waiting: int = 32
+    """Maximum number of queued jobs."""
     kept: int = 256
-    """Jobs altogether."""
+    """Maximum number of stored jobs, in any state."""
     kept_octets: int = 4 * 2**30
-    """A new job is refused if all folders together hold more."""
+    """New jobs are refused once the output files of all jobs add up to this many bytes."""
     memory_mb: int = 2_048
-    """Of a job's process."""
+    """Memory limit of each job's process, in MiB."""
     streams: int = 64
+    """Maximum number of open event streams."""
 
 
 @dataclass(slots=True, eq=False)
-class _Held:
-    """A job in memory."""
+class _JobEntry:
+    """The in-memory state of a job."""
 
     folder: Folder
     job: Job
     task: asyncio.Task[None] | None = None
-    """Runs its process."""
+    """The task that supervises the job's process; None unless the job is running."""
     stop: asyncio.Event = field(default_factory=asyncio.Event)
     end: JobState = "interrupted"
-    """What it becomes when it is stopped."""
+    """The state that the job enters if `stop` ends it."""
     changed: asyncio.Condition = field(default_factory=asyncio.Condition)
     noted: int = -1
-    """The last progress that became an event, in parts of `_FINENESS`."""
+    """The progress step of the last progress event (see `Jobs._progress`)."""
 
     def update(self, **fields: Any) -> None:
         self.job = msgspec.structs.replace(self.job, **fields)
 
 
 class Jobs:
-    """All jobs of one folder. `open` before anything else, `close` at the end."""
+    """The queue of all jobs stored under one root folder. Call `open` first and `close` last."""
 
     def __init__(self, root: Path, limits: Limits | None = None, *, now_ms: Callable[[], int] | None = None) -> None:
         self._root, self.limits = root.resolve(), limits or Limits()
         self._now_ms = now_ms or (lambda: time.time_ns() // 1_000_000)
-        self._held: dict[str, _Held] = {}
+        self._held: dict[str, _JobEntry] = {}
         self._checking, self._checks = asyncio.Lock(), 0
         self._lock = ExitStack()
         self._closing = False
         self._streams = 0
 
     async def open(self) -> None:
-        """Open the folder.
+        """Lock the root folder and load its jobs. Raises Refused if the folder cannot be used.
 
-        Jobs that were running are interrupted, queued ones go on. Raises Refused if it cannot be used.
+        Jobs that were running are marked as interrupted. Queued jobs are started.
         """
         try:
             self._root.mkdir(parents=True, exist_ok=True)
@@ -117,15 +121,15 @@ class Jobs:
             except Broken as error:
                 _log.warning("passed over: %s", error.detail)
                 continue
-            held = self._held[folder.id] = _Held(folder, job)
+            held = self._held[folder.id] = _JobEntry(folder, job)
             if job.state == "running":
-                await self._become(held, "interrupted", "the allocator ended while it ran: it can be resumed")
+                await self._set_state(held, "interrupted", "the allocator ended while it ran: it can be resumed")
             elif folder.newest_state() != job.state:
-                await self._tell(held, state=job.state, why=job.why, error=job.error)
+                await self._emit(held, state=job.state, why=job.why, error=job.error)
         self._start()
 
     async def close(self) -> None:
-        """Stop running jobs after a checkpoint; they are interrupted. Queued jobs stay queued."""
+        """Stop the running jobs, letting them save a checkpoint, and mark them interrupted. Queued jobs stay queued."""
         self._closing = True
         tasks = [held.task for held in self._held.values() if held.task is not None]
         for held in self._held.values():
@@ -135,12 +139,12 @@ class Jobs:
         await asyncio.gather(*tasks, return_exceptions=True)
         self._lock.close()
 
-    # ---- what is asked ----
+    # ---- client requests ----
 
     async def submit(self, request: JobRequest) -> Job:
-        """Check a request and queue it. Raises Refused by field, TooMany, Unavailable."""
+        """Validate a request and queue it. Raises Refused naming the field, TooMany, Conflict, Unavailable."""
         self._admit()
-        if self._checks >= _MOST_CHECKS:
+        if self._checks >= _MAX_CHECKS:
             raise TooMany(f"{self._checks} requests are being checked", retry_after_s=5, field="job")
         self._checks += 1
         try:
@@ -156,7 +160,7 @@ class Jobs:
                 request = msgspec.structs.replace(request, instance={"file": "instance.json"})
             now = self._now_ms()
             job = Job(id=folder.id, request=request, state="queued", why="", submitted_ms=now, queued_ms=now)
-            held = self._held[folder.id] = _Held(folder, job)
+            held = self._held[folder.id] = _JobEntry(folder, job)
             return await self._enqueue(held)
         except OSError as error:
             self._held.pop(folder.id, None)
@@ -164,20 +168,20 @@ class Jobs:
             raise Unavailable(f"the job cannot be kept: {error}") from None
 
     def job(self, name: str) -> Job:
-        """A job as it stands. Raises NotFound."""
-        return self._now(self._find(name))
+        """Return the current state of a job. Raises NotFound."""
+        return self._current(self._find(name))
 
     def listing(self, state: JobState | None = None) -> JobList:
         """All jobs, or those in a state; newest first."""
-        jobs = [self._now(held) for held in self._held.values() if state in {None, held.job.state}]
+        jobs = [self._current(held) for held in self._held.values() if state in {None, held.job.state}]
         jobs.sort(key=lambda job: (job.submitted_ms, job.id), reverse=True)
         return JobList(tuple(jobs), self._running, len(self._queue), self.limits.running, self.limits.kept)
 
     async def cancel(self, name: str) -> Job:
-        """End a job after a checkpoint, and wait for its end. Raises NotFound, Conflict."""
+        """Cancel a job, and wait until it has saved any checkpoint and stopped. Raises NotFound, Conflict."""
         held = self._find(name)
         if held in self._queue:
-            await self._become(held, "cancelled", "cancelled before it was started: it can be resumed")
+            await self._set_state(held, "cancelled", "cancelled before it was started: it can be resumed")
         elif held.task is not None:
             held.end = "cancelled"
             held.stop.set()
@@ -187,7 +191,7 @@ class Jobs:
         return self.job(name)
 
     async def resume(self, name: str) -> Job:
-        """Queue a job again that ended without finishing. Raises NotFound, Conflict, TooMany."""
+        """Queue a failed, cancelled or interrupted job again. Raises NotFound, Conflict, TooMany."""
         held = self._find(name)
         if held.job.state not in ENDED or held.job.state == "finished":
             fix = "watch it" if held.job.state != "finished" else "its files hold the result; submit a new job"
@@ -197,7 +201,7 @@ class Jobs:
         return await self._enqueue(held)
 
     def remove(self, name: str) -> None:
-        """Forget a job that has ended, and its files. Raises NotFound, Conflict."""
+        """Delete a job that has ended, and its files. Raises NotFound, Conflict."""
         held = self._find(name)
         if held.job.state not in ENDED:
             raise Conflict(f"job {name} is {held.job.state}: cancel it first", field="path.id")
@@ -205,24 +209,24 @@ class Jobs:
         held.folder.remove()
 
     def file(self, name: str, file: str) -> Path:
-        """Where a file of a job lies. Raises NotFound."""
+        """Return the path of one of a job's output files. Raises NotFound."""
         return self._find(name).folder.file(file)
 
     def over(self, name: str, after: int) -> bool:
-        """Whether a stream that resumes after this event has nothing left to tell. Raises NotFound."""
+        """Whether the job has ended and has no events after the id `after`. Raises NotFound."""
         held = self._find(name)
         return held.job.state in ENDED and held.job.event <= after
 
     def admit_stream(self, name: str) -> None:
-        """Check that there is room for one more reader of events. Raises NotFound, TooMany."""
+        """Check that another event stream may be opened. Raises NotFound, TooMany."""
         self._find(name)
         if self._streams >= self.limits.streams:
             raise TooMany(f"{self._streams} streams are open already", retry_after_s=10, field="events")
 
     async def events(self, name: str, after: int) -> AsyncIterator[JobEvent | None]:
-        """Events of a job after this one, until it has ended or is removed.
+        """Yield the job's events after the id `after`, until the job ends or is deleted.
 
-        While nothing happens, None comes now and then. Raises NotFound.
+        None is the signal to send a keepalive while nothing happens. Raises NotFound.
         """
         held = self._find(name)
         self._streams += 1
@@ -254,8 +258,8 @@ class Jobs:
         return sum(held.task is not None for held in self._held.values())
 
     @property
-    def _queue(self) -> list[_Held]:
-        """Who waits, the next one first."""
+    def _queue(self) -> list[_JobEntry]:
+        """The queued jobs, in the order in which they will start."""
         waiting = (held for held in self._held.values() if held.job.state == "queued" and held.task is None)
         return sorted(waiting, key=lambda held: held.job.queued_ms)
 
@@ -265,21 +269,21 @@ class Jobs:
             held.stop, held.end, held.noted = asyncio.Event(), "interrupted", -1
             held.task = asyncio.create_task(self._run(held), name=f"job {held.folder.id}")
 
-    async def _run(self, held: _Held) -> None:
+    async def _run(self, held: _JobEntry) -> None:
         try:
             held.update(attempts=held.job.attempts + 1, started_ms=self._now_ms())
-            await self._become(held, "running", label(held.job.request))
-            await self._become(held, *await self._outcome(held))
+            await self._set_state(held, "running", label(held.job.request))
+            await self._set_state(held, *await self._outcome(held))
         except Exception as error:
             _log.exception("job %s was lost", held.folder.id)
             with contextlib.suppress(OSError):
-                await self._become(held, "interrupted", f"the allocator lost it: {error}"[:300])
+                await self._set_state(held, "interrupted", f"the allocator lost it: {error}"[:300])
         finally:
             held.task = None
             self._start()
 
-    async def _outcome(self, held: _Held) -> tuple[JobState, str]:
-        """Run a job: its last state, and why."""
+    async def _outcome(self, held: _JobEntry) -> tuple[JobState, str]:
+        """Run a job, and return its final state and the reason for that state."""
         try:
             ended = await run(held.folder, self.limits.memory_mb, held.stop, lambda step: self._progress(held, step))
         except Lost as error:
@@ -293,17 +297,17 @@ class Jobs:
         if ended.finished:
             return "finished", _summary(held.job)
         how = "cancelled" if held.end == "cancelled" else "the allocator was stopped"
-        return held.end, f"{how}{_place(held.job)}: it can be resumed"
+        return held.end, f"{how}{_progress_text(held.job)}: it can be resumed"
 
     # ---- records and events ----
 
-    def _find(self, name: str) -> _Held:
+    def _find(self, name: str) -> _JobEntry:
         held = self._held.get(name)
         if held is None:
             raise NotFound(f"no job {name}", field="path.id", fix="see GET /jobs")
         return held
 
-    def _now(self, held: _Held) -> Job:
+    def _current(self, held: _JobEntry) -> Job:
         why, queue = held.job.why, self._queue
         if held in queue:
             why = f"waits for {self._running} running and {queue.index(held)} queued before it; "
@@ -311,7 +315,7 @@ class Jobs:
         return msgspec.structs.replace(held.job, why=why, files=held.folder.listing())
 
     def _admit(self) -> None:
-        """Check that there is room for one more job. Raises TooMany, Conflict."""
+        """Check that another job may be submitted. Raises TooMany, Conflict, Unavailable."""
         if self._closing:
             raise Unavailable("the allocator is stopping")
         self._admit_to_queue()
@@ -326,28 +330,28 @@ class Jobs:
         if len(self._queue) >= self.limits.waiting:
             raise TooMany(f"{len(self._queue)} jobs wait already", retry_after_s=30, field="job")
 
-    async def _enqueue(self, held: _Held) -> Job:
-        await self._become(held, "queued", "waits to be started")
+    async def _enqueue(self, held: _JobEntry) -> Job:
+        await self._set_state(held, "queued", "waits to be started")
         self._start()
-        return self._now(held)
+        return self._current(held)
 
-    async def _become(self, held: _Held, state: JobState, why: str) -> None:
-        """Change the state: on disk first, then told."""
+    async def _set_state(self, held: _JobEntry, state: JobState, why: str) -> None:
+        """Change a job's state: save the record first, then emit the event."""
         ended = self._now_ms() if state in ENDED else None
         held.update(state=state, why=why, ended_ms=ended)
         held.folder.save(held.job)
-        await self._tell(held, state=state, why=why, error=held.job.error)
+        await self._emit(held, state=state, why=why, error=held.job.error)
 
-    async def _progress(self, held: _Held, step: Step) -> None:
+    async def _progress(self, held: _JobEntry, step: Step) -> None:
         held.update(progress=step)
-        # A search has no known length. Its events get rarer: each one stands for twice as many improvements.
-        place = step.done * _FINENESS // step.total if step.total else step.done.bit_length()
+        # A solver run has no known length, so it emits an event each time its number of improvements doubles.
+        place = step.done * _PROGRESS_STEPS // step.total if step.total else step.done.bit_length()
         if place > held.noted:
             held.noted = place
-            await self._tell(held, progress=step)
+            await self._emit(held, progress=step)
 
-    async def _tell(self, held: _Held, **what: Any) -> None:
-        """An event, whose fields beside number and time are `what`."""
+    async def _emit(self, held: _JobEntry, **what: Any) -> None:
+        """Append an event with the fields `what` to the job's event log, and wake the streams."""
         kind: Literal["state", "progress"] = "progress" if "progress" in what else "state"
         event = JobEvent(held.job.event + 1, self._now_ms(), kind, **what)
         held.folder.append(event)
@@ -357,7 +361,7 @@ class Jobs:
 
 
 def _summary(job: Job) -> str:
-    """What a finished job came to."""
+    """Summarize the result of a finished job in a few words."""
     result = job.result or {}
     match job.request:
         case TrainJob():
@@ -369,6 +373,6 @@ def _summary(job: Job) -> str:
             return f"objective {result.get('objective')}"
 
 
-def _place(job: Job) -> str:
+def _progress_text(job: Job) -> str:
     step = job.progress
     return "" if step is None or not step.total else f" at {step.done} of {step.total} slots"

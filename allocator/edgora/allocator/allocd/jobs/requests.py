@@ -1,11 +1,11 @@
-"""What a job is asked for, and what is told about it: JSON on the wire and on disk.
+"""The JSON types of job requests, records and events, used both in the API and on disk.
 
-    JobRequest   TrainJob, EvaluateJob or SolveJob, told apart by `kind`
-    Job          state, progress, result or error, and the files that it left
-    JobEvent     a change of state, or progress
+    JobRequest   a TrainJob, EvaluateJob or SolveJob, distinguished by `kind`
+    Job          a job's state, progress, result or error, and output files
+    JobEvent     a state change or a progress update
 
-A request names no path of this machine and no code: `job:ID` stands for the policy.npz of another job, and users'
-policies (`module:object`) are run by the commands, not as jobs. Every list and number is bounded.
+A request cannot name a local path or code. It refers to the policy.npz of another job as `job:ID`. User-defined
+policies (`module:object`) run only from the command line, not as jobs. Every list and number has a limit.
 """
 
 import re
@@ -44,7 +44,7 @@ __all__ = [
 ]
 
 MAX_REQUEST_OCTETS = 16_777_216
-"""Greatest size of a request. An instance of the greatest size has some 10^7 octets as JSON."""
+"""Maximum size of a request in bytes. The largest instance takes about 10^7 bytes as JSON."""
 MAX_SEEDS = 10_000
 
 ID = re.compile(r"[0-9a-f]{16}")
@@ -54,13 +54,13 @@ Name = Annotated[str, msgspec.Meta(min_length=1, max_length=100, pattern=r"^[A-Z
 Key = Annotated[str, msgspec.Meta(min_length=1, max_length=64)]
 Value = bool | int | float | Annotated[str, msgspec.Meta(max_length=200)] | None
 Settings = Annotated[dict[Key, Value], msgspec.Meta(max_length=64)]
-"""As `--set`."""
+"""Settings by name, as given to `--set` on the command line."""
 PolicyName = Annotated[str, msgspec.Meta(pattern=r"^(job:[0-9a-f]{16}|[A-Za-z0-9_-]{1,100})$")]
 JobId = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{16}$")]
 JobState = Literal["queued", "running", "finished", "failed", "cancelled", "interrupted"]
 
 ENDED: frozenset[JobState] = frozenset({"finished", "failed", "cancelled", "interrupted"})
-"""States in which nothing happens any more; all but `finished` can be resumed."""
+"""The states of a job that is neither queued nor running. All except `finished` can be resumed."""
 
 
 class _Request(Strict, frozen=True, kw_only=True, tag_field="kind"):
@@ -68,7 +68,7 @@ class _Request(Strict, frozen=True, kw_only=True, tag_field="kind"):
 
 
 class TrainJob(_Request, frozen=True, kw_only=True, tag="train"):
-    """`edgora train`: leaves policy.npz, log.jsonl, checkpoint.npz."""
+    """A job that runs `edgora train`. It writes policy.npz, log.jsonl and checkpoint.npz."""
 
     algo: Name
     seed: Seed = 0
@@ -76,12 +76,12 @@ class TrainJob(_Request, frozen=True, kw_only=True, tag="train"):
 
 
 class EvaluateJob(_Request, frozen=True, kw_only=True, tag="evaluate"):
-    """`edgora evaluate`: leaves evaluation.json, and trace.npz on request."""
+    """A job that runs `edgora evaluate`. It writes evaluation.json, and trace.npz if `trace` is set."""
 
     policy: PolicyName
-    """A solver's name, or `job:ID`: the policy that a finished training job left."""
+    """A solver's name, or `job:ID` for the policy that a finished training job produced."""
     seeds: tuple[Seed, Seed]
-    """First and last environment seed, both played."""
+    """The first and the last environment seed, inclusive."""
     settings: Settings = {}
     trace: bool = False
 
@@ -92,34 +92,34 @@ class EvaluateJob(_Request, frozen=True, kw_only=True, tag="evaluate"):
 
 
 class SolveJob(_Request, frozen=True, kw_only=True, tag="solve"):
-    """`edgora draw`, unless an instance is given, and `edgora solve`: leaves instance.json and solution.json."""
+    """A job that runs `edgora solve` on a given or a random instance. It writes instance.json and solution.json."""
 
     solver: Name
     seed: Seed = 0
-    """The solver's."""
+    """The solver's random seed."""
     time_limit_s: Annotated[float, msgspec.Meta(gt=0, le=86_400)] | None = None
     settings: Settings = {}
-    """The solver's; `file` may be `job:ID`."""
+    """The solver's settings. The setting `file` must have the form `job:ID`."""
     instance: dict[str, Any] | None = None
-    """An instance file's document; null: one is drawn."""
+    """The contents of an instance file. If null, an instance is drawn with `draw_seed` and `draw`."""
     draw_seed: Seed = 0
     draw: Settings = {}
-    """What the drawn instance is made with."""
+    """The settings for drawing the instance, as for `edgora draw --set`."""
     trace: bool = False
-    """Also trace.npz, of a problem that plays slots."""
+    """Whether to also write trace.npz. Only for problems that simulate time slots."""
 
 
 JobRequest = TrainJob | EvaluateJob | SolveJob
 
 
 class Step(msgspec.Struct, frozen=True, kw_only=True):
-    """Where a job is."""
+    """The progress of a job."""
 
     done: int
     total: int
-    """0: unknown."""
+    """The value of `done` at completion; 0 if unknown."""
     figures: Mapping[str, float] = {}
-    """What was last logged: reward, loss, ...; objective and bound of a solver."""
+    """The latest metrics, such as reward and loss in training, or a solver's objective and bound."""
 
 
 class File(msgspec.Struct, frozen=True):
@@ -128,32 +128,32 @@ class File(msgspec.Struct, frozen=True):
 
 
 class Job(msgspec.Struct, frozen=True, kw_only=True):
-    """One job as it stands."""
+    """The current state of a job."""
 
     id: JobId
     request: JobRequest
-    """The request as it was made. If it brought an instance, that is in a file of the job."""
+    """The request as submitted, except that an inline instance is moved to the job's file instance.json."""
     state: JobState
     why: str
-    """One sentence: what it waits for, what it does, or how it ended."""
+    """One sentence that says what the job is waiting for, what it is doing, or how it ended."""
     attempts: int = 0
-    """How often it was started."""
+    """How many times the job has been started."""
     submitted_ms: int
     queued_ms: int
-    """Since when it has waited, of a queued one."""
+    """When the job last entered the queue, in Unix milliseconds."""
     started_ms: int | None = None
     ended_ms: int | None = None
     progress: Step | None = None
     result: dict[str, Any] | None = None
-    """The same as the verb's `--json`. A stopped training or search has its result so far."""
+    """The result, as the matching command prints it with `--json`. A stopped training or solver has a partial one."""
     error: Problem | None = None
     event: int = 0
-    """Number of its newest event."""
+    """The id of the job's latest event."""
     files: tuple[File, ...] = ()
 
 
 class JobList(msgspec.Struct, frozen=True):
-    """Newest first."""
+    """A list of jobs, newest first, with the current counts and limits of the queue."""
 
     items: tuple[Job, ...]
     running: int
@@ -163,7 +163,7 @@ class JobList(msgspec.Struct, frozen=True):
 
 
 class JobEvent(msgspec.Struct, frozen=True, omit_defaults=True):
-    """id counts from 1 within a job; a stream resumes after any of them."""
+    """A state change or a progress update. Ids count from 1 within a job, and a stream can resume after any id."""
 
     id: int
     at_ms: int
@@ -175,7 +175,7 @@ class JobEvent(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def read_job(data: bytes) -> JobRequest:
-    """The request in a body. Raises Refused by field."""
+    """Parse and validate a request body. Raises Refused naming the invalid field."""
     try:
         request: JobRequest = read_json(data, cast("type[JobRequest]", JobRequest), "job")
     except Refused as error:
@@ -197,20 +197,20 @@ def read_job(data: bytes) -> JobRequest:
 
 
 def reference(text: object) -> str | None:
-    """The id in `job:ID`."""
+    """Return the id in a `job:ID` reference, or None if `text` is not such a reference."""
     found = _REFERENCE.fullmatch(text) if isinstance(text, str) else None
     return None if found is None else found[1]
 
 
 def check_id(text: str) -> str:
-    """The same id. Raises Refused for what cannot be one."""
+    """Return `text` if it is a well-formed job id. Raises Refused otherwise."""
     if ID.fullmatch(text) is None:
         raise Refused(f"{text[:40]!r} is no job's id: 16 hexadecimal digits", field="path.id")
     return text
 
 
 def label(request: JobRequest) -> str:
-    """What a job does, in a few words."""
+    """Describe a job in a few words."""
     match request:
         case TrainJob():
             return f"train {request.problem} {request.algo}"
@@ -221,6 +221,6 @@ def label(request: JobRequest) -> str:
 
 
 def document(value: object) -> dict[str, Any]:
-    """A Struct, dataclass or mapping as a JSON object."""
+    """Convert a Struct, dataclass or mapping to a JSON object."""
     found: dict[str, Any] = msgspec.to_builtins(value, str_keys=True)
     return found

@@ -1,15 +1,18 @@
-"""Jobs over REST.
+"""The REST API for jobs.
 
-POST   /jobs                     a JobRequest -> 201 Job, queued; 400 names the field, the value and the fix
-GET    /jobs                     JobList; ?state=
-GET    /jobs/{id}                Job
-GET    /jobs/{id}/events         text/event-stream of JobEvent; Last-Event-ID or ?after resumes; ends with the job, then 204
-POST   /jobs/{id}/cancel         Job, ended with its checkpoint; also of a queued one
-POST   /jobs/{id}/resume         Job, queued again: it goes on from its checkpoint
-GET    /jobs/{id}/files/{name}   one of the Job's `files`
-DELETE /jobs/{id}                204; the job and its files are forgotten
+POST   /jobs                     queue a JobRequest; 201 with the Job, or 400 with the field, its value and a fix
+GET    /jobs                     the JobList, optionally filtered by ?state=
+GET    /jobs/{id}                the Job
+GET    /jobs/{id}/events         a text/event-stream of JobEvent; resume with Last-Event-ID or ?after
+POST   /jobs/{id}/cancel         stop a running or queued job; a training job saves a checkpoint
+POST   /jobs/{id}/resume         queue the job again; a training job continues from its checkpoint
+GET    /jobs/{id}/files/{name}   download one of the Job's `files`
+DELETE /jobs/{id}                delete the job and its files; 204
 
-Bodies are JSON and say so, which a page of another origin cannot do unasked. Errors are problem documents (RFC 9457).
+An event stream closes when its job ends, and a client that reconnects after the last event gets 204.
+
+A request body must have the Content-Type application/json, which a web page cannot send cross-origin without a CORS
+preflight. Errors are problem documents (RFC 9457).
 """
 
 from collections.abc import AsyncIterator, Mapping
@@ -40,11 +43,12 @@ __all__ = ["bounded", "create_jobs_app", "install_problems", "jobs_router"]
 
 _FIX = "see /openapi.json for what the field may be"
 _LONGEST_VALUE = 100
+"""An error response echoes the invalid value only if its JSON has at most this many bytes."""
 
 _REF = "#/components/schemas/{name}"
 _SCHEMAS, _COMPONENTS = msgspec.json.schema_components([JobRequest, Job, JobList, JobEvent, Problem], ref_template=_REF)
 _REQUEST, _JOB, _LIST, _EVENT, _ = _SCHEMAS
-_OF_A_JOB = (400, 404)
+_JOB_ID_ERRORS = (400, 404)
 
 
 def _content(media: str, schema: Mapping[str, Any]) -> dict[str, Any]:
@@ -52,7 +56,7 @@ def _content(media: str, schema: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _answers(status: int, schema: Mapping[str, Any], *refusals: int) -> dict[int | str, dict[str, Any]]:
-    """Documentation of a route's answer, and of the problems that may come instead."""
+    """Build the OpenAPI responses of a route: the success response and the given error statuses."""
     return {status: {"description": "ok", **_content("application/json", schema)}, **errors(*refusals)}
 
 
@@ -61,7 +65,7 @@ def _json(value: object, status: int = 200, headers: Mapping[str, str] | None = 
 
 
 async def bounded(request: Request, most: int, what: str) -> bytes:
-    """The body. Raises TooLarge as soon as it is longer than allowed."""
+    """Read the request body. Raises TooLarge as soon as it exceeds `most` bytes."""
     body = bytearray()
     async for chunk in request.stream():
         body += chunk
@@ -71,14 +75,14 @@ async def bounded(request: Request, most: int, what: str) -> bytes:
 
 
 async def _body(request: Request) -> bytes:
-    """The body of a request whose header says JSON. Raises Refused, TooLarge."""
+    """Read the body of a request that must be declared as JSON. Raises Refused, TooLarge."""
     if request.headers.get("content-type", "").partition(";")[0].strip().lower() != "application/json":
         raise Refused("the body must be JSON", field="header.Content-Type", fix="send Content-Type: application/json")
     return await bounded(request, MAX_REQUEST_OCTETS, "a job's request")
 
 
 def jobs_router(jobs: Jobs) -> APIRouter:
-    """The routes over one folder of jobs."""
+    """Create the /jobs routes for one job queue."""
     router = APIRouter(tags=["jobs"], default_response_class=Response)
 
     @router.post(
@@ -88,7 +92,7 @@ def jobs_router(jobs: Jobs) -> APIRouter:
         openapi_extra={"requestBody": {"required": True, **_content("application/json", _REQUEST)}},
     )
     async def submit(request: Request) -> Response:
-        """Queue a long run."""
+        """Submit a training, evaluation or solver job."""
         body = await _body(request)
         try:
             job = await jobs.submit(read_job(body))
@@ -98,18 +102,18 @@ def jobs_router(jobs: Jobs) -> APIRouter:
 
     @router.get("/jobs", responses=_answers(200, _LIST, 400))
     async def listing(state: Annotated[JobState | None, Query()] = None) -> Response:
-        """All jobs, newest first."""
+        """List the jobs, newest first."""
         return _json(jobs.listing(state))
 
-    @router.get("/jobs/{id}", responses=_answers(200, _JOB, *_OF_A_JOB))
+    @router.get("/jobs/{id}", responses=_answers(200, _JOB, *_JOB_ID_ERRORS))
     async def job(id: str) -> Response:
-        """A job as it stands."""
+        """Get the current state of a job."""
         return _json(jobs.job(check_id(id)))
 
     @router.get(
         "/jobs/{id}/events",
         responses={
-            **_answers(204, {}, *_OF_A_JOB, 429),
+            **_answers(204, {}, *_JOB_ID_ERRORS, 429),
             200: {"description": "id: event id; event: its type; data: a JobEvent", **_content(MEDIA, _EVENT)},
             204: {"description": "the job has ended, and everything was told"},
         },
@@ -119,7 +123,7 @@ def jobs_router(jobs: Jobs) -> APIRouter:
         last_event_id: Annotated[str | None, Header()] = None,
         after: Annotated[int | None, Query(ge=0, le=2**62)] = None,
     ) -> Response:
-        """What happens to a job, from the given event on, else from the first."""
+        """Stream a job's events, starting after the given event id, or from the beginning if none is given."""
         name, start = check_id(id), resume_from(last_event_id, after) or 0
         if jobs.over(name, start):
             return Response(status_code=204)
@@ -127,35 +131,35 @@ def jobs_router(jobs: Jobs) -> APIRouter:
         headers = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}
         return StreamingResponse(_frames(jobs.events(name, start)), media_type=MEDIA, headers=headers)
 
-    @router.post("/jobs/{id}/cancel", responses=_answers(200, _JOB, *_OF_A_JOB, 409))
+    @router.post("/jobs/{id}/cancel", responses=_answers(200, _JOB, *_JOB_ID_ERRORS, 409))
     async def cancel(id: str) -> Response:
-        """End a job, with its checkpoint."""
+        """Cancel a queued or running job. A running training job saves a checkpoint first."""
         return _json(await jobs.cancel(check_id(id)))
 
-    @router.post("/jobs/{id}/resume", responses=_answers(200, _JOB, *_OF_A_JOB, 409, 429))
+    @router.post("/jobs/{id}/resume", responses=_answers(200, _JOB, *_JOB_ID_ERRORS, 409, 429))
     async def resume(id: str) -> Response:
-        """Queue a job again that ended without finishing."""
+        """Queue a failed, cancelled or interrupted job again."""
         return _json(await jobs.resume(check_id(id)))
 
     @router.get(
         "/jobs/{id}/files/{name}",
         responses={
-            **_answers(200, {}, *_OF_A_JOB),
+            **_answers(200, {}, *_JOB_ID_ERRORS),
             200: {"description": "the file", **_content("application/octet-stream", {"type": "string"})},
         },
     )
     async def file(id: str, name: str) -> Response:
-        """A file that a job left."""
+        """Download an output file of a job."""
         path = jobs.file(check_id(id), name)
         return FileResponse(path, media_type="application/octet-stream", headers={"X-Content-Type-Options": "nosniff"})
 
     @router.delete(
         "/jobs/{id}",
         status_code=204,
-        responses={**_answers(204, {}, *_OF_A_JOB, 409), 204: {"description": "forgotten"}},
+        responses={**_answers(204, {}, *_JOB_ID_ERRORS, 409), 204: {"description": "forgotten"}},
     )
     async def remove(id: str) -> Response:
-        """Forget a job that has ended, and its files."""
+        """Delete a job that has ended, and its files."""
         jobs.remove(check_id(id))
         return Response(status_code=204)
 
@@ -163,7 +167,7 @@ def jobs_router(jobs: Jobs) -> APIRouter:
 
 
 def create_jobs_app(jobs: Jobs) -> FastAPI:
-    """Jobs alone, for a machine that trains and serves no node."""
+    """Create an application that serves only jobs, for a machine that does not serve a node."""
     app = FastAPI(title="Edgora jobs", docs_url=None, redoc_url=None)
     install_problems(app)
     app.include_router(jobs_router(jobs))
@@ -176,7 +180,7 @@ def create_jobs_app(jobs: Jobs) -> FastAPI:
 
 
 def install_problems(app: FastAPI) -> None:
-    """Make every error of the application a problem document, and the jobs' types part of /openapi.json."""
+    """Make the application report every error as a problem document, and add the job types to /openapi.json."""
     install(app)
 
     def openapi() -> dict[str, Any]:
@@ -198,7 +202,7 @@ async def _frames(events: AsyncIterator[JobEvent | None]) -> AsyncIterator[bytes
 
 
 def _refusal(error: Refused, body: bytes) -> Response:
-    """The problem of a request, with the value at fault beside its field."""
+    """Build the problem document for a refused request, including the invalid value if it can be shown."""
     content = msgspec.to_builtins(problem(error))
     content["fix"] = content["fix"] or _FIX
     value = _value(body, error.field)
@@ -208,7 +212,7 @@ def _refusal(error: Refused, body: bytes) -> Response:
 
 
 def _value(body: bytes, field: str | None) -> object:
-    """What the request holds there, if that is short enough to be shown."""
+    """Return the value at the dotted path `field` of the JSON body, or UNSET if it is missing or too long to show."""
     try:
         found = msgspec.json.decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):

@@ -1,7 +1,7 @@
 """The solvers of mta.md 3 and 4, by the name that `--solver` takes.
 
-Most work on the assignment table and so serve paper instances and live rounds alike. Those that reproduce the paper's
-words, and may break C1 or C2 as the paper's do, need the model of a paper instance.
+Most solvers work on the assignment table, so they handle both paper instances and live rounds. The solvers that follow
+the paper literally need the model of a paper instance. Like the paper's algorithms, they may break C1 or C2.
 """
 
 from typing import Protocol, runtime_checkable
@@ -20,14 +20,14 @@ __all__ = ["PAPER_SOLVERS", "TABLE_SOLVERS", "PaperSolver", "TableSolver"]
 
 @runtime_checkable
 class TableSolver(Solver, Protocol):
-    """Works on the assignment table; every plan that it returns is allowed."""
+    """A solver that works on the assignment table. Every plan that it returns is feasible."""
 
     def on_table(self, table: Table, search: Search) -> Found: ...
 
 
 @runtime_checkable
 class PaperSolver(Solver, Protocol):
-    """Works on a paper instance; where it is no `TableSolver` as well, its plan may break C1 or C2."""
+    """A solver that works on a paper instance. Unless it is also a `TableSolver`, its plan may break C1 or C2."""
 
     def on_paper(self, model: Model, search: Search) -> Found: ...
 

@@ -1,7 +1,7 @@
-"""The paper's baselines (mta.md 3). Ties go to the lower server.
+"""The paper's baselines (mta.md 3). Ties go to the server with the lower index.
 
-The naive ones look at no capacity, so their plans usually break C1. The others go through the tasks in order of
-arrival, and choose among the servers that can still take the task.
+The naive solvers ignore how full a server is, so their plans usually break C1. The others take the tasks in arrival
+order and choose among the servers that can still take the task.
 """
 
 import numpy as np
@@ -15,7 +15,7 @@ __all__ = ["Greedy", "GreedyNaive", "RandomFeasible", "RandomNaive"]
 
 
 class RandomNaive(Options, frozen=True):
-    """Each task to any server; nothing is tested."""
+    """Assigns each task to a uniformly random server, without checking any constraint."""
 
     def on_paper(self, model: Model, search: Search) -> Found:
         instance = model.instance
@@ -23,9 +23,9 @@ class RandomNaive(Options, frozen=True):
 
 
 class GreedyNaive(Options, frozen=True):
-    """Each task to the server with the largest reward; rejected where that is 0.
+    """Assigns each task to the server with the largest reward, or rejects the task if that reward is 0.
 
-    On default instances most tasks go to the few servers with the largest theta, so the settlement is worth little.
+    On default instances, most tasks go to the few servers with the largest theta, so the settlement has a low value.
     """
 
     def on_paper(self, model: Model, search: Search) -> Found:  # noqa: ARG002 - draws nothing and ends at once
@@ -34,7 +34,7 @@ class GreedyNaive(Options, frozen=True):
 
 
 class RandomFeasible(Options, frozen=True):
-    """Any server that can take the task. Nothing is drawn where there is none."""
+    """Assigns each task to a random server that can still take it. If there is none, no random number is drawn."""
 
     def on_table(self, table: Table, search: Search) -> Found:
         rng = np.random.default_rng(search.seed)
@@ -42,7 +42,7 @@ class RandomFeasible(Options, frozen=True):
 
 
 class Greedy(Options, frozen=True):
-    """The server with the greatest W > 0."""
+    """Assigns each task to the server with the largest value W > 0 among those that can still take it."""
 
     def on_table(self, table: Table, search: Search) -> Found:  # noqa: ARG002 - draws nothing and ends by its own rule
         useful = table.feasible & (table.value > 0.0)

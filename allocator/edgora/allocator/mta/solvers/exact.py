@@ -1,15 +1,15 @@
-"""Exact: the best plan with a proof, or the best plan and a bound at the time limit (mta.md 4).
+"""The solver `exact`: a proven optimal plan, or the incumbent and an upper bound at the time limit (mta.md 4).
 
-1. The steps of `priced` give a plan and the Lagrangian bound. Pairs that no better plan holds are left out.
-2. HiGHS proves the rest as a mixed-integer program over the pairs that are left:
+1. The steps of `priced` find an incumbent and the Lagrangian bound, and eliminate the pairs that are in no better plan.
+2. HiGHS solves a mixed-integer program over the remaining pairs:
 
     maximise sum W_ij x_ij,  sum_i x_ij <= 1 for each task,  sum_j w_ij x_ij <= room_i for each server,  x binary
 
-It also gets sums of x that are whole numbers, such as how many tasks a server holds. To branch on them takes a proof at
-20 x 50 a few hundred nodes instead of thousands.
+The program also has integer variables for sums of x, such as the number of tasks on a server. Branching on these cuts
+a proof at 20 x 50 from thousands of nodes to a few hundred.
 
-HiGHS computes in doubles and allows small violations. Its answer can be trusted all the same: every plan that it offers
-is repaired against the table, exactly, and its bound is never taken below the worth of the best plan.
+HiGHS computes in doubles and tolerates small violations. Therefore every plan from HiGHS is checked exactly against the
+table and repaired if needed, and the reported bound is never below the value of the incumbent.
 """
 
 import dataclasses
@@ -31,19 +31,22 @@ __all__ = ["Exact"]
 _log = logging.getLogger(__name__)
 
 
-_FIRST = 0.1
-"""Share of the time by which the first plan stands."""
-_SPELLS, _SPELL_S, _SPELL = 2, 0.1, 0.08
-"""Ruin and recreate and the Lagrangian bound take turns, _SPELLS times. A turn of ruin and recreate takes _SPELL_S
-seconds for each 1,000 pairs, and at most the share _SPELL of the time."""
-_MOST_PAIRS = 50_000
-"""With more pairs HiGHS would prove nothing: the rest of the time goes to the plan."""
-_FEW_PAIRS = 5_000
-"""Most pairs for which HiGHS gets sums of them (`_sums`)."""
-_DROP = 0.1
-"""Least relative drop in value that ends a group of the best."""
-_WAIT_S = 0.05
-"""Seconds between two looks whether the caller has stopped the search."""
+_FIRST_PLAN_UNTIL = 0.1
+"""Fraction of the time limit at which the initial `cool` and `tighten` steps must stop."""
+_TURNS = 2
+"""How many times ruin and recreate and the Lagrangian bound alternate before HiGHS starts."""
+_TURN_S = 0.1
+"""Duration of one turn of ruin and recreate, in seconds per 1,000 pairs. A Lagrangian turn may take four times that."""
+_MAX_TURN_FRACTION = 0.08
+"""Upper limit on one turn of ruin and recreate, as a fraction of the time limit."""
+_MAX_MIP_PAIRS = 50_000
+"""If more pairs than this remain, HiGHS would not finish a proof, so ruin and recreate gets the remaining time."""
+_MAX_PAIRS_WITH_SUMS = 5_000
+"""The sum variables (`_sums`) are added only if at most this many pairs remain."""
+_GROUP_DROP = 0.1
+"""In a list sorted by decreasing value, a relative drop larger than this ends a group (see `_top_groups`)."""
+_POLL_S = 0.05
+"""Interval, in seconds, at which the waiting thread checks whether the search was stopped."""
 _OPTIONS = {
     "threads": 1,
     "mip_rel_gap": 0.0,
@@ -57,14 +60,16 @@ _OPTIONS = {
     "mip_allow_restart": False,
     "mip_pscost_minreliable": 1,
 }
-"""Options of HiGHS for a proof alone: the plan that it starts from is nearly always the best.
-With `mip_heuristic_effort` 0 as well, HiGHS 1.15 once called a plan optimal that was not."""
+"""HiGHS options that favour proving over finding plans, because the warm start is nearly always optimal.
+
+Do not add `mip_heuristic_effort` 0: with it, HiGHS 1.15 once reported a suboptimal plan as optimal.
+"""
 _ROUNDING = 1e-9
-"""Real weights that fill a room exactly may add up to more in another order, by this share at most."""
-_GREATEST = 1024.0
-"""The greatest value of a task is scaled to half of this, or more, by a power of two."""
-_WHOLE = 2**20
-"""Greatest integer weight that HiGHS gets as it is: its cuts like integers, but larger ones lose precision."""
+"""Relative margin on a capacity when counting the tasks that fit: the sum of real weights depends on their order."""
+_OBJECTIVE_SCALE = 1024.0
+"""The objective is scaled by a power of two that puts its largest coefficient between half of this and this."""
+_MAX_INTEGER_WEIGHT = 2**20
+"""Largest integer weight passed to HiGHS unscaled. Integers help its cuts, but larger ones lose precision."""
 
 
 class _Program:
@@ -74,7 +79,7 @@ class _Program:
         self.table = table
         self.servers, self.tasks = np.nonzero(table.feasible & (table.value > 0.0))
         value, weights = table.value[self.servers, self.tasks], table.weights()
-        self.scale = _GREATEST / 2.0 ** math.frexp(float(value.max(initial=1.0)))[1]
+        self.scale = _OBJECTIVE_SCALE / 2.0 ** math.frexp(float(value.max(initial=1.0)))[1]
         self._sums, most = _sums(table, self.servers, self.tasks, value)
         served, row = np.unique(self.tasks, return_inverse=True)
         rows, room = [sp.eye_array(len(served), format="csr")[:, row]], []
@@ -91,18 +96,18 @@ class _Program:
         self.greatest = np.append(np.ones(len(value)), most)
 
     def start(self, plan: Plan) -> Floats:
-        """The plan as values of the columns."""
+        """Convert a plan to column values, for the warm start."""
         chosen = (plan[self.tasks] == self.servers).astype(np.float64)
         return np.append(chosen, self._sums @ chosen)
 
     def plan(self, columns: Floats) -> Plan:
-        """The plan that these values of the columns mean, made allowed and completed."""
+        """Convert column values to a plan, repair it if it is infeasible, and fill it up greedily."""
         plan, chosen = self.table.rejected(), columns[: len(self.tasks)] > 0.5
         plan[self.tasks[chosen]] = self.servers[chosen]
         return self.table.fill(plan if self.table.allows(plan) else self.table.without_overload(plan))
 
     def model(self, highspy: Any) -> Any:
-        """The program as HiGHS takes it."""
+        """Return the program as a `HighsLp`."""
         lp, matrix = highspy.HighsLp(), self.rows
         lp.num_row_, lp.num_col_ = matrix.shape
         lp.sense_ = highspy.ObjSense.kMaximize
@@ -115,25 +120,25 @@ class _Program:
 
 
 def _sums(table: Table, servers: Ints, tasks: Ints, value: Floats) -> tuple[Any, Floats]:
-    """Sums of pairs that are whole numbers, as rows of flags (sums,pairs), and the greatest that each can be.
+    """Define the sum variables. Return their 0/1 matrix (sums,pairs) and the upper bound of each sum.
 
-    HiGHS can branch on them: on how many tasks a server holds, on how many the best servers hold together, and on
-    whether one of a task's best servers serves it. Without them it can only exclude one pair, and another is worth
-    nearly as much.
+    The sums count the tasks on each server, the tasks on the most valuable servers together, and whether a task runs on
+    one of its best servers. HiGHS can branch on them. Branching on a single pair achieves little, because another pair
+    of nearly the same value takes its place.
     """
     pairs, most = [np.zeros(0, dtype=np.int64)], []
-    if len(value) <= _FEW_PAIRS:
+    if len(value) <= _MAX_PAIRS_WITH_SUMS:
         weights, held = table.weights(), np.zeros(table.n)
         for i in range(table.n):
             load = np.cumsum(np.sort(weights[i, tasks[servers == i]]))
             held[i] = np.searchsorted(load, table.room[i] * (1.0 + _ROUNDING), side="right")
-        groups = [np.array([i]) for i in range(table.n)] + _best(table.value.sum(axis=1))
+        groups = [np.array([i]) for i in range(table.n)] + _top_groups(table.value.sum(axis=1))
         for group in groups:
             pairs.append(np.flatnonzero(np.isin(servers, group)))
             most.append(held[group].sum())
         for task in np.unique(tasks):
             its = np.flatnonzero(tasks == task)
-            best = _best(value[its])
+            best = _top_groups(value[its])
             pairs += [its[places] for places in best]
             most += [1.0] * len(best)
     ends = np.cumsum([len(some) for some in pairs])
@@ -141,29 +146,32 @@ def _sums(table: Table, servers: Ints, tasks: Ints, value: Floats) -> tuple[Any,
     return sp.csr_array((np.ones(len(chosen)), chosen, ends), (len(most), len(value))), np.array(most)
 
 
-def _best(value: Floats) -> list[Ints]:
-    """The places of the greatest values, up to each drop; and all places."""
+def _top_groups(value: Floats) -> list[Ints]:
+    """Return nested groups of indices: the largest values down to each big drop, and finally all values.
+
+    Groups with only one member are omitted.
+    """
     order = np.argsort(-value, kind="stable")
-    drops = np.flatnonzero(value[order[1:]] < (1.0 - _DROP) * value[order[:-1]]) + 1
+    drops = np.flatnonzero(value[order[1:]] < (1.0 - _GROUP_DROP) * value[order[:-1]]) + 1
     return [order[:count] for count in (*drops, len(value)) if count > 1]
 
 
 def _capacity_row(weight: Ints | Floats, room: float) -> tuple[Floats, float]:
-    """A server's weights and room in numbers that doubles hold well; never tighter than the table's."""
+    """Scale a server's weights and capacity to numerically safe magnitudes, without tightening the constraint."""
     if weight.dtype.kind == "i":
         divisor = int(np.gcd.reduce(weight))
         weight, room = weight // divisor, int(room) // divisor
-        if int(weight.max()) <= _WHOLE:
+        if int(weight.max()) <= _MAX_INTEGER_WEIGHT:
             return weight.astype(np.float64), float(room)
     greatest = float(weight.max())
     return weight / greatest, float(room) / greatest
 
 
 class _Run:
-    """HiGHS at work in a thread of its own, and the best that is known so far.
+    """One HiGHS run in a separate thread, with the incumbent and the bound so far.
 
-    HiGHS looks at its time limit only between its steps, and a step can be long. So the caller does not wait for it:
-    when the time is up it takes what is known, and the abandoned run ends at its next look.
+    HiGHS can only be interrupted between its steps, and a step can take long. So at the deadline the caller takes the
+    current incumbent without waiting, and the abandoned run stops at its next interrupt callback.
     """
 
     def __init__(self, anytime: Anytime, search: Search) -> None:
@@ -175,9 +183,9 @@ class _Run:
     def run(self) -> None:
         """Return when HiGHS has ended or the search is over, whichever is first."""
         finished = threading.Event()
-        # Not a daemon: a thread inside C++ must not meet the interpreter's end.
+        # Not a daemon: the interpreter must not shut down while this thread is in C++ code.
         threading.Thread(target=self._solve, args=(finished,), name="highs").start()
-        while not finished.wait(min(_WAIT_S, self._search.left_s())) and not self._search.over():
+        while not finished.wait(min(_POLL_S, self._search.left_s())) and not self._search.over():
             pass
         if not finished.is_set():
             self._abandoned = True
@@ -186,7 +194,7 @@ class _Run:
     def _solve(self, finished: threading.Event) -> None:
         try:
             self._highs(_Program(self._anytime.reduced()))
-        except Exception:  # nobody could catch it in this thread, and what is known so far still counts
+        except Exception:  # no caller can catch it in this thread, and the incumbent is still valid
             if not self._abandoned:
                 self.status = "numerical"
                 _log.exception("HiGHS failed; the best plan so far stands, without a proof")
@@ -197,7 +205,7 @@ class _Run:
         import highspy as library  # only this solver needs it
 
         highspy: Any = library  # partly typed
-        if not len(program.tasks):  # nothing is left that a better plan could hold
+        if not len(program.tasks):  # all pairs were eliminated, so the incumbent is optimal
             self.bound, self.status = self.worth, "optimal"
             return
 
@@ -269,16 +277,16 @@ class Exact(Options, frozen=True):
 
     @staticmethod
     def _prepare(anytime: Anytime) -> None:
-        """A plan that is nearly always the best, and few pairs left beside it; sometimes a proof already."""
+        """Find an incumbent, which is nearly always optimal, and eliminate most pairs. This may already be a proof."""
         budget = anytime.budget
         anytime.first()
-        anytime.cool(_FIRST)
+        anytime.cool(_FIRST_PLAN_UNTIL)
         if anytime.scarce:
-            anytime.tighten(_FIRST)
+            anytime.tighten(_FIRST_PLAN_UNTIL)
             anytime.dive()
-        spell = min(_SPELL, _SPELL_S * anytime.pairs / 1_000.0 / max(budget.horizon_s, 1e-9))
-        for _ in range(_SPELLS):
+        spell = min(_MAX_TURN_FRACTION, _TURN_S * anytime.pairs / 1_000.0 / max(budget.horizon_s, 1e-9))
+        for _ in range(_TURNS):
             anytime.improve(budget.share() + spell)
             anytime.tighten(budget.share() + 4.0 * spell)
-        if anytime.pairs > _MOST_PAIRS:
+        if anytime.pairs > _MAX_MIP_PAIRS:
             anytime.improve(1.0)

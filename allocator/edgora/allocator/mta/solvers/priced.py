@@ -1,10 +1,10 @@
-"""Priced: the platform's own heuristic with its own proven bound (mta.md 4); anytime, for any assignment table.
+"""The solver `priced`: an anytime heuristic for any assignment table that also proves an upper bound (mta.md 4).
 
-Server prices give a bound and a first plan within milliseconds. The rest of the time goes to ruin and recreate, to the
-Lagrangian bound, and to the plans near that. Where servers hold few tasks, the bound comes first, and a plan from what
-it ends with.
+Dual prices give a bound and a first plan within milliseconds. The remaining time goes to ruin and recreate, to the
+Lagrangian bound, and to a search of the plans near that bound. If servers hold few tasks, the Lagrangian bound and a
+diving heuristic run before ruin and recreate.
 
-With `rounds` the budget is a number of rounds instead of time, and a seed repeats digit for digit.
+With `rounds`, the budget is a number of iterations instead of a time, and the same seed gives bit-identical results.
 """
 
 from typing import ClassVar
@@ -16,16 +16,19 @@ from edgora.allocator.table import Table
 
 __all__ = ["Priced"]
 
-_IMPROVED, _TIGHTENED, _SELECTED = 0.4, 0.55, 0.7
-"""Shares of the time that is left by which these end: ruin and recreate, the Lagrangian bound, and the search of the
-plans near it."""
-_DIVE = 0.7
-"""Share of the time that is left by which a dive begins."""
+_IMPROVE_UNTIL = 0.4
+"""The first run of ruin and recreate ends at this fraction of the budget that remains when that run starts."""
+_TIGHTEN_UNTIL = 0.55
+"""Minimizing the Lagrangian bound ends at this fraction of the same remaining budget."""
+_SELECT_UNTIL = 0.7
+"""The search near the bound ends at this fraction of the same remaining budget. Ruin and recreate gets the rest."""
+_DIVE_AT = 0.7
+"""If capacity is scarce, the Lagrangian bound may use this fraction of the remaining budget before the dive starts."""
 
 
 class Priced(Strict, frozen=True):
     rounds: Count | None = None
-    """Rounds of ruin and recreate, or their worth in other steps; None: until the time is over."""
+    """Budget in ruin-and-recreate iterations; other steps are charged an equivalent. None runs until the time limit."""
 
     libraries: ClassVar[tuple[str, ...]] = ("numpy",)
 
@@ -42,9 +45,9 @@ class Priced(Strict, frozen=True):
         anytime.first()
         anytime.cool(0.9)
         if anytime.scarce:
-            anytime.tighten(budget.after(_DIVE))
+            anytime.tighten(budget.after(_DIVE_AT))
             anytime.dive()
-        improved, tightened, selected = map(budget.after, (_IMPROVED, _TIGHTENED, _SELECTED))
+        improved, tightened, selected = map(budget.after, (_IMPROVE_UNTIL, _TIGHTEN_UNTIL, _SELECT_UNTIL))
         anytime.improve(improved)
         anytime.tighten(tightened)
         if anytime.selects:

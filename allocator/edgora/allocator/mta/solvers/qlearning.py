@@ -1,17 +1,19 @@
-"""The paper's Q-learning, as written and repaired (mta.md 3).
+"""The paper's Q-learning, both as printed and in a repaired version (mta.md 3).
 
-State = task in arrival order, action = server, one table Q (m,n) that starts at 0.
+The state is the task, in arrival order, and the action is a server. The table Q (m,n) starts at 0.
 
     Q[j,i] += rate * (R_ij + discount * max over base(j+1) of Q[j+1,.] - Q[j,i]),   base(j) = {i : R_ij != 0}
 
-As written its plan may break C1, or choose an own server in vain. With the printed parameters it does not learn: all
-rewards are positive and Q starts at 0, so the first action that was tried in a state wins every later argmax, and a
-rate of 0.01 never lets another overtake it.
+The printed version may break C1, or choose a task's origin although the origin cannot run it. With the printed
+parameters it does not learn: all rewards are positive and Q starts at 0, so the first action tried in a state wins
+every later argmax, and a rate of 0.01 never lets another action overtake it.
 
-The two differ in the candidates of a task and in what counts as the best episode. Draws follow the streams of mta.md 3:
-per choice one `random() < epsilon` to exploit, else `c[integers(len(c))]`; nothing is drawn for no candidate. The
-kernels go through their rows number by number and take either container: arrays where they are compiled, nested lists
-where they are not, since there an array's scalar costs three times a list's.
+The two versions differ in which servers a task may choose and in how episodes are ranked. Random numbers are drawn as
+mta.md 3 specifies: each choice exploits if `random() < epsilon`, and otherwise takes `c[integers(len(c))]` of the
+candidates c. A task without candidates draws nothing.
+
+The inner loops accept both arrays and nested lists. They get arrays under numba, and lists without it, because plain
+Python reads a list element three times as fast as an array element.
 """
 
 import math
@@ -41,7 +43,7 @@ class Parameters:
 
 
 class _State(NamedTuple):
-    """What the kernels know of a run. Rows are tasks, entries servers."""
+    """The state that the inner loops work on. In the matrices, rows are tasks and columns are servers."""
 
     rate: float
     discount: float
@@ -52,19 +54,19 @@ class _State(NamedTuple):
     ahead: Any
     """Max over base(j) of Q[j,.]; 0 after the last task, and where base(j) is empty."""
     best: Any
-    """The best episode's plan ..."""
+    """The plan of the best episode."""
     best_worth: Any
-    """... and its worth (1,)."""
+    """The score of the best episode (1,)."""
     plan: Any
     open: Any
     """Scratch space: the servers that a task may choose."""
 
 
 class Learner:
-    """One run: what is learned, the best episode's plan, and the worth of every episode so far."""
+    """One training run: the Q table, the best episode's plan, and the score of every episode so far (`curve`)."""
 
     def __init__(self, reward: Floats, worth: Floats, parameters: Parameters, seed: int) -> None:
-        """reward, worth: R and what an episode is judged by (n,m)."""
+        """`reward` (n,m) is the reward R. `worth` (n,m) holds the values by which `feasible` scores its episodes."""
         n, m = reward.shape
         self._rng, self._worth = np.random.default_rng(seed), _rows(worth)
         self._state = _State(
@@ -73,12 +75,12 @@ class Learner:
             parameters.epsilon,
             reward=_rows(reward),
             base=_rows(reward != 0.0),
-            q=_held(np.zeros((m, n))),
-            ahead=_held(np.zeros(m + 1)),
-            best=_held(np.full(m, REJECTED, dtype=np.int64)),
-            best_worth=_held(np.full(1, -np.inf)),
-            plan=_held(np.full(m, REJECTED, dtype=np.int64)),
-            open=_held(np.zeros(n, dtype=np.bool_)),
+            q=_container(np.zeros((m, n))),
+            ahead=_container(np.zeros(m + 1)),
+            best=_container(np.full(m, REJECTED, dtype=np.int64)),
+            best_worth=_container(np.full(1, -np.inf)),
+            plan=_container(np.full(m, REJECTED, dtype=np.int64)),
+            open=_container(np.zeros(n, dtype=np.bool_)),
         )
         self.curve: list[float] = []
 
@@ -88,40 +90,40 @@ class Learner:
 
     @property
     def best_worth(self) -> float:
-        """Of the best episode; -inf before the first."""
+        """The score of the best episode; -inf before the first episode."""
         return float(self._state.best_worth[0])
 
     def feasible(self, episodes: int, candidates: Bools, weight: Floats, room: Floats) -> None:
-        """Episodes of `qlearning`: candidates (n,m) as far as their weight still fits."""
-        self._run(_feasible, episodes, self._worth, _rows(candidates), _rows(weight), _held(room))
+        """Run episodes of `qlearning`: a task may choose any of its `candidates` (n,m) on which it still fits."""
+        self._run(_feasible, episodes, self._worth, _rows(candidates), _rows(weight), _container(room))
 
     def paper(self, episodes: int, cycles: Floats, capacity: Floats, freq: Floats, deadline: Floats) -> None:
-        """Episodes of `qlearning-paper`, as written."""
-        self._run(_paper, episodes, _rows(cycles), _held(capacity), _held(freq), _held(deadline))
+        """Run episodes of `qlearning-paper`, the algorithm as printed."""
+        self._run(_paper, episodes, _rows(cycles), _container(capacity), _container(freq), _container(deadline))
 
     def _run(self, kernel: Callable[..., None], episodes: int, *given: Any) -> None:
-        curve = _held(np.empty(episodes))
+        curve = _container(np.empty(episodes))
         kernel(self._rng, self._state, curve, *given)
         self.curve += [float(total) for total in curve]
 
 
-def _held(array: NDArray[Any]) -> Any:
-    """The array where the kernels are compiled, else a list of its numbers: each is the faster one."""
+def _container(array: NDArray[Any]) -> Any:
+    """Return the container that is faster in the inner loops: a contiguous array under numba, else a list."""
     return np.ascontiguousarray(array) if COMPILED else array.tolist()
 
 
 def _rows(array: NDArray[Any]) -> Any:
-    """(n,m) as one row of servers for each task."""
-    return _held(array.T)
+    """Transpose an (n,m) array to one row per task, in the faster container."""
+    return _container(array.T)
 
 
 @cache
 def ready() -> None:
-    """Have the kernels compiled, or loaded, before a clock runs."""
+    """Compile the numba functions, or load them from the cache, before a solver's clock starts."""
     if COMPILED:
         one = np.ones((1, 1))
         fixed = np.ones(1)
-        fixed.flags.writeable = False  # as the arrays of an instance are
+        fixed.flags.writeable = False  # like an instance's arrays, so that numba compiles the same signature
         learner = Learner(one, one, Parameters(0.5, 0.5, 0.5), 0)
         learner.feasible(1, one > 0.0, one, np.ones(1))
         learner.paper(1, one, fixed, fixed, fixed)
@@ -129,7 +131,10 @@ def ready() -> None:
 
 @compiled
 def _choose(rng: np.random.Generator, state: _State, j: int) -> int:
-    """One of the open servers: the best by Q, lowest index on ties, or any of them. At least one must be open."""
+    """Choose among the servers in `state.open`, of which there must be at least one.
+
+    With probability epsilon, take the one with the highest Q (lowest index on ties). Otherwise take a random one.
+    """
     open_, q = state.open, state.q[j]
     if rng.random() < state.epsilon:
         best, most = -1, -math.inf
@@ -169,8 +174,8 @@ def _learn(state: _State, j: int, i: int) -> None:
 
 
 @compiled
-def _ended(state: _State, total: float) -> None:
-    """An episode of this worth is at its end."""
+def _end_episode(state: _State, total: float) -> None:
+    """Keep the finished episode's plan if its score `total` is the best so far."""
     if total > state.best_worth[0]:
         state.best_worth[0] = total
         state.best[:] = state.plan
@@ -200,7 +205,7 @@ def _feasible(
             plan[j] = i
             total += worth[j][i]
         curve[k] = total
-        _ended(state, total)
+        _end_episode(state, total)
 
 
 @compiled
@@ -232,20 +237,20 @@ def _paper(
             plan[j] = i
             total += state.reward[j][i]
         curve[k] = total
-        _ended(state, total)
+        _end_episode(state, total)
 
 
-_SLICE = 10
-"""Episodes between two looks at the clock."""
+_BATCH_EPISODES = 10
+"""Number of episodes between two checks of the deadline."""
 
 
 class Learning(Options, frozen=True):
-    """The learner's options; defaults as printed (Table I)."""
+    """Options of Q-learning. The defaults are those of the paper's Table I."""
 
     rate: Share = 0.01
     discount: Share = 0.9
     epsilon: Share = 0.9
-    """Probability to exploit (A17)."""
+    """Probability to exploit rather than explore (mta.md 5, A17)."""
     episodes: Count = 500
 
     def __post_init__(self) -> None:
@@ -256,7 +261,7 @@ class Learning(Options, frozen=True):
 
 
 class QLearningPaper(Learning, frozen=True):
-    """As written."""
+    """Q-learning exactly as printed in the paper. Its plan may break C1."""
 
     def on_paper(self, model: Model, search: Search) -> Found:
         e, learner = model.instance, self.learner(model.reward, model.reward, search)
@@ -268,10 +273,10 @@ class QLearningPaper(Learning, frozen=True):
 
 
 class QLearning(Learning, frozen=True):
-    """Repaired: candidates are the servers that can take the task at a profit.
+    """The repaired Q-learning: a task may only choose servers that can still take it at a profit.
 
-    Every plan is feasible, and the best episode is the one with the largest settled utility. On a paper instance the
-    learner is rewarded by the paper's table R; a live round has no such table, so there the reward is the value itself.
+    Every plan is feasible, and the best episode is the one with the largest settled utility. On a paper instance, the
+    reward is the paper's table R. A live round has no such table, so the reward there is the pair's value.
     """
 
     def on_paper(self, model: Model, search: Search) -> Found:
@@ -293,10 +298,10 @@ class QLearning(Learning, frozen=True):
 def learned(
     learner: Learner, episodes: int, search: Search, work: Callable[[int], None], worth: Callable[[Plan], float]
 ) -> Found:
-    """Run the episodes, in slices, while the search lasts; the plan of the best one, and each one's worth."""
+    """Run episodes in batches until all are done or the search is over. Return the best plan and the learning curve."""
     while len(learner.curve) < episodes:
         before = learner.best_worth
-        work(min(_SLICE, episodes - len(learner.curve)))
+        work(min(_BATCH_EPISODES, episodes - len(learner.curve)))
         if learner.best_worth > before:
             search.keep(Found(learner.best.copy(), status="interrupted"), worth(learner.best))
         if search.over():
