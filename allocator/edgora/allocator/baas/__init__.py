@@ -1,17 +1,20 @@
-"""User selection and hash power on an edge that mines (baas.md).
+"""BaaS (blockchain as a service): which user each edge server serves, and its hash power for mining (baas.md).
 
-model       constants, what a slot is, and what comes of a choice (section 1)
-instance    how instances are drawn, and their files (section 2); environments that step through the same draws
-solution    a solution, built from a plan and scored against its instance
-problem     the problem as the registry knows it
-env         the problem as an environment of Gymnasium;  flat_env: with one action for each user
-rounds      the same policies in live rounds of the market
-paper       all that the platform may ask of the paper
+model       constants, the state of a time slot, and the result of an action (section 1)
+instance    random instances and their files (section 2); a batch simulator that uses the same random numbers
+solution    builds a solution from a plan and scores it against its instance
+problem     the problem's entry in the registry
+env         the Gymnasium environment
+flat_env    a second environment, with one discrete action per user
+rounds      runs the same policies in live rounds of the market
+paper       the entry points that the platform uses
 
 solvers     algorithms that know the model (sections 3 and 4)
-policies    trained policies, what they look at, and every solver by name
-training    what all learners share;  pair_q, struct_ddqn, ddqn, qlearning: one algorithm each
-learning    train and evaluate
+policies    trained policies, their input features, and all solvers by name
+training    code that all learners share
+learning    the entry points for training and evaluation
+
+pair_q, struct_ddqn, ddqn and qlearning each hold one learning algorithm.
 """
 
 from edgora.allocator.baas.instance import Instance, draw

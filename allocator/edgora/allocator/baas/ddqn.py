@@ -1,21 +1,25 @@
-"""`dqn` and `ddqn`, the paper's learners, and their ablations (baas.md 3, reproductions.md).
+"""The paper's learners `dqn` and `ddqn` (double DQN), and their ablations (baas.md 3, reproductions.md).
 
-One network, with the hidden layers 64-32-32, reads the whole state as one vector and gives
+One network with hidden layers 64-32-32 reads the whole state s as one vector. An action a gives each server m a UE u_m
+and a hash power level. The network outputs a state value V, a head q for each UE and server, and a head h for each
+server and level:
 
     Q(s, a) = V(s) + sum over servers q_m(s, u_m) + sum over servers h_m(s, level_m)
 
-There are about (U+1)^M 5^M joint actions, too many to list. But Q is a sum, so the best selection is an assignment
-problem (an idle server adds 0), and the best level of a server is an argmax. Both targets are exact:
+With U UEs and M servers there are about (U+1)^M 5^M joint actions, too many to enumerate. But Q is a sum. So the best
+selection of UEs is an assignment problem (an idle server adds 0), and each server's best level is an argmax. This makes
+both targets y exact. Here r is the reward, s' the next state, gamma the discount factor and Q' the target network:
 
-    dqn     y = r + gamma max_a Q'(s', a)                    with the target network
-    ddqn    y = r + gamma Q'(s', argmax_a Q(s', a))          argmax with the online network
+    dqn     y = r + gamma max_a Q'(s', a)
+    ddqn    y = r + gamma Q'(s', argmax_a Q(s', a))
 
-Ablations: `no-alloc` asks for 60 MHash/s everywhere and learns the selection; `no-select` plays a random matching and
-learns the levels.
+The ablation `no-alloc` requests 60 MHash/s for every server and learns only the selection. `no-select` plays a random
+matching and learns only the levels.
 
-Rewards are centred on the mean of the first slots. Otherwise V would be some 330, and differences of 1 between actions
-would be lost in its error. `output=sigmoid` is the paper's output layer, which maps Q to (0, 1). Rewards are then
-mapped to (1 - gamma) (r - r_min) / (r_max - r_min), so that all values lie within (0, 1) (baas.md 5).
+Rewards are centred on their mean during warm-up. Otherwise V would be about 330, and its error would hide differences
+of 1 between actions. `output=sigmoid` is the paper's output layer, which maps Q to (0, 1). To keep the values in that
+range, rewards are then scaled to (1 - gamma) (r - r_min) / (2 (r_max - r_min)), where r_min and r_max are the extremes
+during warm-up (baas.md 5).
 """
 
 from collections.abc import Sequence
@@ -43,23 +47,25 @@ class Arguments(Options, frozen=True):
     """Widths of the hidden layers."""
     output: Literal["linear", "sigmoid"] = "linear"
     gamma: Discount = 0.85
+    """Discount factor."""
     rate: Positive = 1e-3
-    """Adam's; the paper's 0.01 is possible."""
+    """Learning rate of Adam. The paper uses 0.01, which can be set."""
     batch: Count = 128
     updates_per_slot: Positive | None = None
-    """Null: one for each slot with one copy, one for 10 slots with more."""
+    """Gradient updates per slot. Null means 1 with a single copy of the environment, and 0.1 with several."""
     warm_slots: Count = 320
-    """Played before the first update."""
+    """Warm-up: the number of slots played before the first update."""
     polyak: Share = 0.01
-    """Step of the target network towards the online one, each update."""
+    """Polyak averaging: the fraction by which the target network moves towards the online network per update."""
     memory: Count = 100_000
+    """Capacity of the replay buffer, in transitions."""
 
 
 ARGUMENTS = Arguments  # released name
 
 
 def network(params: Params, hidden: Sequence[int], rng: np.random.Generator) -> Weights:
-    """First weights of: state -> V, then q (U,M), then h (M, levels)."""
+    """Return random initial weights. The network's outputs are V, then q (U,M), then h (M, levels)."""
     outputs = 1 + params.U * params.M + params.M * len(LEVELS)
     return drawn(rng, flat_size(params), *hidden, outputs)
 
@@ -74,7 +80,7 @@ class DeepQ(Learner):
         self._memory = Memory(params, min(options.memory, options.slots + options.copies))
         self.parts |= {"network": self._network, "memory": self._memory}
         self._warm = self.tables["warm"] = np.array([0.0, 0.0, np.inf, -np.inf])
-        """Rewards before the first update: count, sum, least and greatest."""
+        """The count, sum, minimum and maximum of the rewards during warm-up."""
 
     def learned(self) -> Arrays:
         return named("net", self._network.weights)
@@ -97,9 +103,9 @@ class DeepQ(Learner):
             judged = self._network.target(after)
             judge = self._network(after) if self._double else judged
             assign, level = greedy_heads(judge, seen.after, self._ablation, self.rng)
-            future = self._value(judged, self._chosen(assign, level))
+            future = self._value(judged, self._head_mask(assign, level))
             goal = self._scaled(seen.reward) + options.gamma * future
-            x, chosen = flat_features(seen.slots), self._chosen(seen.assign, np.searchsorted(LEVELS, seen.power))
+            x, chosen = flat_features(seen.slots), self._head_mask(seen.assign, np.searchsorted(LEVELS, seen.power))
             answer = self._value(self._network(x), chosen)
             slope = 2.0 * (answer - goal) / options.batch
             if options.output == "sigmoid":
@@ -108,8 +114,8 @@ class DeepQ(Learner):
             self.note(loss=np.square(answer - goal))
             self.updates += 1
 
-    def _chosen(self, assign: Ints, level: Ints) -> Floats32:
-        """Which heads add up to Q(s, a), as ones and zeros (B, outputs)."""
+    def _head_mask(self, assign: Ints, level: Ints) -> Floats32:
+        """Return a 0/1 mask of the heads whose sum is Q(s, a), with shape (batch, outputs)."""
         U, M = self.params.U, self.params.M
         q = (assign[:, None] == np.arange(U)[:, None]) & (self._ablation != "no-select")
         h = (level[:, :, None] == np.arange(len(LEVELS))) & (self._ablation != "no-alloc")
@@ -117,17 +123,17 @@ class DeepQ(Learner):
         return np.concatenate(heads, axis=1, dtype=np.float32)
 
     def _value(self, heads: Floats32, chosen: Floats32) -> Floats:
-        """Q(s, a) of each copy (B,)."""
+        """Return Q(s, a) for each row of the batch."""
         total: Floats = np.vecdot(heads, chosen)
         if self.options.output == "sigmoid":
             total = 1.0 / (1.0 + np.exp(-total))
         return total
 
     def _scaled(self, reward: Floats) -> Floats:
-        """Rewards in the learner's unit."""
+        """Centre the rewards, or rescale them for the sigmoid output."""
         count, total, least, most = self._warm.tolist()
         scaled: Floats = reward - total / count
-        if self.options.output == "sigmoid":  # twice the span, because later slots may earn more than any of the first
+        if self.options.output == "sigmoid":  # twice the range, because later rewards may exceed those of the warm-up
             scaled = (1.0 - self.options.gamma) * (reward - least) / (2.0 * (most - least or 1.0))
         return scaled
 

@@ -1,16 +1,25 @@
-"""`edgora/BaaS-v0` for Gymnasium: single, and vectorised over copies that step together.
+"""The Gymnasium environment `edgora/BaaS-v0`, in a single and a vectorised form.
 
     import gymnasium, edgora.allocator.envs                           # importing it registers the id
     env = gymnasium.make("edgora/BaaS-v0", U=30, profile="paper")     # any key of `--set`
     envs = gymnasium.make_vec("edgora/BaaS-v0", num_envs=512, vectorization_mode="vector_entry_point")
 
-Observation (`obs=full`): d, xi, tau of the UEs; Y, cap, b, f of the servers; rate of the pairs in `hetero`, all in the
-model's units. `obs=paper` shows xi and Y alone: demand and blocks are hidden, and hash power cannot follow blocks.
-Action: `assign`, a UE for each server or -1, and `request`, MHash/s; with `action="levels"` one MultiDiscrete of M
-choices among idle and U UEs, then M among the five levels. `flat_env` has the form that any library takes.
+There are U UEs and M servers. With `obs=full` the observation has these arrays, in the units of `model.Slots`:
 
-The 200th slot truncates and never terminates. The vectorised form resets in the same step and hands the observation to
-bootstrap from in `infos["final_obs"]`. One seed is one generator for all copies (baas.md 2).
+    per UE       data size d, work per Mbit xi, desired time tau
+    per server   reputation Y, hash power cap, block size b, speed f
+    per pair     uplink rate (only in profile `hetero`)
+
+With `obs=paper` it has only xi and Y. A policy then sees neither the demand nor the block sizes, so it cannot match
+hash power to the blocks.
+
+The action is a dict. `assign` has a UE or -1 (idle) for each server, and `request` has its hash power in MHash/s. With
+`action="levels"` the action is one MultiDiscrete: M entries that choose idle (0) or a UE (1..U), then M entries that
+choose one of the five hash power levels. `flat_env` offers a Discrete action space, which any library accepts.
+
+An episode is truncated after `horizon` slots (200 by default) and never terminates. The vectorised form resets in the
+same step and returns the observation to bootstrap from in `infos["final_obs"]`. A single seed gives one random
+generator that all copies share (baas.md 2).
 """
 
 from typing import Any, Literal
@@ -39,15 +48,15 @@ Form = Literal["dict", "levels"]
 
 
 class BaaSVectorEnv(VectorEnv[Observation, Action, NDArray[Any]]):
-    """`num_envs` copies in lockstep."""
+    """`num_envs` copies of the environment that step in lockstep."""
 
     metadata = {"render_modes": [], "autoreset_mode": AutoresetMode.SAME_STEP}
 
     def __init__(self, num_envs: int = 1, action: Form = "dict", **settings: object) -> None:
-        """`settings` are params by name. Raises Refused."""
+        """`settings` are fields of `Params`. Raises Refused for an invalid setting."""
         self.params, self.num_envs = read_params(settings, ID), num_envs
         seen = _observation_space(self.params)
-        self.single_observation_space, self._shown = seen, tuple(seen)
+        self.single_observation_space, self._observation_keys = seen, tuple(seen)
         self.single_action_space = _action_space(self.params, action)
         self.observation_space = batch_space(self.single_observation_space, num_envs)
         self.action_space = batch_space(self.single_action_space, num_envs)
@@ -56,13 +65,13 @@ class BaaSVectorEnv(VectorEnv[Observation, Action, NDArray[Any]]):
     def reset(
         self, *, seed: int | list[int | None] | None = None, options: dict[str, Any] | None = None
     ) -> tuple[Observation, dict[str, Any]]:
-        """An integer seeds one generator for all copies, a list one for each."""
+        """Start an episode. An integer seeds one generator for all copies; a list seeds one generator per copy."""
         super().reset(seed=None if isinstance(seed, list) else seed, options=options)
         if self._batch is None or seed is not None:
             self._batch = Batch(self._source(seed))
-        elif self._batch.clock > 0:  # an episode that ended has already begun the next
+        elif self._batch.clock > 0:  # at clock 0 a new episode has already started
             self._batch.reset()
-        return self._seen(self._batch.slots), {}
+        return self._observe(self._batch.slots), {}
 
     def step(self, actions: Action) -> tuple[Observation, NDArray[Any], NDArray[Any], NDArray[Any], dict[str, Any]]:
         if self._batch is None:
@@ -71,10 +80,10 @@ class BaaSVectorEnv(VectorEnv[Observation, Action, NDArray[Any]]):
         info = {name: getattr(outcome, name) for name in ("revenue", "mining", "ecl", "served", "assign", "hash")}
         ended = np.full(self.num_envs, self._batch.final is not None)
         if self._batch.final is not None:
-            last = self._seen(self._batch.final)
+            last = self._observe(self._batch.final)
             rows = [{name: values[copy] for name, values in last.items()} for copy in range(self.num_envs)]
             info |= {"final_obs": np.array(rows, dtype=object), "_final_obs": ended}
-        return self._seen(self._batch.slots), outcome.reward, np.zeros_like(ended), ended, info
+        return self._observe(self._batch.slots), outcome.reward, np.zeros_like(ended), ended, info
 
     def _source(self, seed: int | list[int | None] | None) -> Source:
         if not isinstance(seed, list):
@@ -84,9 +93,9 @@ class BaaSVectorEnv(VectorEnv[Observation, Action, NDArray[Any]]):
             raise Refused(f"seed must be one integer or {self.num_envs} of them", field="seed")
         return Streams(self.params, seeds)
 
-    def _seen(self, slots: Slots) -> Observation:
-        """The arrays are the environment's own: do not write to them."""
-        return {name: getattr(slots, name) for name in self._shown}
+    def _observe(self, slots: Slots) -> Observation:
+        """Return the observation. It shares its arrays with the environment, so do not modify them."""
+        return {name: getattr(slots, name) for name in self._observation_keys}
 
     def _choice(self, action: Action) -> Choice:
         U, M = self.params.U, self.params.M
@@ -104,12 +113,15 @@ class BaaSVectorEnv(VectorEnv[Observation, Action, NDArray[Any]]):
 
 
 class BaaSEnv(gymnasium.Env[Observation, Action]):
-    """One copy."""
+    """A single copy of the environment."""
 
     metadata = {"render_modes": []}
 
     def __init__(self, action: Form = "dict", render_mode: str | None = None, **settings: object) -> None:
-        """`settings` are params by name. Raises Refused. Some libraries pass `render_mode` to everything."""
+        """`settings` are fields of `Params`. Raises Refused for an invalid setting.
+
+        `render_mode` has no effect. It is accepted because some libraries pass it to every environment.
+        """
         self.render_mode = render_mode
         self._one = BaaSVectorEnv(1, action, **settings)
         self.params = self._one.params
@@ -132,7 +144,7 @@ class BaaSEnv(gymnasium.Env[Observation, Action]):
 
 
 def _observation_space(params: Params) -> spaces.Dict:
-    """The names are those of `Slots`."""
+    """Build the observation space. Its keys are attribute names of `Slots`."""
     U, M = (params.U,), (params.M,)
     seen = {
         "d": (params.d_lo, params.d_hi, U),
@@ -161,8 +173,8 @@ def _action_space(params: Params, form: Form) -> spaces.Space[Any]:
 
 
 def _first(batched: dict[str, NDArray[Any]]) -> dict[str, Any]:
-    """The arrays of one copy, copied.
+    """Return the arrays of the first environment in the batch, copied.
 
-    Speeds and rates stay the same for an episode, and observations must not share them.
+    Speeds and rates are fixed for an episode, so without copying, successive observations would share those arrays.
     """
     return {name: values[0].copy() for name, values in batched.items()}

@@ -1,8 +1,16 @@
-"""`edgora/BaaSFlat-v0`: slot after slot, user after user, each to a free server or to none.
+"""`edgora/BaaSFlat-v0`: BaaS with a Discrete action space, for any reinforcement learning library.
 
-Hash power needs no learning: it changes no later slot, so the best split of each is known (`solvers.fill`). Each step
-of a slot brings an equal part of what it mines. What a choice of servers does to reputation, and so to later caps, is
-there to be learnt with `slots` above 1.
+An episode is one instance, which has one or more time slots. A slot takes one step per user. The action assigns that
+user to a free server or leaves the user unserved.
+
+The agent does not choose hash power. Hash power has no effect on later slots, so the environment computes the optimal
+split for each slot (`solvers.fill`).
+
+The reward of a step is the worth of the assignment (revenue minus latency penalty) plus an equal share of the slot's
+mining income. That sum is divided by the number of slots.
+
+Assignments change the servers' reputation, which caps their hash power in later slots. Set `slots` above 1 to let the
+agent learn this effect.
 """
 
 import numpy as np
@@ -16,57 +24,77 @@ from edgora.allocator.envs.allocation import AllocationEnv, Episode
 
 __all__ = ["BaaSFlatEnv"]
 
-_LEAST = 1e-9
-"""Token. Worths are divided by at least this much, for slots in which no pair is worth anything."""
+_MIN_WORTH_SCALE = 1e-9
+"""Lower limit, in token, on the divisor that normalises worths. It applies when no pair has a positive worth."""
 
 
-class _Users(Episode):
+class _BaaSEpisode(Episode):
+    """One episode: goes through the slots of an instance, and through the users of each slot."""
+
     def __init__(self, instance: Instance) -> None:
         self._instance, self.servers = instance, instance.params.M
         shape = (instance.T, self.servers)
         self._plan = Plan(np.full(shape, IDLE, dtype=np.int64), np.zeros(shape))
         self._slot, self._history = 0, (instance.A, instance.B)
-        self._begin()
+        self._start_slot()
 
-    def _begin(self) -> None:
-        """The next slot: users in the order of the worth of their best pairs."""
+    def _start_slot(self) -> None:
+        """Set up the current slot.
+
+        Sort the users by the worth of their best server, highest first. Compute the optimal hash power, and the share
+        of the mining income that each step earns.
+        """
         self._slots = self._instance.slot(self._slot, *self._history)
         self._worth, self._seconds = worth(self._slots)[0], latency(self._slots)[0]
-        self._order, self._at = np.argsort(-self._worth.max(axis=1), kind="stable"), 0
+        self._order, self._position = np.argsort(-self._worth.max(axis=1), kind="stable"), 0
         params = self._slots.params
         value = mining_value(params, self._slots.b)
         power = fill(value, self._slots.cap, params.H)
         self._plan.request[self._slot] = power[0]
-        self._mined = float((value * power).sum()) / params.H / params.U
+        self._mining_per_step = float((value * power).sum()) / params.H / params.U
 
     @property
     def over(self) -> bool:
         return self._slot >= self._instance.T
 
     def figures(self) -> tuple[Floats, Floats]:
-        """Of each server: worth of the pair beside the slot's best, time to spare, reputation, whether it is free."""
-        user, free = self._order[self._at], self.allowed()
+        """Return the observation for the current user as two arrays.
+
+        The first array has one row per server, with four columns:
+
+        - the worth of serving the user there, divided by the highest worth in the slot (0 if the server is taken);
+        - the user's slack there, (desired time - latency) / (desired time + latency) (0 if the server is taken);
+        - the server's reputation, divided by 2;
+        - 1 if the server is free, else 0.
+
+        The second array has the fraction of users already decided and the fraction of servers still free.
+        """
+        user, free = self._order[self._position], self.allowed()
         desired = self._slots.tau[0, user]
         spare = (desired - self._seconds[user]) / (desired + self._seconds[user])
-        value = self._worth[user] / max(self._worth.max(), _LEAST)
+        value = self._worth[user] / max(self._worth.max(), _MIN_WORTH_SCALE)
         each = np.stack((value * free, spare * free, self._slots.Y[0] / 2.0, free), axis=1)
-        return each, np.array((self._at / len(self._order), free.mean()))
+        return each, np.array((self._position / len(self._order), free.mean()))
 
     def allowed(self) -> Bools:
         free: Bools = self._plan.assign[self._slot] == IDLE
         return free
 
     def give(self, server: int | None) -> float:
-        user, reward, t = self._order[self._at], self._mined, self._slot
+        """Assign the current user to `server`, or to no server if it is None, and return the reward.
+
+        After the last user of a slot, update the reputation history and start the next slot.
+        """
+        user, reward, t = self._order[self._position], self._mining_per_step, self._slot
         if server is not None:
             self._plan.assign[t, server] = user
             reward += float(self._worth[user, server])
-        self._at += 1
-        if self._at == len(self._order):
+        self._position += 1
+        if self._position == len(self._order):
             outcome = settle(self._slots, Choice(self._plan.assign[t : t + 1], self._plan.request[t : t + 1]))
             self._history, self._slot = (outcome.A[0], outcome.B[0]), t + 1
             if not self.over:
-                self._begin()
+                self._start_slot()
         return reward / self._instance.T
 
     def plan(self) -> Plan:
@@ -74,12 +102,12 @@ class _Users(Episode):
 
 
 class BaaSFlatEnv(AllocationEnv):
-    """Rewards add up to the mean utility of a slot."""
+    """Assigns one user per step. The rewards of an episode add up to the mean utility per slot."""
 
     optional = True
 
     def draw(self, seed: int, settings: dict[str, object]) -> Instance:
         return draw(seed, settings)
 
-    def begin(self, instance: Instance) -> _Users:
-        return _Users(instance)
+    def begin(self, instance: Instance) -> _BaaSEpisode:
+        return _BaaSEpisode(instance)

@@ -1,7 +1,7 @@
-"""Goals of BaaS: what exact and priced earn, what learners reach in how many slots and seconds, decisions.
+"""Measures the BaaS goals: the scores of solvers and learners, the training times, and the decision times.
 
-Scores are those of baas.md 6 on its 64 layouts of 200 slots; a learner's is the worst of five training seeds. Times are
-CPU seconds of the training call.
+Scores are defined in baas.md 6 and use its 64 layouts of 200 slots. A learner's score is the worst of five training
+seeds. A training time is the CPU time of the training call.
 """
 
 import tempfile
@@ -17,12 +17,13 @@ from edgora.allocator.learn.problem import never, silent
 
 __all__ = ["measure"]
 
-_CROWD, _CITY = Params(U=100), Params(U=1000, M=100)
+_MEDIUM = Params(U=100)
+_LARGE = Params(U=1000, M=100)
 _figure = partial(figure, "baas")
 
 
 def measure(note: Note) -> Iterator[Measured]:
-    """Every figure of the goals, cheapest first."""
+    """Measure every goal, the cheapest first."""
     note("baas: exact, priced")
     exact, priced = (SOLVERS[name]().policy(0) for name in ("exact", "priced"))
     score, more = _worst([exact]), _worst([priced])
@@ -40,19 +41,19 @@ def measure(note: Note) -> Iterator[Measured]:
         what = f"score after {slots:,} slots, worst of 5 seeds"
         yield _figure(f"2 {algo}", what, _worst(policies), "", least, least=True)
         yield _figure(f"2 {algo}", f"training CPU, {slots:,} slots, worst of 5 seeds", cpu, "s", seconds)
-    for params, seeds, slots, least in ((_CROWD, SCORE_SEEDS, 200, 0.94), (_CITY, SCORE_SEEDS[:4], 10, 0.98)):
+    for params, seeds, slots, least in ((_MEDIUM, SCORE_SEEDS, 200, 0.94), (_LARGE, SCORE_SEEDS[:4], 10, 0.98)):
         note(f"baas pair-q: the same weights at {params.U} x {params.M}")
         what = f"score of the same weights, {len(seeds)} layouts of {slots} slots, worst of 5 seeds"
         worst = _worst(scorers, params, seeds, slots)
         yield _figure(f"2 pair-q {params.U} x {params.M}", what, worst, "", least, least=True)
-    for params, limits in ((_CROWD, (0.3, 2.0)), (_CITY, (8.0, 15.0))):
+    for params, limits in ((_MEDIUM, (0.3, 2.0)), (_LARGE, (8.0, 15.0))):
         for name, policy, limit in zip(("exact", "learned"), (exact, scorers[0]), limits, strict=True):
             took = play(params, policy, range(1), 40).decision_ms
             yield _figure(f"2 {name} decision", f"CPU at {params.U} x {params.M}, mean of 40", took, "ms", limit)
 
 
 def _trained(algo: str, slots: int, note: Note) -> tuple[list[Policy], float]:
-    """Policies of five training seeds, and the longest CPU time."""
+    """Train with five seeds. Return the policies and the longest CPU time."""
     policies, times = list[Policy](), list[float]()
     for seed in range(5):
         with tempfile.TemporaryDirectory() as folder:
@@ -65,5 +66,6 @@ def _trained(algo: str, slots: int, note: Note) -> tuple[list[Policy], float]:
 def _worst(
     policies: Sequence[Policy], params: Params | None = None, seeds: range = SCORE_SEEDS, slots: int = 200
 ) -> float:
+    """Return the lowest score among the policies."""
     params = params or Params()
     return min(scale(params, seeds, slots).score(play(params, policy, seeds, slots)).mean for policy in policies)

@@ -1,7 +1,12 @@
-"""Instances of BaaS: one slot, or the slots of one episode, as drawn from the normative stream or read from a file.
+"""BaaS instances: one slot or the slots of one episode, drawn at random or read from a file.
 
-An `Instance` is immutable and checked when it is made, so no model or solver checks again. With more than one slot,
-reputation rolls on from slot 0's A and B; speeds and rates belong to each slot and need not change.
+Random numbers are drawn in the fixed order of baas.md 2, so a seed gives the same slots everywhere. An `Instance` is
+immutable. `draw` and `load` validate it, so models and solvers need no checks of their own.
+
+In an instance with several slots, reputation carries over from slot to slot, starting from the history of slot 0. Each
+slot has its own speeds and rates, though they may all be equal.
+
+Array shapes use B for copies of the environment, T for slots, U for UEs and M for servers.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -51,16 +56,16 @@ __all__ = [
 
 
 class Layout(NamedTuple):
-    """What stays the same for an episode."""
+    """The values that stay fixed during an episode."""
 
     f: Floats
-    """Gcycle/s (B,M)."""
+    """Server speeds, Gcycle/s (B,M)."""
     rate: Floats | None
-    """Mbit/s (B,U,M) in `hetero`."""
+    """Uplink rates, Mbit/s (B,U,M). None in profile `paper`."""
 
 
 class Drawn(NamedTuple):
-    """What is drawn anew for each slot."""
+    """The values drawn for each slot: data size d, work per Mbit xi, desired time tau, and block size b."""
 
     d: Floats
     xi: Floats
@@ -69,13 +74,13 @@ class Drawn(NamedTuple):
 
 
 class Stream:
-    """B copies from one generator."""
+    """Draws layouts and slots for all copies from one random generator."""
 
     def __init__(self, params: Params, rng: np.random.Generator, copies: int) -> None:
         self.params, self.rng, self.copies = params, rng, copies
 
     def layout(self) -> Layout:
-        """Draw speeds and places. Rates follow from the places."""
+        """Draw server speeds and the positions of servers and UEs. The uplink rates follow from the distances."""
         params, B = self.params, self.copies
         f = self.rng.uniform(params.f_lo, params.f_hi, (B, params.M))
         servers = self.rng.uniform(0.0, SIDE_M, (B, 1, params.M, 2))
@@ -96,7 +101,7 @@ class Stream:
 
 
 class Streams:
-    """One copy from each of several generators, side by side: what evaluation plays."""
+    """Draws layouts and slots with a separate generator for each copy. Evaluation uses it, with one seed per copy."""
 
     def __init__(self, params: Params, seeds: Sequence[int]) -> None:
         self.params, self.copies = params, len(seeds)
@@ -111,20 +116,20 @@ class Streams:
 
 
 Source = Stream | Streams
-"""Where layouts and slots come from."""
+"""A source of random layouts and slots."""
 
 
 class Batch:
-    """Copies of the environment that end their episodes in the same step."""
+    """Copies of the environment that step in lockstep, so their episodes end in the same step."""
 
     slots: Slots
-    """What there is to decide now."""
+    """The current state, which awaits a decision."""
     clock: Ints
-    """Slots played in this episode."""
+    """Number of slots played in this episode."""
     final: Slots | None
-    """The slot that would have followed the last one of an episode. It is there only right after the episode.
+    """The state after the last slot of an episode. It is None except directly after that slot.
 
-    An episode ends by a time limit, which is no final state, so learners look ahead to this slot.
+    An episode is truncated by a time limit and has no terminal state, so learners bootstrap from this state.
     """
 
     def __init__(self, source: Source) -> None:
@@ -133,18 +138,18 @@ class Batch:
 
     @property
     def after(self) -> Slots:
-        """The slot that follows the one just played, in the same episode."""
+        """The next state of the last transition. At the end of an episode it is the state before the reset."""
         return self.slots if self.final is None else self.final
 
     def reset(self) -> Slots:
-        """Begin an episode: a new layout, no history."""
+        """Start an episode with a new layout and no reputation history."""
         self.clock, self.final = np.zeros((), np.int64), None
         A, B = np.zeros((2, self.source.copies, self.params.M))
         self.slots = self._drawn(self.source.layout(), A, B)
         return self.slots
 
     def step(self, choice: Choice) -> SlotResult:
-        """Play a slot. After the last one of an episode, `slots` is the next episode's first."""
+        """Play one slot. If that ends the episode, reset: `slots` is then the first slot of the next episode."""
         outcome = settle(self.slots, choice)
         self.clock, self.final = np.asarray(self.clock + 1), None
         self.slots = self._drawn(Layout(self.slots.f, self.slots.rate), outcome.A, outcome.B)
@@ -158,13 +163,13 @@ class Batch:
         return Slots(self.params, *self.source.slot(), layout.f, A, B, layout.rate)
 
     def arrays(self) -> dict[str, Any]:
-        """The present slot, for a checkpoint; the source's generator is kept apart."""
+        """Return the current state for a checkpoint. The state of the random generator is saved separately."""
         names = ("d", "xi", "tau", "b", "f", "A", "B", *(["rate"] if self.params.profile == "hetero" else []))
         return {"clock": self.clock, **{name: getattr(self.slots, name) for name in names}}
 
 
 MAX_NUMBERS = 20_000_000
-"""Most U * M * slots of an instance with many slots."""
+"""Upper limit on U * M * T for an instance with several slots."""
 
 _ARRAYS: Mapping[str, Field] = {
     "d": Field("U", SMALLEST, LARGEST),
@@ -188,53 +193,53 @@ _head: list[Any] = [
     ("version", Literal[1]),
     ("seed", Seed | None),
     ("profile", Profile),
-    ("params", Params),  # those that differ from the model's table
+    ("params", Params),  # only the values that differ from the defaults
 ]
 _InstanceFile: Any = msgspec.defstruct(
     "InstanceFile", [*_head, *_slot, ("slots", list[_SlotFile] | None, None)], **_strict
 )
-"""One slot's arrays, or `slots`."""
+"""The JSON document. It holds either the arrays of one slot or a list `slots`."""
 
 
 class DrawSettings(Strict, frozen=True):
-    """What `edgora draw baas --set` takes beside the params."""
+    """The settings of `edgora draw baas --set`, in addition to the model's params."""
 
     slots: Count | None = None
-    """Slots of one episode. Without it one slot is drawn, and the file has no list of slots."""
+    """Number of slots to draw, at most one episode. If unset, one slot is drawn and the file has no list `slots`."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Instance:
-    """A slot, or the slots of an episode. Arrays are read-only."""
+    """One slot, or the slots of an episode. The arrays are read-only."""
 
     seed: int | None
     params: Params
     d: Floats
-    """Mbit (T,U)."""
+    """Data size of each task, Mbit (T,U)."""
     xi: Floats
-    """Gcycle/Mbit (T,U)."""
+    """Work per unit of data, Gcycle/Mbit (T,U)."""
     tau: Floats
-    """s (T,U)."""
+    """Desired execution time, s (T,U)."""
     b: Floats
-    """KB (T,M)."""
+    """Block sizes, KB (T,M)."""
     f: Floats
-    """Gcycle/s (T,M)."""
+    """Server speeds, Gcycle/s (T,M)."""
     A: Floats
-    """Remembered desired seconds before slot 0 (M,)."""
+    """Reputation history before slot 0: the decayed sum of each server's desired times, s (M,)."""
     B: Floats
-    """Remembered seconds taken before slot 0 (M,)."""
+    """Reputation history before slot 0: the decayed sum of each server's actual latencies, s (M,)."""
     rate: Floats | None
-    """Mbit/s (T,U,M); None in `paper`."""
+    """Uplink rates, Mbit/s (T,U,M). None in profile `paper`."""
     listed: bool
-    """Whether the file has a list `slots`, which may hold a single one."""
+    """Whether the file has a list `slots`. The list may have a single entry."""
 
     @property
     def T(self) -> int:  # noqa: N802  # the model's symbol
-        """Slots."""
+        """Number of slots."""
         return int(self.d.shape[0])
 
     def slot(self, t: int, A: Floats, B: Floats) -> Slots:
-        """Slot t with this history of the servers (M,)."""
+        """Return the state of slot t, given the reputation history `A` and `B`, each (M,)."""
         one = slice(t, t + 1)
         drawn = {name: getattr(self, name)[one] for name in ("d", "xi", "tau", "b", "f")}
         rate = None if self.rate is None else self.rate[one]
@@ -242,11 +247,11 @@ class Instance:
 
     @property
     def first(self) -> Slots:
-        """Slot 0: what a policy decides when there is only one."""
+        """The state of slot 0. In a single-slot instance, this is all that a policy decides on."""
         return self.slot(0, self.A, self.B)
 
     def play(self, decide: Callable[[int, Slots], Choice]) -> Iterator[SlotResult]:
-        """Play slot after slot, each with the history that the ones before have made."""
+        """Play the slots in order and yield their results. The reputation history carries over between slots."""
         A, B = self.A, self.B
         for t in range(self.T):
             slots = self.slot(t, A, B)
@@ -255,19 +260,19 @@ class Instance:
             yield outcome
 
     def singles(self) -> Iterator["Instance"]:
-        """Each slot as an instance of its own, before any history."""
+        """Yield each slot as a separate instance, with the reputation history from before slot 0."""
         for t in range(self.T):
             yield of_slots(self.slot(t, self.A, self.B), self.seed)
 
 
 def of_slots(slots: Slots, seed: int | None = None) -> Instance:
-    """One copy of a running environment as an instance. Nothing is checked."""
+    """Wrap the state of a single copy as a one-slot instance, without validation."""
     drawn = (slots.d, slots.xi, slots.tau, slots.b, slots.f)
     return Instance(seed, slots.params, *drawn, slots.A[0], slots.B[0], slots.rate, listed=False)
 
 
 def draw(seed: int, settings: Settings | None = None) -> Instance:
-    """The first slots of the normative stream for one seed. Raises Refused for a setting."""
+    """Draw the first slots of the episode for `seed`. Raises Refused for an invalid setting."""
     number("seed", seed, 0, 2**63 - 1)
     given = dict(settings or {})
     listed = {"slots": given.pop("slots")} if "slots" in given else {}
@@ -286,9 +291,9 @@ def draw(seed: int, settings: Settings | None = None) -> Instance:
 
 
 def load(data: bytes) -> Instance:
-    """The instance in a file's bytes, or Refused."""
+    """Parse and validate an instance file. Raises Refused."""
     document = read_instance(data, _InstanceFile, "baas instance")
-    if document.params.profile not in {"hetero", document.profile}:  # a file that repeats the default says nothing
+    if document.params.profile not in {"hetero", document.profile}:  # hetero is the default, so it may be unset
         detail = f"params.profile is {document.params.profile}: profile is {document.profile}"
         raise Refused(detail, field="params.profile")
     params = check(msgspec.structs.replace(document.params, profile=document.profile), "params.")
@@ -309,7 +314,7 @@ def load(data: bytes) -> Instance:
 
 
 def _arrays(file: Any, params: Params, t: int, at: str) -> dict[str, Floats]:
-    """The arrays of slot t, whose names begin with `at` in refusals."""
+    """Validate and return the arrays of slot t. Error messages put the prefix `at` before field names."""
     sizes, found = {"U": params.U, "M": params.M}, dict[str, Floats]()
     unwanted = {"A": "only slot 0 carries a history", "B": "only slot 0 carries a history"} if t else {}
     if params.profile == "paper":
@@ -327,13 +332,13 @@ def _arrays(file: Any, params: Params, t: int, at: str) -> dict[str, Floats]:
 
 
 def dump(instance: Instance) -> bytes:
-    """The instance as a file's bytes; `load` gives back the same doubles."""
+    """Serialise the instance to JSON. `load` restores bit-identical values."""
     rows = []
     for t in range(instance.T):
         names = [name for name in ("d", "xi", "tau", "b", "f", "rate") if getattr(instance, name) is not None]
         row = {name: getattr(instance, name)[t].tolist() for name in names}
         rows.append(row if t else {**row, "A": instance.A.tolist(), "B": instance.B.tolist()})
-    params = msgspec.structs.replace(instance.params, profile="hetero")  # the default, which is not written twice
+    params = msgspec.structs.replace(instance.params, profile="hetero")  # omitted: the file has its own field
     body = {"slots": [_SlotFile(**row) for row in rows]} if instance.listed else rows[0]
     return write_json(_InstanceFile("baas", 1, instance.seed, instance.params.profile, params, **body))
 

@@ -1,6 +1,7 @@
-"""Training and evaluation of BaaS: what `edgora train baas` and `edgora evaluate baas` call.
+"""Training and evaluation for BaaS, as called by `edgora train baas` and `edgora evaluate baas`.
 
-Settings are split by name: the params go to the environment, all others to the algorithm or the evaluation.
+Settings are split by name. Fields of `Params` go to the environment, and the rest go to the algorithm or the
+evaluation.
 """
 
 import importlib
@@ -40,11 +41,11 @@ __all__ = [
 ]
 
 SCORE_SEEDS = range(2000, 2064)
-"""The set that goals are scored on: 64 layouts of 200 slots."""
+"""The seeds on which the goals are scored. Each of the 64 seeds is one layout, played for 200 slots."""
 REPLAYS = 10
-"""How often random play is repeated. Its mean is the floor."""
+"""Number of runs of the random policy per seed. Their mean reward is score 0."""
 _GROUP_PAIRS = 400_000
-"""Copies are played in groups of at most this many pairs."""
+"""Seeds are played in batches. A batch has at most this many UE-server pairs, but at least one seed."""
 
 METRICS = {
     "utility": "reward",
@@ -54,18 +55,18 @@ METRICS = {
     "served": "served",
     "mean_Y": "rep",
 }
-"""Each metric, and the field of `SlotResult` that it averages."""
+"""Maps each metric to the field of `SlotResult` that it averages."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Rollout:
-    """A policy's play; arrays are (seeds, slots)."""
+    """The results of playing a policy. Each metric is an array (seeds, slots)."""
 
     metrics: Mapping[str, Floats]
     cpu_s: float
-    """Spent deciding."""
+    """CPU seconds spent in the policy's decisions."""
     trace: Mapping[str, NDArray[Any]] | None = None
-    """baas.md 2; the slots of one seed after those of the other."""
+    """The trace arrays of baas.md 2: all slots of the first seed, then all slots of the next, and so on."""
 
     @property
     def decision_ms(self) -> float:
@@ -77,13 +78,13 @@ class Rollout:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Scale:
-    """The two ends of a score: the mean reward of a slot, for each seed, by random play and by the bound."""
+    """The mean reward per slot, for each seed, of the random policy (score 0) and of the upper bound (score 1)."""
 
     random: Floats
     bound: Floats
 
     def score(self, rollout: Rollout) -> Statistic:
-        """(utility - random) / (bound - random), pooled; the interval is over seeds."""
+        """Return (utility - random) / (bound - random), pooled over all seeds, with a confidence interval."""
         utility = rollout.metrics["utility"].mean(axis=1)
         return intervals.ratio(utility - self.random, self.bound - self.random)
 
@@ -97,7 +98,7 @@ def play(
     trace: bool = False,
     progress: Callable[[int], None] = lambda _done: None,
 ) -> Rollout:
-    """Play `slots` slots of each seed. `progress` is told how many have been played."""
+    """Play `slots` slots for each seed. `progress` is called with the total number of slots played so far."""
     groups: list[dict[str, NDArray[Any]]] = []
     cpu, done = 0.0, 0
     for group in _groups(params, seeds):
@@ -127,11 +128,11 @@ def play(
 
 @cache
 def scale(params: Params, seeds: range, slots: int) -> Scale:
-    """Both ends of the score, on the slots that `play` plays."""
+    """Compute the rewards for score 0 and score 1, on the same slots that `play` uses."""
     policy, floors, bounds = Random(1), [], []
     for group in _groups(params, seeds):
         world, floor, best = Batch(Streams(params, group)), np.zeros(len(group)), np.zeros(len(group))
-        each = np.tile(np.arange(len(group)), REPLAYS)  # draws do not depend on choices: all replays see the same ones
+        each = np.tile(np.arange(len(group)), REPLAYS)  # actions do not affect draws, so all replays share them
         for _ in range(slots):
             if world.clock == 0:
                 A = B = np.zeros((len(each), params.M))
@@ -155,16 +156,16 @@ ALGORITHMS = LEARNERS  # released name
 
 
 class EvaluateSettings(Strict, frozen=True):
-    """What `edgora evaluate baas --set` takes beside the params."""
+    """The settings of `edgora evaluate baas --set`, in addition to the model's params."""
 
     slots: Count | None = None
-    """Slots of each seed; without it one episode."""
+    """Slots to play per seed. The default is one episode."""
     policy_seed: Seed = 0
-    """Of policies that draw."""
+    """Seed for stochastic policies."""
 
 
 class BaasLearning:
-    """See `learn.problem.Learning`."""
+    """Implements `learn.problem.Learning`."""
 
     algorithms = tuple(sorted(LEARNERS))
     weights = WEIGHTS
@@ -223,7 +224,7 @@ class BaasLearning:
 
 
 def _evaluation(policy: str | Proposer, seeds: range, settings: Settings) -> tuple[Params, int, str, Policy]:
-    """Params, slots of each seed, the policy's name, the policy."""
+    """Validate an evaluation request. Return the params, the slots per seed, the policy's name and the policy."""
     mine, theirs = split(settings)
     params = read_params(mine, "baas evaluate")
     asked = read_settings(theirs, EvaluateSettings, "baas evaluate")

@@ -1,9 +1,12 @@
-"""One slot of BaaS, exactly (baas.md 1), for any number of independent copies at once.
+"""The exact model of one BaaS time slot (baas.md 1), vectorised over independent copies of the environment.
 
-A controller sees `Slots`, decides who is served and what hash power is asked for (a `Choice`), and `settle` says what
-comes of it. The first axis of every array counts copies; u = 0..U-1 and m = 0..M-1 as in the paper, idle is -1.
+In each slot a controller observes `Slots` and makes a `Choice`: the UE (user equipment) that each server serves, and
+the hash power that each server requests. `settle` computes the result.
 
-`settle` touches served pairs only. The (copies, U, M) arrays of `latency` and `worth` are for whoever decides.
+Array shapes use B for the number of copies, U for UEs and M for servers. As in the paper, u = 0..U-1 is a UE and m =
+0..M-1 is a server; -1 means that a server is idle. A pair is one UE and one server.
+
+`settle` computes only the pairs that are served. `latency` and `worth` compute all pairs, for use by policies.
 """
 
 from dataclasses import dataclass, replace
@@ -49,85 +52,90 @@ __all__ = [
 
 Profile = Literal["paper", "hetero"]
 
-P_MIN, P_MAX = 20.0, 100.0
-"""Least and greatest hash power of a server, MHash/s."""
+P_MIN = 20.0
+"""Minimum hash power of a server, MHash/s."""
+P_MAX = 100.0
+"""Maximum hash power of a server, MHash/s."""
 LEVELS = (20.0, 40.0, 60.0, 80.0, 100.0)
-"""Requests of learners that choose among levels, MHash/s."""
+"""The hash powers that a policy with discrete actions can request, MHash/s."""
 PAPER_SPEED = 5.0
-"""f of every server in profile `paper`, Gcycle/s."""
+"""The speed f of every server in profile `paper`, Gcycle/s."""
 SIDE_M = 500.0
-"""Side of the square area, metres."""
-NEAREST_M, REFERENCE_M = 10.0, 100.0
-"""Least distance of a pair, and the distance of snr_100, metres."""
+"""Side length of the square in which UEs and servers are placed, metres."""
+NEAREST_M = 10.0
+"""Shorter distances between a UE and a server count as this distance, metres."""
+REFERENCE_M = 100.0
+"""The distance at which the signal-to-noise ratio is `Params.snr_100`, metres."""
 
 MAX_PAIRS = 5_000_000
-"""Most U * M: an absurd size is refused instead of exhausting memory."""
+"""Upper limit on U * M. Larger sizes are refused so that they cannot exhaust memory."""
 
 
 class Params(Strict, frozen=True, omit_defaults=True):
-    """The scalars of a model."""
+    """The scalar parameters of the model. Each `x_lo`, `x_hi` pair is the range from which x is drawn uniformly."""
 
     profile: Profile = "hetero"
+    """`paper` has equal servers and no radio. In `hetero`, speeds differ and uplink rates depend on distance."""
     U: Count = 20
-    """User equipments."""
+    """Number of UEs."""
     M: Count = 10
-    """Servers, which are also the miners."""
+    """Number of servers. The servers are also the miners."""
     obs: Literal["full", "paper"] = "full"
-    """What an environment shows: everything, or xi and Y alone."""
+    """The observation: `full` has the whole state, `paper` only work per Mbit (xi) and reputation (Y)."""
     horizon: Count = 200
-    """Slots of an episode; a time limit, not an end."""
+    """Slots per episode. The episode is then truncated; there is no terminal state."""
     d_lo: Positive = 8.0
-    """Least data of a task, Mbit."""
+    """Minimum data size of a task, Mbit."""
     d_hi: Positive = 40.0
     xi_lo: Positive = 0.6
-    """Least work for each data, Gcycle/Mbit."""
+    """Minimum work per unit of data, Gcycle/Mbit."""
     xi_hi: Positive = 1.6
     tau_lo: Positive = 4.0
-    """Least desired execution time, s."""
+    """Minimum desired execution time of a task, s."""
     tau_hi: Positive = 12.0
     f_lo: Positive = 3.0
-    """Least speed of a server in `hetero`, Gcycle/s."""
+    """Minimum speed of a server in `hetero`, Gcycle/s."""
     f_hi: Positive = 7.0
     b_lo: Positive = 1.0
-    """Least block, KB."""
+    """Minimum block size, KB."""
     b_hi: Positive = 10.0
     mu: Positive = 0.15
     """Price of computing, token/Gcycle."""
     k_T: NotNegative = 0.5  # noqa: N815  # the paper's symbol, in `--set`
-    """Price of latency, token/s; the paper's 1 is possible."""
+    """Penalty for latency, token/s. The paper uses 1, which can be set."""
     R: NotNegative = 30.0
     """Block reward, token."""
     rho: NotNegative = 1.0
-    """Fees of a block, token/KB."""
+    """Transaction fees per unit of block size, token/KB."""
     eta: NotNegative = 1.0 / 600.0
     """Orphaning rate, 1/s."""
     z: NotNegative = 0.5
-    """Propagation time, s/KB."""
+    """Propagation time of a block, s/KB."""
     p_mean: Annotated[float, msgspec.Meta(ge=P_MIN, le=P_MAX)] = 60.0
-    """Mean hash power of a server, MHash/s. The chain has H = p_mean M."""
+    """Mean hash power per server, MHash/s. The total hash power of the chain is H = p_mean * M."""
     lambda_r: Share = 0.9
-    """Memory of reputation."""
+    """Factor by which the history behind a server's reputation decays in each slot."""
     c_r: Positive = 5.0
-    """Prior of reputation, s."""
+    """Prior of the reputation, s. It is added to both the desired and the actual seconds."""
     Y_star: Positive = 1.5
-    """Reputation from which on a server may use all its hash power."""
+    """The reputation at which a server's hash power cap reaches its maximum."""
     B_w: Positive = 20.0
-    """Uplink band of a server in `hetero`, MHz."""
+    """Uplink bandwidth of a server in `hetero`, MHz."""
     snr_100: Positive = 100.0
-    """Signal to noise at 100 m, a ratio (20 dB)."""
+    """Signal-to-noise ratio at 100 m, linear (100 is 20 dB)."""
     a: Annotated[float, msgspec.Meta(ge=0.0, le=10.0)] = 3.5
     """Path loss exponent."""
     theta: NotNegative = 0.015
-    """What `priced` pays for a second under the desired time, token/s."""
+    """The bonus that `priced` gives a task for each second that it finishes before its desired time, token/s."""
 
     @property
     def H(self) -> float:  # noqa: N802  # the paper's symbol
-        """Hash power of the chain, MHash/s."""
+        """Total hash power of the chain, MHash/s."""
         return self.p_mean * self.M
 
 
 def check(params: Params, prefix: str = "") -> Params:
-    """Return the params, or raise Refused for a rule that concerns more than one field."""
+    """Check the rules that involve more than one field, and return `params`. Raises Refused."""
     if params.U * params.M > MAX_PAIRS:
         detail = f"{prefix}U x {prefix}M is {params.U} x {params.M}: at most {MAX_PAIRS} pairs"
         raise Refused(detail, field=f"{prefix}U")
@@ -137,12 +145,12 @@ def check(params: Params, prefix: str = "") -> Params:
 
 
 def read(settings: Settings, what: str) -> Params:
-    """The params that `--set` pairs describe."""
+    """Parse `--set` pairs into checked params. `what` names the caller in error messages."""
     return check(read_settings(settings, Params, what))
 
 
 def split(settings: Settings) -> tuple[dict[str, object], dict[str, object]]:
-    """Settings that are params, and all others."""
+    """Split the settings into those that are fields of `Params` and the rest."""
     mine = {key: value for key, value in settings.items() if key in Params.__struct_fields__}
     return mine, {key: value for key, value in settings.items() if key not in mine}
 
@@ -152,25 +160,25 @@ IDLE = -1
 
 @dataclass(frozen=True, eq=False)
 class Slots:
-    """What is there to decide in one slot of each copy."""
+    """The state of one time slot in each copy, before the decision."""
 
     params: Params
     d: Floats
-    """Task data, Mbit (B,U)."""
+    """Data size of each UE's task, Mbit (B,U)."""
     xi: Floats
-    """Work for each data, Gcycle/Mbit (B,U)."""
+    """Work per unit of data, Gcycle/Mbit (B,U)."""
     tau: Floats
     """Desired execution time, s (B,U)."""
     b: Floats
     """Block sizes, KB (B,M)."""
     f: Floats
-    """Speeds, Gcycle/s (B,M)."""
+    """Server speeds, Gcycle/s (B,M)."""
     A: Floats
-    """Remembered desired seconds (B,M)."""
+    """Decayed sum of the desired times of the tasks that each server has served, s (B,M)."""
     B: Floats
-    """Remembered seconds taken (B,M)."""
+    """Decayed sum of the actual latencies of the same tasks, s (B,M)."""
     rate: Floats | None
-    """Uplinks, Mbit/s (B,U,M); None in `paper`, where data takes no time."""
+    """Uplink rates, Mbit/s (B,U,M). None in profile `paper`, where uploads take no time."""
 
     @property
     def copies(self) -> int:
@@ -183,11 +191,11 @@ class Slots:
 
     @cached_property
     def cap(self) -> Floats:
-        """Most hash power that each server may be given, MHash/s (B,M)."""
+        """The maximum hash power that each server can be granted, MHash/s (B,M)."""
         return caps(self.params, self.Y)
 
     def of(self, copy: int | Ints) -> "Slots":
-        """One copy alone, or those with these numbers."""
+        """Select one copy, or several, by index."""
         chosen = np.atleast_1d(copy)
         arrays = {name: getattr(self, name)[chosen] for name in ("d", "xi", "tau", "b", "f", "A", "B")}
         return replace(self, rate=None if self.rate is None else self.rate[chosen], **arrays)
@@ -198,48 +206,48 @@ class Choice:
     """An action for each copy."""
 
     assign: Ints
-    """UE of each server, or IDLE (B,M)."""
+    """The UE that each server is to serve, or IDLE (B,M)."""
     request: Floats
-    """Hash power asked for, MHash/s (B,M)."""
+    """Requested hash power, MHash/s (B,M)."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class SlotResult:
-    """What came of a choice."""
+    """The result of a choice."""
 
     assign: Ints
-    """As executed, after the rule of duplicates (B,M)."""
+    """The assignment after `execute` has removed duplicate UEs (B,M)."""
     rep: Floats
     """Reputation before the slot (B,M)."""
     hash: Floats
     """Granted hash power, MHash/s (B,M)."""
     worth: Floats
-    """w of each served pair, 0 where idle, token (B,M)."""
+    """Worth w (revenue minus latency penalty) of each server's task, 0 if idle, token (B,M)."""
     seconds: Floats
-    """T of each served pair, 0 where idle, s (B,M)."""
+    """Latency T of each server's task, 0 if idle, s (B,M)."""
     income: Floats
     """Mining income of each server, token (B,M)."""
     revenue: Floats
-    """Token (B,)."""
+    """Total revenue from computing, token (B,)."""
     mining: Floats
-    """Token (B,)."""
+    """Total mining income, token (B,)."""
     ecl: Floats
-    """Sum of T over served pairs, s (B,)."""
+    """Sum of the latencies of the served tasks, s (B,)."""
     served: Ints
-    """Tasks (B,)."""
+    """Number of served tasks (B,)."""
     reward: Floats
-    """Token (B,)."""
+    """Mining income plus the worth of the served tasks, token (B,). The paper calls it utility."""
     A: Floats
-    """After the slot (B,M)."""
+    """`Slots.A` for the next slot (B,M)."""
     B: Floats
-    """After the slot (B,M)."""
+    """`Slots.B` for the next slot (B,M)."""
 
 
 Outcome = SlotResult  # released name
 
 
 def latency(slots: Slots) -> Floats:
-    """T_um of every pair, s (B,U,M)."""
+    """Return the latency T_um of every pair: computing time plus upload time, s (B,U,M)."""
     seconds = (slots.d * slots.xi)[:, :, None] / slots.f[:, None, :]
     if slots.rate is not None:
         seconds += slots.d[:, :, None] / slots.rate
@@ -247,7 +255,10 @@ def latency(slots: Slots) -> Floats:
 
 
 def worth(slots: Slots, theta: float = 0.0) -> Floats:
-    """w_um = mu W_u - k_T T_um + theta (tau_u - T_um) of every pair, token (B,U,M)."""
+    """Return the worth of every pair, token (B,U,M): w_um = mu W_u - k_T T_um + theta (tau_u - T_um).
+
+    W_u = d_u xi_u is the work of the task. `theta` is a bonus for each second that the task finishes early.
+    """
     params, seconds = slots.params, latency(slots)
     pairs = (params.mu * (slots.d * slots.xi))[:, :, None] - params.k_T * seconds
     if theta:
@@ -256,25 +267,26 @@ def worth(slots: Slots, theta: float = 0.0) -> Floats:
 
 
 def mining_value(params: Params, b: Floats) -> Floats:
-    """v_m = (R + rho b) exp(-eta z b), token a block."""
+    """Return the expected value of a block of size b, token: v_m = (R + rho b) exp(-eta z b)."""
     return (params.R + params.rho * b) * np.exp(-params.eta * params.z * b)
 
 
 def reputation(params: Params, A: Floats, B: Floats) -> Floats:
-    """Y = (A + c_r) / (B + c_r): above 1 where deadlines were kept with time to spare."""
+    """Return the reputation Y = (A + c_r) / (B + c_r). It exceeds 1 if tasks took less than their desired time."""
     return (A + params.c_r) / (B + params.c_r)
 
 
 def caps(params: Params, Y: Floats) -> Floats:
-    """Most hash power that this reputation allows, MHash/s."""
+    """Return the maximum hash power that reputation Y allows, MHash/s."""
     share: Floats = np.minimum(Y / params.Y_star, 1.0)
     return P_MIN + (P_MAX - P_MIN) * share
 
 
 def grant(params: Params, request: Floats, cap: Floats) -> Floats:
-    """Hash power that is granted.
+    """Return the hash power that is granted for the requests.
 
-    It lies within 20..cap; where the chain's H is too small, all that exceeds 20 shrinks alike.
+    Each request is clipped to P_MIN..cap. If the sum exceeds the chain's total H, the parts above P_MIN are scaled down
+    by a common factor.
     """
     extra: Floats = np.minimum(np.maximum(request, P_MIN), cap) - P_MIN
     room = params.H - P_MIN * params.M
@@ -283,21 +295,21 @@ def grant(params: Params, request: Floats, cap: Floats) -> Floats:
 
 
 def execute(assign: Ints) -> Ints:
-    """The selection as executed.
+    """Return the assignment without duplicates.
 
-    If several servers name the same UE, the first of them serves it and the others idle.
+    If several servers choose the same UE, the first of them serves it and the others stay idle.
     """
     copies, M = assign.shape
-    width = int(assign.max(initial=IDLE)) + 2  # idle servers meet at a place of their own
+    width = int(assign.max(initial=IDLE)) + 2  # one entry per UE, and one for IDLE
     place = (assign + (1 + width * np.arange(copies))[:, None]).ravel()
     server = np.arange(copies * M)
     first = np.empty(copies * width, dtype=np.int64)
-    first[place[::-1]] = server[::-1]  # the last server writes first, so the first one's number stays
+    first[place[::-1]] = server[::-1]  # written in reverse, so the lowest server index wins
     return np.where((first[place] == server).reshape(copies, M), assign, IDLE)
 
 
 def settle(slots: Slots, choice: Choice) -> SlotResult:
-    """Carry a choice out. Caps follow from the reputation before the slot."""
+    """Apply a choice and return the result. The hash power caps use the reputation from before the slot."""
     params = slots.params
     assign = execute(choice.assign)
     served = assign != IDLE
@@ -329,5 +341,5 @@ def settle(slots: Slots, choice: Choice) -> SlotResult:
 
 
 def _sum(rows: Floats) -> Floats:
-    """Sums over the last axis; twice as fast as `sum` on short rows."""
+    """Sum over the last axis. This is twice as fast as `sum` on short rows."""
     return rows @ np.ones(rows.shape[-1])

@@ -1,14 +1,16 @@
-"""pair-q: learn what a pair is worth and how long it takes from the outcomes of served pairs (baas.md 4).
+"""`pair-q`: learns the worth and the latency of a UE-server pair from the results of served pairs (baas.md 4).
 
-The controller may not know speeds, channels or fees as numbers. But after every slot it sees what each served pair
-earned, how long it took, and what every server mined with the power it had: the ledger records them anyway. These are M
-labelled examples a slot (semi-bandit feedback), so this is regression and no search:
+The controller may not know the speeds, channels or fees. But after every slot it observes the worth (revenue minus
+latency penalty) and the latency of each served pair, and each server's mining income and hash power. The ledger records
+these anyway. That gives one labelled example per server and slot (semi-bandit feedback), so the task is regression
+rather than search. Two networks are fitted:
 
-    worth, seconds   of (UE, server)   one scorer that all pairs share, so it does not depend on U or M
-    value            of a block        income x H / granted power, standardised: the knapsack needs its order only
+    pair     predicts worth and latency. All pairs share it, so it works for any number of UEs and servers.
+    block    predicts a block's value: income * total hash power / granted hash power. The label is standardised,
+             because the knapsack needs only the ranking.
 
-Decisions decode the predictions as `exact` decodes true values, and pay theta for a second under the desired time as
-`priced` does.
+The policy turns the predictions into a choice in the way that `exact` does with the true values. Like `priced`, it adds
+a bonus of theta for each second that a task finishes before its desired time.
 """
 
 from functools import partial
@@ -27,7 +29,7 @@ from edgora.allocator.learn.replay import Replay
 __all__ = ["ARGUMENTS", "Arguments", "PairQ", "train"]
 
 SECONDS = np.array([1.0, 5.0], np.float32)
-"""Units in which worth and seconds are learned, so that both weigh alike."""
+"""Divisors for the labels worth and latency, so that both have a similar weight in the loss."""
 
 
 class Arguments(Options, frozen=True):
@@ -35,14 +37,14 @@ class Arguments(Options, frozen=True):
     copies: Count = 50
     log_slots: Count = 100
     units: Units = 16
-    """ReLU units of the scorer, beside its linear path."""
+    """Number of hidden ReLU units in each network. Each network also has a linear skip connection."""
     rate: Positive = 0.02
-    """Adam's, falling to a tenth."""
+    """Initial learning rate of Adam. It decays linearly to a tenth over the run."""
     batch: Count = 256
-    """Outcomes in an update."""
+    """Examples per update."""
     updates_per_slot: Positive = 1.0
     memory: Count = 100_000
-    """Outcomes kept."""
+    """Capacity of each network's replay buffer, in examples."""
 
 
 ARGUMENTS = Arguments  # released name
@@ -60,7 +62,7 @@ class PairQ(Learner):
             self._outcomes[name] = Replay(min(options.memory, options.slots * self.params.M), fields)
             self.parts |= {name: self._networks[name], f"{name}.outcomes": self._outcomes[name]}
         self._unit = self.tables["unit"] = np.zeros(2)
-        """Mean and deviation of the first slot's block values."""
+        """Mean and standard deviation of the block values in the first step, used to standardise the labels."""
 
     def learned(self) -> Arrays:
         pair, block = (network.weights for network in self._networks.values())

@@ -1,4 +1,4 @@
-"""What the platform may ask of the baas paper."""
+"""The entry points through which the platform uses the BaaS paper."""
 
 from edgora.allocator.papers import Environment, Paper
 

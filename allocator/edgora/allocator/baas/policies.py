@@ -1,8 +1,11 @@
-"""Every solver of BaaS by name, as an immutable record of its options that becomes a `Policy`.
+"""Learned BaaS policies with their input features, and the table of all solvers by name.
 
-A policy sees the slots of any number of copies and decides all of them; solving an instance, live evaluation and the
-figures of the paper use the same object. Learned policies are read from a policy.npz; `pair-q` and `struct-ddqn` bring
-weights of their own.
+A solver is an immutable record of options that creates a `Policy`. A policy observes one slot in any number of copies
+of the environment and decides for all of them. Solving an instance, evaluation and the paper's figures all use the same
+policy objects. Learned policies are loaded from a policy.npz. Weights for `pair-q` and `struct-ddqn` ship with the
+package.
+
+Array shapes use B for copies, U for UEs and M for servers. A pair is one UE and one server.
 """
 
 from collections.abc import Callable, Mapping
@@ -54,15 +57,17 @@ __all__ = [
 
 Floats32 = NDArray[np.float32]
 
-PAIR, BLOCK = 7, 2
-"""Features of each kind."""
+PAIR = 7
+"""Number of features in `pair_features`."""
+BLOCK = 2
+"""Number of features in `block_features`."""
 
 
 def pair_features(slots: Slots) -> Floats32:
-    """Features of every pair (B,U,M,7).
+    """Return the features of every pair (B,U,M,7).
 
-    They are its UE's work, data and desired time, its server's speed and reputation, and the seconds to compute and to
-    upload. Each feature is one block of memory, which halves the time that networks take for many pairs.
+    The features are the UE's work, data size and desired time, the server's speed and reputation, the computing time
+    and the upload time. Each feature is contiguous in memory, which halves the networks' run time for many pairs.
     """
     work, rate = slots.d * slots.xi, np.inf if slots.rate is None else slots.rate
     of_ue = (values[:, :, None] for values in (work / 25.0, slots.d / 25.0, slots.tau / 10.0))
@@ -75,7 +80,7 @@ def pair_features(slots: Slots) -> Floats32:
 
 
 def block_features(slots: Slots) -> Floats32:
-    """Features of every server: size of its block, reputation (B,M,2)."""
+    """Return the features of every server: its block size and its reputation (B,M,2)."""
     return np.stack((slots.b / 10.0, slots.Y), axis=-1, dtype=np.float32)
 
 
@@ -87,7 +92,7 @@ def flat_size(params: Params) -> int:
 
 
 def flat_features(slots: Slots) -> Floats32:
-    """The whole state as the vector that the paper's networks read, each entry near -1..1 (B, flat_size)."""
+    """Return the observation as one vector for the paper's networks, scaled to about -1..1 (B, flat_size)."""
     params = slots.params
 
     def centred(name: str) -> Floats:
@@ -107,15 +112,15 @@ class LearnedPolicy(Protocol):
     """A policy that was trained."""
 
     name: str
-    """Its algorithm."""
+    """The name of the algorithm that trained the policy."""
 
     def decide(self, slots: Slots) -> Choice:
-        """Raises Refused where it cannot play these params."""
+        """Choose an action for each copy. Raises Refused if the policy does not support the params."""
         ...
 
 
 def load_policy(path: Path, seed: int = 0) -> LearnedPolicy:
-    """The policy in a file; `seed` is for those that draw. Raises Refused."""
+    """Load a policy from a file. `seed` matters only for stochastic policies. Raises Refused."""
     arrays, header = read(path, "policy")
     if header.get("problem") != "baas":
         raise Refused(f"policy {path} is one of {header.get('problem')}, not of baas", field="policy")
@@ -127,7 +132,7 @@ def load_policy(path: Path, seed: int = 0) -> LearnedPolicy:
 
 
 def expect_full(algo: str, params: Params) -> None:
-    """Refuse `obs=paper`, which hides what all but the flat networks look at."""
+    """Raise Refused for `obs=paper`. Only the flat networks can work with that reduced observation."""
     if params.obs != "full":
         raise Refused(f"{algo} needs obs=full: it looks at demands", field="obs")
 
@@ -136,15 +141,16 @@ def expect_full(algo: str, params: Params) -> None:
 
 
 class PairPolicy:
-    """Decodes learned scores as `exact` decodes true ones: a matching and a knapsack.
+    """Scores pairs and blocks with two networks, then solves a matching and a knapsack as `exact` does.
 
-    pair-q predicts worth and seconds of a pair, and pays theta for a second under the desired time, as `priced` does.
-    struct-ddqn predicts what a pair adds to the return, reputation included.
+    For pair-q the pair network predicts worth (revenue minus latency penalty) and latency. As in `priced`, a bonus of
+    theta is added for each second that a task finishes early. For struct-ddqn the network predicts the pair's
+    contribution to the return, including its effect on reputation.
     """
 
     def __init__(self, arrays: Arrays, header: Mapping[str, Any], _seed: int = 0) -> None:
         self.name, self.theta = str(header["algo"]), float(header["theta"])
-        arrays = _of_one_layer(arrays) if "pair.ue" in arrays else arrays
+        arrays = _from_old_format(arrays) if "pair.ue" in arrays else arrays
         self.pairs, self.blocks = (Perceptron.of(arrays, name) for name in ("pair", "block"))
         sizes = (self.pairs.inputs, self.blocks.inputs, self.blocks.outputs)
         if sizes != (PAIR, BLOCK, 1) or self.pairs.outputs > 2:
@@ -160,8 +166,8 @@ class PairPolicy:
         return Choice(match(worth), fill(value.astype(np.float64), slots.cap, slots.params.H))
 
 
-def _of_one_layer(arrays: Arrays) -> Arrays:
-    """Convert a file of release 398c6e2. There the last rows of the first matrix are the linear path."""
+def _from_old_format(arrays: Arrays) -> Arrays:
+    """Convert weights saved by release 398c6e2, where the last rows of the first matrix are the skip connection."""
     found: dict[str, NDArray[Any]] = {}
     for name, parts in (("pair", ("ue", "server", "pair")), ("block", ("in",))):
         first = np.concatenate([arrays[f"{name}.{part}"] for part in parts], axis=1)
@@ -176,10 +182,10 @@ def _of_one_layer(arrays: Arrays) -> Arrays:
 
 
 class FlatPolicy:
-    """The paper's network: greedy in additive heads, exactly."""
+    """The paper's Q-network. Q is a sum of output heads, so the greedy action can be computed exactly."""
 
     def __init__(self, arrays: Arrays, header: Mapping[str, Any], seed: int = 0) -> None:
-        """`seed` is of the random matching of `no-select`."""
+        """`seed` seeds the random matching of the `no-select` ablation."""
         self.name, self._ablation = str(header["algo"]), str(header["ablation"])
         self._shape = (int(header["U"]), int(header["M"]), str(header["profile"]), str(header["obs"]))
         self.network = Perceptron.of(arrays, "net")
@@ -200,9 +206,10 @@ class FlatPolicy:
 
 
 def greedy_heads(heads: Floats32, slots: Slots, ablation: str, rng: np.random.Generator) -> tuple[Ints, Ints]:
-    """UE and level of each server that maximise V + sum q + sum h over legal actions, each (B,M).
+    """Return the UE and the hash power level of each server, each (B,M), for the legal action with the highest Q.
 
-    `no-alloc` asks for the level of 60, `no-select` serves a random matching, from `rng`.
+    Q = V + sum q + sum h. `heads` holds the state value V, then q for each pair, then h for each server and level. The
+    ablation `no-alloc` always requests 60 MHash/s. `no-select` draws a random matching from `rng`.
     """
     U, M = slots.params.U, slots.params.M
     if ablation == "no-select":
@@ -217,14 +224,15 @@ def greedy_heads(heads: Floats32, slots: Slots, ablation: str, rng: np.random.Ge
 # ---- table -----------------------------------------------------------------------------------------------------------
 
 FIFTHS = 5
+"""Number of groups into which the free UEs are divided by demand."""
 ACTIONS = FIFTHS * len(LEVELS)
-"""A fifth of the free UEs x a level."""
+"""Number of actions in the Q-table: one for each combination of a group of UEs and a hash power level."""
 STATES = 3 * 4 * 3
-"""Bins of reputation, of block, of speed."""
+"""Number of states in the Q-table: 3 reputation bins x 4 block size bins x 3 speed bins."""
 
 
 def table_states(slots: Slots) -> Ints:
-    """State of each server (B,M)."""
+    """Return each server's state as a row index of the Q-table (B,M)."""
     params = slots.params
 
     def binned(values: Floats, low: float, high: float, bins: int) -> Ints:
@@ -236,9 +244,10 @@ def table_states(slots: Slots) -> Ints:
 
 
 def table_choice(slots: Slots, actions: Ints) -> Choice:
-    """The choice that actions (B,M) stand for.
+    """Convert Q-table actions (B,M) to a choice.
 
-    In index order each server takes the heaviest UE within a fifth of the free ones.
+    The servers choose in index order. An action selects one fifth of the free UEs, sorted by demand, and the server
+    takes the UE with the highest demand in that fifth.
     """
     fifth, level = np.divmod(actions, len(LEVELS))
     demand = slots.d * slots.xi
@@ -249,12 +258,12 @@ def table_choice(slots: Slots, actions: Ints) -> Choice:
         free = slots.params.U - m
         place = np.ceil(free * (fifth[:, m] + 1) / FIFTHS).astype(np.int64) - 1
         assign[:, m] = lightest_first[rows, place]
-        demand[rows, assign[:, m]] = np.inf  # taken: behind all free ones
+        demand[rows, assign[:, m]] = np.inf  # a taken UE sorts after all free ones
     return Choice(assign, np.asarray(LEVELS)[level])
 
 
 class TablePolicy:
-    """Each server's best action by the shared table."""
+    """Each server takes the greedy action from a Q-table that all servers share."""
 
     def __init__(self, arrays: Arrays, header: Mapping[str, Any], _seed: int = 0) -> None:
         self.name, self._table = str(header["algo"]), arrays["table"]
@@ -274,18 +283,18 @@ _FORMS: Mapping[str, Callable[[Arrays, Mapping[str, Any], int], LearnedPolicy]] 
 
 
 WEIGHTS = Path(__file__).parent / "weights"
-"""Policies that ship with the package, each with its card (`learn.card`)."""
+"""The folder of the policies that ship with the package. Each has a model card (`learn.card`)."""
 
 
 class Policy(Protocol):
-    """What decides."""
+    """Chooses an action for each copy of the environment."""
 
     def decide(self, slots: Slots) -> Choice: ...
 
 
 class Solver(Options, frozen=True):
     def policy(self, seed: int) -> Policy:
-        """The policy, new and seeded."""
+        """Create a new policy with this seed."""
         raise NotImplementedError
 
 
@@ -303,7 +312,7 @@ class GaSolver(Solver, frozen=True):
     population: Annotated[int, msgspec.Meta(ge=2, le=10_000)] = 50
     generations: CountOrNone = 60
     mutation: Share = 0.05
-    """For each gene."""
+    """Mutation probability per gene."""
 
     def policy(self, seed: int) -> Policy:
         return Genetic(seed, self.population, self.generations, self.mutation)
@@ -320,20 +329,20 @@ class PricedSolver(Solver, frozen=True):
     libraries = ("numpy", "scipy")
 
     theta: NotNegative | None = None
-    """Token/s for each second under the desired time; null: the instance's."""
+    """Bonus for each second that a task finishes before its desired time, token/s. Null uses the instance's theta."""
 
     def policy(self, seed: int) -> Policy:  # noqa: ARG002  # it draws nothing
         return Exact(self.theta)
 
 
 class LearnedSolver(Solver, frozen=True):
-    """A learner's policy."""
+    """A solver that loads a trained policy."""
 
     libraries = ("numpy", "scipy")
     algo: ClassVar[str]
 
     file: str | None = None
-    """A policy.npz that `edgora train` wrote; null: the weights that ship with the package, where there are any."""
+    """A policy.npz written by `edgora train`. Null uses the weights that ship with the package, if there are any."""
 
     def policy(self, seed: int) -> LearnedPolicy:
         shipped = WEIGHTS / f"{self.algo}.npz"
@@ -355,7 +364,7 @@ LEARNERS = {
     "qlearning": "qlearning",
     **dict.fromkeys(("dqn", "ddqn", "dqn-no-alloc", "dqn-no-select", "ddqn-no-alloc", "ddqn-no-select"), "ddqn"),
 }
-"""Algorithms, and the module of this package that trains each."""
+"""Maps each learning algorithm to the module in this package that trains it."""
 
 
 def _learned(algo: str) -> type[Solver]:
@@ -371,4 +380,4 @@ SOLVERS: dict[str, type[Solver]] = {
     "priced": PricedSolver,
     **{algo: _learned(algo) for algo in LEARNERS},
 }
-"""By name."""
+"""All solvers by name."""

@@ -1,4 +1,4 @@
-"""The baas problem: solvers and users' policies decide slot after slot."""
+"""The BaaS problem for the registry. It runs a solver or a user's policy on an instance, one slot at a time."""
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
@@ -25,16 +25,20 @@ __all__ = ["BAAS", "BaasProblem", "Foreign", "write_trace"]
 
 @dataclass(frozen=True, slots=True)
 class Foreign:
-    """A user's policy, asked for one copy and one slot at a time, with the history that it has made."""
+    """Adapts a user's policy to `policies.Policy`.
+
+    The policy is called once per copy and slot. It gets a one-slot instance with the reputation history that its own
+    earlier decisions produced.
+    """
 
     policy: Proposer
     budget_s: Callable[[], float]
-    """What it is told to take, for each slot."""
+    """Returns the time budget for the next call of the policy, in seconds."""
     seed: int | None = None
-    """Of the instances that it is shown."""
+    """The seed recorded in the instances that the policy gets."""
 
     def decide(self, slots: Slots) -> Choice:
-        """Raises Refused for an answer that is no plan, and whatever the policy raises."""
+        """Ask the policy for each copy. Raises Refused for an invalid plan; the policy's own exceptions propagate."""
         plans = []
         for copy in range(slots.copies):
             instance = of_slots(slots.of(copy), self.seed)
@@ -47,7 +51,7 @@ class BaasProblem(TracedProblem):
     instances, solutions = instances, solutions
 
     def search(self, solver: Traced, instance: object, search: Search) -> Found:
-        """Decide slot after slot; reputation rolls on. Slots that the clock does not reach stay idle."""
+        """Decide the slots in order, carrying reputation over. If time runs out, the remaining slots stay idle."""
         own: Instance = self.own(instance)
         policy, plan = solver.solver.policy(search.seed), _idle(own)
         status: Status = "done"
@@ -57,7 +61,7 @@ class BaasProblem(TracedProblem):
                 break
         bound = None
         if isinstance(solver.solver, ExactSolver) and status == "done":
-            most = optimum if own.T == 1 else slot_bound  # one slot: its optimum; several: what no history can exceed
+            most = optimum if own.T == 1 else slot_bound  # with several slots, the bound holds for any history
             bound = sum(float(most(own.slot(t, own.A, own.B))[0]) for t in range(own.T)) / own.T
             status = "optimal" if own.T == 1 else "done"
         info: dict[str, object] = {}
@@ -67,11 +71,11 @@ class BaasProblem(TracedProblem):
         return Found(plan, bound=bound, status=status, info=info)
 
     def nothing(self, instance: object) -> Found:
-        """Nobody is served, everybody asks for the mean share."""
+        """Return the fallback plan, in which all servers are idle and request 60 MHash/s."""
         return Found(_idle(self.own(instance)), status="interrupted")
 
     def ask(self, policy: Proposer, instance: object, budget_s: float) -> object:
-        """A user's policy: asked for one slot at a time, with the history that it has made."""
+        """Run a user's policy one slot at a time. Each slot has the reputation history of its earlier decisions."""
         own: Instance = self.own(instance)
         if not own.listed:
             return policy.propose(own, budget_s)
@@ -82,20 +86,24 @@ class BaasProblem(TracedProblem):
         return plan
 
     def foreign(self, answer: object, instance: object) -> Found:
-        """What a user's policy answered: `assign` and `request` as attributes or keys, or in a `plan`, and a bound."""
+        """Validate the answer of a user's policy.
+
+        The answer has `assign` and `request` as attributes or keys, either directly or inside a `plan`. It may also
+        have a `bound`.
+        """
         own: Instance = self.own(instance)
         inner, limit = answered(answer)
         return Found(plan(inner, own), limit)
 
 
 def _idle(instance: Instance) -> Plan:
-    """Nobody is served; 60 MHash/s, the mean share, for everybody."""
+    """Return a plan in which all servers are idle and request 60 MHash/s, the default mean hash power."""
     shape = (instance.T, instance.params.M)
     return Plan(np.full(shape, IDLE, dtype=np.int64), np.full(shape, 60.0))
 
 
 def _played(instance: Instance, plan: Plan, decide: Callable[[Slots], Choice]) -> Iterator[SlotResult]:
-    """Play slot after slot and write what is decided into the plan."""
+    """Play the slots in order, and record each decision in `plan`."""
 
     def noted(t: int, slots: Slots) -> Choice:
         choice = decide(slots)
@@ -115,7 +123,7 @@ def _traced(instance: Instance, plan: Plan, path: Path) -> None:
 
 
 def write_trace(path: Path, params: Params, trace: Mapping[str, NDArray[Any]]) -> None:
-    """The trace of baas.md 2 as .npz. Raises Refused where it cannot be written."""
+    """Write the trace of baas.md 2 as an .npz file. Raises Refused if the file cannot be written."""
     try:
         with path.open("wb") as file:
             np.savez(file, allow_pickle=False, profile=np.array(params.profile), **trace)

@@ -1,13 +1,15 @@
-"""`qlearning`, the RL baseline: M independent learners that share one table (baas.md 3).
+"""`qlearning`, the tabular baseline: each server is an independent learner, and all share one Q-table (baas.md 3).
 
-A table over the joint state never sees a state twice (U = 20: 10^20 and more cells), so each server looks at itself:
+A table over the joint state would never see a state twice: with 20 UEs it has at least 10^20 cells. So each server
+observes only itself:
 
-    state    reputation in 3 bins cut at 0.9 and 1.3, x block in 4 equal bins, x speed in 3 equal bins
-    action   a fifth of the UEs that are still free, by demand, whose heaviest UE is taken, x 5 levels of hash power
-    reward   w_um + v_m p_m / H of this server
+    state    its reputation (3 bins, split at 0.9 and 1.3), block size (4 equal bins) and speed (3 equal bins)
+    action   one of 5 hash power levels, and one fifth of the free UEs sorted by demand; the server takes the UE with
+             the highest demand in that fifth
+    reward   the worth of its task (revenue minus latency penalty) plus its mining income
 
-Servers choose in index order. Copies and servers that visit a cell in the same slot are averaged before the table moves
-by alpha, so a run with 32 copies steps as far as one with one.
+The servers choose in index order. When several servers or copies of the environment visit a cell in the same step,
+their targets are averaged before the update. So the step size is the same with 32 copies as with one.
 """
 
 from functools import partial
@@ -26,8 +28,9 @@ __all__ = ["ARGUMENTS", "Arguments", "TableQ", "train"]
 
 class Arguments(Options, frozen=True):
     alpha: Share = 0.1
-    """How far a cell moves to what was seen."""
+    """Learning rate."""
     gamma: Discount = 0.85
+    """Discount factor."""
 
 
 ARGUMENTS = Arguments  # released name
@@ -43,14 +46,14 @@ class TableQ(Learner):
         return {"table": self._table.astype(np.float32)}
 
     def decide(self, slots: Slots, epsilon: float, rng: np.random.Generator) -> Choice:
-        """Each server explores on its own."""
+        """Choose epsilon-greedily. Each server explores independently."""
         self._actions = self._table[table_states(slots)].argmax(axis=2)
         random = rng.random(self._actions.shape) < epsilon
         self._actions[random] = rng.integers(0, ACTIONS, int(random.sum()))
         return table_choice(slots, self._actions)
 
     def learn(self, step: Step) -> None:
-        """Move every visited cell towards the mean of what was seen there."""
+        """Move every visited cell towards the mean of its TD targets."""
         ahead = self._table[table_states(step.after)].max(axis=2)
         seen = step.outcome.worth + step.outcome.income + self.options.gamma * ahead
         cells, cell = np.unique(table_states(step.slots) * ACTIONS + self._actions, return_inverse=True)

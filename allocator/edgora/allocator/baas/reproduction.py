@@ -1,8 +1,8 @@
-"""The figures and tables of the BaaS paper, made again (baas.md 5, reproductions.md).
+"""Reproduces the figures and tables of the BaaS paper (baas.md 5, reproductions.md).
 
-The paper prints curves of utility without numbers, so no utility is claimed as reproduced. All schemes play the same
-draws, of seeds that no training saw. Learners are the paper's flat networks with exact argmax; `pair-q` and `exact`
-stand beside them to show what the same information is worth.
+The paper's utility curves have no numbers, so no utility value is claimed as reproduced. All schemes are evaluated on
+the same random slots, from seeds that were not used in training. The deep learners are the paper's flat networks with
+an exact argmax. `pair-q` and `exact` are added to show what can be achieved with the same information.
 """
 
 import tempfile
@@ -27,28 +27,30 @@ from edgora.gas.paper_trading import measure_paper_trading
 __all__ = ["fig4", "fig5", "fig6", "fig7", "table2", "table3"]
 
 PAPERS = {"ga": "GA", "qlearning": "Q-learning", "dqn": "DQN", "ddqn": "double DQN"}
-"""The paper's schemes, and what it calls them."""
+"""Maps the solver name of each of the paper's schemes to its name in the paper."""
 _ALL = ("random", *PAPERS, "pair-q", "exact")
 _WINDOW = 50
-"""Slots that a point of fig4 is the mean of."""
+"""Number of slots averaged into one point of Fig. 4."""
 
 
 class Row(NamedTuple):
-    """A scheme at one point of a sweep: means over slots, and half of the utility's 95 % interval over layouts."""
+    """The results of one scheme at one point of a sweep, as means per slot."""
 
     profile: str
     point: float
     scheme: str
     utility: float
     half_width_95: float
+    """Half the width of the utility's 95 % confidence interval over layouts."""
     ecl: float
+    """Sum of the latencies in a slot, s."""
     served: float
     cpu_s: float
-    """Of training and playing, one thread."""
+    """CPU seconds for training and evaluation, on one thread."""
 
 
 def fig4(setting: Setting, note: Note) -> Reproduction:
-    """Utility over the slots of training."""
+    """Fig. 4: utility against the number of training slots."""
     slots, seeds = (400, range(1)) if setting.quick else (2_000, range(5))
     params, rows = Params(profile="paper"), []
     for scheme in ("qlearning", "dqn", "ddqn", "pair-q"):
@@ -62,7 +64,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
                 logs.setdefault(line.done, []).append(line.figures["reward"])
         rows += [(scheme, slot, float(np.mean(seen)), float(np.std(seen))) for slot, seen in logs.items()]
     best = play(params, SOLVERS["exact"]().policy(0), range(2000, 2004), 50).metrics["utility"].mean()
-    ends = {name: f"ends at {mean:.2f} +- {std:.2f} of {best:.2f}" for name, _, mean, std in rows}  # the last counts
+    ends = {name: f"ends at {mean:.2f} +- {std:.2f} of {best:.2f}" for name, _, mean, std in rows}  # the last row wins
     return Reproduction(
         title="Convergence: utility over slots of training",
         how=f"Profile paper, U = 20, M = 10, {len(seeds)} seeds, one environment, one update a slot, epsilon 1 to 0.05 "
@@ -85,7 +87,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
 
 
 def fig5(setting: Setting, note: Note) -> Reproduction:
-    """Utility over the number of users."""
+    """Fig. 5: utility against the number of users."""
     users = (5, 20) if setting.quick else (5, 10, 15, 20, 25, 30)
     rows = _played(
         "fig5", [(u, Params(profile=p, U=u)) for p in ("paper", "hetero") for u in users], _ALL, setting, note
@@ -109,7 +111,7 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
 
 
 def fig6(setting: Setting, note: Note) -> Reproduction:
-    """Utility over the demand of tasks."""
+    """Fig. 6: utility against the work per Mbit of task data."""
     demands = (0.6, 1.6) if setting.quick else (0.6, 0.8, 1.0, 1.2, 1.4, 1.6)
     points = [(xi, Params(profile="paper", xi_lo=xi, xi_hi=xi)) for xi in demands]
     rows = _played("fig6", points, _ALL, setting, note)
@@ -126,7 +128,7 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
 
 
 def fig7(setting: Setting, note: Note) -> Reproduction:
-    """Utility over the size of blocks, the full scheme against its halves."""
+    """Fig. 7: utility against the block size, for the full schemes and their ablations."""
     sizes = (2.0, 10.0) if setting.quick else (1.0, 4.0, 7.0, 10.0)
     schemes = ("ddqn", "ddqn-no-alloc", "ddqn-no-select", "dqn", "dqn-no-alloc", "dqn-no-select", "exact")
     points = [(b, Params(profile="paper", b_lo=0.5 * b, b_hi=1.5 * b)) for b in sizes]
@@ -150,7 +152,7 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
 
 
 def table2(setting: Setting, note: Note) -> Reproduction:
-    """Latency and running time of the schemes."""
+    """Table II: latency and running time of the schemes."""
     points = [(u, Params(profile=profile, U=u)) for profile in ("paper", "hetero") for u in (10, 20, 30)]
     rows = _played("table2", points, _ALL, setting, note)
     printed = [
@@ -189,19 +191,20 @@ _LATENCIES = {
     "dqn": "59.67 / 80.90 / 110.38",
     "ddqn": "53.42 / 74.09 / 99.05",
 }
+"""The latencies in the paper's Table II for 10, 20 and 30 users, s."""
 _TIMES = {
     "ga": "12804 / 18048 / 26889",
     "qlearning": "29.12 / 131.02 / 538.33",
     "dqn": "26.09 / 127.71 / 478.19",
     "ddqn": "21.54 / 122.38 / 445.63",
 }
-"""As printed."""
+"""The running times in the paper's Table II for 10, 20 and 30 users, s."""
 
 
 def _played(
     item: str, points: Sequence[tuple[float, Params]], schemes: Sequence[str], setting: Setting, note: Note
 ) -> list[Row]:
-    """Every scheme at every point: trained where it has to be, and played on the same unseen layouts."""
+    """Evaluate every scheme at every point on the same held-out layouts. Learners are trained first."""
     experience, (seeds, slots) = (640, (4, 20)) if setting.quick else (8_000, (16, 60))
     rows = []
     for point, params in points:
@@ -236,7 +239,7 @@ def _sweep(
     printed: Sequence[Printed],
     measure: str = "utility",
 ) -> Reproduction:
-    """An item whose curves are the rows, one panel for each profile."""
+    """Build a reproduction that plots the rows, with one curve per scheme and one panel per profile."""
     points = (
         (
             row.profile,
@@ -263,7 +266,7 @@ def _sweep(
 
 
 def _ends(rows: Sequence[Row]) -> str:
-    """The utility of each scheme at the first and the last point, in the last profile."""
+    """Describe each scheme's utility at the first and the last point of the sweep, for the last profile."""
     curves: dict[str, list[float]] = {}
     for row in rows:
         if row.profile == rows[-1].profile:
@@ -272,17 +275,17 @@ def _ends(rows: Sequence[Row]) -> str:
 
 
 _PRINTED = {"CreationTrade": (170_948, 0.6630), "Trading": (3_904_827, 15.2275)}
-"""Gas and USD."""
+"""The gas and the cost in USD of each function in the paper's Table III."""
 _ETHER = 20e-9
-"""Ether for a gas."""
+"""Ether per unit of gas (20 gwei)."""
 _USD = 195.0
-"""For an ether."""
+"""USD per ether."""
 
 
 def table3(setting: Setting, note: Note) -> Reproduction:
-    """The gas of a trade: the paper's, that of its two functions written plainly, and our contract's."""
+    """Table III: gas per trade in the paper, in a plain implementation of its two functions, and in our contract."""
     note("baas.table3: anvil")
-    from edgora.gas.measure import measure_on_fresh_anvil  # the chain's libraries are loaded when this item runs
+    from edgora.gas.measure import measure_on_fresh_anvil  # only this table needs the chain libraries
 
     written = dict(zip(_PRINTED, measure_paper_trading(), strict=True))
     table = gas_table() if setting.quick else measure_on_fresh_anvil()

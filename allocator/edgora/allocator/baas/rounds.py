@@ -1,25 +1,26 @@
 """BaaS policies in live rounds: `baas:SOLVER`, or a user's `baas:module:object` (market.md 4).
 
-A round is played as slots of BaaS. In each slot every server takes at most one of the tasks that are still open, and
-slots follow each other until one adds nothing. A choice that the market would refuse, or that does not fit any more,
-is dropped. What is left over is given out by the market's own rule (`live.propose`).
+A round is played as a sequence of BaaS slots. In each slot every server takes at most one open task. The sequence ends
+when a slot assigns nothing. An assignment is dropped if the market would refuse it or the server has no room left. The
+market's own rule (`live.propose`) assigns the remaining tasks.
 
-    BaaS                         round
-    UE u, server m               open task j, live server i
-    W = d xi, f                  fuel limit, speed; scaled to the means that the policies were trained on
-    T                            T_ij of the market, in the same scale; what is not computing counts as upload
-    tau                          desired_ms
-    b, A, B                      alike for all: a round has no blocks and no history
-    hash power                   asked for, and dropped; in work rounds it counts
+    BaaS                          live round
+    UE u, server m                open task j, live server i
+    work W = d xi, speed f        fuel limit and speed, scaled to the means of the training data
+    latency T                     the market's T_ij, scaled likewise; all time except computing counts as upload
+    desired time tau              desired_ms
+    block size b, history A, B    equal for all servers, because a round has no blocks and no history
+    hash power                    ignored; it counts only in work rounds
 
-A pair that the market refuses looks like a link over which nothing comes through. The policies do not look at wei. So
-a scenario that wants one to win sets `prefer` to its name, and `floor_bps` low enough (docs/allocators/live.md).
+A pair that the market refuses appears to the policy as a very slow link. The policies ignore prices in wei. For their
+plans to win, a scenario must set `prefer` to the policy's name and set `floor_bps` low enough
+(docs/allocators/live.md).
 
-A work round (market.md 11) is one slot of BaaS that serves nobody, and grants hash power:
+A work round (market.md 11) is one BaaS slot that serves no UE and only grants hash power:
 
-    Y_m                          the ledger's reputation of server m; caps follow from it as in the paper
-    b_m                          how far each server is trusted with the batch, which is the same for all
-    H, 20..100 MHash/s           budget, least and greatest hash power, scaled
+    reputation Y_m                server m's reputation on the ledger; the caps follow from it as in the paper
+    block size b_m                proportional to that reputation, since all servers would publish the same batch
+    total H, 20..100 MHash/s      the ledger's budget, minimum and maximum of hash power, rescaled
 """
 
 import numpy as np
@@ -40,44 +41,45 @@ __all__ = ["BAAS_ROUNDS", "PREFIX", "BaasRounds", "powers", "slot_of", "work_slo
 
 PREFIX = "baas:"
 
-_MEANS = (26.4, 24.0, 5.0)
-"""Work in Gcycle, data in Mbit, speed in Gcycle/s: means of what policies of BaaS are trained on."""
+_TRAINING_MEANS = (26.4, 24.0, 5.0)
+"""The means of the policies' training data: work in Gcycle, data in Mbit, and server speed in Gcycle/s."""
 _BLOCK_KB = 5.5
-_NEVER = 20.0
-"""How long the upload of a refused pair takes, in mean computing times of the slot."""
-_LEAST_S = 1e-6
-"""Of an upload that takes no time: rates are finite."""
+"""The block size that every server gets in a round of tasks."""
+_REFUSED_UPLOAD_FACTOR = 20.0
+"""Upload time of a refused pair, as a multiple of the slot's mean computing time."""
+_MIN_TIME_S = 1e-6
+"""Lower limit on the times in a slot. It keeps the rate finite when an upload takes no time."""
 
 
 class BaasRounds:
-    """`registry.Solvers` for live rounds."""
+    """Implements `registry.Solvers` for live rounds."""
 
     def solver(self, name: str, settings: Settings) -> object:
-        """Raises NotFound for the name, Refused for an option."""
+        """Return the named solver. Raises NotFound for an unknown name and Refused for an invalid option."""
         return solver_of("baas", SOLVERS, name, settings)
 
     def search(self, solver: object, instance: object, search: Search) -> Found:
-        """Play slot after slot until one adds nothing, or until time is up."""
+        """Grant hash power in a work round. Otherwise play slots until one assigns nothing or time runs out."""
         policy = solver.policy(search.seed)  # type: ignore[attr-defined]  # a solver of baas.policies
         if isinstance(instance, GrantsInstance):
             return Found(powers(instance, policy))
-        plan, status = _filled(_round(instance), policy, search)
+        plan, status = _build_plan(_round(instance), policy, search)
         return Found(plan, status=status)
 
     def ask(self, policy: Proposer, instance: object, budget_s: float) -> object:
-        """A user's policy: asked for one slot at a time, as in `edgora solve baas`."""
+        """Run a user's policy. It is called for one slot at a time, as in `edgora solve baas`."""
         if isinstance(instance, GrantsInstance):
             return powers(instance, Foreign(policy, lambda: budget_s))
         search = Search(0)
         search.deadline = search.clock() + budget_s
-        return _filled(_round(instance), Foreign(policy, search.left_s), search)[0]
+        return _build_plan(_round(instance), Foreign(policy, search.left_s), search)[0]
 
     def foreign(self, answer: object, instance: object) -> Found:  # noqa: ARG002  # `ask` has looked at every slot
         return Found(answer)
 
 
-def _filled(live: LiveRound, policy: Policy, search: Search) -> tuple[Plan, Status]:
-    """The plan of slots that follow each other, and why it ends."""
+def _build_plan(live: LiveRound, policy: Policy, search: Search) -> tuple[Plan, Status]:
+    """Build a plan slot by slot. Return the plan and the reason for stopping."""
     table = live.table
     plan, left = table.rejected(), table.room.copy()
     weight = table.weights()
@@ -100,25 +102,27 @@ def _filled(live: LiveRound, policy: Policy, search: Search) -> tuple[Plan, Stat
 
 
 def slot_of(live: LiveRound, tasks: Ints, fits: Bools) -> Slots:
-    """These tasks and all servers as one slot; pairs that do not fit take `_NEVER`."""
+    """Convert `tasks` and all servers to one slot. A pair that `fits` excludes gets a very long upload time."""
     chosen, servers = [live.instance.tasks[j] for j in tasks], live.instance.servers
     fuel, octets, speed = (
         np.maximum([getattr(row, name) for row in rows], 1).astype(np.float64)
         for rows, name in ((chosen, "fuel_limit"), (chosen, "input_octets"), (servers, "speed"))
     )
-    work, d, f = (values * (mean / values.mean()) for values, mean in zip((fuel, octets, speed), _MEANS, strict=True))
+    work, d, f = (
+        values * (mean / values.mean()) for values, mean in zip((fuel, octets, speed), _TRAINING_MEANS, strict=True)
+    )
     second = work[0] / fuel[0] * speed[0] / f[0]
-    """Seconds of the slot in a second of the round."""
+    """The factor that converts seconds of the round to seconds of the slot."""
     computing = work[:, None] / f
-    upload = np.maximum(second * live.time_ms[:, tasks].T / 1000.0 - computing, _LEAST_S)
-    upload[~fits[:, tasks].T] = _NEVER * max(float(computing.mean()), _LEAST_S)
+    upload = np.maximum(second * live.time_ms[:, tasks].T / 1000.0 - computing, _MIN_TIME_S)
+    upload[~fits[:, tasks].T] = _REFUSED_UPLOAD_FACTOR * max(float(computing.mean()), _MIN_TIME_S)
     desired = second * np.array([task.desired_ms / 1000.0 for task in chosen])
     A, B = np.zeros((2, 1, len(f)))
     return Slots(
         params=Params(U=len(tasks), M=len(f)),
         d=d[None],
         xi=(work / d)[None],
-        tau=np.maximum(desired, _LEAST_S)[None],
+        tau=np.maximum(desired, _MIN_TIME_S)[None],
         b=np.full((1, len(f)), _BLOCK_KB),
         f=f[None],
         A=A,
@@ -137,10 +141,11 @@ BAAS_ROUNDS = BaasRounds()
 
 
 _LARGEST_KB = 10.0
+"""The block size of the server with the highest reputation in a work round."""
 
 
 def work_slot(instance: GrantsInstance) -> Slots:
-    """The servers as a slot with one UE that no server would gain by."""
+    """Convert a work round to a slot. The slot has one dummy UE, which no server would profit from serving."""
     params = instance.params
     Y = np.array([[trust / PPM for _, trust in instance.trusted]])
     mean = (params.mean - params.least) / max(params.greatest - params.least, 1)
@@ -163,7 +168,7 @@ def work_slot(instance: GrantsInstance) -> Slots:
 
 
 def powers(instance: GrantsInstance, policy: Policy) -> tuple[int, ...]:
-    """What the policy grants each server, in the whole numbers of the ledger and never above its limits."""
+    """Return the hash power that the policy grants each server, as integers within the ledger's limits."""
     params, slots = instance.params, work_slot(instance)
     granted = grant(slots.params, policy.decide(slots).request, slots.cap)[0]
     share = (granted - P_MIN) / (P_MAX - P_MIN)

@@ -1,4 +1,4 @@
-"""Solutions of baas: plans that are played, read strictly, and scored against their instance."""
+"""Builds, parses and scores BaaS solutions. Array shapes use T for slots and M for servers."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -18,25 +18,25 @@ from edgora.wire.errors import Refused
 
 __all__ = ["Plan", "Score", "Solution", "build", "dump", "load", "plan", "play", "score"]
 
-_CLAIM = 1e-6
-"""Greatest difference between a claimed and a recomputed number, relative and absolute."""
+_TOLERANCE = 1e-6
+"""Relative and absolute tolerance between a number that a solution claims and the recomputed number."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Plan:
-    """What is decided in every slot."""
+    """The actions for all slots."""
 
     assign: Ints
-    """UE of each server, or -1 (T,M)."""
+    """The UE that each server is to serve, or -1 for idle (T,M)."""
     request: Floats
-    """MHash/s (T,M)."""
+    """Requested hash power, MHash/s (T,M)."""
 
 
-_OF_A_SLOT = ("assign", "hash", "reward", "revenue", "mining", "ecl")
+_RESULT_FIELDS = ("assign", "hash", "reward", "revenue", "mining", "ecl")
 
 
 class SlotSolution(Strict, frozen=True):
-    """One slot of a solution with several."""
+    """One entry of a solution's list `slots`. `hash` is the granted hash power, and `ecl` the sum of latencies."""
 
     assign: Sequence[int]
     request: Sequence[float]
@@ -48,7 +48,7 @@ class SlotSolution(Strict, frozen=True):
 
 
 class Solution(claims.Solution[Literal["baas"]], frozen=True, kw_only=True):
-    """The JSON document. Its objective is the reward of the slot, or the mean reward over the slots, in token."""
+    """The JSON document of a solution. Its objective is the mean reward per slot, in token."""
 
     assign: Sequence[int] | None = None
     request: Sequence[float] | None = None
@@ -61,29 +61,37 @@ class Solution(claims.Solution[Literal["baas"]], frozen=True, kw_only=True):
 
 
 class Score(claims.Score, frozen=True, kw_only=True):
-    """What `edgora score` says about a solution.
+    """The output of `edgora score` for a solution.
 
-    slack: `once`: 0 where a server's UE is its own, -1 where an earlier server has it; `request`: MHash/s to the nearer
-    end of 20..100; `cap`: MHash/s below the cap; `chain`: H less what is granted. By slot, then by server.
+    `slack` has four flat lists, ordered by slot and then by server:
+
+    - `once`: -1 if an earlier server chose the same UE, else 0.
+    - `request`: the distance of the requested hash power from the nearer end of 20..100 MHash/s.
+    - `cap`: the server's cap minus its granted hash power.
+    - `chain`: the chain's total hash power minus the sum of the grants. It has one entry per slot.
     """
 
     revenue: float
-    """Mean over slots, as are the next four."""
+    """Mean revenue from computing per slot, token."""
     mining: float
+    """Mean mining income per slot, token."""
     ecl: float
+    """Mean of the sum of latencies per slot, s."""
     served: float
+    """Mean number of served tasks per slot."""
     mean_Y: float  # noqa: N815  # the model's symbol
+    """Mean reputation over all servers and slots."""
 
 
 def play(instance: Instance, plan: Plan) -> list[SlotResult]:
-    """What comes of a plan, slot after slot."""
+    """Play the plan and return the result of each slot."""
     return list(instance.play(lambda t, _: Choice(plan.assign[t : t + 1], plan.request[t : t + 1])))
 
 
 def plan(source: object, instance: Instance) -> Plan:
-    """The plan in an object or mapping with `assign` and `request`: (M,) for one slot, (T,M) for several.
+    """Read and validate a plan from an object or mapping with `assign` and `request`. Raises Refused.
 
-    Raises Refused.
+    Each array must be (T,M) if the instance has a list of slots or `source` is a `Plan`, and (M,) otherwise.
     """
     T, M, users = instance.T, instance.params.M, instance.params.U
     shape = "TM" if instance.listed or isinstance(source, Plan) else "M"
@@ -95,18 +103,18 @@ def plan(source: object, instance: Instance) -> Plan:
 
 
 def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: float, cpu_s: float) -> Solution:
-    """Play a plan and write down what it is worth."""
+    """Play the plan and return a solution that records the results."""
     outcomes, request = play(instance, found.plan), found.plan.request
     allowed = ((request >= P_MIN) & (request <= P_MAX)).all()
     objective = float(np.mean([outcome.reward for outcome in outcomes])) if allowed else None
-    bound, info = proven(found, objective, _CLAIM)
+    bound, info = proven(found, objective, _TOLERANCE)
     claims = {"objective": objective, "bound": bound, **_body(instance, found.plan, outcomes), "info": info}
     head = {"problem": "baas", "version": 1, "solver": solver, "seed": seed, "wall_s": wall_s, "cpu_s": cpu_s}
     return msgspec.convert({**head, **claims}, Solution)
 
 
 def load(data: bytes, instance: Instance) -> Solution:
-    """The solution in a file's bytes, or Refused: unknown or missing field, wrong shape, value out of range."""
+    """Parse a solution file. Raises Refused for an unknown or missing field, a wrong shape or a value out of range."""
     solution = read_json(data, Solution, "baas solution")
     for name in ("slots", *SlotSolution.__struct_fields__):
         wanted = instance.listed if name == "slots" else not instance.listed
@@ -136,9 +144,9 @@ def score(instance: Instance, solution: Solution) -> Score:
     problems = [f"{name}: least slack is {s.min():.6g}" for name, s in slack.items() if s.min() < -tolerance[name]]
     objective = None if problems else float(found["reward"].mean())
     true = {"objective": objective, **_body(instance, chosen, outcomes)}
-    problems += differences(msgspec.to_builtins(solution), true, _CLAIM)
+    problems += differences(msgspec.to_builtins(solution), true, _TOLERANCE)
     bound = solution.bound
-    if bound is not None and objective is not None and bound < objective - _CLAIM * max(1.0, abs(objective)):
+    if bound is not None and objective is not None and bound < objective - _TOLERANCE * max(1.0, abs(objective)):
         problems.append(f"bound is claimed {bound:.12g}, but the plan reaches {objective:.12g}")
     return Score(
         problem="baas",
@@ -155,9 +163,9 @@ def score(instance: Instance, solution: Solution) -> Score:
 
 
 def _body(instance: Instance, plan: Plan, outcomes: Sequence[SlotResult]) -> dict[str, Any]:
-    """What a solution's file says of each slot."""
+    """Return the fields of the solution file that describe the slots."""
     rows = [
-        {"request": asked.tolist()} | {name: getattr(outcome, name)[0].tolist() for name in _OF_A_SLOT}
+        {"request": asked.tolist()} | {name: getattr(outcome, name)[0].tolist() for name in _RESULT_FIELDS}
         for outcome, asked in zip(outcomes, plan.request, strict=True)
     ]
     return {"slots": rows} if instance.listed else rows[0]

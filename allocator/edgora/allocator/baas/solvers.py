@@ -1,13 +1,17 @@
-"""Solvers that know the model (baas.md 3, 4). Worths add up, and hash power does not depend on who is served.
+"""Solvers that know the model (baas.md 3, 4).
 
-So the best choice of a slot is the best matching plus the best split of hash power, and whatever scores pairs, learned
-policies too, decodes its scores with `match` and `fill`.
+The worth w of a pair (a UE and a server) is its revenue minus its latency penalty. Worths are additive, and within a
+slot hash power does not depend on who is served. So the optimal choice is a maximum-weight matching plus the best split
+of hash power. Any policy that scores pairs, learned or not, turns its scores into a choice with `match` and `fill`.
 
-exact, priced   the best choice of the slot
-bound           what no policy exceeds in a slot, whatever it did before
-greedy          one server after the other
-ga              the paper's genetic algorithm
-random          what scores are measured from
+exact     the optimal choice for the slot
+priced    the same, with a bonus for tasks that finish early
+bound     an upper bound on the reward of a slot, whatever happened in earlier slots
+greedy    the servers choose one after another
+ga        the paper's genetic algorithm
+random    the baseline that has score 0
+
+Array shapes use B for copies of the environment, U for UEs and M for servers.
 """
 
 from dataclasses import dataclass, replace
@@ -47,9 +51,9 @@ __all__ = [
 
 
 def matching(worth: NDArray[np.floating]) -> Ints:
-    """The matching with the greatest sum of worths (U,M), as the UE of each server (M,).
+    """Return the maximum-weight matching for `worth` (U,M), as the UE of each server (M,).
 
-    A pair worth <= 0 is left out.
+    Pairs with a worth <= 0 stay unmatched.
     """
     gains = np.maximum(worth, 0.0)
     ues, servers = linear_sum_assignment(gains, maximize=True)
@@ -59,14 +63,15 @@ def matching(worth: NDArray[np.floating]) -> Ints:
 
 
 def match(worth: NDArray[np.floating]) -> Ints:
-    """`matching` for each copy: (B,U,M) -> (B,M)."""
+    """Apply `matching` to each copy: (B,U,M) -> (B,M)."""
     return np.stack([matching(one) for one in worth])
 
 
 def fill(value: Floats, cap: Floats, total: float) -> Floats:
-    """Hash power of the greatest sum of value x power (...,M): a fractional knapsack.
+    """Return the hash power (...,M) that maximises the sum of value * power. This is a fractional knapsack.
 
-    20 for all, then up to the cap by descending value until `total` is spent.
+    Every server gets P_MIN. Then the servers are filled to their caps in descending order of value until `total` is
+    spent.
     """
     order = np.argsort(-value, axis=-1, kind="stable")
     room = np.take_along_axis(cap, order, axis=-1) - P_MIN
@@ -77,38 +82,45 @@ def fill(value: Floats, cap: Floats, total: float) -> Floats:
 
 
 def best(slots: Slots, theta: float = 0.0) -> Choice:
-    """The best choice of the slot under present caps, by w + theta (tau - T)."""
+    """Return the optimal choice under the current caps.
+
+    Pairs are weighted by w + theta (tau - T), where tau is the desired time and T the latency.
+    """
     return Choice(match(worth(slots, theta)), fill(mining_value(slots.params, slots.b), slots.cap, slots.params.H))
 
 
 def optimum(slots: Slots) -> Floats:
-    """Most reward of each slot under present caps (B,)."""
+    """Return the maximum reward of the slot under the current caps (B,)."""
     return settle(slots, best(slots)).reward
 
 
 def bound(slots: Slots) -> Floats:
-    """Most reward of each slot with every cap at 100 MHash/s (B,)."""
-    trusted = np.full_like(slots.A, slots.params.Y_star * slots.params.c_r)  # more reputation than lifts every cap
+    """Return the maximum reward of the slot if every cap were 100 MHash/s (B,)."""
+    trusted = np.full_like(slots.A, slots.params.Y_star * slots.params.c_r)  # enough to lift every cap to P_MAX
     return optimum(replace(slots, A=trusted, B=np.zeros_like(slots.B)))
 
 
 @dataclass(frozen=True, slots=True)
 class Exact:
-    """`exact` with theta 0: proven optimal for the slot. With more it is `priced`.
+    """The solver `exact` if theta is 0, and `priced` otherwise. `exact` is provably optimal for the slot.
 
-    A second under the desired time lifts reputation, and with it the caps of later slots, so `priced` pays theta for
-    it. That is not optimal for the slot, but better over an episode.
+    Finishing a task before its desired time raises the server's reputation, and so its cap in later slots. `priced`
+    therefore adds a bonus of theta per second saved. That is not optimal for the slot, but it earns more over an
+    episode.
     """
 
     theta: float | None
-    """Token/s; None: the slot's own."""
+    """The bonus, token/s. None uses `Params.theta`."""
 
     def decide(self, slots: Slots) -> Choice:
         return best(slots, slots.params.theta if self.theta is None else self.theta)
 
 
 class Greedy:
-    """Servers in index order take the best free UE by w, only w > 0; hash power in proportion to reputation."""
+    """In index order, each server takes the free UE with the highest worth, if that worth is positive.
+
+    Hash power is requested in proportion to reputation.
+    """
 
     def decide(self, slots: Slots) -> Choice:
         params, Y = slots.params, slots.Y
@@ -124,7 +136,7 @@ class Greedy:
 
 
 class Random:
-    """A uniform matching of size min(U, M), levels uniform on the five."""
+    """Chooses a uniformly random matching of size min(U, M), and a random hash power level for each server."""
 
     def __init__(self, seed: int) -> None:
         self._rng = np.random.default_rng(seed)
@@ -135,7 +147,7 @@ class Random:
 
 
 def random_matching(rng: np.random.Generator, copies: int, U: int, M: int) -> Ints:
-    """A matching of size min(U, M) for each copy, all equally likely (B,M)."""
+    """Draw a uniformly random matching of size min(U, M) for each copy (B,M)."""
     ues, servers = (rng.random((copies, side)).argsort(axis=1)[:, : min(U, M)] for side in (U, M))
     assign = np.full((copies, M), IDLE, dtype=np.int64)
     np.put_along_axis(assign, servers, ues, axis=1)
@@ -143,18 +155,21 @@ def random_matching(rng: np.random.Generator, copies: int, U: int, M: int) -> In
 
 
 def explored(slots: Slots, choice: Choice, rng: np.random.Generator, epsilon: float) -> Choice:
-    """The choice, except that a share epsilon of the copies gets a random one. So learners explore."""
+    """Epsilon-greedy exploration: replace each copy's choice with a random one with probability `epsilon`."""
     explores = (rng.random(slots.copies) < epsilon)[:, None]
     drawn = Random(int(rng.integers(2**63))).decide(slots)
     return Choice(np.where(explores, drawn.assign, choice.assign), np.where(explores, drawn.request, choice.request))
 
 
 class Genetic:
-    """`ga`, run anew in every slot, for all copies side by side; arrays are (copies, population, servers).
+    """The genetic algorithm `ga`. It starts from scratch in every slot and runs for all copies at once.
 
-    A chromosome holds a UE and a level for each server; if two servers name the same UE, the second has no task. Its
-    fitness is the true utility of the slot, which the learners do not know. So the GA beats every flat network, against
-    the paper's figures (baas.md 5). Binary tournament, uniform crossover, mutation for each gene; the best survives.
+    A chromosome holds a UE and a hash power level for each server. If two servers choose the same UE, the second stays
+    idle. The fitness is the true utility of the slot, which the learners do not know. This is why the GA beats every
+    flat network, contrary to the paper's figures (baas.md 5).
+
+    It uses binary tournament selection, uniform crossover and per-gene mutation, and the best chromosome always
+    survives. Arrays have the axes (copies, population, servers).
     """
 
     def __init__(self, seed: int, population: int = 50, generations: int = 60, mutation: float = 0.05) -> None:
@@ -178,7 +193,7 @@ class Genetic:
         return Choice(fittest[:, 0, :, 0], np.asarray(LEVELS)[fittest[:, 0, :, 1]])
 
     def _tournament(self, fitness: Floats) -> Ints:
-        """Parents by place, as many as there are chromosomes. Each is the fitter of two that are drawn."""
+        """Return the index of one parent per chromosome. Each parent is the fitter of two random chromosomes."""
         first, second = self._rng.integers(0, fitness.shape[1], (2, *fitness.shape))
         copies = np.arange(len(fitness))[:, None]
         fitter: Ints = np.where(fitness[copies, first] >= fitness[copies, second], first, second)

@@ -1,19 +1,24 @@
-"""struct-ddqn: double Q-learning on the scalar reward alone, with a network of the problem's shape (baas.md 4).
+"""`struct-ddqn`: double DQN on the scalar reward alone, with a network that mirrors the problem (baas.md 4).
 
     Q(s, a) = V(s) + sum over served pairs q(u, m) + sum over servers v_m (p_m - 60) / 60
 
-q and v are small networks that all pairs and all servers share. So one reward teaches about M pairs at once, and the
-weights do not depend on U or M. Q is a sum, so the best of all legal actions is a matching and a knapsack, and the
-double-DQN target is exact:
+V is the value of state s, q the value of serving UE u at server m, and v_m the value of server m's hash power p_m. q
+and v are small networks, shared by all pairs and by all servers. So one reward trains on one pair per server, and the
+weights do not depend on the number of UEs or servers.
 
-    a' = argmax Q(s', .) online,   y = r - centre + gamma (Q'(s', a') - Q'(s'_0, a'))
+Q is a sum, so a matching and a knapsack give the best legal action, and the double-DQN target y is exact:
 
-s'_0 is s' with servers that have no history. The draws of the next slot do not depend on the action. So their part of
-Q' is noise to the learner, with a standard deviation of some 1.5 token, more than the difference between actions.
-Subtracting Q'(s'_0, a') removes it and leaves what the action did change, the reputation. The order of actions stays
-the same (`common_draws`).
+    a' = argmax Q(s', .),   y = r - centre + gamma (Q'(s', a') - Q'(s'_0, a'))
 
-The policy that is written is the target network's, a running mean of the online weights.
+Here r is the reward, centre the mean reward of the first step, gamma the discount factor and Q' the target network. s'
+is the next state, and s'_0 is s' with the servers' reputation history cleared.
+
+The random tasks and blocks of the next slot do not depend on the action, so their part of Q' is noise. Its standard
+deviation is about 1.5 token, more than the difference between actions. Subtracting Q'(s'_0, a') removes that noise and
+keeps what the action did change: the reputation. The ranking of actions stays the same. The option `common_draws`
+controls this subtraction.
+
+The saved policy is the target network, which is a moving average of the online weights.
 """
 
 from collections.abc import Mapping
@@ -38,19 +43,21 @@ class Arguments(Options, frozen=True):
     copies: Count = 25
     log_slots: Count = 500
     units: Units = 16
-    """ReLU units of each of the three networks, beside their linear paths."""
+    """Number of hidden ReLU units in each of the three networks. Each network also has a linear skip connection."""
     gamma: Share = 0.85
+    """Discount factor."""
     rate: Positive = 0.02
-    """Adam's, falling to a tenth."""
+    """Initial learning rate of Adam. It decays linearly to a tenth over the run."""
     batch: Count = 128
     updates_per_slot: Positive = 0.1
     warm_slots: Count = 320
-    """Played before the first update."""
+    """Warm-up: the number of slots played before the first update."""
     polyak: Share = 0.02
-    """Step of the target networks towards the online ones, each update."""
+    """Polyak averaging: the fraction by which each target network moves towards its online network per update."""
     memory: Count = 100_000
+    """Capacity of the replay buffer, in transitions."""
     common_draws: bool = True
-    """Take the next slot's draws out of the target."""
+    """Whether to remove the noise of the next slot's random tasks and blocks from the target."""
 
 
 ARGUMENTS = Arguments  # released name
@@ -65,12 +72,12 @@ class StructQ(Learner):
             name: Trainable(drawn(self.rng, inputs, options.units, 1, skip=True), options.polyak)
             for name, inputs in {"pair": PAIR, "block": BLOCK, "state": 2 * PAIR}.items()
         }
-        """`pair` is q, `block` is v, `state` is V."""
+        """The online networks: `pair` is q, `block` is v, and `state` is V."""
         self._target = {name: network.target for name, network in self._online.items()}
         self._memory = Memory(self.params, min(options.memory, options.slots + options.copies))
         self.parts |= {**self._online, "memory": self._memory}
         self._centre = self.tables["centre"] = np.zeros(())
-        """Mean reward of the first slot."""
+        """The mean reward of the first step. It is subtracted from every reward."""
 
     def learned(self) -> Arrays:
         return named("pair", self._target["pair"].weights) | named("block", self._target["block"].weights)
@@ -98,7 +105,7 @@ class StructQ(Learner):
             goal = seen.reward - self._centre + options.gamma * future
             error = _value(self._online, seen.slots, seen.assign, seen.power) - goal
             slope = (2.0 * error / len(error))[:, None]
-            slopes = {"pair": slope * (seen.assign >= 0), "block": slope * _lever(seen.power), "state": slope}
+            slopes = {"pair": slope * (seen.assign >= 0), "block": slope * _relative_power(seen.power), "state": slope}
             rate = options.rate * (1.0 - 0.9 * (step.before / options.slots))
             for name, x in _inputs(seen.slots, seen.assign).items():
                 self._online[name].descend(x.reshape(-1, x.shape[-1]), slopes[name].reshape(-1, 1), rate)
@@ -107,7 +114,7 @@ class StructQ(Learner):
 
 
 def _inputs(slots: Slots, assign: Ints) -> dict[str, Floats32]:
-    """The features that each network reads: those of served pairs, of servers, and of the slot as a whole."""
+    """Return the input of each network: features of the served pairs, of the servers, and of the whole slot."""
     pairs = pair_features(slots)
     copies, servers = np.ogrid[: len(assign), : slots.params.M]
     totals = np.concatenate((pairs.mean((1, 2)), pairs.std((1, 2))), axis=1)
@@ -115,21 +122,24 @@ def _inputs(slots: Slots, assign: Ints) -> dict[str, Floats32]:
 
 
 def _value(networks: Mapping[str, Perceptron], slots: Slots, assign: Ints, power: Floats) -> Floats:
-    """Q(s, a) of each copy (B,)."""
+    """Return Q(s, a) for each row of the batch."""
     q, v, V = (networks[name](x)[..., 0] for name, x in _inputs(slots, assign).items())
-    total: Floats = V + (q * (assign >= 0)).sum(axis=1) + (v * _lever(power)).sum(axis=1)
+    total: Floats = V + (q * (assign >= 0)).sum(axis=1) + (v * _relative_power(power)).sum(axis=1)
     return total
 
 
 def _without_history(networks: Mapping[str, Perceptron], slots: Slots, assign: Ints) -> Floats:
-    """Q of the same draws and the same selection, had no server a history. Power is split as the caps then allow."""
+    """Return Q for the same slot and assignment, but with the reputation history cleared.
+
+    Hash power is split again, under the caps that apply without a history.
+    """
     fresh = replace(slots, A=np.zeros_like(slots.A), B=np.zeros_like(slots.B))
     v = networks["block"](block_features(fresh))[..., 0].astype(np.float64)
     return _value(networks, fresh, assign, fill(v, fresh.cap, slots.params.H))
 
 
-def _lever(power: Floats) -> Floats:
-    """Hash power relative to its mean of 60 MHash/s, less 1."""
+def _relative_power(power: Floats) -> Floats:
+    """Return the relative deviation of the hash power from 60 MHash/s, the default mean."""
     return (power - 60.0) / 60.0
 
 

@@ -1,6 +1,6 @@
-"""How every learner of BaaS is trained: play a slot in all copies of the environment, and learn from it.
+"""The training loop that all BaaS learners share: play one slot in every copy of the environment, then learn from it.
 
-An algorithm is one file: `Arguments`, which is what `--set` takes, and a `Learner`.
+Each algorithm is one file with two classes: `Arguments`, the options that `--set` accepts, and a `Learner`.
 """
 
 from abc import abstractmethod
@@ -24,45 +24,46 @@ Units = Annotated[int, msgspec.Meta(ge=0, le=256)]
 
 
 class Options(Strict, frozen=True):
-    """What `--set` takes for every algorithm, beside the environment's params."""
+    """The `--set` options that all algorithms share, in addition to the environment's params."""
 
     slots: Count = 40_000
-    """Slots of experience, all copies together."""
+    """Length of the training in slots, summed over all copies."""
     copies: Count = 32
-    """Environments side by side; 1 is the paper's way."""
+    """Number of parallel environments. The paper uses 1."""
     epsilon: Share = 1.0
-    """Share of random choices at first."""
+    """Initial probability of a random action."""
     epsilon_last: Share = 0.05
+    """Final probability of a random action."""
     epsilon_share: Share = 0.4
-    """Part of the run over which epsilon falls."""
+    """Fraction of the run over which epsilon decays."""
     log_slots: Count = 1_000
     """Slots between two lines of the log."""
     tensorboard: bool = False
 
 
 class Step(NamedTuple):
-    """One slot, played in every copy."""
+    """One transition in every copy of the environment."""
 
     slots: Slots
     choice: Choice
     outcome: SlotResult
     after: Slots
-    """The next slot of the same episode, or after its last slot the one that would have followed."""
+    """The next state. At the end of an episode it is the state before the reset."""
     before: int
-    """Slots of experience without this step, all copies together."""
+    """Slots played before this step, summed over all copies."""
     done: int
-    """Slots of experience with it."""
+    """Slots played including this step, summed over all copies."""
 
     def due(self, updates_per_slot: float) -> int:
-        """Updates that belong to this step."""
+        """Return the number of gradient updates to make in this step."""
         return int(self.done * updates_per_slot) - int(self.before * updates_per_slot)
 
 
 class Learner(Agent):
-    """What decides and learns."""
+    """Base class of the BaaS agents. A subclass chooses actions and learns from their results."""
 
     def __init__(self, algo: str, params: Params, options: Any, seed: int) -> None:
-        """`options` are the `Arguments` of its file. Raises Refused where it cannot play these params."""
+        """`options` are the algorithm's `Arguments`. Raises Refused if the algorithm does not support `params`."""
         self.algo, self.params, self.options = algo, params, options
         stream = Stream(params, np.random.default_rng(seed), min(options.copies, options.slots))
         self._play_rng, self.rng = (np.random.default_rng(part) for part in np.random.SeedSequence(seed).spawn(2))
@@ -71,7 +72,7 @@ class Learner(Agent):
         super().__init__(stream.copies, *generators, environment=self._batch, tables=self.tables)
         self._epsilon = Linear(options.epsilon, options.epsilon_last, options.epsilon_share * options.slots)
         self.header: dict[str, object] = {}
-        """Of its policy file."""
+        """The header of the policy file."""
         self.start()
 
     def step(self, slot: int) -> None:
@@ -83,15 +84,15 @@ class Learner(Agent):
 
     @abstractmethod
     def start(self) -> None:
-        """Make header, networks and memories."""
+        """Set `header`, and create the networks and replay buffers."""
 
     @abstractmethod
     def decide(self, slots: Slots, epsilon: float, rng: np.random.Generator) -> Choice:
-        """What to play while learning; a share epsilon is random."""
+        """Choose the actions for training. Explore with probability `epsilon`."""
 
     @abstractmethod
     def learn(self, step: Step) -> None:
-        """Remember a step, and make the updates that are due."""
+        """Store the transitions of a step, and make the updates that are due."""
 
 
 def train(
@@ -104,7 +105,7 @@ def train(
     note: Note,
     stopped: Stopped,
 ) -> Trained:
-    """Train in the folder `out`, or go on with what is there."""
+    """Train in the folder `out`. If it holds a checkpoint, resume from there."""
     learner = learner_of(algo, params, arguments, seed)
     settings = {**msgspec.structs.asdict(params), **msgspec.structs.asdict(arguments)}
     tensorboard = arguments.tensorboard
@@ -115,20 +116,20 @@ def train(
 
 
 class Transitions(NamedTuple):
-    """A sample: what was there, what was executed, what it earned, what came next."""
+    """A batch from the replay buffer: state, executed action, reward and next state."""
 
     slots: Slots
     assign: Ints
     power: Floats
-    """MHash/s. The learner decides whether this is what was granted or what was asked for."""
+    """Hash power, MHash/s. Each learner decides whether to store the granted or the requested value."""
     reward: Floats
     after: Slots
 
 
 class Memory(Replay):
-    """The newest `capacity` transitions.
+    """A replay buffer of the latest `capacity` transitions.
 
-    Speeds and rates are stored once for both slots, since an episode keeps them.
+    Speeds and rates are fixed during an episode, so they are stored once for both the state and the next state.
     """
 
     def __init__(self, params: Params, capacity: int) -> None:
@@ -143,13 +144,13 @@ class Memory(Replay):
         super().__init__(capacity, whole)
 
     def remember(self, slots: Slots, outcome: SlotResult, power: Floats, after: Slots) -> None:
-        """One transition of every copy."""
+        """Add one transition for each copy."""
         seen = {name: getattr(slots, name) for name in (*self._kept, *self._drawn)}
         then = {f"next.{name}": getattr(after, name) for name in self._drawn}
         self.add(**seen, **then, assign=outcome.assign, power=power, reward=outcome.reward)
 
     def transitions(self, rng: np.random.Generator, size: int) -> Transitions:
-        """Uniform with replacement."""
+        """Sample `size` transitions uniformly, with replacement."""
         found = self.sample(rng, size)
         kept: dict[str, Any] = {"rate": None} | {name: found[name] for name in self._kept}
         slots, after = (

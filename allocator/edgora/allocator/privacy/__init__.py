@@ -1,18 +1,20 @@
 """Privacy-aware offloading of mining tasks (privacy.md).
 
-model       constants, an instance and its file; a slot's energies, delays, privacy and rewards (sections 1 and 2)
-evaluation  many systems, slot after slot; how good a policy is, exactly or on common draws (section 6)
-solution    a solution, evaluated from a policy and scored against its instance
-problem     the problem as the registry knows it
-env         environments of Gymnasium and PettingZoo; no other module here imports these libraries
-mining      the model for one UE that mines
-paper       all that the platform may ask of the paper
+model       constants, instances and their files; the energy, latency, privacy and reward of a slot (sections 1 and 2)
+evaluation  simulates batches of systems, and evaluates a policy exactly or by simulation (section 6)
+solution    builds a solution from a policy and scores it against its instance
+problem     the problem's entry in the registry
+env         the Gymnasium and PettingZoo environments; no other module here imports those libraries
+mining      adapts the model to one UE that mines
+paper       the entry points that the platform uses
 
-exact       one miner alone: value iteration, and the long-run averages of any policy
-policies    what a policy is; rules and plans, and the solvers that make them; the joint decision of many miners
-training    what all learners share;  qlearning, deep_q, afterstate: the learners
-trained     learned policies, and the policy.npz that holds one
-learning    train and evaluate
+exact       value iteration for a single miner, and the exact long-run averages of any policy
+policies    the policy interface, the policies that need no training, and the joint decision of several miners
+training    code that all learners share
+trained     learned policies and their file format, policy.npz
+learning    the entry points for training and evaluation
+
+qlearning, deep_q and afterstate hold the learning algorithms.
 """
 
 from edgora.allocator.privacy.model import Instance, Model, Outcome, SlotResult, State, draw

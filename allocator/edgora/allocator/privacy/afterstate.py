@@ -1,18 +1,24 @@
-"""afterstate, ours: learn what a buffer is worth after a slot, and compute the rest (privacy.md 4).
+"""Our learner `afterstate`: learns only the value of the buffer that a slot leaves behind (privacy.md 4).
 
-A slot's reward r is known exactly before the decision; only what comes after is random. So the learner needs nothing
-but W(D0', g, level), 186 numbers for the grid of one stream. Decisions take the best of r + W.
+The reward r of a slot is known exactly before acting; only the next state is random. So the learner needs only the
+afterstate values W(D0', g, level). D0' is the data left in a stream's buffer, g is the channel state, and level is the
+server's background load. W includes the discount factor and has 186 entries for the grid of one stream. The policy
+maximises r + W.
 
-Two things make it fast. New data, channel and level do not depend on decisions, so an observed slot shows what any
-buffer would have led to: one observation updates W(., g, level) for all buffers. And where there are many streams, a
-stream is valued beside what the others did in that slot, with the waits that it causes them:
+Two things make learning fast. First, new data, channel and level do not depend on actions. So one observed slot gives
+the result for every possible buffer fill, and updates W(., g, level) for all of them. Second, each stream j is valued
+separately, with the other streams' actions fixed and including the waiting that j causes them. In the next slot, with
+channel g' and load level', the value of buffer fill d0 is
 
-    v_j(d0) = max( stay_j(d0) - device_price (V + b_j l) / 2 + gamma W(left(d0), g', level'),
-                   stay_j(d0) + gain_j(d0) - wait_price (Wk + w_j n) / 2 + gamma W(0, g', level') )
+    v_j(d0) = max( stay_j(d0) - device_price (V + b_j l) / 2 + W(left(d0), g', level'),
+                   stay_j(d0) + gain_j(d0) - wait_price (Wk + w_j n) / 2 + W(0, g', level') )
 
-with Wk cycles in n other streams at the server and V bits in l other streams on the same device: what adding stream j
-does to the total (see `policies`). The joint decision is then searched with these continuations. `copies` systems are
-played side by side; the step size is 1 / visits^decay of (g, level).
+The first line keeps the stream on the device, where left(d0) remains buffered. The second line offloads it. Stream j
+has b_j bits and needs w_j cycles. The same device has l other streams with V bits in total, and the server has n other
+streams with Wk cycles in total. `policies.Stakes` defines stay, gain and the two prices.
+
+W moves towards the discounted mean of v, with the step size 1 / visits^decay, where visits are counted per (g, level).
+The joint action is searched with these values of W. `copies` systems are simulated in parallel.
 """
 
 from typing import Annotated
@@ -35,7 +41,7 @@ class _Agent(Agent):
         self._policy = Policy(self.instance, np.zeros((self.instance.constants.buffers, 2, 3)))
         self._visits = np.zeros((2, 3))
         self._x = self._policy.act(self.simulation.state)
-        """The next decision. It is made before W has learned from the slot before."""
+        """The action for the next step. It is chosen before W is updated from the preceding slot."""
         self.tables |= {"W": self._policy.W, "visits": self._visits, "x": self._x}
 
     def step(self, _slot: int) -> None:
@@ -55,14 +61,14 @@ class _Agent(Agent):
         return {"W": self._policy.W}
 
     def _hypothetical(self, state: State, x: Bits) -> Floats:
-        """Worth of each stream for every buffer that it might have (buffers,B,N,M).
+        """Return v_j for every possible buffer fill, with shape (buffer fills, systems, miners, streams).
 
-        The other streams do what they do.
+        The actions `x` of the other streams stay fixed.
         """
         c, model, W = self.instance.constants, self.instance.model, self._policy.W
         kb = state.D0 + state.D1
         work, bits = others(model.work(kb) * x, 1, 2), others(1000.0 * kb * ~x, 2)
-        # Every system once for each buffer, which all of its streams have.
+        # Repeat each system once per buffer fill, and give that fill to all of its streams.
         B = len(state.level)
         each = np.tile(np.arange(B), c.buffers)
         D0 = np.broadcast_to(c.grid * np.repeat(np.arange(c.buffers), B)[:, None, None], (len(each), *x.shape[1:]))
@@ -85,8 +91,8 @@ class Afterstate(Learner, frozen=True):
     algo = "afterstate"
 
     discount: Discount = 0.95
-    """Nearer to the average reward than the paper's 0.85, which costs 1.7 % (privacy.md 5)."""
+    """Discount factor. The paper's 0.85 loses 1.7 % of the best average reward (privacy.md 5), so this is higher."""
     decay: Annotated[float, msgspec.Meta(ge=0.5, le=1)] = 0.6
-    """How fast steps shrink with visits."""
+    """Exponent of the step size, which is 1 / visits^decay."""
     copies: Count = 4
-    """Systems side by side."""
+    """Number of systems simulated in parallel."""

@@ -1,26 +1,31 @@
-"""Two deep Q-networks: DRLO, the paper's, and ddqn-vec, ours.
+"""Two deep Q-learning algorithms: the paper's DRLO, and our ddqn-vec.
 
-One network serves all miners, and each miner decides from its own features.
+All miners share one network, and each miner acts on its own observation. A system has N miners with M streams each.
 
-DRLO (algorithm 2, eq. 17) has 300 and 200 hidden units, and one update of a batch of 128 for every slot. The target
-network is eq. 17's theta', which the listing leaves out. The target is the plain maximum, as printed; `double=true`
-takes the other. Up to four streams the network values a miner's 2^M decisions. Beyond, each stream has a head with two
-values, whose reward is the miner's / M. A slot limit is never an end: every target is bootstrapped.
+DRLO (algorithm 2, eq. 17) has hidden layers of 300 and 200 units and makes one update per slot, on a batch of 128. It
+has a target network: theta' in eq. 17, which the paper's listing omits. The target uses the plain maximum, as printed;
+`double=true` selects double DQN. With up to four streams, the network outputs a value for each of a miner's 2^M
+actions. With more, each stream has a head with two values, trained on the miner's reward / M. There is no terminal
+state, so every target is bootstrapped.
 
-ddqn-vec is double DQN on many environments side by side. An update costs far more than a slot, so `copies` systems make
-experience at once, and each slot gets only `ratio` updates (privacy.md 4). It also differs in this:
+ddqn-vec is double DQN on many parallel environments. An update costs far more than a slot, so `copies` systems collect
+experience at once and there are only `ratio` updates per slot (privacy.md 4). It also differs from DRLO as follows:
 
-- The reward of a slot is known before the decision. Q(s,a) is this reward, as if the miner were alone, plus a network
-  that learns the rest: what follows, and what the miners' waits cost.
-- New data, channel and level do not depend on decisions. So an observed slot shows what every other decision would have
-  led to, and all outputs learn from each transition. They share its noise, which is much larger than the difference
-  between decisions, so that this difference can be learned.
-- The slot also shows what other buffers would have led to. Half of the transitions are replayed with buffers drawn
-  evenly, so that states that a good policy seldom visits are learned, too.
-- A miner's reward is reduced by the waits that its work causes to others. Otherwise these waits would cost it nothing.
-- The discount is 0.95: the optimum at 0.85 is 1.7 % below the best average (privacy.md 5). Rewards are centred.
-- The loss is squared: rewards are skewed, and under large noise Huber's loss would learn a median instead of a mean.
-- The learning rate falls to zero over the run, and the policy is a running mean of the weights (the target network).
+- The reward of a slot is known before acting. Q(s,a) is that reward, computed as if the miner were alone, plus a
+  network that learns the rest: future rewards, and the cost of waiting for other miners.
+- New data, channel state and server load do not depend on actions. So an observed slot also gives the next state for
+  every other action, and each transition trains all outputs. The outputs then share the transition's noise, which is
+  much larger than the difference between actions. Sharing the noise makes that difference learnable.
+- For the same reason, a slot gives the next state for any buffer fill. Half of the transitions are stored with
+  uniformly random buffer fills, so the network also learns states that a good policy seldom visits.
+- A miner's reward is reduced by the cost of the waiting that it causes other miners. Otherwise it would ignore that
+  cost.
+- The discount factor is 0.95, because the optimal policy for 0.85 is 1.7 % below the best average reward (privacy.md
+  5). Rewards are centred.
+- The loss is the squared error. Rewards are skewed, and with large noise the Huber loss would learn a median instead of
+  a mean.
+- The learning rate decays linearly to 2 % of its initial value. The saved policy is the target network, which is a
+  moving average of the weights.
 """
 
 from dataclasses import replace
@@ -42,10 +47,10 @@ __all__ = ["DdqnVec", "DeepAgent", "DeepLearner", "Drlo"]
 
 
 class DeepAgent(Agent):
-    """A Q-network with its memory."""
+    """An agent with a Q-network and a replay buffer."""
 
     def remember(self, outputs: int, **fields: tuple[tuple[int, ...], DTypeLike]) -> None:
-        """Make the network with this number of outputs, and the memory with these fields of a transition."""
+        """Create the network with `outputs` outputs, and a replay buffer whose transitions have these `fields`."""
         weights = drawn(self.rng, width(self.instance), *self.options.hidden, outputs)
         self.network = Trainable(weights, self.options.polyak)
         rows = (self.slots + self.copies) * self.instance.N
@@ -53,14 +58,14 @@ class DeepAgent(Agent):
         self.parts |= {"network": self.network, "memory": self.memory}
 
     def explored(self, values: Floats, slot: int) -> Ints:
-        """The best action by its value, or any, epsilon-greedily."""
+        """Choose actions epsilon-greedily from their Q-values."""
         action = values.argmax(axis=-1)
         wild = self.rng.random(action.shape) < self.epsilon(slot)
         chosen: Ints = np.where(wild, self.rng.integers(0, values.shape[-1], action.shape), action)
         return chosen
 
     def update(self, rate: float) -> None:
-        """One step towards the targets of a batch."""
+        """Make one gradient step on a batch from the replay buffer, with learning rate `rate`."""
         seen = self.memory.sample(self.rng, self.options.batch)
         loss, slope = self.loss(seen)
         self.network.descend(seen["seen"], slope, rate)
@@ -68,7 +73,7 @@ class DeepAgent(Agent):
         self.updates += 1
 
     def loss(self, seen: Rows) -> tuple[Floats, Floats]:
-        """Loss of the network on a batch of transitions, and its derivative by the network's answers."""
+        """Return the loss on a batch of transitions, and its gradient with respect to the network's outputs."""
         raise NotImplementedError
 
 
@@ -80,7 +85,7 @@ class _Drlo(DeepAgent):
         self.remember(self._heads * self._choices, seen=seen, action=action, reward=reward, after=seen)
 
     def step(self, slot: int) -> None:
-        # Plan: every miner by its own features, epsilon-greedily.
+        # Each miner acts epsilon-greedily on its own observation.
         seen = features(self.simulation.state, self.instance)[0]
         action = self.explored(self._values(self.network, seen), slot)
         x = actions_to_bits(action[:, 0], self.instance.M) if self._heads == 1 else action == 1
@@ -91,7 +96,7 @@ class _Drlo(DeepAgent):
             self.update(self.options.lr)
 
     def loss(self, seen: Rows) -> tuple[Floats, Floats]:
-        """Huber's: squared for small errors, linear from 1 on."""
+        """Return the Huber loss and its gradient. The loss is quadratic for errors below 1 and linear above."""
         ahead = self._values(self.network.target, seen["after"])
         chooser = self._values(self.network, seen["after"]) if self.options.double else ahead
         best = np.take_along_axis(ahead, chooser.argmax(axis=2)[:, :, None], axis=2)
@@ -103,7 +108,7 @@ class _Drlo(DeepAgent):
         return near * (error - 0.5 * near), slope.reshape(len(slope), -1)
 
     def _values(self, network: Perceptron, seen: Floats) -> Floats:
-        """Of each miner's heads and choices (..,heads,choices)."""
+        """Return the Q-values for the observations `seen`, with shape (rows, heads, choices)."""
         return network(seen).reshape(-1, self._heads, self._choices)
 
     def learned(self) -> Arrays:
@@ -111,15 +116,15 @@ class _Drlo(DeepAgent):
 
 
 class DeepLearner(Explorer, frozen=True):
-    """Options of Q-networks."""
+    """Options that the deep Q-learners share."""
 
     hidden: tuple[Count, Count] = (300, 200)
     replay: Count = 100_000
-    """Transitions remembered, one for each miner and slot."""
+    """Capacity of the replay buffer, in transitions. Each miner adds one transition per slot."""
     batch: Count = 128
     lr: Rate = 1e-3
     polyak: Rate = 0.005
-    """How far the target follows at each update."""
+    """Polyak averaging: the fraction by which the target network moves towards the online network per update."""
     reward_scale: Positive = 0.02
 
 
@@ -132,7 +137,7 @@ class Drlo(DeepLearner, frozen=True):
 
     epsilon_last: Share = 0.02
     double: bool = False
-    """Whether the online network chooses the action that the target values."""
+    """Whether to use double DQN: the online network picks the next action, and the target network evaluates it."""
 
 
 class _DdqnVec(DeepAgent):
@@ -145,26 +150,32 @@ class _DdqnVec(DeepAgent):
         after, known = ((n, seen), float32), ((n, n), float32)
         self.remember(n, seen=((seen,), float32), rest=((n,), float32), after=after, known=known)
         self._centre = self.tables["centre"] = np.zeros((), float32)
-        """Running mean of the scaled reward."""
+        """Moving average of the scaled reward. It is subtracted from the targets."""
 
     def step(self, slot: int) -> None:
-        # All copies decide, epsilon-greedily, and learn what their decisions did to the system.
+        # Act epsilon-greedily in all copies, and store the transitions.
         before, scale = self.simulation.state, self.options.reward_scale
         values = self.network(features(before, self.instance)) + scale * known(before, self.instance)
         x = actions_to_bits(self.explored(values, slot), self.instance.M)
         reward = self.play(x).reward.mean()
-        self._tell(before, x, self.simulation.state)
+        self._store_transitions(before, x, self.simulation.state)
         self._centre += 0.02 * (scale * reward - self._centre)
-        # Updates: `ratio` for each slot.
+        # Make `ratio` updates per slot played.
         slot += self.copies
         rate = self.options.lr * max(0.02, 1.0 - slot / self.slots)
         while self.updates < int(self.options.ratio * slot) and len(self.memory) >= self.options.batch:
             self.update(rate)
 
-    def _tell(self, before: State, x: Bits, after: State) -> None:
-        """Remember what each possible decision of a miner would have brought. The others decide as they did.
+    def _store_transitions(self, before: State, x: Bits, after: State) -> None:
+        """Store one transition per miner, with the result of each action that the miner could have taken.
 
-        A share of the miners is told as if their buffers had been other ones.
+        The other miners' actions stay as played. A fraction `anew` of the miners gets random buffer fills in place of
+        the real ones. A transition has these fields:
+
+            seen     the observation
+            rest     for each action, the reward from waiting between miners (zero or negative)
+            after    for each action, the next observation
+            known    for each action, the known rewards of all actions in the next state
         """
         instance, model, scale = self.instance, self.instance.model, self.options.reward_scale
         drawn_D0 = self.rng.uniform(0.0, instance.constants.B, before.D0.shape)
@@ -187,14 +198,14 @@ class _DdqnVec(DeepAgent):
         self.memory.add(**{name: array.reshape(-1, *array.shape[2:]) for name, array in rows.items()})
 
     def _features(self, state: State, real: State) -> Floats32:
-        """Features of a state with changed buffers. The mean buffer of all miners stays the real one."""
+        """Return the observation of `state`, whose buffers were changed. The mean buffer fill comes from `real`."""
         found = features(state, self.instance)
         if self.instance.N > 1:
             found[:, :, -1] = features(real, self.instance)[:, :, -1]
         return found
 
     def loss(self, seen: Rows) -> tuple[Floats, Floats]:
-        """The squared error."""
+        """Return the squared error against the double-DQN target, and its gradient."""
         values = self.network(seen["after"]) + seen["known"]
         best = values.argmax(axis=2)[:, :, None]
         ahead = np.take_along_axis(self.network.target(seen["after"]) + seen["known"], best, axis=2)[..., 0]
@@ -216,17 +227,17 @@ class DdqnVec(DeepLearner, frozen=True):
     hidden: tuple[Count, Count] = (128, 64)
     discount: Discount = 0.95
     copies: Count = 100
-    """Systems side by side."""
+    """Number of systems simulated in parallel."""
     ratio: Annotated[float, msgspec.Meta(gt=0, le=10)] = 0.05
-    """Updates for each slot."""
+    """Gradient updates per slot."""
     batch: Count = 256
     replay: Count = 200_000
     lr: Rate = 4e-3
     polyak: Rate = 0.05
     anew: Share = 0.5
-    """Share of transitions that are told with buffers drawn anew."""
+    """Fraction of transitions that are stored with random buffer fills."""
     own: bool = False
-    """Whether a miner learns from its own reward alone, without the waits that it causes."""
+    """Whether a miner learns from its own reward only, ignoring the waiting that it causes other miners."""
     log_every: Count = 1_000
 
     def head(self, instance: Instance) -> dict[str, object]:

@@ -1,15 +1,19 @@
-"""Environments: one system (`PrivacyEnv`), many side by side (`PrivacyVectorEnv`), one agent a miner (`MinersEnv`).
+"""The reinforcement learning environments of the privacy problem.
 
-All three play the slots of `evaluation.Simulation` and show `trained.features`. Settings are the keys of
-`edgora draw privacy --set`: N, M, beta, w_P, slots and the constants of privacy.md 1.
+`PrivacyEnv` is one system of miners, `PrivacyVectorEnv` is a batch of systems, and `MinersEnv` has one agent per miner.
+All three follow `evaluation.Simulation`, and their observations are `trained.features`. Their settings are those of
+`edgora draw privacy --set`: N (miners), M (streams per miner), beta (weight of energy), w_P (weight of privacy), slots,
+and the constants of privacy.md 1.
 
-What is decided: for a miner with at most four streams an action 0..2^M - 1 whose bit m is x of stream m; otherwise
-M bits. The reward is the system's, the mean over miners; `MinersEnv` gives every miner its own.
+With at most four streams, a miner's action is an integer 0..2^M - 1, where bit m means that stream m is offloaded. With
+more streams it is an array of M bits. Every action is always allowed, so the action masks are all true. The reward is
+the mean over the miners, except that `MinersEnv` gives each miner its own reward.
 
-Nothing ends (privacy.md 2): `terminated` is never true. One system is truncated after `slots` slots, as a caller
-expects of an episode; a learner bootstraps through it. The vectorised form is never truncated and never resets itself.
+There is no terminal state (privacy.md 2), so `terminated` is never true. `PrivacyEnv` and `MinersEnv` truncate an
+episode after `slots` slots, because callers expect episodes to end; a learner should bootstrap at that point. The
+vectorised form is never truncated and never resets itself.
 
-Importing this module registers `edgora/Privacy-v0`. Every action is always allowed, and the masks say so.
+Importing this module registers `edgora/Privacy-v0`.
 """
 
 from collections.abc import Mapping
@@ -39,15 +43,15 @@ _LARGEST_SEED = 2**31 - 1
 
 
 class PrivacyVectorEnv(VectorEnv[Floats32, Any, NDArray[Any]]):
-    """`num_envs` systems, each with an agent of its own.
+    """`num_envs` independent systems, each controlled by one agent.
 
-    With one stream they are played by tables, some ten million slots a second.
+    For one miner with one stream, steps are table lookups and reach about ten million slots per second.
     """
 
     metadata: dict[str, Any] = {"render_modes": [], "autoreset_mode": AutoresetMode.DISABLED}
 
     def __init__(self, num_envs: int = 1, render_mode: None = None, **settings: object) -> None:
-        """Gymnasium passes `render_mode`, though slots have no picture. Raises Refused for a setting."""
+        """Gymnasium passes `render_mode`, but nothing is rendered. Raises Refused for an invalid setting."""
         self.render_mode = render_mode
         self.num_envs = num_envs
         self.instance = draw(0, settings)
@@ -70,7 +74,7 @@ class PrivacyVectorEnv(VectorEnv[Floats32, Any, NDArray[Any]]):
         seed: int | list[int | None] | None = None,
         options: dict[str, Any] | None = None,  # noqa: ARG002  # none are known
     ) -> tuple[Floats32, dict[str, Any]]:
-        """One seed draws for all systems, as the normative stream of a batch does."""
+        """Reset all systems. They share one generator (privacy.md 2), so only the first seed of a list counts."""
         seed = seed[0] if isinstance(seed, list) and seed else seed
         assert seed is None or isinstance(seed, int)
         super().reset(seed=seed)
@@ -79,7 +83,7 @@ class PrivacyVectorEnv(VectorEnv[Floats32, Any, NDArray[Any]]):
 
     def step(self, actions: Any) -> tuple[Floats32, NDArray[Any], Bools, Bools, dict[str, Any]]:
         if isinstance(self._simulation, TableSimulation):
-            played = self._simulation.step(_expected(actions, 1))
+            played = self._simulation.step(_checked_actions(actions, 1))
             info = dict(zip(self._names, self._metrics.take(played, axis=0).T, strict=True))
         else:
             info = self._simulation.step(_bits(actions, self.instance)).means()
@@ -94,12 +98,12 @@ class PrivacyVectorEnv(VectorEnv[Floats32, Any, NDArray[Any]]):
 
 
 class PrivacyEnv(gymnasium.Env[Floats32, Any]):
-    """One system under one agent."""
+    """One system, in which a single agent decides for all miners."""
 
     metadata: dict[str, Any] = {"render_modes": []}
 
     def __init__(self, render_mode: None = None, **settings: object) -> None:
-        """Raises Refused for a setting."""
+        """Raises Refused for an invalid setting."""
         self.render_mode = render_mode
         self._batch = PrivacyVectorEnv(1, None, **settings)
         self.instance = self._batch.instance
@@ -126,12 +130,12 @@ class PrivacyEnv(gymnasium.Env[Floats32, Any]):
         return seen[0], float(reward[0]), False, over, told | {"action_mask": self.action_masks()}
 
     def action_masks(self) -> Bools:
-        """Everything is allowed: 2^M actions of each miner, or with more streams both bits of each."""
+        """Return an all-true mask: 2^M entries per miner, or two per stream if M is above four."""
         N, M = self.instance.N, self.instance.M
         return np.ones(N * (2**M if M <= MAX_JOINT else 2 * M), dtype=np.bool_)
 
     def plan(self, instance: Instance, agent: Agent) -> "AgentPolicy":
-        """The policy that an agent is for an instance with as many miners and streams. Raises Refused."""
+        """Wrap a trained agent as a policy for `instance`. Raises Refused if N or M differ from this environment's."""
         if (instance.N, instance.M) != (self.instance.N, self.instance.M):
             detail = f"the instance has N={instance.N} M={instance.M}: this environment was made for "
             raise Refused(f"{detail}N={self.instance.N} M={self.instance.M}", field="instance")
@@ -139,7 +143,7 @@ class PrivacyEnv(gymnasium.Env[Floats32, Any]):
 
 
 class AgentPolicy:
-    """See `policies.Policy`. The agent is asked for one system at a time."""
+    """Adapts an agent to `policies.Policy`. The agent is called once for each system in the batch."""
 
     def __init__(self, instance: Instance, agent: Agent, mask: Bools) -> None:
         self._instance, self._agent, self._mask = instance, agent, mask
@@ -151,25 +155,25 @@ class AgentPolicy:
 
 
 class MinersEnv(ParallelEnv):  # type: ignore[misc]  # pettingzoo publishes no types
-    """PettingZoo's parallel view: an agent for each miner, with its own features and its own reward."""
+    """A PettingZoo parallel environment with one agent per miner. Each has its own observation and reward."""
 
     metadata: ClassVar[dict[str, Any]] = {"name": "edgora_privacy_v0", "render_modes": []}
 
     def __init__(self, render_mode: None = None, **settings: object) -> None:
-        """Raises Refused for a setting."""
+        """Raises Refused for an invalid setting."""
         self.render_mode = render_mode
         self.instance = draw(0, settings)
         self.possible_agents = [f"miner_{i}" for i in range(self.instance.N)]
         self.agents: list[str] = []
-        self._seen, self._chosen = _seen(self.instance), _chosen(self.instance.M)
+        self._box, self._miner_actions = _box(self.instance), _miner_actions(self.instance.M)
         self._simulation = Simulation(self.instance, 1, 0)
         self._played = 0
 
     def observation_space(self, _agent: str) -> spaces.Space[Any]:
-        return self._seen
+        return self._box
 
     def action_space(self, _agent: str) -> spaces.Space[Any]:
-        return self._chosen
+        return self._miner_actions
 
     def reset(
         self,
@@ -182,7 +186,7 @@ class MinersEnv(ParallelEnv):  # type: ignore[misc]  # pettingzoo publishes no t
         return self._observe(), {agent: {} for agent in self.agents}
 
     def step(self, actions: Mapping[str, Any]) -> tuple[dict[str, Any], ...]:
-        """Observations, rewards, ends, cuts and further figures, each by agent."""
+        """Return observations, rewards, terminations, truncations and infos, each keyed by agent."""
         agents = self.agents
         outcome = self._simulation.step(_bits(np.array([actions[agent] for agent in agents]), self.instance))
         self._played += 1
@@ -200,33 +204,34 @@ class MinersEnv(ParallelEnv):  # type: ignore[misc]  # pettingzoo publishes no t
 
 
 def _spaces(instance: Instance) -> tuple[spaces.Space[Any], spaces.Space[Any]]:
-    """Spaces of observations and actions of one system. With several miners they have one row for each."""
+    """Return the observation space and the action space of one system. With several miners, each miner has a row."""
     N, M = instance.N, instance.M
     if N == 1:
-        return _seen(instance), _chosen(M)
-    return _seen(instance, N), spaces.MultiDiscrete([2**M] * N) if M <= MAX_JOINT else spaces.MultiBinary([N, M])
+        return _box(instance), _miner_actions(M)
+    return _box(instance, N), spaces.MultiDiscrete([2**M] * N) if M <= MAX_JOINT else spaces.MultiBinary([N, M])
 
 
-def _seen(instance: Instance, *rows: int) -> spaces.Box:
+def _box(instance: Instance, *rows: int) -> spaces.Box:
+    """Return the observation space of one miner, or of `rows` miners."""
     low, high = bounds(instance)
     return spaces.Box(low, high, (*rows, width(instance)))
 
 
-def _chosen(M: int) -> spaces.Space[Any]:
-    """Of a miner's actions."""
+def _miner_actions(M: int) -> spaces.Space[Any]:
+    """Return the action space of one miner."""
     return spaces.Discrete(2**M) if M <= MAX_JOINT else spaces.MultiBinary(M)
 
 
 def _bits(actions: Any, instance: Instance) -> Bits:
-    """Actions of a batch as bits (B,N,M)."""
+    """Convert a batch of actions to offload decisions (B,N,M), where B is the number of systems."""
     N, M = instance.N, instance.M
     if M <= MAX_JOINT:
-        return actions_to_bits(_expected(actions, 2**M - 1).reshape(-1, N), M)
-    return _expected(actions, 1).reshape(-1, N, M).astype(np.bool_)
+        return actions_to_bits(_checked_actions(actions, 2**M - 1).reshape(-1, N), M)
+    return _checked_actions(actions, 1).reshape(-1, N, M).astype(np.bool_)
 
 
-def _expected(actions: Any, most: int) -> NDArray[Any]:
-    """The actions as an array. Raises Refused for one that does not exist."""
+def _checked_actions(actions: Any, most: int) -> NDArray[Any]:
+    """Return the actions as an array. Raises Refused if any is outside 0..`most`."""
     found = np.asarray(actions)
     if found.min() < 0 or found.max() > most:
         raise Refused(f"actions are {found.min()}..{found.max()}: must be within 0..{most}", field="action")

@@ -1,8 +1,10 @@
-"""How good a policy is: exactly for one miner with one stream, else on common draws (privacy.md 6).
+"""Evaluates a policy: exactly for one miner with one stream, and by simulation otherwise (privacy.md 6).
 
-A run of many miners is `copies` systems side by side for `slots` slots after `settling` slots that are not counted:
-buffers fill over tens of slots, and an average that starts with empty ones would be too good for policies that wait.
-Policies meet the same draws at the same seed.
+A simulation runs `copies` systems in parallel. It plays `settling` warm-up slots that are not counted, then `slots`
+slots that are. The warm-up matters because buffers take tens of slots to fill: starting from empty buffers would favour
+policies that let data accumulate. With the same seed, all policies see the same random numbers.
+
+D1 is a stream's new data, D0 its buffered data, g the channel state, and level the server's background load.
 """
 
 import zipfile
@@ -34,21 +36,24 @@ __all__ = [
 ]
 
 Seed = int | Sequence[int]
-"""What `default_rng` takes; learners train on streams (seed, 2), which no evaluation plays."""
+"""A seed for `default_rng`. Learners train on the seed (seed, 2), which no evaluation uses."""
 
 _FIRST, _SECOND = np.cumsum(np.array(CHAIN), axis=1)[:, :2].T.copy()
-"""Two thresholds for each level. A draw below the first leads to level 0, one below the second to level 1."""
+"""Cumulative transition probabilities, indexed by the current load level.
+
+A uniform random number below `_FIRST` leads to level 0, else one below `_SECOND` to level 1, else to level 2.
+"""
 
 
-def _moved(rng: np.random.Generator, sigma: float, g: Ints, level: Ints) -> tuple[Ints, Ints]:
-    """Channels and levels of the next slot."""
+def _next_channel_and_level(rng: np.random.Generator, sigma: float, g: Ints, level: Ints) -> tuple[Ints, Ints]:
+    """Draw the channel states and load levels of the next slot. `sigma` is the probability that a channel stays."""
     g = g ^ (rng.random(g.shape) >= sigma)
     v = rng.random(level.shape)
     return g, (v >= _FIRST.take(level)).astype(np.int64) + (v >= _SECOND.take(level))
 
 
 class Simulation:
-    """`batch` systems side by side."""
+    """Simulates `batch` independent systems in parallel."""
 
     def __init__(self, instance: Instance, batch: int, seed: Seed) -> None:
         self.instance, self.batch = instance, batch
@@ -56,7 +61,7 @@ class Simulation:
         self.state = self.reset(seed)
 
     def reset(self, seed: Seed) -> State:
-        """Start anew: empty buffers, no background work, drawn channels and data."""
+        """Restart with empty buffers, no background work, and random channel states and new data."""
         self.rng = np.random.default_rng(seed)
         g = self.rng.integers(0, 2, self._shape[:2])
         level = np.zeros(self.batch, dtype=np.int64)
@@ -64,10 +69,10 @@ class Simulation:
         return self.state
 
     def step(self, x: Bits | Ints) -> SlotResult:
-        """One slot: the decision's outcome, and the next state in `state`."""
+        """Play one slot, offloading the streams where x is 1. Return the result and advance `state`."""
         outcome = self.instance.model.slot(self.state, x)
         D1 = self._new_data()
-        g, level = _moved(self.rng, self.instance.constants.sigma, self.state.g, self.state.level)
+        g, level = _next_channel_and_level(self.rng, self.instance.constants.sigma, self.state.g, self.state.level)
         self.state = State(D1, outcome.D0, g, level, outcome.backlog)
         return outcome
 
@@ -76,15 +81,15 @@ class Simulation:
         return c.D1_lo + c.grid * self.rng.integers(0, c.K, self._shape).astype(np.float64)
 
     def arrays(self) -> Arrays:
-        """The state, for a checkpoint; the generator's own state is in `rng`."""
+        """Return the state for a checkpoint. The state of `rng` is saved separately."""
         return {name: getattr(self.state, name) for name in State.__slots__}
 
 
 class TableSimulation:
-    """Many systems of one miner with one stream, whose outcomes are looked up in tables.
+    """A fast `Simulation` for one miner with one stream, with the same random numbers and the same results.
 
-    Draws and numbers are those of `Simulation`.
-    A system is one index into the states of `exact.Miner`; a slot costs a few gathers instead of some sixty operations.
+    The state of a system is an index into the tables of `exact.Miner`. A slot then costs a few lookups instead of about
+    sixty array operations.
     """
 
     def __init__(self, tables: Miner, batch: int, seed: int) -> None:
@@ -94,7 +99,7 @@ class TableSimulation:
         self.index = self.reset(seed)
 
     def reset(self, seed: int) -> Ints:
-        """Start anew; the states' indices."""
+        """Restart all systems and return their state indices."""
         self._rng = np.random.default_rng(seed)
         self._g = self._rng.integers(0, 2, self.batch)
         self._level = np.zeros(self.batch, dtype=np.int64)
@@ -102,40 +107,43 @@ class TableSimulation:
         return self.index
 
     def step(self, actions: Ints | Bits) -> Ints:
-        """Play a slot. Returns the cells (2 state + action) that were played; the next states are in `index`."""
+        """Play one slot and advance `index`. Return the table cells that were played: 2 * state + action."""
         cell = 2 * self.index + actions
         data = self._rng.integers(0, self._c.K, self.batch) * self._block
-        self._g, self._level = _moved(self._rng, self._c.sigma, self._g, self._level)
+        self._g, self._level = _next_channel_and_level(self._rng, self._c.sigma, self._g, self._level)
         self.index = data + self._left.take(cell) + 3 * self._g + self._level
         return cell
 
 
 COPIES = 128
-"""Systems side by side."""
+"""Default number of systems simulated in parallel."""
 SETTLING = 100
-"""Slots before counting starts."""
+"""Default number of warm-up slots, which are not counted."""
 SLOTS = 250
-"""Slots that count."""
+"""Default number of counted slots."""
 
 
 @dataclass(frozen=True, slots=True)
 class Played:
-    """Averages over a run, and its spread."""
+    """The results of a simulation."""
 
     averages: Averages
     power: float
-    """Power of the whole system, W: the energy of a slot over the reference busy time of 47.5 ms."""
+    """Power of the whole system, W: its energy per slot divided by the reference busy time of 47.5 ms."""
     late: int
-    """Streams past the deadline."""
+    """Number of missed deadlines, summed over all streams, copies and counted slots."""
     copies: Floats
-    """Mean reward of each copy (copies,): the copies are independent."""
+    """Mean reward of each copy (copies,). The copies are independent samples."""
     backlogged: float
-    """Share of slots that left work at the server."""
+    """Fraction of slots that left unfinished work at the server."""
     table_cost: float
-    """The cost of the paper's tables, from W and ms: at beta 0.5 their energy weight was 1 (privacy.md 5)."""
+    """beta * power in W + (1 - beta) * latency in ms, where beta is the weight of energy.
+
+    This is the cost in the paper's table for beta 0.8. Its table for beta 0.5 weights power by 1 (privacy.md 5).
+    """
 
     def shown(self) -> dict[str, float]:
-        """What an evaluation says beside the averages."""
+        """Return the metrics that an evaluation reports in addition to the averages."""
         counts = {"late": float(self.late), "backlogged": self.backlogged}
         return {"power_w": self.power, "table_cost": self.table_cost, **counts}
 
@@ -153,7 +161,7 @@ def is_exact(instance: Instance) -> bool:
 
 
 def decisions(policy: Policy, instance: Instance) -> Floats:
-    """One miner, one stream: the chance to offload in every state, by (D1, D0, g, level)."""
+    """Return the probability of offloading in every state (D1, D0, g, level), for one miner with one stream."""
     tables = miner(instance)
     states = tables.states
     found = policy.chances(states) if isinstance(policy, Chances) else checked(policy, states).astype(np.float64)
@@ -161,13 +169,13 @@ def decisions(policy: Policy, instance: Instance) -> Floats:
 
 
 def exactly(table: Floats, instance: Instance) -> Averages:
-    """Long-run averages of a table of chances to offload."""
+    """Return the exact long-run averages for a table of offloading probabilities."""
     tables = miner(instance)
     return tables.averages(tables.table(table))
 
 
 def checked(policy: Policy, state: State) -> Bits:
-    """A policy's decision, refused by name where it is not one."""
+    """Return the policy's action. Raises Refused if the policy raises an exception or returns an invalid action."""
     try:
         x = np.asarray(policy.act(state))
     except Exception as error:  # a user's code may raise anything
@@ -183,7 +191,7 @@ def checked(policy: Policy, state: State) -> Bits:
 def play(
     policy: Policy, instance: Instance, seed: int, copies: int = COPIES, slots: int = SLOTS, settling: int = SETTLING
 ) -> Played:
-    """Play a policy on the draws of a seed."""
+    """Simulate a policy with the random numbers of `seed`."""
     simulation = Simulation(instance, copies, seed)
     for _ in range(settling):
         simulation.step(checked(policy, simulation.state))
@@ -202,9 +210,9 @@ def play(
 
 
 def score(instance: Instance, seed: int, **size: int) -> tuple[float, float]:
-    """Average rewards that count as score 0 and 1: those of random play and of the best policy, on the same draws.
+    """Return the average rewards that count as score 0 (random policy) and score 1 (lookahead), for the same seed.
 
-    `size` is as for `play`. Raises Refused where there is no lookahead.
+    `size` is passed to `play`. Raises Refused if lookahead cannot be computed for the instance.
     """
     best = lookahead(instance)
     low, high = (averaged(policy, instance, seed, **size)[0] for policy in (Uniform(seed), best))
@@ -212,10 +220,7 @@ def score(instance: Instance, seed: int, **size: int) -> tuple[float, float]:
 
 
 def averaged(policy: Policy, instance: Instance, seed: int, **size: int) -> tuple[Averages, Played | None]:
-    """Averages of a policy.
-
-    They are exact where that is possible; else the run that they come from is the second value.
-    """
+    """Return a policy's averages and the simulation that produced them, or None for it if the averages are exact."""
     if is_exact(instance):
         return exactly(decisions(policy, instance), instance), None
     played = play(policy, instance, seed, **size)
@@ -223,7 +228,7 @@ def averaged(policy: Policy, instance: Instance, seed: int, **size: int) -> tupl
 
 
 def trace(policy: Policy, instance: Instance, seed: int, slots: int, path: Path) -> None:
-    """Consecutive slots of one environment, as privacy.md 2 lays a trace out."""
+    """Play `slots` slots of one system and write them to `path` in the trace format of privacy.md 2."""
     arrays = _slots(lambda state: checked(policy, state), instance, seed, slots)
     system = {"N": float(instance.N), "M": float(instance.M), "beta": instance.beta, "wP": instance.w_P}
     try:
@@ -234,7 +239,7 @@ def trace(policy: Policy, instance: Instance, seed: int, slots: int, path: Path)
 
 
 def verify_trace(path: Path, instance: Instance) -> float:
-    """Greatest difference between a trace and the slots that its decisions lead to on the draws of the instance."""
+    """Replay a trace's actions with the instance's seed. Return the largest difference from the recorded values."""
     try:
         with np.load(path, allow_pickle=False) as file:
             x = iter(file["x"][:, None] > 0.5)
@@ -245,7 +250,7 @@ def verify_trace(path: Path, instance: Instance) -> float:
 
 
 def _slots(decide: Callable[[State], Bits], instance: Instance, seed: int, count: int) -> dict[str, Floats]:
-    """The columns of a trace."""
+    """Play `count` slots of one system and return the columns of the trace."""
     simulation, rows = Simulation(instance, 1, seed), []
     for _ in range(count):
         state = simulation.state

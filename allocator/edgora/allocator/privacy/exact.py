@@ -1,16 +1,20 @@
-"""One miner alone, exactly: value iteration, relative value iteration, and the long-run averages of any policy.
+"""Exact dynamic programming for a single miner: value iteration, and the long-run averages of any policy.
 
-A slot's reward is known before the decision; only what follows is random. So it is enough to value afterstates
-(D0', g, level): the data that wait on the device after the decision, with the channel and the level of this slot. One
-stream has 31 x 2 x 3 = 186 of them, and 2046 states. With U the value of what follows an afterstate,
+The reward of a slot is known before the decision; only the next state is random. So it is enough to compute values for
+afterstates (D0', g, level). D0' is the data left in the buffer after the decision, g is this slot's channel state, and
+level is the server's background load. One stream has 31 x 2 x 3 = 186 afterstates, compared with 2046 states. With V
+the value of a state s, U the value of an afterstate u, and r the reward of action a:
 
-    V(s) = max_a r(s,a) + discount U(after(s,a)),    U(u) = E[V(next state) | u],
+    V(s) = max_a r(s,a) + discount U(after(s,a)),    U(u) = E[V(next state) | u]
 
-and the expectation is a mean over new data, one 2x2 and one 3x3 matrix. The long-run averages of a policy follow from
-the share of slots in each state, from the normative start (empty buffers, level 0).
+The expectation is a mean over the new data D1, followed by the 2x2 transition matrix of the channel and the 3x3 matrix
+of the level. A policy's long-run averages follow from its stationary distribution, starting from empty buffers and
+level 0.
 
-Tables are exact only where every buffer lies on the grid (`Instance.tabular`), and where the server finishes each
-slot's work, so that there is never a backlog. Both are checked.
+The tables are exact only if every buffer fill lies on the grid (`Instance.tabular`) and the server finishes each slot's
+work, so that it never has a backlog. `Miner` checks both conditions.
+
+Array shapes use S for states, A for actions and U for afterstates. M is the number of streams.
 """
 
 from dataclasses import astuple, dataclass, replace
@@ -24,15 +28,18 @@ from edgora.wire.errors import Refused
 __all__ = ["Averages", "Miner", "best_average", "miner", "relative_values"]
 
 MAX_STATES = 4_000_000
-"""Greatest number of pairs of state and decision in a table."""
+"""Upper limit on the number of state-action pairs in a table."""
 
 _PRECISION = 1e-11
-"""Value iteration ends when its span, or its greatest change, is below this share of the greatest reward."""
+"""Convergence tolerance of value iteration for one stream, relative to the largest absolute reward.
+
+It applies to the largest change of a value or, without discounting, to the span of the changes.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Averages:
-    """Long-run averages of a slot, per miner."""
+    """Long-run averages per slot and miner."""
 
     reward: float
     privacy: float
@@ -43,14 +50,17 @@ class Averages:
     """Mean over streams, s."""
 
     def shown(self) -> dict[str, float]:
-        """By the names and in the units of solutions and evaluations."""
+        """Return the averages with the names and units used in solutions and evaluations."""
         reward, privacy, cost, energy, latency = astuple(self)
         names = {"reward": reward, "privacy": privacy, "cost": cost}
         return {**names, "energy_mj": 1e3 * energy, "latency_ms": 1e3 * latency}
 
 
 class Miner:
-    """Tables of one miner with M streams; arrays of states have the axes D1 (M times), D0 (M times), g, level."""
+    """The reward and transition tables of one miner with M streams.
+
+    States are indexed by the axes D1 (one per stream), D0 (one per stream), g and level.
+    """
 
     def __init__(self, instance: Instance) -> None:
         c = instance.constants
@@ -69,7 +79,7 @@ class Miner:
             raise Refused(detail, field="F")
         self.afterstates = 6 * c.buffers**self.M
 
-        # Every state, as a batch of systems of one miner.
+        # Enumerate all states as one batch of single-miner systems.
         axes = np.indices(self.shape).reshape(len(self.shape), -1)
         D1, D0 = c.grid * axes[:-2].astype(np.float64).reshape(2, self.M, -1).transpose(0, 2, 1)[:, :, None]
         g, level = axes[-2:]
@@ -81,38 +91,42 @@ class Miner:
             left = c.steps(outcome.D0[:, 0]) @ c.buffers ** np.arange(self.M)[::-1]
             after.append(6 * left + 3 * g + level)
         self.metrics = {name: np.stack([found[name] for found in metrics], axis=1) for name in metrics[0]}
-        """reward, privacy, cost, energy and latency of every state and action (S,A)."""
+        """The reward, privacy, cost, energy and latency of every state and action, each (S,A)."""
         self.reward = self.metrics["reward"]
         self.after = np.stack(after, axis=1)
         """Index of the afterstate of every state and action (S,A)."""
         self.moves = np.kron([[c.sigma, 1.0 - c.sigma], [1.0 - c.sigma, c.sigma]], CHAIN)
-        """How (g, level) moves (6,6)."""
+        """Transition matrix of the pair (g, level), with shape (6,6)."""
 
     def expect(self, values: Floats) -> Floats:
-        """The mean of a function of states after each afterstate (U,)."""
+        """Given a value for each state, return the expected value of the next state for each afterstate (U,)."""
         data = values.reshape(self.shape).mean(axis=tuple(range(self.M))).reshape(-1, 6)
         expected: Floats = (data @ self.moves.T).ravel()
         return expected
 
     def greedy(self, U: Floats, discount: float) -> Ints:
-        """Best action of every state for a continuation."""
+        """Return the best action in every state, given the afterstate values `U`."""
         best: Ints = np.argmax(self.reward + discount * U[self.after], axis=1)
         return best
 
     def discounted(self, discount: float) -> tuple[Floats, Floats]:
-        """Value iteration: V of every state and U of every afterstate, both to within 1e-9 of the scale of rewards."""
+        """Run discounted value iteration. Return V for every state and U for every afterstate.
+
+        The convergence tolerance, relative to the largest reward, is `_PRECISION` for one stream and 1e-7 for more.
+        """
         _, U = self.relative(discount)
         return (self.reward + discount * U[self.after]).max(axis=1), U
 
     @cached_property
     def best(self) -> tuple[float, Floats]:
-        """The result of `relative`. It takes a second or two for M = 2, with 700 thousand states."""
+        """The cached result of `relative`. It takes a second or two for M = 2, which has 700,000 states."""
         return self.relative()
 
     def relative(self, discount: float = 1.0) -> tuple[float, Floats]:
-        """Value iteration: the best long-run average, rounded up, and U of each afterstate, relative to the first one.
+        """Run relative value iteration. Return the best long-run average reward and the afterstate values U.
 
-        With a discount below 1, U is the discounted sum of the rewards that follow, and the first number means nothing.
+        The average is an upper bound that is tight to the convergence tolerance. U is relative to the first afterstate.
+        With a discount below 1, U is the expected discounted return instead, and the first result is meaningless.
         """
         sigma = self.instance.constants.sigma
         if sigma == discount == 1.0:
@@ -131,23 +145,26 @@ class Miner:
         raise Refused("relative values do not converge: several closed classes", field="sigma")
 
     def table(self, policy: Ints | Floats | Bits) -> Floats:
-        """Probability of each action in each state (S,A), from actions (S,) or, for M = 1, chances to offload (S,)."""
+        """Convert a policy to action probabilities (S,A).
+
+        `policy` has an action for each state or, for M = 1, a probability of offloading as a float.
+        """
         flat = policy.ravel()
         if flat.dtype.kind == "f":
             return np.stack([1.0 - flat, flat], axis=1)
         return np.eye(2**self.M)[flat.astype(np.int64)]
 
     def occupancy(self, table: Floats) -> Floats:
-        """Share of slots in each state (S,) under the probabilities (S,A), from the normative start."""
+        """Return the long-run fraction of slots spent in each state (S,), for action probabilities `table` (S,A)."""
         K, count = self.instance.constants.K**self.M, self.afterstates
         after = self.after.ravel()
         first = np.zeros(count)
-        first[[0, 3]] = 0.5  # empty buffers, level 0, both channels alike
+        first[[0, 3]] = 0.5  # start: empty buffers, level 0, either channel state equally likely
         states = np.tile(first / K, K)
         for _ in range(100_000):
             left = np.bincount(after, (states[:, None] * table).ravel(), count)
             reached = np.tile((left.reshape(-1, 6) @ self.moves).ravel() / K, K)
-            # Half of the old share stays: so a policy that alternates converges, too, and to its mean.
+            # Damping by a half makes a periodic chain converge too, to its time average.
             change = 0.5 * (reached - states)
             states += change
             if np.abs(change).sum() < 1e-14:
@@ -155,7 +172,7 @@ class Miner:
         return states
 
     def averages(self, table: Floats) -> Averages:
-        """Long-run averages under the probabilities (S,A)."""
+        """Return the long-run averages for action probabilities `table` (S,A)."""
         weights = self.occupancy(table)[:, None] * table
         return Averages(**{name: float((weights * values).sum()) for name, values in self.metrics.items()})
 
@@ -164,18 +181,18 @@ _miner = lru_cache(maxsize=8)(Miner)
 
 
 def miner(instance: Instance) -> Miner:
-    """The tables of one miner of the instance, as if it were alone. They are made once for each set of constants."""
+    """Return the tables for one miner of the instance, ignoring the other miners. The result is cached."""
     return _miner(replace(instance, seed=None, N=1, slots=1, params={}))
 
 
 def relative_values(instance: Instance) -> tuple[float, Floats]:
-    """Best average reward of one of the instance's miners alone, and the relative values of its afterstates."""
+    """Return the best average reward of a single miner of the instance, and its relative afterstate values."""
     return miner(instance).best
 
 
 def best_average(instance: Instance) -> float:
-    """The best long-run reward of one miner alone.
+    """Return the best long-run average reward of a single miner.
 
-    For N > 1 it is an upper bound, because waits for others are left out.
+    With several miners this is an upper bound, because it ignores the time that they wait for each other.
     """
     return miner(instance).best[0]

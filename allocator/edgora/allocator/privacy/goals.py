@@ -1,7 +1,11 @@
-"""The goals of the privacy paper, measured: w_P = 50, M = 2 for several miners, both beta, worst of five training seeds.
+"""Measures the goals of the privacy paper.
 
-One miner is scored by exact evaluation; several play 160,000 miner-slots and more, on draws that they share with
-random, myopic and lookahead. Times are CPU seconds of training alone, imports excluded. Cheap lines come first.
+All measurements use the privacy weight w_P = 50 and both values of the energy weight beta. A system of N > 1 miners has
+M = 2 streams per miner. A learner's result is the worst of five training seeds.
+
+A single miner is evaluated exactly. Several miners are simulated for at least 160,000 miner-slots, with the same random
+numbers as the policies random, myopic and lookahead. Times are CPU seconds of training only, without imports. The cheap
+measurements come first.
 """
 
 from collections.abc import Iterator
@@ -23,16 +27,19 @@ SEEDS = range(5)
 """Training seeds."""
 BETAS = (0.5, 0.8)
 EVALUATED = 1_000
-"""Seed of the shared draws: no training run plays it."""
+"""The seed for all evaluations. No training run uses it."""
 
-# The exact values of privacy.md 2, by (beta, what).
 AVERAGES = {0.5: 4.246352, 0.8: 6.019745}
+"""The exact best average reward of one miner with one stream, by beta (privacy.md 6)."""
 DISCOUNTED = (-15.405069, 82.316356)
-"""V* at (100, 0, g, 0) by g, for beta 0.5."""
+"""The optimal discounted value for a bad and for a good channel, at beta 0.5.
+
+The state has 100 kb of new data, an empty buffer and load level 0.
+"""
 
 
 def measure(note: Note) -> Iterator[Measured]:
-    """Every figure of this paper."""
+    """Measure every goal of this paper."""
     yield from planners()
     yield from best_of_environment(note)
     yield from one_miner("afterstate", 10_000, "afterstate at 10,000 slots", 0.90, 5.0, note)
@@ -42,7 +49,7 @@ def measure(note: Note) -> Iterator[Measured]:
 
 
 def planners() -> Iterator[Measured]:
-    """VI and RVI against the known exact values."""
+    """Compare value iteration (VI) and relative value iteration (RVI) with the known exact values."""
     wrong = []
     for beta, average in AVERAGES.items():
         instance = make(beta=beta)
@@ -55,7 +62,7 @@ def planners() -> Iterator[Measured]:
 
 
 def best_of_environment(note: Note) -> Iterator[Measured]:
-    """Slots a second of the vectorised environment."""
+    """Measure the throughput of the vectorised environment, in slots per CPU second."""
     for speed in measure_environments(note, "edgora/Privacy-v0"):
         if speed.goal is not None:
             what = "slots per CPU second, observations included"
@@ -65,7 +72,7 @@ def best_of_environment(note: Note) -> Iterator[Measured]:
 def one_miner(
     learner: str, slots: int, name: str, least: float, limit_s: float | None, note: Note
 ) -> Iterator[Measured]:
-    """Worst exact score of five seeds at both beta, and the longest training."""
+    """Measure a learner on a single miner: its worst score over all seeds and betas, and its longest training."""
     reached, longest = _reached(learner, slots, (1,), 1, note)
     yield _figure(f"N=1 {name}", f"worst score of {len(SEEDS)} seeds, both beta", reached, "", least, least=True)
     if limit_s is not None:
@@ -73,7 +80,7 @@ def one_miner(
 
 
 def many(note: Note) -> Iterator[Measured]:
-    """ddqn-vec against lookahead, and afterstate against myopic, on common draws."""
+    """Compare ddqn-vec with lookahead, and afterstate with myopic, on systems of several miners."""
     reached, longest = _reached("ddqn-vec", 40_000, (5, 10), 2, note)
     goal = "N = 5, 10: ddqn-vec at 40,000 slots"
     yield _figure(goal, "worst score against lookahead", reached, "", 0.93, least=True)
@@ -94,7 +101,7 @@ def many(note: Note) -> Iterator[Measured]:
 
 
 def _reached(learner: str, slots: int, sizes: tuple[int, ...], streams: int, note: Note) -> tuple[float, float]:
-    """The worst score of a learner over numbers of miners, both beta and all seeds, and its longest training."""
+    """Return a learner's worst score and longest training time over all miner counts (`sizes`), betas and seeds."""
     reached, cpu_s = [], []
     for miners, beta in product(sizes, BETAS):
         instance = make(N=miners, M=streams, beta=beta)
@@ -108,6 +115,6 @@ def _reached(learner: str, slots: int, sizes: tuple[int, ...], streams: int, not
 
 
 def _gain(one: Played, other: Played) -> tuple[float, float]:
-    """Mean difference of the copies' rewards and its standard error: the draws are common."""
+    """Return the mean and the standard error of the paired reward differences. Both runs must use the same seed."""
     gain = one.copies - other.copies
     return float(gain.mean()), float(gain.std(ddof=1) / len(gain) ** 0.5)

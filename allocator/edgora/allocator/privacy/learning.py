@@ -1,10 +1,13 @@
-"""Training and evaluation: `edgora train privacy`, `edgora evaluate privacy` (privacy.md 6).
+"""Training and evaluation, as called by `edgora train privacy` and `edgora evaluate privacy` (privacy.md 6).
 
-Settings of a run are those of an instance and the algorithm's own options, in one namespace; `slots` is the length of
-training, or in an evaluation the counted slots of each copy. One miner with one stream is evaluated exactly, so seeds
-make no difference and intervals are null; otherwise each seed is `copies` systems on its own draws, and random and
-lookahead play the same draws. A learner that is named instead of its file plays the weights that ship with the package,
-where there are any for N and M, else what it learns in the instance's slots.
+The settings of the instance and the options of the algorithm share one namespace. In training, `slots` is the length of
+the run. In evaluation, it is the number of counted slots per simulated system.
+
+One miner with one stream is evaluated exactly, so seeds make no difference and confidence intervals are null. Otherwise
+each seed simulates `copies` systems, and the reference policies (random and lookahead) get the same random numbers.
+
+If the policy is the name of a learner rather than a file, evaluation uses the weights that ship with the package. If
+there are none for this number of miners (N) and streams (M), the learner is first trained for the instance's `slots`.
 """
 
 import time
@@ -35,20 +38,20 @@ from edgora.wire.errors import NotFound, Refused
 __all__ = ["LEARNING", "PrivacyLearning"]
 
 BUDGET_S = 60.0
-"""What a user's policy is given to prepare itself."""
+"""Time budget for a user's policy to prepare itself, seconds."""
 
 
-class _Evaluated(Strict, frozen=True):
-    """Settings of an evaluation that are not an instance's."""
+class _EvaluationSettings(Strict, frozen=True):
+    """The settings of an evaluation, in addition to those of the instance."""
 
     copies: Count | None = None
-    """Systems side by side for each seed. Null means 128, or fewer if there are more than ten miners."""
+    """Systems simulated in parallel for each seed. Null means 128, or fewer if there are more than ten miners."""
     settling: CountOrNone = evaluation.SETTLING
-    """Slots before counting starts."""
+    """Number of warm-up slots, which are not counted."""
 
 
 class PrivacyLearning:
-    """See `learn.problem.Learning`."""
+    """Implements `learn.problem.Learning`."""
 
     algorithms = tuple(sorted(LEARNERS))
     weights = SHIPPED
@@ -61,7 +64,7 @@ class PrivacyLearning:
         if not isinstance(tensorboard, bool):
             raise Refused(f"tensorboard is {tensorboard!r}: must be true or false", field="tensorboard")
         instance = draw(0, about_instance)
-        if "slots" in about_instance:  # of the run
+        if "slots" in about_instance:  # it also sets the length of the run
             options["slots"] = about_instance["slots"]
         learner: Learner = solver_of("privacy", LEARNERS, algo, options)
         total = learner.slots or learner.default_slots[instance.N > 1]
@@ -110,12 +113,12 @@ class PrivacyLearning:
 
     def check_evaluation(self, policy: str | Proposer, seeds: range, settings: Settings) -> None:
         instance, _, _ = _evaluation(seeds, settings)
-        if not isinstance(policy, str) or policy not in SOLVERS:  # a solver runs in the evaluation itself
+        if not isinstance(policy, str) or policy not in SOLVERS:  # solvers are not run just for this check
             _named(policy, instance)
 
     def trial(self, settings: Settings) -> Trial:
         about, _ = _split(settings)
-        about.pop("slots", None)  # of the training
+        about.pop("slots", None)  # the length of the training does not apply to the trial
         instance = draw(0, about)
         data = f"{instance.N} x {instance.M} drawn streams, beta {instance.beta:g}"
         if is_exact(instance):
@@ -123,18 +126,18 @@ class PrivacyLearning:
         return Trial(data, "myopic", range(2000, 2004), {**about, "settling": 30, "slots": 50})
 
 
-def _evaluation(seeds: range, settings: Settings) -> tuple[Instance, _Evaluated, int | None]:
-    """The instance, the evaluation's own settings, and the slots where they are given."""
+def _evaluation(seeds: range, settings: Settings) -> tuple[Instance, _EvaluationSettings, int | None]:
+    """Validate an evaluation request. Return the instance, the evaluation's settings, and `slots` if it was set."""
     if len(seeds) == 0:
         raise Refused("seeds: at least one is needed", field="seeds")
     about_instance, options = _split(settings)
-    about = read_settings(options, _Evaluated, "privacy evaluation")
+    about = read_settings(options, _EvaluationSettings, "privacy evaluation")
     instance = draw(seeds[0], about_instance)
     return instance, about, instance.slots if "slots" in about_instance else None
 
 
 def _split(given: Mapping[str, object]) -> tuple[dict[str, object], dict[str, object]]:
-    """Settings of the instance, and the rest."""
+    """Split the settings into those of the instance and the rest."""
     known = {field.encode_name for kind in (System, Constants) for field in msgspec.structs.fields(kind)}
     rest = dict(given)
     return {key: rest.pop(key) for key in known if key in given}, rest
@@ -145,6 +148,7 @@ def _constants(instance: Instance) -> dict[str, object]:
 
 
 def _named(policy: str | Proposer, instance: Instance) -> tuple[str, Policy]:
+    """Resolve a solver name, a policy file or a user's object. Return its display name and its policy."""
     if not isinstance(policy, str):
         name = f"{type(policy).__module__}:{type(policy).__qualname__}"
         try:

@@ -1,4 +1,4 @@
-"""The privacy paper's model for one UE that mines: one miner with one stream."""
+"""Adapts the privacy model to a UE that mines. The UE is one miner with one stream."""
 
 import numpy as np
 
@@ -12,11 +12,11 @@ from edgora.allocator.privacy.trained import shipped
 __all__ = ["MINERS", "PrivacyMiner", "PrivacyMiners"]
 
 _BUDGET_S = 30.0
-"""Time for a solver that makes its policy now, seconds."""
+"""Time budget for a solver that has to compute or train its policy, seconds."""
 
 
 class PrivacyMiner:
-    """See `mining.Miner`."""
+    """Implements `edgora.allocator.mining.Miner`."""
 
     def __init__(self, instance: Instance, policy: Policy) -> None:
         self._instance, self._policy = instance, policy
@@ -45,14 +45,15 @@ class PrivacyMiner:
 
 
 class PrivacyMiners:
-    """See `mining.Miners`."""
+    """Implements `edgora.allocator.mining.Miners`."""
 
     compared = ("NO", "EO", "myopic")
 
     def miner(self, policy: str, beta: float) -> PrivacyMiner:
-        """A learner's name stands for its weights in the package.
+        """Create a miner with the named policy. `beta` is the weight of energy against latency.
 
-        Any other solver or `module:object` makes its policy now.
+        A learner uses the weights that ship with the package, if there are any. Otherwise the solver or `module:object`
+        computes or trains its policy during this call.
         """
         instance = draw(0, {"beta": beta})
         ready = shipped(policy, instance) if policy in LEARNERS else None

@@ -1,11 +1,14 @@
-"""A system of miners, and one slot of it, exactly (privacy.md 1).
+"""The exact model of one time slot in a system of miners (privacy.md 1).
 
-`Model.slot` says what a decision brings: energies, delays, privacy, rewards, and what waits for the next slot. It does
-so for a batch of B independent systems at once. Arrays of streams are (B, N, M), of miners (B, N), of systems (B,).
-Sizes go in as kb; joules, seconds and cycles come out.
+A system has N miners and one edge server. Each miner has M streams of data. In every slot the miner either offloads a
+stream to the server (x = 1) or processes it on its own device (x = 0). `Model.slot` computes the resulting energy,
+latency, privacy and reward, and the data left in the buffers.
 
-The server serves in random order, so a stream waits in the mean for half of every other stream's work. The same holds
-on the device. Nothing else couples the streams.
+It does so for a batch of B independent systems. Arrays are (B,N,M) per stream, (B,N) per miner and (B,) per system.
+Data sizes are in kb; results are in joules, seconds and cycles.
+
+The server processes streams in random order, so on average a stream waits for half of every other stream's work. The
+same holds on the device. This waiting is the only coupling between streams.
 """
 
 from collections.abc import Mapping
@@ -47,97 +50,108 @@ Bits = Bools
 
 
 def actions_to_bits(actions: Ints, M: int) -> Bits:
-    """Bit m of a miner's action is x of its stream m (..., M)."""
+    """Unpack integer actions into offload decisions (..., M). Bit m of an action is the decision for stream m."""
     return (actions[..., None] >> np.arange(M) & 1).astype(np.bool_)
 
 
 def others(values: Floats | Ints | Bits, *axes: int) -> Floats:
-    """Of each entry, the sum over all others along the axes."""
+    """For each entry, return the sum of all other entries along `axes`."""
     rest: Floats = values.sum(axis=axes, keepdims=True) - values
     return rest
 
 
 class Constants(Strict, frozen=True, kw_only=True, rename={"lambda_": "lambda"}):
-    """Every constant of privacy.md 1."""
+    """The constants of the model (privacy.md 1)."""
 
     C: Positive
-    """Most that the device clears of a stream in a slot, kb."""
+    """The amount of one stream's data that the device processes per slot, kb. Buffer overflow is processed on top."""
     B: NotNegative
-    """Buffer of a stream, kb."""
+    """Buffer capacity of a stream, kb."""
     D1_lo: NotNegative
+    """Minimum new data of a stream per slot, kb."""
     D1_hi: NotNegative
+    """Maximum new data of a stream per slot, kb."""
     grid: Positive
-    """New data are D1_lo, D1_lo + grid, .., D1_hi kb, all as likely."""
+    """Step between data sizes, kb. New data are drawn uniformly from D1_lo, D1_lo + grid, ..., D1_hi."""
     usage: Literal["text", "literal"] = "text"
-    """text: |D1 - x (D0+D1)|, what was generated against what is sent; literal: |D0 - x (D0+D1)| as eq. 8 prints it."""
+    """The formula for usage privacy, where D1 is the new data and D0 the buffered data.
+
+    `text` is |D1 - x (D0+D1)|: the difference between the data generated and the data sent. `literal` is |D0 - x
+    (D0+D1)|, as printed in eq. 8.
+    """
     sigma: Share = 0.8
+    """Probability that a channel keeps its state from one slot to the next."""
     lambda_: NotNegative = 0.35
+    """Weight of location privacy relative to usage privacy."""
     S: NotNegative = 20.0
+    """Scale factor of the cost."""
     gamma: Annotated[float, msgspec.Meta(ge=0, le=0.9999)] = 0.85
+    """Discount factor."""
     X: NotNegative = 2250.0
-    """Server work, cycle/bit."""
+    """Work at the server per bit of data, cycle/bit."""
     F: Positive = 1e10
     """Server speed, cycle/s."""
     cores: Positive = 100.0
+    """Number of server cores, which share the speed F."""
     kappa: Share = 1e-26
-    """J s^2 / cycle^3."""
+    """Energy coefficient of a core, whose power is kappa * frequency^3, in J s^2 / cycle^3."""
     P_M: NotNegative = 0.5
     """Transmit power, W."""
     P_C: NotNegative = 0.05
     """Circuit power while queued, W."""
     r_1: Positive = 20e6
-    """Uplink over a good channel, bit/s."""
+    """Uplink rate over a good channel, bit/s."""
     r_0: Positive = 1.5e6
-    """Uplink over a bad channel, bit/s."""
+    """Uplink rate over a bad channel, bit/s."""
 
     t_l = 4.75e-7
-    """Device time, s/bit."""
+    """Processing time on the device, s/bit."""
     e_l = 3.25e-7
-    """Device energy, J/bit."""
+    """Processing energy on the device, J/bit."""
     D_ref = 1e5
     """Reference load of a miner, bit."""
     tau = 15.0
     """Deadline, s."""
     Q = (0.0, 0.5e8, 2e8)
-    """Background work at the server by level, cycle."""
+    """Background work at the server for each of the three load levels, cycles."""
 
     @property
     def K(self) -> int:  # noqa: N802  # the paper's symbol
-        """How many values new data may take."""
+        """Number of possible sizes of new data."""
         return round((self.D1_hi - self.D1_lo) / self.grid) + 1
 
     @property
     def buffers(self) -> int:
-        """Number of sizes 0, grid, .., B that a buffer may have."""
+        """Number of possible buffer fill levels: 0, grid, ..., B."""
         return round(self.B / self.grid) + 1
 
     def steps(self, kb: Floats) -> Ints:
-        """Sizes in steps of the grid: where they stand in tables."""
+        """Convert sizes in kb to grid steps, which are the indices into tables."""
         return np.rint(kb / self.grid).astype(np.int64)
 
     @property
     def E_0(self) -> float:  # noqa: N802  # the paper's symbol
-        """Energy of the reference load on the device, J."""
+        """Energy that the device needs for the reference load, J."""
         return self.e_l * self.D_ref
 
     @property
     def L_0(self) -> float:  # noqa: N802  # the paper's symbol
-        """Time of the reference load on the device, s."""
+        """Time that the device needs for the reference load, s."""
         return self.t_l * self.D_ref
 
     @property
     def P_srv(self) -> float:  # noqa: N802  # the paper's symbol
-        """Server power at work, W."""
+        """Power of the server while it computes, W."""
         return self.cores * self.kappa * (self.F / self.cores) ** 3
 
     @property
     def mean_kb(self) -> float:
-        """Mean of new data, kb: the unit in which learners see sizes."""
+        """Mean size of new data, kb. Sizes in observations are divided by it."""
         return 0.5 * (self.D1_lo + self.D1_hi)
 
 
 def multiple(value: float, grid: float) -> bool:
-    """Whether a size lies on the grid."""
+    """Whether `value` is a multiple of `grid`, up to rounding errors."""
     return abs(value / grid - round(value / grid)) < 1e-9
 
 
@@ -146,55 +160,55 @@ class Instance:
     """One system of miners."""
 
     seed: int | None
-    """Of the normative stream; null counts as 0."""
+    """Seed for the random data, channels and load levels (privacy.md 2). None counts as 0."""
     N: int
-    """Miners."""
+    """Number of miners."""
     M: int
-    """Streams of a miner."""
+    """Number of streams per miner."""
     beta: float
-    """Weight of energy; 1 - beta of latency."""
+    """Weight of energy in the cost. Latency has the weight 1 - beta."""
     w_P: float  # noqa: N815  # the paper's symbol
-    """Weight of privacy."""
+    """Weight of privacy in the reward."""
     slots: int
-    """Slots of a training run, and of a trace."""
+    """Length of a training run and of a trace, in slots."""
     params: Mapping[str, object] = field(hash=False)
     constants: Constants
 
     @cached_property
     def model(self) -> "Model":
-        """The formulas of a slot."""
+        """The model that computes the slots of this instance."""
         return Model(self)
 
     @property
     def tabular(self) -> bool:
-        """Whether all buffers lie on the grid 0, grid, .., B. Only then tables are exact."""
+        """Whether every reachable buffer fill is one of 0, grid, ..., B. Tables are exact only in that case."""
         return all(multiple(getattr(self.constants, name), self.constants.grid) for name in ("C", "B", "D1_lo"))
 
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """What is known before a slot's decision."""
+    """The state at the start of a slot, before the decision."""
 
     D1: Floats
     """New data, kb (B,N,M)."""
     D0: Floats
-    """Data that wait on the device, kb (B,N,M)."""
+    """Data buffered on the device, kb (B,N,M)."""
     g: Ints
-    """Channel, 0 bad, 1 good (B,N)."""
+    """Channel state: 0 is bad, 1 is good (B,N)."""
     level: Ints
     """Level 0..2 of the server's background work (B,)."""
     backlog: Floats
-    """Offloaded work that the server did not finish, cycle (B,)."""
+    """Offloaded work from earlier slots that the server has not finished, cycles (B,)."""
 
 
 @dataclass(frozen=True, slots=True)
 class SlotResult:
-    """What a slot's decision brings."""
+    """The result of one slot's decision."""
 
     E: Floats
     """Energy of each stream, J (B,N,M)."""
     L: Floats
-    """Delay of each stream, s (B,N,M)."""
+    """Latency of each stream, s (B,N,M)."""
     P: Floats
     """Privacy of each miner (B,N)."""
     cost: Floats
@@ -202,14 +216,14 @@ class SlotResult:
     reward: Floats
     """Reward of each miner (B,N)."""
     D0: Floats
-    """What waits on the device afterwards, kb (B,N,M)."""
+    """Data buffered on the device after the slot, kb (B,N,M)."""
     backlog: Floats
     """Work that the server did not finish in this slot, cycle (B,)."""
     late: Ints
-    """Streams past the deadline (B,)."""
+    """Number of streams that missed the deadline (B,)."""
 
     def means(self) -> dict[str, Floats]:
-        """Means over the miners of each system (B,). A miner's energy is a sum over its streams, its delay a mean."""
+        """Average over the miners of each system (B,). Energy is summed over a miner's streams; latency is averaged."""
         return {
             "reward": self.reward.mean(axis=1),
             "privacy": self.P.mean(axis=1),
@@ -229,28 +243,28 @@ class Model:
         self.constants = c = instance.constants
         self.instance = instance
         self.energy_price = c.S * instance.beta / c.E_0
-        """Cost per joule of a miner."""
+        """Cost per joule that a miner uses."""
         self.latency_price = c.S * (1.0 - instance.beta) / c.L_0 / instance.M
-        """Cost per second of one stream's delay: a miner's delay is the mean over its streams."""
+        """Cost per second of one stream's latency. It includes 1 / M, because a miner averages over its streams."""
         self.wait_price = (self.latency_price + self.energy_price * c.P_C) / c.F
-        """Cost of one stream's waiting for one cycle of work before it at the server."""
+        """Cost to a stream of each cycle of work that is queued ahead of it at the server."""
         self._Q = np.array(c.Q)
 
     def work(self, kb: Floats) -> Floats:
-        """Server work of a stream's data, cycle."""
+        """Return the cycles that the server needs for `kb` of data."""
         return 1000.0 * kb * self.constants.X
 
     def waiting(self, state: State) -> Floats:
-        """Work at the server before any of this slot's, cycle (B,)."""
+        """Return the work already queued at the server when the slot starts, cycles (B,)."""
         return self._Q[state.level] + state.backlog
 
     def left(self, kb: Floats) -> Floats:
-        """Data that stay in the buffer when the device mines the stream itself, kb."""
+        """Return the data that stay in the buffer if the device processes a stream of `kb` itself, kb."""
         c = self.constants
         return kb - np.maximum(np.minimum(kb, c.C), kb - c.B)
 
     def slot(self, state: State, x: Bits | Ints) -> SlotResult:
-        """The outcome of offloading the streams where x is 1."""
+        """Compute the result of offloading the streams where x is 1."""
         c, off = self.constants, np.asarray(x, dtype=np.bool_)
         kb = state.D0 + state.D1
         bits = 1000.0 * kb
@@ -260,7 +274,7 @@ class Model:
         wait = (self.waiting(state)[:, None, None] + 0.5 * others(work, 1, 2)) / c.F
         upload = bits / np.where(good, c.r_1, c.r_0)[:, :, None]
         processing = bits * (c.X / c.F)
-        # Device: data beyond the buffer are cleared at once, nothing is lost.
+        # Device: data that overflow the buffer are processed at once, so nothing is lost.
         after = np.where(off, 0.0, self.left(kb))
         here = np.where(off, 0.0, bits)
         E = np.where(off, c.P_M * upload + c.P_srv * processing + c.P_C * wait, 1000.0 * (kb - after) * c.e_l)
@@ -272,14 +286,14 @@ class Model:
         return SlotResult(E, L, P, cost, reward, after, backlog, late=(c.tau < L).sum(axis=(1, 2)))
 
     def caused(self, state: State, x: Bits | Ints) -> Floats:
-        """What each miner's offloading costs the others in this slot, because they wait for its work (B,N)."""
+        """Return the cost that each miner's offloading imposes on the other miners by making them wait (B,N)."""
         off = np.asarray(x, dtype=np.bool_)
         own = (self.work(state.D0 + state.D1) * off).sum(axis=2)
         waits: Floats = 0.5 * self.wait_price * own * others(off.sum(axis=2), 1)
         return waits
 
     def privacy(self, state: State, off: Bits) -> Floats:
-        """Usage pattern over a good channel, location over a bad one (B,N)."""
+        """Return each miner's privacy (B,N): usage privacy on a good channel, location privacy on a bad one."""
         c = self.constants
         kb = state.D0 + state.D1
         generated = state.D1 if c.usage == "text" else state.D0
@@ -290,22 +304,22 @@ class Model:
 
 
 MAX_STREAMS = 100_000
-"""Most N * M: an absurd size is refused instead of exhausting memory."""
+"""Upper limit on N * M. Larger sizes are refused so that they cannot exhaust memory."""
 
 MAX_GRID = 10_000
-"""Most values that new data may take."""
+"""Upper limit on the number of possible sizes of new data."""
 
 CHAIN = ((0.9, 0.1, 0.0), (0.2, 0.6, 0.2), (0.0, 0.3, 0.7))
-"""How the level of background work moves from slot to slot (privacy.md 2)."""
+"""Transition matrix of the Markov chain for the server's background load level (privacy.md 2)."""
 
 _SIZES = {"C": 100.0, "B": 300.0, "D1_lo": 50.0, "D1_hi": 150.0, "grid": 10.0}
-"""Defaults for one stream. If there are several, each has half."""
+"""Default sizes in kb for a miner with one stream. With several streams, all sizes are halved."""
 
 _Streams = Annotated[int, msgspec.Meta(ge=1, le=MAX_STREAMS)]
 
 
 class System(Strict, frozen=True):
-    """What `--set` takes beside the constants; see `Instance`."""
+    """The settings of `--set` other than the constants. `Instance` describes the fields."""
 
     N: _Streams = 1
     M: _Streams = 1
@@ -319,7 +333,7 @@ _Given = msgspec.defstruct(
     [(field.encode_name, Any, msgspec.UNSET) for field in msgspec.structs.fields(Constants)],
     forbid_unknown_fields=True,
 )
-"""Constants that a file sets; their values are checked together with the others."""
+"""The constants that a file sets. `make` validates their values together with the defaults."""
 
 
 class InstanceFile(System, frozen=True, kw_only=True):
@@ -332,7 +346,10 @@ class InstanceFile(System, frozen=True, kw_only=True):
 
 
 class Params(dict[str, Any]):
-    """The constants that differ from section 1, by name or as attributes; `lambda_` is lambda. None: nobody set it."""
+    """The constants that were set explicitly, readable as keys or as attributes.
+
+    The attribute `lambda_` is the key `lambda`. The attribute of a constant that was not set is None.
+    """
 
     def __init__(self, **values: object) -> None:
         super().__init__({name.rstrip("_"): value for name, value in values.items()})
@@ -344,7 +361,7 @@ class Params(dict[str, Any]):
 
 
 def make(seed: int | None = None, *, params: Mapping[str, object] | None = None, **own: object) -> Instance:
-    """An instance of checked values; `own` are the fields of `System`. Raises Refused naming the field."""
+    """Validate the values and build an instance. `own` are fields of `System`. Raises Refused, naming the field."""
     system, said = read_settings(own, System, "privacy instance"), params or {}
     if system.N * system.M > MAX_STREAMS:
         raise Refused(f"N x M is {system.N} x {system.M}: at most {MAX_STREAMS} streams", field="N")
@@ -360,7 +377,7 @@ def make(seed: int | None = None, *, params: Mapping[str, object] | None = None,
 
 
 def draw(seed: int, settings: Settings | None = None) -> Instance:
-    """The system that the settings describe, with this seed for its data. Raises Refused naming the setting."""
+    """Build the instance that the settings describe, with `seed` for its data. Raises Refused, naming the setting."""
     number("seed", seed, 0, 2**63 - 1)
     params = dict(settings or {})
     system = {name: params.pop(name) for name in System.__struct_fields__ if name in params}
@@ -368,13 +385,13 @@ def draw(seed: int, settings: Settings | None = None) -> Instance:
 
 
 def load(data: bytes) -> Instance:
-    """The instance in a file's bytes, or Refused."""
+    """Parse and validate an instance file. Raises Refused."""
     file = read_instance(data, InstanceFile, "privacy instance")
     system = {name: getattr(file, name) for name in System.__struct_fields__}
     return make(file.seed, params=msgspec.to_builtins(file.params), **system)
 
 
 def dump(instance: Instance) -> bytes:
-    """The instance as a file's bytes; `load` gives back the same doubles."""
+    """Serialise the instance to JSON. `load` restores bit-identical values."""
     system = {name: getattr(instance, name) for name in ("seed", "params", *System.__struct_fields__)}
     return write_json({"problem": "privacy", "version": 1, **system})

@@ -1,4 +1,4 @@
-"""What the platform may ask of the privacy paper."""
+"""The entry points through which the platform uses the privacy paper."""
 
 from edgora.allocator.papers import Environment, Paper
 

@@ -1,18 +1,19 @@
-"""Policies that need no learning, the solvers that make them, and what a policy is.
+"""The policy interface, the policies that need no training, and the solvers that create them.
 
-A policy decides for a batch of systems at once, from what is known before the slot. The same object plays in
-evaluations, in exact tables (every state as one batch), in the environments and on a device.
+A policy observes the state at the start of a slot and decides for a batch of B systems at once. Each system has N
+miners with M streams each, and x = 1 means that a stream is offloaded. The same policy object is used in evaluations,
+in exact tables (with all states as one batch), in the environments and on a device.
 
-The reward of a slot is a sum over streams, except for two waits (privacy.md 1). n streams with W cycles in all wait for
-W (n - 1) / 2 cycles together. That holds at the server, and on each device for the streams that it mines itself. So
-`Stakes` value a decision as the sum of
+The reward of a slot is a sum over streams, except for the waiting at the server and on the devices (privacy.md 1). If n
+streams with W cycles in total share the server, their waits add up to W (n - 1) / 2 cycles. The same holds on a device
+for the streams that it processes itself. So `Stakes` computes the value of a decision as the sum of
 
-    gain_j      what stream j alone adds by going to the server, against staying,
-    at server   - wait_price W (n - 1) / 2
-    at device   - device_price V_i (l_i - 1) / 2        (l_i streams of V_i bits stay at miner i)
+    gain_j                              for each offloaded stream j: its gain from offloading, ignoring waits
+    - wait_price W (n - 1) / 2          for the waiting at the server
+    - device_price V_i (l_i - 1) / 2    for the waiting at each miner i, which keeps l_i streams with V_i bits in total
 
-and of what comes after the slot: in `gain`, stream by stream, or as `joint`, one value for each of a miner's 2^M
-decisions.
+A policy can add the value of future slots, either per stream in `gain`, or in `joint` with one value for each of a
+miner's 2^M actions.
 """
 
 from collections.abc import Callable, Mapping
@@ -56,41 +57,41 @@ __all__ = [
 ]
 
 MAX_JOINT = 4
-"""Most streams whose 2^M decisions are enumerated (privacy.md 2)."""
+"""The largest number of streams whose 2^M joint actions are enumerated (privacy.md 2)."""
 SWEEPS = 3
-"""Most turns that a miner has in a slot (privacy.md 4)."""
-_RAISES = 1e-9
-"""Least gain for which a decision is changed: without it rounding errors could change it for ever."""
+"""Maximum number of best-response passes over the miners in one slot (privacy.md 4)."""
+_MIN_GAIN = 1e-9
+"""Minimum gain for which a decision is changed. Without it, rounding errors could flip a decision forever."""
 
 
 @dataclass(frozen=True, slots=True)
 class Stakes:
-    """What the decisions of a slot are worth."""
+    """The terms from which the value of any decision in one slot is computed."""
 
     stay: Floats
-    """Reward of each stream on the device, without waits (B,N,M)."""
+    """Reward of each stream if it stays on the device, ignoring waits for other streams (B,N,M)."""
     gain: Floats
-    """What each stream adds to that by going to the server, without waits (B,N,M)."""
+    """Additional reward of each stream if it is offloaded, ignoring waits for other streams (B,N,M)."""
     work: Floats
-    """Cycles of each stream at the server (B,N,M)."""
+    """Cycles that each stream would need at the server (B,N,M)."""
     bits: Floats
-    """Bits of each stream on the device (B,N,M)."""
+    """Size of each stream's data, bit (B,N,M)."""
     wait_price: float
     """Reward that a stream loses by waiting for one cycle at the server."""
     device_price: float
     """Reward that a stream loses by waiting for one bit on the device."""
     joint: Floats | None = None
-    """Further value of each of a miner's decisions (B,N,2^M)."""
+    """Additional value of each of a miner's actions (B,N,2^M)."""
 
     def of(self, i: int) -> "Stakes":
-        """Those of miner i alone."""
+        """Return the stakes of miner i only."""
         arrays = {name: getattr(self, name) for name in ("stay", "gain", "work", "bits", "joint")}
         return replace(self, **{name: array[:, i : i + 1] for name, array in arrays.items() if array is not None})
 
     def worth(self, x: Bits, n: Ints | int = 0, W: Floats | float = 0.0) -> Floats:
-        """Value of sending the streams where x is 1, for each miner (B,N).
+        """Return each miner's value of offloading the streams where x is 1, not counting `stay` (B,N).
 
-        Other miners have n streams of W cycles at the server. The waits that it causes to them are counted, too.
+        The other miners have `n` streams with `W` cycles in total at the server. Their waiting is counted too.
         """
         stay = ~x
         served = (W + np.vecdot(self.work, x)) * np.maximum(n + x.sum(axis=2) - 1, 0)
@@ -103,10 +104,10 @@ class Stakes:
 
 
 def stakes(model: Model, state: State) -> Stakes:
-    """The exact rewards of this slot. What comes after it is not part of them."""
+    """Compute the exact reward terms of this slot. They do not include the value of future slots."""
     shape, kb = state.D1.shape, state.D0 + state.D1
     _, N, M = shape
-    # Every stream as a system of its own, so that it waits for no other one. Half of the systems stay, half go.
+    # Treat each stream as a separate system, so that it waits for no other. Evaluate it twice: local, then offloaded.
     g, level, backlog = state.g.repeat(M), state.level.repeat(N * M), state.backlog.repeat(N * M)
     streams: Any = (state.D1.reshape(-1, 1, 1), state.D0.reshape(-1, 1, 1), g[:, None], level, backlog)
     goes = np.arange(2).repeat(kb.size)[:, None, None]
@@ -117,7 +118,7 @@ def stakes(model: Model, state: State) -> Stakes:
 
 
 def own_rewards(slot: Stakes) -> Floats:
-    """Value of each miner's 2^M decisions with the other miners ignored (B,N,2^M)."""
+    """Return the reward of each miner's 2^M actions, ignoring the other miners (B,N,2^M)."""
     M = slot.gain.shape[2]
     worth = [slot.worth(np.broadcast_to(x, slot.gain.shape)) for x in actions_to_bits(np.arange(2**M), M)]
     rewards: Floats = slot.stay.sum(axis=2)[:, :, None] + np.stack(worth, axis=2)
@@ -125,9 +126,9 @@ def own_rewards(slot: Stakes) -> Floats:
 
 
 def flips(slot: Stakes) -> Bits:
-    """The decision of all miners: from x = 0 they take turns, and each decides best, given what the others do.
+    """Find a joint decision by iterated best response: starting from x = 0, the miners optimise in turn.
 
-    Streams of a miner are decided four at a time. So one miner alone, with up to four, is decided exactly.
+    A miner optimises its streams four at a time. So the result is optimal for a single miner with up to four streams.
     """
     (_, N, M), x = slot.gain.shape, np.zeros(slot.gain.shape, dtype=np.bool_)
     for _ in range(SWEEPS):
@@ -142,7 +143,7 @@ def flips(slot: Stakes) -> Bits:
                     tried = mine.copy()
                     tried[:, :, some] = bits
                     value = miner.worth(tried, *others)
-                    better = value > worth + _RAISES
+                    better = value > worth + _MIN_GAIN
                     mine[better], worth = tried[better], np.where(better, value, worth)
             x[:, i] = mine[:, 0]
         if N == 1 or (x == before).all():
@@ -153,31 +154,31 @@ def flips(slot: Stakes) -> Bits:
 @runtime_checkable
 class Policy(Protocol):
     def act(self, state: State) -> Bits:
-        """Which streams go to the server (B,N,M)."""
+        """Return which streams are offloaded (B,N,M)."""
         ...
 
 
 @runtime_checkable
 class Chances(Protocol):
-    """A policy of one stream that decides by chance. Exact evaluations use its chances, not its draws."""
+    """A stochastic policy. Exact evaluation uses its probabilities instead of sampling its actions."""
 
     def chances(self, state: State) -> Floats:
-        """Chance that each stream goes to the server (B,N,M)."""
+        """Return the probability that each stream is offloaded (B,N,M)."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What a solver of this problem hands back."""
+    """The result of a solver for this problem."""
 
     policy: Policy
     arrays: Arrays | None = None
-    """Of a learned policy: what its file holds."""
+    """The arrays of the policy file, if the policy was learned."""
     header: Mapping[str, object] = field(default_factory=dict)
 
 
 class Constant:
-    """NO: everything on the device. EO: everything at the server."""
+    """The baselines NO (offload nothing) and EO (offload everything)."""
 
     def __init__(self, *, offload: bool) -> None:
         self._offload = offload
@@ -187,7 +188,7 @@ class Constant:
 
 
 class Uniform:
-    """Each stream is offloaded or kept by a fair coin. The coin's generator is not the environment's."""
+    """Offloads each stream with probability 1/2. Its random generator is independent of the environment's."""
 
     def __init__(self, seed: int) -> None:
         self._rng = np.random.default_rng([seed, 1])
@@ -200,14 +201,14 @@ class Uniform:
 
 
 class Inverse:
-    """Offload over the bad channel only. Then neither usage nor place can be told from what is sent."""
+    """Offloads only when the channel is bad. The traffic then reveals neither usage pattern nor location."""
 
     def act(self, state: State) -> Bits:
         return np.broadcast_to((state.g == 0)[:, :, None], state.D1.shape)
 
 
 class Myopic:
-    """The best reward of the slot."""
+    """Maximises the reward of the current slot and ignores future slots."""
 
     def __init__(self, instance: Instance) -> None:
         self._model = instance.model
@@ -217,13 +218,13 @@ class Myopic:
 
 
 class Planned:
-    """Decides by the exact rewards of the slot plus the value of what it leaves.
+    """Maximises the exact reward of the slot plus the value of the afterstate (the buffers, channel and load level).
 
-    VI, RVI and lookahead are such policies.
+    The solvers VI (value iteration), RVI (relative value iteration) and lookahead return this policy.
     """
 
     def __init__(self, instance: Instance, U: Floats) -> None:
-        """`U` is the discounted value of each afterstate, in the order of `exact.Miner`."""
+        """`U` is the value of each afterstate, already discounted, in the order of `exact.Miner`."""
         self._instance = instance
         self._U = U.reshape((instance.constants.buffers,) * instance.M + (2, 3))
 
@@ -238,25 +239,28 @@ class Planned:
 
 
 def lookahead(instance: Instance) -> Planned:
-    """The best rewards of the slot plus the relative values of one miner's best long-run average."""
+    """Return the policy that values afterstates by relative value iteration for a single miner."""
     return Planned(instance, miner(instance).best[1])
 
 
 class Table(Uniform):
-    """A table of one stream's decisions or chances by (D1, D0, g, level), for any number of streams."""
+    """A policy that looks up each stream's probability of offloading in one table, for any number of streams.
+
+    The table is indexed by new data D1, buffered data D0, channel state g and the server's load level.
+    """
 
     def __init__(self, instance: Instance, table: Floats, seed: int = 0) -> None:
-        """`table` (K, buffers, 2, 3): chances to offload; 0 and 1 are decisions."""
+        """`table` (K, buffers, 2, 3) holds probabilities of offloading. Entries of 0 and 1 are deterministic."""
         super().__init__(seed)
         self._c, self._table = instance.constants, table
 
     @classmethod
     def of(cls, table: object, instance: Instance) -> "Table":
-        """The policy of a table from outside. Raises Refused."""
+        """Validate a table from a file or a user, and return its policy. Raises Refused."""
         shape = (instance.constants.K, instance.constants.buffers, 2, 3)
         try:
             chances = np.asarray(table, dtype=np.float64)
-        except (TypeError, ValueError, OverflowError):  # no numbers; rows of unequal length; hundreds of digits
+        except (TypeError, ValueError, OverflowError):  # not numbers, ragged rows, or a huge integer
             chances = np.empty(0)
         if not instance.tabular or chances.shape != shape or not ((chances >= 0.0) & (chances <= 1.0)).all():
             raise Refused(f"policy must be chances within 0..1 of shape {shape}", field="policy")
@@ -268,14 +272,14 @@ class Table(Uniform):
 
 
 class Rule(Options, frozen=True):
-    """A solver that takes no options and ends by itself."""
+    """A solver that has no options and needs no time limit."""
 
     def solve(self, instance: Instance, search: Search) -> Found:
         raise NotImplementedError
 
 
 def _rule(policy: Callable[[Instance, int], Policy], status: Status = "done") -> type[Rule]:
-    """The solver that finds this policy of an instance and a seed."""
+    """Create a solver class that returns `policy(instance, seed)`."""
 
     class Made(Rule, frozen=True):
         def solve(self, instance: Instance, search: Search) -> Found:
@@ -285,12 +289,12 @@ def _rule(policy: Callable[[Instance, int], Policy], status: Status = "done") ->
 
 
 def _best(instance: Instance, _seed: int) -> Policy:
-    """Best average reward of one miner, by relative value iteration."""
+    """Return the policy with the best average reward for a single miner, by relative value iteration."""
     return lookahead(_alone(instance, "RVI"))
 
 
 def _best_discounted(instance: Instance, _seed: int) -> Policy:
-    """Best discounted reward of one miner, by value iteration with the instance's gamma."""
+    """Return the policy with the best discounted return for a single miner, by value iteration with `gamma`."""
     gamma = _alone(instance, "VI").constants.gamma
     return Planned(instance, gamma * miner(instance).discounted(gamma)[1])
 
@@ -320,4 +324,4 @@ RULES: Mapping[str, type[Rule]] = {
     "RVI": RVI,
     "lookahead": Lookahead,
 }
-"""Solvers that learn nothing: their policy follows from the instance."""
+"""The solvers that need no training, by name. They compute their policy from the instance."""

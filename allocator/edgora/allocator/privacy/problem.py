@@ -1,4 +1,4 @@
-"""The privacy problem: rules, learners and users' policies."""
+"""The privacy problem for the registry. It runs fixed rules, learners and users' policies on an instance."""
 
 from collections.abc import Mapping
 from contextlib import suppress
@@ -16,17 +16,17 @@ from edgora.wire.errors import Refused
 
 __all__ = ["LEARNERS", "PRIVACY", "RULES", "SOLVERS", "PrivacyProblem", "Solver", "planned", "solved"]
 
-_ROOM = "edgora.allocator.privacy"
+_PACKAGE = "edgora.allocator.privacy"
 LEARNERS: Mapping[str, str] = {
-    "RLO": f"{_ROOM}.qlearning:Rlo",
-    "DRLO": f"{_ROOM}.deep_q:Drlo",
-    "CMDP": f"{_ROOM}.qlearning:Cmdp",
-    "RL-privacy": f"{_ROOM}.qlearning:RlPrivacy",
-    "afterstate": f"{_ROOM}.afterstate:Afterstate",
-    "ddqn-vec": f"{_ROOM}.deep_q:DdqnVec",
+    "RLO": f"{_PACKAGE}.qlearning:Rlo",
+    "DRLO": f"{_PACKAGE}.deep_q:Drlo",
+    "CMDP": f"{_PACKAGE}.qlearning:Cmdp",
+    "RL-privacy": f"{_PACKAGE}.qlearning:RlPrivacy",
+    "afterstate": f"{_PACKAGE}.afterstate:Afterstate",
+    "ddqn-vec": f"{_PACKAGE}.deep_q:DdqnVec",
 }
 SOLVERS: Mapping[str, str | type[Any]] = {**RULES, **LEARNERS}
-"""Each solver, or where it lives."""
+"""Maps each solver's name to its class, or to a `module:class` path that is imported on demand."""
 
 
 Solver = Rule  # released name
@@ -45,13 +45,15 @@ class PrivacyProblem(TracedProblem):
         return replace(found, info={**found.info, "trace": str(solver.trace)})
 
     def nothing(self, instance: object) -> Found:  # noqa: ARG002  # any instance's
-        """What is always allowed: everything on the device."""
+        """Return the fallback plan, which offloads nothing."""
         return Found(Plan(Constant(offload=False)), status="interrupted")
 
     def foreign(self, answer: object, instance: object) -> Found:
-        """What a user's policy answered: a `Plan`, anything with `act(state)`, or for one stream a table of chances.
+        """Validate the answer of a user's policy.
 
-        A mapping or an object may hold it as `policy`. What acts is tried on the first slot.
+        The answer is a `Plan`, an object with `act(state)`, or, for one stream, a table of offloading probabilities.
+        The last two may be wrapped in a mapping or an object under the name `policy`. An object with `act` is tested on
+        an initial state.
         """
         own: Instance = self.own(instance)
         if isinstance(answer, Found):
@@ -73,12 +75,12 @@ class PrivacyProblem(TracedProblem):
 
 
 def solved(solver: str, instance: Instance, settings: Settings | None = None, seed: int = 0) -> Policy:
-    """The policy that a solver finds."""
+    """Run the named solver and return its policy."""
     return planned(PRIVACY.search(PRIVACY.solver(solver, settings or {}), instance, Search(seed)))
 
 
 def planned(found: Found) -> Policy:
-    """The policy in what a solver found."""
+    """Extract the policy from a solver's result."""
     assert isinstance(found.plan, Plan)
     return found.plan.policy
 

@@ -1,25 +1,29 @@
-"""The tabular learners of the papers: RLO, RL-privacy and CMDP.
+"""The tabular learners that the paper compares: RLO, RL-privacy and CMDP.
 
-RLO is the paper's Q-learning (algorithm 1, eq. 15) on the state s = (D1, D0, g) of a stream:
+RLO is the paper's Q-learning (algorithm 1, eq. 15). The state s of a stream is its new data D1, its buffered data D0
+and the channel state g. With action a, reward r, next state s', learning rate alpha and discount factor gamma:
 
     Q(s,a) <- Q(s,a) + alpha [r + gamma max Q(s',.) - Q(s,a)]
 
-As printed, the level of the server's background work is not in the state; `level=true` puts it in. All streams of all
-miners share one table, and r is the miner's reward / M (privacy.md 3). Ten thousand slots visit the 4,092 cells some
-2.4 times each.
+As in the paper, the state omits the server's background load level; `level=true` adds it. All streams of all miners
+share one table, and r is the miner's reward divided by its number of streams M (privacy.md 3). In 10,000 slots each of
+the 4,092 cells is visited about 2.4 times on average.
 
-RL-privacy, the paper's [29], adds two things. It also learns what a stream is worth once the slot's decision is made,
-when D0' is known and chance has not moved on yet,
+RL-privacy, the paper's reference [29], adds two things. First, it learns the value U of the post-decision state, in
+which the remaining buffer D0' is known but the next slot has not been drawn:
 
     U(D0',g) <- U(D0',g) + alpha [max Q(s',.) - U(D0',g)]
 
-and Q learns from r + gamma U(D0',g). And both tables start from a past environment: one trained for as many slots at
-beta 0.8 (privacy.md 3).
+The target for Q is then r + gamma U(D0',g). Second, both tables are pretrained in a "past" environment, by default for
+10,000 slots with the energy weight beta = 0.8 (privacy.md 3).
 
-CMDP, the paper's [28], wants the least average cost with at least so much average privacy. Q-learning is paid
-multiplier P - cost, and the multiplier rises with every slot below the floor and falls with every slot above it. One
-miner with one stream needs no learning: there it is a linear program (`cheapest`). The floor is 0.88 of DRLO's privacy
-(privacy.md 3); unless given, 0.88 of what the discounted optimum that DRLO learns reaches, one miner alone.
+CMDP (constrained MDP), the paper's reference [28], minimises the average cost subject to a floor on the average privacy
+P. It is Q-learning with the reward multiplier * P - cost. The Lagrange multiplier rises after each slot below the floor
+and falls after each slot above it. For one miner with one stream, a linear program (`cheapest`) replaces learning. The
+floor is meant to be 0.88 of DRLO's privacy (privacy.md 3). Its default is 0.88 of the privacy of the policy that DRLO
+approximates: the optimal discounted policy of a single miner.
+
+Array shapes use B for systems and N for miners.
 """
 
 from dataclasses import replace
@@ -51,12 +55,12 @@ class QAgent(Agent):
 
     def step(self, slot: int) -> None:
         c, Q, state = self.instance.constants, self.table.Q, self.simulation.state
-        # Plan: observe, choose epsilon-greedily, mine.
+        # Observe, choose epsilon-greedily, and play the slot.
         here, x = self.table.places(state), self.table.act(state)
         wild = self.rng.random(x.shape) < self.epsilon(slot)
         x = np.where(wild, self.rng.random(x.shape) < 0.5, x)
         outcome = self.play(x)
-        # Update: every stream with its miner's worth / M.
+        # Update each stream's cell, using its miner's reward / M.
         best = Q[self.table.places(self.simulation.state)].max(axis=-1)
         follows = self.follows(best, (c.steps(outcome.D0), here[2]))
         target = self.worth(outcome)[:, :, None] / self.instance.M + c.gamma * follows
@@ -65,13 +69,13 @@ class QAgent(Agent):
         self.updates += 1
 
     def worth(self, outcome: SlotResult) -> Floats:
-        """What a miner is paid for a slot (B,N)."""
+        """Return the reward that each miner learns from (B,N)."""
         return outcome.reward
 
     def follows(self, best: Floats, _left: tuple[Ints, Ints]) -> Floats:
-        """What follows for each stream after a slot that left it so much data, with this channel (B,N,M).
+        """Return the bootstrap value for each stream's target (B,N,M).
 
-        `best` is what the table says about the state that came.
+        `best` is max Q of the next state. `_left` indexes the post-decision state: remaining buffer and channel.
         """
         return best
 
@@ -95,10 +99,12 @@ class Rlo(QLearner, frozen=True):
     algo = "RLO"
 
     level: bool = False
-    """Whether the table knows the level of background work."""
+    """Whether the state includes the server's background load level."""
 
 
-class _PastAgent(QAgent):
+class _RlPrivacyAgent(QAgent):
+    """The agent of RL-privacy. Slots with negative numbers are its pretraining in the past environment."""
+
     def start(self) -> None:
         super().start()
         self._U = self.tables["U"] = np.zeros((self.instance.constants.buffers, 2))
@@ -107,7 +113,7 @@ class _PastAgent(QAgent):
 
     def step(self, slot: int) -> None:
         self.simulation.instance = self._past if slot < 0 else self.instance
-        if slot == 0 and self.first:  # the present begins
+        if slot == 0 and self.first:  # pretraining is over
             self.simulation.reset((self.seed, 4))
             self.generators = (self.simulation.rng, self.rng)
             self.sums.clear()
@@ -119,22 +125,23 @@ class _PastAgent(QAgent):
 
 
 class RlPrivacy(QLearner, frozen=True):
-    """Options of RL-privacy. Epsilon falls in the past environment, and the run keeps its last value."""
+    """Options of RL-privacy. Epsilon decays during pretraining and then stays at its final value."""
 
-    agent = _PastAgent
+    agent = _RlPrivacyAgent
     algo = "RL-privacy"
     level = False
 
     past_beta: Share = 0.8
-    """beta of the past environment."""
+    """The energy weight beta during pretraining."""
     past_slots: CountOrNone = 10_000
-    """Slots in the past environment, before those of the run. 0 means a cold start."""
+    """Slots of pretraining, in addition to the slots of the run. 0 means a cold start."""
 
 
 FLOOR_SHARE = 0.88
+"""CMDP's privacy floor as a fraction of DRLO's privacy (privacy.md 3)."""
 
 
-class _Agent(QAgent):
+class _CmdpAgent(QAgent):
     def start(self) -> None:
         super().start()
         floor = self.options.floor
@@ -150,21 +157,21 @@ class _Agent(QAgent):
 
 
 class Cmdp(QLearner, frozen=True):
-    """Options of CMDP. `solve` computes the policy where it can; `train` always learns."""
+    """Options of CMDP. `solve` computes the optimal policy if it can; `train` always learns."""
 
-    agent = _Agent
+    agent = _CmdpAgent
     libraries = ("numpy", "scipy")
     algo = "CMDP"
     level = True
 
     floor: NotNegative | None = None
-    """Least average privacy. Null means 0.88 of what the discounted optimum has."""
+    """Minimum average privacy. Null means 0.88 of the privacy of the optimal discounted policy."""
     online: bool = False
-    """Whether `solve` learns where it could compute."""
+    """Whether `solve` learns the policy even if it could compute it exactly."""
     multiplier_first: NotNegative = 30.0
-    """Cost that a unit of privacy is worth, to begin with."""
+    """Initial Lagrange multiplier, in units of cost per unit of privacy."""
     multiplier_step: NotNegative = 0.05
-    """How far it moves with a slot that misses the floor by 1."""
+    """Step size of the multiplier: its change per slot is this value times (floor - privacy)."""
 
     def solve(self, instance: Instance, search: Search) -> Found:
         if self.online or not is_exact(instance):
@@ -176,7 +183,10 @@ class Cmdp(QLearner, frozen=True):
 
 
 def default_floor(instance: Instance) -> float:
-    """0.88 of the privacy that one miner's discounted optimum reaches. Raises Refused where that cannot be computed."""
+    """Return 0.88 of the privacy of a single miner's optimal discounted policy.
+
+    Raises Refused if that policy cannot be computed.
+    """
     try:
         tables = miner(instance)
     except Refused as error:
@@ -188,18 +198,19 @@ def default_floor(instance: Instance) -> float:
 
 
 def cheapest(tables: Miner, floor: float) -> tuple[Floats, float, float]:
-    """The cheapest policy of one stream that keeps the floor.
+    """Find the single-stream policy with the lowest average cost whose average privacy is at least `floor`.
 
-    Returns its chances to offload by (D1, D0, g, level), its cost, and the floor's multiplier.
+    Return its probabilities of offloading by (D1, D0, g, level), its cost, and the Lagrange multiplier of the floor.
 
-    Variables are o(s,x), the share of slots in state s with decision x, and y(u), the share that leaves afterstate u:
+    The variables of the linear program are o(s,x), the fraction of slots in state s with action x, and y(u), the
+    fraction of slots that end in afterstate u. With cost c and privacy P:
 
         minimise     sum o c
         subject to   sum o P >= floor,   sum o = 1
                      y(u) = sum of the o(s,x) that lead to u
-                     sum_x o(s,x) = sum over u of y(u) times the chance that s follows u
+                     sum_x o(s,x) = sum over u of y(u) times the probability that s follows u
 
-    A coin decides at most one state.
+    The optimal policy is randomised in at most one state.
     """
     from scipy.optimize import linprog
     from scipy.sparse import block_array, coo_array, eye_array, kron
@@ -212,7 +223,7 @@ def cheapest(tables: Miner, floor: float) -> tuple[Floats, float, float]:
     reached = kron(np.full((K, 1), 1.0 / K), kron(eye_array(tables.afterstates // 6), tables.moves.T))
     parts: list[Any] = [[decided, -reached], [left, -eye_array(tables.afterstates)]]
     balance: Any = block_array(parts)
-    nothing = np.zeros(tables.afterstates)  # no y counts in the sums over o
+    nothing = np.zeros(tables.afterstates)  # zero coefficients for the y variables
     found: Any = linprog(
         np.concatenate([cost.ravel(), nothing]),
         A_ub=-np.concatenate([privacy.ravel(), nothing])[None],

@@ -1,8 +1,12 @@
-"""The figures and tables of the PRIV paper, made again (reproductions.md).
+"""Reproduces the figures and tables of the privacy paper (reproductions.md).
 
-Learning curves and privacy (fig4, fig7) are of one miner with w_P = 50, evaluated exactly. Costs, powers and latencies
-(fig5, fig6, table2, table3) are of agents that are paid for cost alone, w_P = 0: no one policy is best in privacy and
-in cost, because privacy is bought with cost (privacy.md 5). Several streams are played on common draws.
+N is the number of miners and M the number of streams per miner. beta is the weight of energy against latency, and w_P
+is the weight of privacy. RLO is the paper's Q-learning and DRLO its DQN. NO offloads nothing and EO everything.
+
+The learning curves and the privacy figure (fig4, fig7) use one miner with w_P = 50, evaluated exactly. The results for
+cost, power and latency (fig5, fig6, table2, table3) use w_P = 0, so the agents minimise cost only. This is needed
+because privacy has a cost, and no single policy is best in both (privacy.md 5). Systems with several streams are
+simulated, with the same random numbers for all policies.
 """
 
 import tempfile
@@ -26,7 +30,7 @@ __all__ = ["fig4", "fig5", "fig6", "fig7", "table2", "table3"]
 
 
 def fig4(setting: Setting, note: Note) -> Reproduction:
-    """Reward over the slots of training, RLO and DRLO, both beta."""
+    """Fig. 4: reward against the number of training slots, for RLO and DRLO at both values of beta."""
     slots, seeds = (1_000, range(1)) if setting.quick else (10_000, range(5))
     rows: list[tuple[float, str, int, float, float]] = []
     points: list[tuple[str, str, Sequence[float]]] = []
@@ -65,21 +69,22 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
 
 
 class Row(NamedTuple):
-    """An agent in one system of N miners with M streams each."""
+    """The results of one algorithm in a system of N miners with M streams each."""
 
     N: int
     M: int
     algorithm: str
     power_W: float  # noqa: N815  # in files
-    """Energy of the whole system over 47.5 ms of busy time."""
+    """Energy of the whole system per slot, divided by the reference busy time of 47.5 ms."""
     latency_ms: float
     table_cost: float
-    """Cost as the paper's tables have it."""
+    """The weighted sum of power and latency that is compared with the paper's tables; see `Played.table_cost`."""
     cost_c: float
+    """The model's cost c per slot and miner (privacy.md 1)."""
 
 
 def _played(item: str, systems: Iterable[Instance], setting: Setting, note: Note) -> list[Row]:
-    """How each agent plays each system, once it has learned."""
+    """Evaluate every algorithm on every system. Learners are trained first."""
     slots, rows = 400 if setting.quick else 10_000, []
     for instance in systems:
         for name in ("DRLO", "RLO", "EO", "NO", "afterstate", *(["lookahead"] if instance.M <= 2 else [])):
@@ -88,7 +93,7 @@ def _played(item: str, systems: Iterable[Instance], setting: Setting, note: Note
             if name == "afterstate":
                 options["copies"] = 20
             size = (32, 60, 60) if setting.quick else (128, 250 if instance.N > 1 else 800, 100)
-            run = play(solved(name, instance, options), instance, 1_000, *size)  # a seed that no training plays
+            run = play(solved(name, instance, options), instance, 1_000, *size)  # no training uses this seed
             means = (run.power, 1e3 * run.averages.latency, run.table_cost, run.averages.cost)
             rows.append(Row(instance.N, instance.M, name, *means))
     return rows
@@ -104,7 +109,7 @@ def _compared(
     paragraph: str,
     printed: Sequence[Printed],
 ) -> Reproduction:
-    """An item that compares the agents' costs: one panel for each measure, over the column x."""
+    """Build a reproduction that compares the algorithms, with one panel per measure and column `x` on the x axis."""
     points = (
         (label, row.algorithm, (getattr(row, x), getattr(row, name)))
         for name, label in measures.items()
@@ -123,7 +128,7 @@ def _compared(
 
 
 def _streams(item: str, beta: float, setting: Setting, note: Note) -> Reproduction:
-    """Cost against the number of streams."""
+    """Fig. 5 or 6: cost against the number of streams."""
     sizes = (2, 12) if setting.quick else (2, 4, 6, 8, 10, 12)
     rows = _played(item, (make(M=streams, beta=beta, w_P=0.0) for streams in sizes), setting, note)
     costs = {name: [row.cost_c for row in rows if row.algorithm == name] for name in ("DRLO", "RLO", "EO", "NO")}
@@ -167,11 +172,11 @@ TABLES = {
         "NO": ("4.2 W, 66.3 ms, 16.6", "8.5 W, 116.7 ms, 30.1"),
     },
 }
-"""Power, latency and cost of five and ten miners, as printed, by beta and algorithm."""
+"""The paper's power, latency and cost for five and for ten miners, by beta and algorithm."""
 
 
 def _table(item: str, beta: float, setting: Setting, note: Note) -> Reproduction:
-    """Power, latency and cost of five and ten miners."""
+    """Table II or III: power, latency and cost for five and for ten miners."""
     rows = _played(item, (make(N=miners, M=2, beta=beta, w_P=0.0) for miners in (5, 10)), setting, note)
     printed = [
         Printed(
@@ -202,7 +207,7 @@ table3 = partial(_table, "table3", 0.8)
 
 
 def fig7(setting: Setting, note: Note) -> Reproduction:
-    """Privacy against the size of new data: DRLO, RL-privacy, CMDP, and the exact optimum."""
+    """Fig. 7: privacy against the size of new data, for DRLO, RL-privacy, CMDP and the exact optimum."""
     sizes = (10, 100) if setting.quick else tuple(range(10, 101, 10))
     slots = 600 if setting.quick else 10_000
     rows: list[tuple[int, str, float, float, float]] = []

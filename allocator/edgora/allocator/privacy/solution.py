@@ -1,9 +1,11 @@
-"""Solutions of the privacy problem: evaluated, read strictly, and evaluated again to score them (privacy.md 2).
+"""Builds, parses and scores solutions of the privacy problem (privacy.md 2).
 
-What a solution claims is computed here from the policy, never taken from its solver: exactly for one miner with one
-stream, else by playing it on the draws of the instance's seed. Scoring does the same again. The policy it needs for
-that is in the file: a table of decisions for one miner with one stream, else the weights of a learned policy under
-`info.weights`. Rules and plans are made again from the solver's name.
+The numbers in a solution are computed here from the policy, never taken from the solver. One miner with one stream is
+evaluated exactly. Any other system is simulated with the instance's seed.
+
+Scoring repeats that evaluation, so it has to restore the policy from the solution. For one miner with one stream the
+file holds a table of decisions. Otherwise it holds the weights of a learned policy in `info.weights`. A policy that
+needs no training is rebuilt from the solver's name.
 """
 
 from collections.abc import Sequence
@@ -25,14 +27,14 @@ from edgora.wire.errors import Refused
 
 __all__ = ["Score", "Solution", "build", "copies_of", "dump", "load", "score"]
 
-_CLAIM = 1e-6
-"""Tolerance between a claimed and the recomputed number, relative to the greater of 1 and the number; and of traces."""
+_TOLERANCE = 1e-6
+"""Tolerance between a claimed and a recomputed number: relative above 1, absolute below. Also used for traces."""
 
 
 class Solution(claims.Solution[Literal["privacy"]], frozen=True, kw_only=True):
-    """The JSON document. Its objective is the average reward of a slot, per miner.
+    """The JSON document of a solution. Its objective is the average reward per slot and miner.
 
-    The bound is what a miner alone could have at best, or null where that cannot be computed.
+    The bound is the best average reward of a single miner, or null if that cannot be computed.
     """
 
     reward: float
@@ -43,28 +45,31 @@ class Solution(claims.Solution[Literal["privacy"]], frozen=True, kw_only=True):
     latency_ms: float
     """Mean over streams."""
     score: float | None
-    """0 for random, 1 for the best average, or for many miners lookahead (privacy.md 6)."""
+    """Normalised reward: 0 is the random policy; 1 is the optimum, or lookahead for several miners (privacy.md 6)."""
     policy: Sequence[Sequence[Sequence[Sequence[float]]]] | None = None
-    """One miner with one stream: chances to offload by D1, D0, g, level; 0 and 1 are decisions."""
+    """The probabilities of offloading, present only for one miner with one stream.
+
+    The axes are new data D1, buffered data D0, channel state g and the server's load level.
+    """
     trace: str | None = None
 
 
 class Score(claims.Score, frozen=True, kw_only=True):
-    """What `edgora score` says about a solution. The objective is null if the file holds nothing to recompute it from.
+    """The output of `edgora score` for a solution. The objective is null if the policy cannot be restored.
 
-    A policy has no constraint that could be broken, so there is no slack.
+    The problem has no constraints, so `slack` is empty.
     """
 
     score: float | None
 
 
 def copies_of(instance: Instance) -> int:
-    """Systems that an evaluation plays side by side. Many miners need fewer systems for as many miner-slots."""
+    """Return how many systems an evaluation simulates. With many miners, fewer systems give as many samples."""
     return max(4, min(evaluation.COPIES, evaluation.COPIES * 10 // instance.N))
 
 
 def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: float, cpu_s: float) -> Solution:
-    """Evaluate a plan."""
+    """Evaluate the plan's policy and return a solution that records the results."""
     plan = found.plan
     if not isinstance(plan, Plan):
         raise Refused(f"a solution of privacy is made from a Plan, not from a {type(plan).__name__}")
@@ -92,7 +97,7 @@ def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: floa
 
 
 def load(data: bytes, instance: Instance) -> Solution:
-    """The solution in a file's bytes, or Refused."""
+    """Parse and validate a solution file. Raises Refused."""
     solution = read_json(data, Solution, "privacy solution")
     if is_exact(instance) is (solution.policy is None):
         raise Refused("policy must be there for one miner with one stream, and only then", field="policy")
@@ -103,16 +108,16 @@ def load(data: bytes, instance: Instance) -> Solution:
 
 def score(instance: Instance, solution: Solution) -> Score:
     """Evaluate the policy again and check every claim of the solution."""
-    policy = _again(instance, solution)
+    policy = _restore_policy(instance, solution)
     worth = {} if policy is None else _evaluate(instance, policy)[0]
     unknown = "objective cannot be recomputed: the solution holds neither table nor weights of its policy"
     problems = [] if policy else [unknown]
     true = worth if solution.bound is None else {**worth, "bound": _bound(instance)}
     for name, value in true.items():
-        problems += wrong(name, getattr(solution, name), value, _CLAIM, absolute=_CLAIM)
+        problems += wrong(name, getattr(solution, name), value, _TOLERANCE, absolute=_TOLERANCE)
     if solution.trace is not None and Path(solution.trace).is_file():
         difference = verify_trace(Path(solution.trace), instance)
-        if difference > _CLAIM:
+        if difference > _TOLERANCE:
             problems.append(f"trace differs by up to {difference:.3g} from the slots it records")
     return Score(
         problem="privacy",
@@ -128,7 +133,7 @@ def score(instance: Instance, solution: Solution) -> Score:
 
 
 def _evaluate(instance: Instance, policy: Policy) -> tuple[dict[str, float | None], dict[str, object]]:
-    """What a solution claims, and how it was found out."""
+    """Evaluate the policy. Return the numbers for the solution, and a description of the evaluation method."""
     seed, copies = instance.seed or 0, copies_of(instance)
     averages, played = averaged(policy, instance, seed, copies=copies)
     how: dict[str, object] = {"method": "exact"}
@@ -151,13 +156,13 @@ def _evaluate(instance: Instance, policy: Policy) -> tuple[dict[str, float | Non
 
 
 def _bound(instance: Instance) -> float | None:
-    with suppress(Refused):  # no table of one miner alone: off the grid, too many streams, a channel that never changes
+    with suppress(Refused):  # no exact optimum: sizes off the grid, too many streams, or a constant channel
         return best_average(instance)
     return None
 
 
-def _again(instance: Instance, solution: Solution) -> Policy | None:
-    """The policy of a solution, from its table or its weights, or made again by its rule."""
+def _restore_policy(instance: Instance, solution: Solution) -> Policy | None:
+    """Restore a solution's policy from its table, its weights or its solver's name. Return None if none applies."""
     if solution.policy is not None:
         return Table.of(solution.policy, instance)
     weights = (solution.info or {}).get("weights")

@@ -1,19 +1,23 @@
-"""Learned policies, and the policy.npz that holds one.
+"""Learned policies and their file format, policy.npz.
 
-A file is arrays and a header with `problem`, `kind`, the system that the policy was trained for and its `grid`, which a
-table must share with the instance that it plays. Four kinds:
+A system has N miners with M streams each; B is the number of systems in a batch. D1 is a stream's new data, D0 its
+buffered data, g the channel state (0 bad, 1 good), and level the server's background load.
 
-    network     a perceptron over `features`: a value for each of a miner's 2^M decisions, or for M > 4 two for each
-                stream
-    residual    the same for M <= 4, but what it says is added to the slot's own rewards, known before acting, times
-                `scale`
-    streams     Q (K, buffers, 2, 1 or 3, 2): values of staying and going by a stream's D1, D0, g and, with 3, level
-    afterstate  W (buffers, 2, 3): what a stream's buffer is worth after the slot, already discounted; decided with the
-                slot's exact rewards
+A file holds arrays and a header. The header has `problem`, `kind`, the system that the policy was trained for, and its
+`grid` of data sizes. A tabular policy works only on instances with the same grid. There are four kinds:
 
-A network sees `features` of each miner, with sizes over the mean of new data: D1 of every stream, less 1; D0 of every
-stream; 2 g - 1; the level as three bits; and where there are several miners, the share of good channels and the mean
-buffer. For one stream of 50..150 kb these are D1/100 - 1, D0/100, 2 g - 1 and the level.
+    network     A multi-layer perceptron over `features`. It outputs a Q-value for each of a miner's 2^M actions or,
+                for M > 4, two Q-values per stream.
+    residual    The same for M <= 4, but `scale` times the slot's known reward is added to each output.
+    streams     A Q-table (K, buffers, 2, 1 or 3, 2), indexed by a stream's D1, D0, g, level and action (keep or
+                offload). The level axis has size 1 if the policy ignores the level.
+    afterstate  A table W (buffers, 2, 3) with the discounted value of a stream's remaining buffer, by g and level. The
+                policy adds W to the slot's exact rewards.
+
+A network's observation of a miner is `features`. Data sizes in it are divided by the mean size of new data. It has, in
+order: the scaled D1 of each stream minus 1, the scaled D0 of each stream, 2 g - 1, and the level as a one-hot vector.
+With several miners it ends with the fraction of good channels and the scaled mean of all buffers. For one stream of
+50..150 kb the features are D1/100 - 1, D0/100, 2 g - 1 and the one-hot level.
 """
 
 from base64 import b64encode
@@ -54,12 +58,12 @@ Floats32 = NDArray[np.float32]
 
 
 def width(instance: Instance) -> int:
-    """Features of a miner."""
+    """Return the number of features per miner."""
     return 2 * instance.M + 4 + (2 if instance.N > 1 else 0)
 
 
 def features(state: State, instance: Instance) -> Floats32:
-    """Every miner's features (B,N,width)."""
+    """Return the observation of every miner (B,N,width)."""
     (B, N), mean = state.g.shape, np.float32(instance.constants.mean_kb)
     parts = [
         (state.D1 / mean).astype(np.float32) - np.float32(1.0),
@@ -74,15 +78,15 @@ def features(state: State, instance: Instance) -> Floats32:
 
 
 def bounds(instance: Instance) -> tuple[float, float]:
-    """Between these all features lie."""
+    """Return a lower and an upper bound for all features."""
     c = instance.constants
     return -1.0, max(c.D1_hi, c.B, c.mean_kb) / c.mean_kb + 1e-6  # a quotient may round past its bound
 
 
 class Network:
-    """Takes the decision with the greatest value.
+    """The greedy policy of a Q-network.
 
-    With a scale, known rewards times the scale are added to the perceptron's values.
+    If `scale` is not 0, the known rewards times `scale` are added to the network's outputs.
     """
 
     def __init__(self, instance: Instance, perceptron: Perceptron, scale: float = 0.0) -> None:
@@ -111,19 +115,19 @@ Residual = Network  # released name
 
 
 def known(state: State, instance: Instance) -> Floats32:
-    """Rewards of each miner's decisions with the other miners ignored (B,N,2^M)."""
+    """Return the reward of each miner's actions, ignoring the other miners (B,N,2^M). It is known before acting."""
     return own_rewards(stakes(instance.model, state)).astype(np.float32)
 
 
 class Streams:
-    """Greedy decisions of one table that all streams share."""
+    """The greedy policy of one Q-table that all streams share."""
 
     def __init__(self, instance: Instance, Q: Floats | None) -> None:
         self._c = c = instance.constants
         self.Q = _table(instance, Q, *((c.K, c.buffers, 2, levels, 2) for levels in (1, 3)))
 
     def places(self, state: State) -> tuple[Ints, Ints, Ints, Ints]:
-        """Where each stream stands in the table."""
+        """Return each stream's index into the Q-table."""
         c, level = self._c, state.level if self.Q.shape[3] == 3 else np.zeros_like(state.level)
         return c.steps(state.D1 - c.D1_lo), c.steps(state.D0), state.g[:, :, None], level[:, None, None]
 
@@ -133,7 +137,7 @@ class Streams:
 
 
 class Afterstate:
-    """The best decision by exact rewards plus what each stream's buffer is worth afterwards."""
+    """Maximises the exact reward of the slot plus the learned value of each stream's remaining buffer."""
 
     def __init__(self, instance: Instance, W: Floats | None) -> None:
         self._instance, self.W = instance, _table(instance, W, (instance.constants.buffers, 2, 3))
@@ -148,7 +152,7 @@ class Afterstate:
 
 
 def _table(instance: Instance, table: Floats | None, *shapes: tuple[int, ...]) -> Floats:
-    """The table, if it is one for this instance. Raises Refused."""
+    """Return `table` as float64. Raises Refused unless it is finite and fits `shapes` and the instance's grid."""
     fits = instance.tabular and table is not None and table.shape in shapes and table.dtype.kind == "f"
     if table is None or not fits or not np.isfinite(table).all():
         raise Refused(f"policy: has no finite table of a shape that the instance needs: {shapes}", field="policy")
@@ -156,7 +160,7 @@ def _table(instance: Instance, table: Floats | None, *shapes: tuple[int, ...]) -
 
 
 def header(kind: str, instance: Instance, **more: object) -> dict[str, object]:
-    """Header of a policy file. `learn.training` adds the run."""
+    """Return the header of a policy file. `learn.training` adds a description of the run."""
     c = instance.constants
     return {
         "problem": "privacy",
@@ -165,13 +169,13 @@ def header(kind: str, instance: Instance, **more: object) -> dict[str, object]:
         "N": instance.N,
         "M": instance.M,
         "beta": instance.beta,
-        "grid": [c.D1_lo, c.D1_hi, c.B, c.grid],  # what a table's places mean, kb
+        "grid": [c.D1_lo, c.D1_hi, c.B, c.grid],  # the sizes that table indices stand for, kb
         **more,
     }
 
 
 def of(arrays: Arrays, head: Mapping[str, object], instance: Instance) -> Policy:
-    """The policy in a file's arrays. Raises Refused where it does not fit the instance."""
+    """Build the policy from a file's arrays and header. Raises Refused if it does not fit the instance."""
     if head.get("problem") != "privacy":
         raise Refused(f"policy: is of problem {head.get('problem')!r}, not of privacy", field="policy")
     kind, grid = head.get("kind"), header("", instance)["grid"]
@@ -187,26 +191,26 @@ def of(arrays: Arrays, head: Mapping[str, object], instance: Instance) -> Policy
 
 
 SHIPPED = Path(__file__).parent / "weights"
-"""Policies that ship with the package, each with its card (`learn.card`)."""
+"""The folder of the policies that ship with the package. Each has a model card (`learn.card`)."""
 
 
 def shipped(algo: str, instance: Instance) -> Policy | None:
-    """The policy of this algorithm that ships with the package, where there is one for the instance's N and M."""
+    """Load the packaged policy of this algorithm for the instance's N and M. Return None if there is none."""
     path = SHIPPED / f"{algo}-{instance.N}x{instance.M}.npz"
     return load(path, instance)[0] if path.is_file() else None
 
 
 def load(path: Path, instance: Instance) -> tuple[Policy, dict[str, Any]]:
-    """The policy in a file and its header. Raises Refused."""
+    """Load a policy file. Return the policy and the header. Raises Refused."""
     arrays, head = read(path, "policy")
     return of(arrays, head, instance), head
 
 
 def packed(arrays: Arrays, head: Mapping[str, object]) -> str:
-    """A policy file as text, for solutions."""
+    """Encode a policy file as base64, for embedding in a solution."""
     return b64encode(network.packed(arrays, head)).decode()
 
 
 def unpacked(text: str, instance: Instance) -> Policy:
-    """The policy in `packed` text. Raises Refused."""
+    """Decode the output of `packed` into a policy. Raises Refused."""
     return of(*network.unpacked(text, "info.weights"), instance)

@@ -1,6 +1,6 @@
-"""How every learner of this paper is trained: as an agent on the privacy environment, with a record of its options.
+"""Base classes for the learners of the privacy problem.
 
-An algorithm is one file with two classes: its options, a `Learner`, and what decides and learns, an `Agent`.
+Each algorithm has two classes: a `Learner`, which holds its options, and an `Agent`, which acts and learns.
 """
 
 import tempfile
@@ -30,10 +30,13 @@ WATCHED = 500
 
 
 class Agent(training.Agent):
-    """What decides and learns."""
+    """Acts in a simulation of the instance and learns from the results."""
 
     def __init__(self, options: Any, instance: Instance, seed: int, slots: int) -> None:
-        """`options` are its `Learner`, `slots` those of the run. Raises Refused where the instance does not fit."""
+        """`options` is the agent's `Learner`, and `slots` is the length of the run.
+
+        Raises Refused if the algorithm does not support the instance.
+        """
         self.options, self.instance, self.seed, self.slots = options, instance, seed, slots
         copies = min(getattr(options, "copies", 1), slots)
         self.simulation, self.tables = Simulation(instance, copies, (seed, 2)), Tables()
@@ -42,7 +45,7 @@ class Agent(training.Agent):
         self.start()
 
     def start(self) -> None:
-        """Make what will learn."""
+        """Create the agent's tables, networks and replay buffers."""
         raise NotImplementedError
 
     def play(self, x: Bits) -> SlotResult:
@@ -51,7 +54,7 @@ class Agent(training.Agent):
         return outcome
 
     def epsilon(self, slot: int) -> float:
-        """Share of random decisions in this slot."""
+        """Return the probability of a random action in this slot, and log it."""
         o, over = self.options, -self.first or self.slots
         share = Linear(o.epsilon_first, o.epsilon_last, o.explore * over).at(slot - self.first)
         self.note(epsilon=share)
@@ -70,27 +73,30 @@ class Learner(Options, frozen=True):
     agent: ClassVar[type[Agent]]
     algo: ClassVar[str]
     kind: ClassVar[str]
-    """Of its policy file: see `trained`."""
+    """The kind of policy file that the algorithm writes; see `trained`."""
     default_slots = (10_000, 10_000)
-    """Slots of `edgora train` unless given: for one miner, for more."""
+    """Default length of `edgora train` in slots: the first for one miner, the second for several."""
 
     log_every: Count = 100
     """Slots between two lines of the log."""
     slots: Count | None = None
-    """Slots of the run, all systems side by side together; none: the instance's."""
+    """Length of the run in slots, summed over all parallel systems. If unset, `solve` uses the instance's `slots`."""
 
     def head(self, instance: Instance) -> dict[str, object]:
-        """Header of its policy file."""
+        """Return the header of the policy file."""
         return header(self.kind, instance)
 
     def learn(self, instance: Instance, seed: int, run: Run) -> Arrays:
-        """Play until the run is over; the policy as it stands. Raises Refused where the instance does not fit."""
+        """Train until the run finishes or is stopped, and return the policy's arrays.
+
+        Raises Refused if the algorithm does not support the instance.
+        """
         agent = self.agent(self, instance, seed, run.total)
         training.play(agent, run, self.log_every, self.head(instance))
         return agent.learned()
 
     def solve(self, instance: Instance, search: Search) -> Found:
-        """A `Plan` of what it learns until the run or the search is over, in a folder that is not kept."""
+        """Train in a temporary folder until the run or the search ends. Return the learned policy as a `Plan`."""
 
         def note(progress: Progress) -> None:
             search.report(progress.figures.get("greedy", progress.figures["reward"]), None)
@@ -107,17 +113,17 @@ class Learner(Options, frozen=True):
 
 
 class Explorer(Learner, frozen=True):
-    """Options of a learner that decides epsilon-greedily."""
+    """Options of a learner that explores epsilon-greedily."""
 
     epsilon_first: Share = 1.0
     epsilon_last: Share = 0.05
     explore: Share = 0.5
-    """Share of the run over which epsilon falls."""
+    """Fraction of the run over which epsilon decays."""
 
 
 learned = Learner.solve  # released name
 
 
 def watch(policy: Policy, instance: Instance) -> dict[str, float]:
-    """The exact average reward of a greedy policy, where there is one."""
+    """Return the policy's exact average reward under the key `greedy`, or {} if it cannot be evaluated exactly."""
     return {"greedy": exactly(decisions(policy, instance), instance).reward} if is_exact(instance) else {}
