@@ -89,8 +89,8 @@ MEANT = {
     "AdvertSettings.slots": "tasks side by side",
     "AdvertSettings.position_m": "where it stands, metres",
     "LimitSettings.tx_burst": "",
-    "NodeSettings.listen_host": "of REST",
-    "NodeSettings.listen_port": "of REST",
+    "NodeSettings.listen_host": "address on which REST listens",
+    "NodeSettings.listen_port": "port on which REST listens",
     "NodeSettings.chain_rpc": "JSON-RPC of the chain",
     "NodeSettings.log_level": "",
 }
@@ -98,7 +98,7 @@ MEANT = {
 
 
 def table(head: Iterable[str], rows: Iterable[Iterable[object]]) -> str:
-    lines = [list(head), *([str(cell).replace("|", "\\|").replace("\n", " ") for cell in row] for row in rows)]
+    lines = [list(head), *([" ".join(str(cell).replace("|", "\\|").split()) for cell in row] for row in rows)]
     lines.insert(1, ["---"] * len(lines[0]))
     return "\n".join(f"| {' | '.join(line)} |" for line in lines)
 

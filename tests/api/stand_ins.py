@@ -65,7 +65,7 @@ class FakeChain:
 
     def _up(self) -> None:
         if self.down:
-            raise Unavailable("the chain is not reached")
+            raise Unavailable("the chain is unreachable")
 
     def _hash(self, number: int) -> bytes:
         return keccak(b"chain block %d" % number)

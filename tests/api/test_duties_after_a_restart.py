@@ -1,6 +1,7 @@
 """A node that starts again: it goes on where it was, tells what it missed, and refuses what it cannot trust."""
 
 import asyncio
+from pathlib import Path
 from typing import Any
 
 import msgspec
@@ -9,9 +10,10 @@ from msgspec.structs import replace
 
 from api.devices import sealing_key
 from api.world import PARAMS, Platform
+from edgora.adapters.shelf_db import ShelfDb
 from edgora.client import Trust
 from edgora.ledger.effects import SnapshotImage
-from edgora.node.follower import COMPARED
+from edgora.node.follower import COMPARED, Follower
 from edgora.wire import rest
 from edgora.wire.errors import Broken
 
@@ -124,3 +126,18 @@ async def test_another_contract_is_a_refusal_to_start_and_a_diverging_state_an_e
                 await asyncio.shield(node.failed)
         with pytest.raises(Broken):
             await platform.until(lambda: False)
+
+
+async def test_a_state_transfer_wakes_who_waits_for_the_follower(tmp_path: Path) -> None:
+    async with Platform() as platform:
+        await platform.funded_ue()
+        genesis, head, state = platform.genesis, platform.ledger.head, platform.ledger.executor.freeze()
+    store = type(platform.ledger.store)()
+    follower = Follower(genesis, store, ShelfDb(tmp_path / "archive.sqlite"))
+    waiting = asyncio.ensure_future(follower.moved())
+    await asyncio.sleep(0)
+    store.image, store.height = SnapshotImage(head, state.root, state.merged()), lambda: head.height
+    assert (follower.catch_up(), follower.height) == (0, head.height), "a snapshot, and no block after it"
+    await asyncio.sleep(0)
+    assert waiting.done()
+    follower.archive.close()

@@ -143,7 +143,7 @@ def test_two_of_four_nodes_stop_and_the_page_says_what_is_missing(
     expect(quorum).to_contain_text("3 of 4 votes are needed to commit a block, and only 2 of 4 nodes are heard")
     expect(quorum).to_contain_text("The ledger stands still")
     for silent in (2, 3):
-        expect(quorum).to_contain_text(f"ode {silent} is silent since ")
+        expect(quorum).to_contain_text(f"ode {silent} has been silent since ")
         row = page.locator(".voters tbody tr").nth(silent)
         expect(row).to_contain_text("silent for")
         expect(row).to_contain_text("no, since")
@@ -169,8 +169,8 @@ def test_paused_nodes_are_silent_although_their_connections_stand(
     expect(quorum).to_contain_text("All 4 nodes are heard")
     act(own_platform, 0, Act.PAUSE)
     act(own_platform, 3, Act.PAUSE)
-    expect(quorum).to_contain_text("only 2 of 4 nodes are heard. Node 0 is silent since")
-    expect(quorum).to_contain_text("node 3 is silent since")
+    expect(quorum).to_contain_text("only 2 of 4 nodes are heard. Node 0 has been silent since")
+    expect(quorum).to_contain_text("node 3 has been silent since")
     act(own_platform, 0, Act.HEAL)
     act(own_platform, 3, Act.HEAL)
     expect(quorum).to_contain_text("All 4 nodes are heard")
@@ -186,7 +186,7 @@ def test_a_view_change_is_told_with_its_reason(
     expect(page.locator("#quorum")).to_contain_text("All 4 nodes are heard")
     own_platform.stop_node(primary)
     expect(page.locator("#quorum")).to_contain_text(
-        f"The ledger goes on: 3 of 4 votes are needed to commit a block, and 3 nodes are heard. Node {primary} is silent since"
+        f"The ledger goes on: 3 of 4 votes are needed to commit a block, and 3 nodes are heard. Node {primary} has been silent since"
     )
     for index in others:
         rows = page.locator(".views tr").filter(has=page.get_by_role("cell", name=f"node {index}", exact=True))

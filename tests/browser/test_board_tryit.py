@@ -238,7 +238,7 @@ def test_what_cannot_be_computed_says_what_to_do(platform: BoardPlatform, page: 
     page.get_by_role("button", name="another one").click()
     page.get_by_label("What to do").select_option("blur")
     page.locator("#try-file").set_input_files(picture(tmp_path))
-    for text, words in (("65", "radius: 1 to 64 may be"), ("$(id)", "radius: a whole number is needed")):
+    for text, words in (("65", "radius: 1 to 64 are allowed"), ("$(id)", "radius: a whole number is needed")):
         page.get_by_label("radius").fill(text)
         expect(said).to_have_text(words)
         expect(button).to_be_disabled()

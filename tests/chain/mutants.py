@@ -87,7 +87,7 @@ MUTANTS = {
     ),
     "sums wrap": Edit(SETTLEMENT, "if (desired > type(uint56).max) desired = type(uint56).max;", ""),
     "head not written": Edit(SETTLEMENT, "_head.batchId = batchId;", ""),
-    "octets behind the end": Edit(SETTLEMENT, "if (offset != payload.length) revert SettlementBadPayload(offset);", ""),
+    "trailing octets": Edit(SETTLEMENT, "if (offset != payload.length) revert SettlementBadPayload(offset);", ""),
     "place unchecked": Edit(
         SETTLEMENT, "iszero(and(lt(receiver, places), lt(executor, places)))", "iszero(lt(receiver, places))"
     ),

@@ -52,8 +52,10 @@ def test_a_user_leaves_though_all_servers_are_gone(url: str, tmp_path: Path, mon
     keys.save(tmp_path / "ue.key")
     setup = draw_setup(load(None, []), [Endpoint(gone, gone)] * 4, 1)
 
-    def told(verb: str, code: int = 0) -> Any:
-        done = CliRunner().invoke(app, ["wallet", verb, "--node", gone, "--yes", "--json"], catch_exceptions=False)
+    def told(verb: str, code: int = 0, *more: str) -> Any:
+        done = CliRunner().invoke(
+            app, ["wallet", verb, "--node", gone, "--yes", "--json", *more], catch_exceptions=False
+        )
         assert done.exit_code == code, done.output
         return msgspec.json.decode(done.stdout)
 
@@ -62,7 +64,9 @@ def test_a_user_leaves_though_all_servers_are_gone(url: str, tmp_path: Path, mon
     assert told("exit", 1)["error"]["code"] == "unavailable", "nobody has ever named the contract"
     Pins().keep(gone, f"0x{setup.genesis.id.hex()}")
     Pins().keep_genesis(setup.genesis)
-    left = told("exit")
+    other = told("exit", 1, "--genesis-id", f"0x{'ab' * 32}")
+    assert other["error"]["code"] == "unavailable", "the known contract is not the one that was asked for"
+    left = told("exit", 0, "--genesis-id", f"0x{setup.genesis.id.hex()}")
     assert "is locked for another" in told("withdraw", 2)["error"]["detail"]
     asyncio.run(pass_time(url, setup.genesis.market.exit_delay_s))
     paid = told("withdraw")

@@ -70,7 +70,7 @@ async def test_who_loses_the_nonce_to_another_program_says_that_nothing_was_paid
     fields = await anvil.fields(PAYER.address, PAYER.address, b"", 0)
     dear = {"nonce": int(first["nonce"], 16), "maxFeePerGas": DEAR_WEI, "maxPriorityFeePerGas": 10**9}
     await anvil.broadcast(signed_transaction(PAYER, fields | dear))
-    with pytest.raises(Unavailable, match="took our place: nothing was paid"):
+    with pytest.raises(Unavailable, match="used the same nonce: nothing was paid"):
         await deposit
     assert (await anvil.account(UE.address)).balance == 0
     await ours.close()

@@ -286,7 +286,8 @@ def test_an_open_task_is_cancelled(platform: Embedded) -> None:
         assert ue.task(ticket.task).state == "OPEN"
         assert ue.why(ticket.task).sentence
         reserved = int(ue.account().reserved)
-        cancelled = ue.cancel(ticket.task)
+        with platform.client(keys) as fresh:  # it has asked nothing yet
+            cancelled = fresh.cancel(ticket.task)
         assert cancelled.state == "REFUNDED"
         assert int(ue.account().reserved) == reserved - ticket.offer.fuel_limit * ticket.offer.price * 1000
         with pytest.raises(RuleRefused) as refused:

@@ -69,7 +69,7 @@ def _curve(problem: str, growth: Growth, solver: str, note: Callable[[str], None
         points.append(Point(users, servers, solution.cpu_s))
         note(f"{problem} {solver} {users} x {servers}: {solution.cpu_s:.3g} s")
         if solution.cpu_s > CAP_S:
-            ended = f"{users} x {servers} took {solution.cpu_s:.1f} s, the benchmark goes on below {CAP_S:g} s"
+            ended = f"{users} x {servers} took {solution.cpu_s:.1f} s, and larger sizes are skipped above {CAP_S:g} s"
             break
     return Curve(problem=problem, solver=solver, points=points, exponent=_exponent(points), ended=ended)
 

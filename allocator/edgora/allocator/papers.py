@@ -133,7 +133,7 @@ def paper(name: str, field: str = "problem") -> Paper:
         raise NotFound(f"no problem {name!r}: {known}", field=field)
     found = _imported(name, place, field)
     if not isinstance(found, Paper):
-        raise Unusable(f"problem {name} cannot be used: {place} is no Paper", field=field)
+        raise Unusable(f"problem {name} cannot be used: {place} is not a Paper", field=field)
     return found
 
 

@@ -139,9 +139,9 @@ class PlanRequest(Strict, frozen=True, kw_only=True):
     def __post_init__(self) -> None:
         for field, ids in (("users", [u.ue for u in self.users]), ("servers", [s.id for s in self.servers])):
             if len(set(ids)) != len(ids):
-                raise ValueError(f"two {field} are the same one")
+                raise ValueError(f"{field} contains a duplicate")
         if any(len(user.fading) not in {0, len(self.servers)} for user in self.users):
-            raise ValueError("a user's fading has not one factor for each server")
+            raise ValueError("a user's fading needs one factor per server")
         if self.phi_min > self.phi_max:
             raise ValueError(f"phi_min {self.phi_min!r} is above phi_max {self.phi_max!r}")
 

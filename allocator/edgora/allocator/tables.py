@@ -99,7 +99,7 @@ def _target(heading: str, kinds: Mapping[str, msgspec.inspect.Type], where: str)
             return name, "", number
     near = difflib.get_close_matches(top.casefold(), set(kinds) - {heading}, 1)
     fix = f"perhaps {near[0]}" if near else f"fields are {', '.join(kinds)}"
-    raise Refused(f"{where}: {heading} is no field", field=heading, fix=fix)
+    raise Refused(f"{where}: {heading} is not a field", field=heading, fix=fix)
 
 
 def parquet_rows(data: bytes, what: str) -> str:
@@ -115,7 +115,7 @@ def parquet_rows(data: bytes, what: str) -> str:
     try:
         columns = parquet.read_table(io.BytesIO(data)).to_pydict()
     except (ArrowException, OSError) as error:
-        raise Refused(f"{what} is no whole Parquet file: {error}", field="$") from None
+        raise Refused(f"{what} is not a complete Parquet file: {error}", field="$") from None
     text = io.StringIO()
     csv.writer(text).writerows([columns, *zip(*columns.values(), strict=True)])
     return text.getvalue()
@@ -177,7 +177,7 @@ def _value(cell: str, separator: str, where: str, heading: str) -> int | float |
     except ValueError:
         if cell[:1].isdigit() or cell[:1] in "+-":
             raise Refused(
-                f"{where} is {cell!r}, which is no number",
+                f"{where} is {cell!r}, which is not a number",
                 field=heading,
                 fix="write it without spaces and thousands marks",
             ) from None

@@ -158,7 +158,7 @@ def _layout(
         ", ".join(filter(None, (layout.beside, *(column.name for column in layout.columns)))) for layout in LAYOUTS
     )
     fix = f"name them in one of the first {_HEAD_LINES} lines, as published: {known}"
-    raise Refused(f"{what} has no columns of a trace that is known", field=field, fix=fix)
+    raise Refused(f"{what} matches no known trace layout", field=field, fix=fix)
 
 
 def _number(column: _Column, cell: str, separator: str, where: str, field: str) -> float:
@@ -171,4 +171,4 @@ def _number(column: _Column, cell: str, separator: str, where: str, field: str) 
     expected = "a time" if column.read is _time else "a number"
     expected += "" if math.isinf(column.most) else f" within -{column.most:g}..{column.most:g}"
     detail = f"{where}: {column.name} is {cell[:40]!r}, which is not {expected}"
-    raise Refused(detail, field=field, fix="mend this line, or take it out")
+    raise Refused(detail, field=field, fix="fix or remove this line")

@@ -18,7 +18,7 @@ __all__ = ["app_commands"]
 
 bench_app = typer.Typer(help="Measure speed and quality.", no_args_is_help=True)
 
-_CAUSES = "Also say where the processor time went, in a run of its own (needs py-spy)."
+_CAUSES = "Also profile where the CPU time goes, in a separate run (needs py-spy)."
 
 
 class Rival(StrEnum):

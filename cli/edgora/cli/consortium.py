@@ -144,7 +144,7 @@ def _members(found: "Validators") -> Answer:
         said.append(f"epoch {found.upcoming.epoch} begins with block {found.upcoming.first_height:,}: servers {then}")
     for proposal in found.proposed:
         then = named(validator.server for validator in proposal.validators)
-        said.append(f"servers {then}: approved by {named(proposal.approved_by)}; {found.quorum} have to")
+        said.append(f"servers {then}: approved by {named(proposal.approved_by)}; {found.quorum} approvals are needed")
     rows = [(member.server, member.address, member.endpoint or "as at the start") for member in found.validators]
     return Answer(found, *said, grid("validators", "server | signer | links", rows))
 

@@ -42,7 +42,7 @@ def demo(
     papers.find_own()
     phones = lan_address(lan, address)
     if lan and not serve:
-        raise Refused("--lan is of use with --serve only", field="lan")
+        raise Refused("--lan needs --serve", field="lan")
     if not serve:
         from edgora.cli.report import shown
 

@@ -134,7 +134,7 @@ def node_lie(
     read_genesis(folder)  # raises Refused if this is not a run folder
     _must_allow(read_scenario(folder))
     if not (home / "signer.key").exists():
-        raise Refused(f"{home} is no node's folder", field="home", fix="give --home run/node0")
+        raise Refused(f"{home} is not a node's folder", field="home", fix="give --home run/node0")
     switch = LieFile(lie_file(home))
     if word is not None:
         switch.choose(chosen_lie(word))

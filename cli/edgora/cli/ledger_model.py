@@ -92,7 +92,7 @@ def judge(nodes: Sequence[NodeView]) -> Verdict:
     away = [row.index for row in rows if not row.votes and row.links is None]
     last, nothing = f"Block {best.committed_height:,} is the last one.", "No block can be ordered"
     if best.pool_txs:
-        nothing += f", and transactions wait since {span(best.waiting_since_ms)}"
+        nothing += f", and transactions have been waiting for {span(best.waiting_since_ms)}"
     if len(voting) < need:
         sentence = f"{nothing}: {len(voting)} of {len(rows)} validators can vote, {need} are needed. {last}"
         fix = _suggested_fix(away, stopped, need - len(voting))
@@ -128,7 +128,9 @@ def _cause(row: ValidatorRow) -> str:
 def _suggested_fix(away: Sequence[int], stopped: Sequence[int], missing: int) -> str:
     if len(away) >= missing:
         which = f"validator {away[0]}" if len(away) == 1 else f"{missing} of the validators {', '.join(map(str, away))}"
-        return f"start {which} again, each over its own data; the ledger then goes on by itself"
+        return f"start {which} again, each with its own data; the ledger then goes on by itself"
     if stopped:
-        return f"validator {stopped[0]} computed another state than the others: keep its data, and see its alarm.bin"
+        return (
+            f"validator {stopped[0]} computed a different state than the others: keep its data, and see its alarm.bin"
+        )
     return "validators that observe must be let in again with a new key"

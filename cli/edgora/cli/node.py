@@ -19,7 +19,7 @@ from edgora.wire.errors import Unavailable
 
 __all__ = ["app_commands"]
 
-_WHERE = "Default: at the port that its member document names, on all addresses; without such a document on 127.0.0.1."
+_WHERE = "Default: all addresses, at the port in its member document; 127.0.0.1 if it has no such document."
 
 node_app = typer.Typer(help="Run, back up and restore one edge server.", no_args_is_help=True)
 

@@ -210,7 +210,7 @@ def up(
     from edgora.deploy.processes import run_platform
 
     if not folder.parent.exists():
-        raise Refused(f"{folder.parent} is no folder", field="folder")
+        raise Refused(f"{folder.parent} is not a folder", field="folder")
     ready = partial(serving, "", as_json=True) if as_json else None
     raise typer.Exit(run_platform(folder, scenario, settings or [], progress, ready, lan_address(lan, address)))
 

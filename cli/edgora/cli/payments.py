@@ -70,9 +70,9 @@ class Teller:
         """
         bill = self.ask(self._purse.bill(function, *arguments, wei=wei))
         if bill.sent is not None:
-            _say(f"going on with transaction 0x{bill.sent.hash.hex()} of an interrupted run")
+            _say(f"resuming transaction 0x{bill.sent.hash.hex()} of an interrupted run")
             if bill.dearer:
-                _say(f"gas got dearer: at most {ether(bill.fee)} for it, instead of {ether(int(bill.sent.fee))}")
+                _say(f"the gas price rose: at most {ether(bill.fee)} for it, instead of {ether(int(bill.sent.fee))}")
         else:
             paid = f"{ether(wei)} ({wei} wei) and " if wei else ""
             _say(

@@ -124,7 +124,7 @@ def _quote_table(kernel: str | None, orders: Orders, terms: Quote) -> Table:
         ("fuel limit", f"{terms.fuel_limit:,}"),
         ("price", f"{terms.price} gwei/Mfuel, never above {terms.max_price}"),
         ("maximum cost", f"{terms.maximum / 1e18:.9f} token ({terms.maximum} wei)"),
-        *([("of that for gas", f"{terms.settling} wei; less in company")] if terms.settling else []),
+        *([("of that for gas", f"{terms.settling} wei; less if settled with other tasks")] if terms.settling else []),
         ("expected time", f"{terms.expected_ms / 1000:.1f} s at most, usually less; {terms.servers} servers take it"),
         ("input goes to", f"server {terms.source} at {terms.source_url}"),
         *(("not", refusal) for refusal in terms.refusals),
@@ -209,7 +209,7 @@ def can_write(out: Path | None, proof: Path | None) -> None:
     """Raise Refused if a path is a folder or its parent folder is missing. Call this before paying for the task."""
     for field, file in (("out", out), ("proof", proof)):
         if file is not None and not file.parent.is_dir():
-            raise Refused(f"{file.parent} is no folder", field=field)
+            raise Refused(f"{file.parent} is not a folder", field=field)
         if file is not None and file.is_dir():
             raise Refused(f"{file} is a folder", field=field, fix="name a file in it")
 

@@ -36,7 +36,7 @@ def _find(client: Client, text: str) -> bytes:
     if len(known) == 1:
         return known[0]
     if len(known) > 1:
-        raise Refused(f"{text} begins {len(known)} of your tasks; give more of it", field="task")
+        raise Refused(f"{text} matches {len(known)} of your tasks; give a longer prefix", field="task")
     task = unhex(text)
     if len(task) != 32:
         raise Refused(f"{text} is none of your tasks and no whole task id", field="task")

@@ -32,7 +32,9 @@ T = TypeVar("T")
 Node = Annotated[
     list[str] | None,
     typer.Option(
-        "--node", help="URL of a node; may be repeated. Other nodes are discovered from it and used if it fails."
+        "--node",
+        envvar="EDGORA_NODE",
+        help="URL of a node; may be repeated. Other nodes are discovered from it and used if it fails.",
     ),
 ]
 _RECENT = 200
@@ -69,7 +71,7 @@ def top(
                 show(document(await watch.look()))
             elif once or not terminal:
                 if not once:
-                    progress.print("edgora top: this is no terminal, so here is one picture")
+                    progress.print("edgora top: output is not a terminal, so the screen is printed once")
                 screen = Screen(shown, whole=True)
                 screen.picture = await watch.look()
                 console.print(screen, end="")
@@ -85,7 +87,7 @@ def _panels(given: str) -> list[Panel]:
     unknown = sorted(set(names) - set(Panel))
     if unknown or not names:
         raise Refused(
-            f"--panels: {unknown[0] if unknown else 'nothing'} is no panel",
+            f"--panels: {unknown[0] if unknown else 'nothing'} is not a panel",
             field="panels",
             fix=f"choose from {', '.join(Panel)}",
         )
@@ -195,13 +197,13 @@ async def _whole_id(watch: Watch, text: str) -> str:
         unhex(text)
         return text
     if not text.startswith("0x") or not all(mark in "0123456789abcdef" for mark in text[2:]):
-        raise Refused(f"{text} is no task id", field="task", fix="give 0x and hexadecimal digits")
+        raise Refused(f"{text} is not a task id", field="task", fix="give 0x and hexadecimal digits")
     page = await watch.get(f"/v1/tasks?limit={_RECENT}", rest.TaskPage)
     found = [known.id for known in page.items if known.id.startswith(text)]
     if len(found) == 1:
         return found[0]
     if found:
-        raise Refused(f"{text} begins {len(found)} of the newest tasks; give more of it", field="task")
+        raise Refused(f"{text} matches {len(found)} of the newest tasks; give a longer prefix", field="task")
     raise NotFound(
         f"none of the newest {len(page.items)} tasks begins with {text}", field="task", fix="give the whole id"
     )

@@ -89,7 +89,7 @@ class Screen:
         if self.trouble is not None:
             yield Text(f"!! {plain(self.trouble)}", style="bold red")
             if picture is not None:
-                yield Text(f"!! what follows was so at {_clock(picture.info.time_ms)}", style="red")
+                yield Text(f"!! the data below is from {_clock(picture.info.time_ms)}", style="red")
         elif picture is None:
             yield Text("asking ...")
 
@@ -262,7 +262,7 @@ def _servers(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
             token(row.earned_wei),
             "-" if row.score is None else f"{row.score:.2f}",
             *map(str, (row.done, row.late, row.failed, row.disputed)),
-            "-" if row.speed is None else f"{row.speed:,} fuel/s and slot",
+            "-" if row.speed is None else f"{row.speed:,} fuel/s per slot",
         )
         for row in rows
     ]

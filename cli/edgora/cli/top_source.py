@@ -103,7 +103,7 @@ class Watch:
         try:
             return msgspec.json.decode(reply.content, type=kind)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
-            raise Unavailable(f"answers {path} with something else than expected ({error})") from None
+            raise Unavailable(f"gives an unexpected response to {path} ({error})") from None
 
     async def _picture(self, url: str) -> Picture:
         asked = [

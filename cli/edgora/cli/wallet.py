@@ -16,6 +16,7 @@ from edgora.cli.ue_client import open_wallet, ue_client
 from edgora.client import Client
 from edgora.client.exits import neighbour
 from edgora.client.keystore import export_wallet, import_wallet
+from edgora.client.trust import unhex
 from edgora.wire import rest
 from edgora.wire.coins import address_in, ether, wei_of
 from edgora.wire.errors import Conflict, Refused, RuleRefused, Unavailable
@@ -49,14 +50,15 @@ def _teller_for_exit(
 ) -> Iterator[tuple[bytes, Genesis, Teller]]:
     """Yield the user's address, the consortium's genesis document, and a Teller for its contract.
 
-    If no node answers, use the genesis document that was saved for the first node.
+    If no node answers, use the genesis document that was saved for the first node, unless `genesis_id` names
+    another one.
     """
     try:
         with ue_client(node, key, genesis_id) as client:
             genesis, signing = client.session.known()[0].genesis, client.session.wallet.signing
     except Unavailable:
         known = Pins().genesis_of(on_localhost(node)[0])
-        if known is None:
+        if known is None or (genesis_id and unhex(genesis_id) != known.id):
             raise
         genesis, signing = known, open_wallet(key)[0].signing
         progress.print("no node answers, and none is needed: the contract is known")

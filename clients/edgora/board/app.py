@@ -184,7 +184,7 @@ def listen_at(text: str) -> tuple[str, int]:
     """Parse HOST:PORT into host and port. Raises Refused if the text is malformed."""
     host, colon, port = text.rpartition(":")
     if not (colon and host and port.isascii() and port.isdigit() and int(port) <= 65_535):
-        raise Refused(f"{text!r} is no host:port", field="listen", fix="give --listen 127.0.0.1:8080")
+        raise Refused(f"{text!r} is not of the form host:port", field="listen", fix="give --listen 127.0.0.1:8080")
     return host.strip("[]"), int(port)
 
 

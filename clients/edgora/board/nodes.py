@@ -46,7 +46,8 @@ class Learned:
 def ask_nodes(settings: BoardSettings) -> Callable[[], Awaitable[Learned]]:
     """Return a function that fetches the list of servers from any of the configured nodes.
 
-    Each call uses a new client, which does not pin the earlier genesis: the platform may have been set up again.
+    A client pins the first genesis that it sees. Each call creates a new client, so the board still works after the
+    platform was set up again.
     """
     wallet: list[Wallet] = []
 
@@ -95,5 +96,5 @@ class BoardNodes:
             try:
                 await self.learn()
             except EdgoraError as error:
-                _log.info("no node has told its servers", extra={"detail": error.detail})
+                _log.info("no node has returned the list of servers", extra={"detail": error.detail})
             await asyncio.sleep(LATER_S if self.learned.is_set() else SOON_S)

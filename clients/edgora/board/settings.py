@@ -21,7 +21,7 @@ def origin_of(url: str) -> str:
     """
     found = _ORIGIN.fullmatch(url)
     if found is None:
-        raise Refused(f"{url!r} is no base URL of a node", field="node", fix="give it as http://127.0.0.1:8100")
+        raise Refused(f"{url!r} is not a base URL of a node", field="node", fix="give it as http://127.0.0.1:8100")
     return found[1]
 
 
@@ -56,4 +56,4 @@ class BoardSettings:
         for url in self.nodes:
             origin_of(url)
         if not 0 <= self.port <= 65_535:
-            raise Refused(f"{self.port} is no port", field="listen", fix="give --listen 127.0.0.1:8080")
+            raise Refused(f"{self.port} is not a port", field="listen", fix="give --listen 127.0.0.1:8080")

@@ -219,7 +219,7 @@ def _nftcheck(values: _Values, data: bytes, output: bytes) -> bool:
 
 def _bounded(name: str, steps: int) -> int:
     if steps > 5 * _WORK:
-        raise Refused(f"{steps} {name} are too many to recompute here; at most {5 * _WORK} are", field=name)
+        raise Refused(f"{steps} {name} are too many to recompute here; the limit is {5 * _WORK}", field=name)
     return steps
 
 

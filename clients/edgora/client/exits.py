@@ -59,7 +59,7 @@ def neighbour(own: Genesis, other: Genesis) -> Address:
     shared = isinstance(own, RegionGenesis) and isinstance(other, RegionGenesis) and own.regions == other.regions
     if not shared or own == other:
         raise Refused(
-            f"consortium 0x{other.id.hex()} is no other region of this one's contract",
+            f"consortium 0x{other.id.hex()} is not another region of this contract",
             field="region",
             fix="take the deposit out to your address, and deposit it there",
         )

@@ -242,10 +242,9 @@ def _ordered(session: Session, task: bytes, body: bytes) -> Flow[bool]:
 
 
 def cancel(session: Session, task: bytes, lane: int = 1) -> Flow[rest.Task]:
-    """Cancel a task that is still OPEN, which means that it has no executor. Raises RuleRefused otherwise.
-
-    If this client has made no request yet, call `connect` first.
-    """
+    """Cancel a task that is still OPEN, which means that it has no executor. Raises RuleRefused otherwise."""
+    if session.trust is None:
+        yield from connect(session)
     yield Turn()
     return (yield from own_task(session, "cancel", Kind.CANCEL, Cancel(task), lane))
 

@@ -105,7 +105,7 @@ def _faucet(session: Session) -> Flow[str | None]:
                 return url
         urls = silent
     if urls:
-        raise Unavailable(f"no node that answers gives deposits away; silent: {', '.join(urls)}", field="balance")
+        raise Unavailable(f"no reachable node has a faucet; silent: {', '.join(urls)}", field="balance")
     return None
 
 

@@ -69,7 +69,7 @@ class Raster:
         except (UnidentifiedImageError, OSError, ValueError, SyntaxError, KeyError) as error:
             if _is_truncated(file, str(error)):
                 raise Refused(
-                    "the picture is cut: its file ends early", field="FILE", fix="copy or download it again"
+                    "the picture is truncated: its file ends early", field="FILE", fix="copy or download it again"
                 ) from None
             raise Refused(f"not a picture that can be read; {', '.join(_FORMATS)} and HEIC can", field="FILE") from None
         return cls(image.width, image.height, 1 if gray else 3, image.tobytes())
@@ -81,7 +81,7 @@ class Raster:
             raise WireError("the raster has no header")
         width, height, channels = _HEAD.unpack_from(octets)
         if channels not in _MODES or not width or not height or width * height * channels + _HEAD.size != len(octets):
-            raise WireError(f"{len(octets)} octets are no raster of {width} x {height} x {channels}")
+            raise WireError(f"{len(octets)} octets are not a raster of {width} x {height} x {channels}")
         return cls(width, height, channels, octets[_HEAD.size :])
 
     def to_octets(self) -> bytes:

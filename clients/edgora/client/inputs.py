@@ -60,6 +60,8 @@ def bring(session: Session, state: rest.Task) -> Flow[None]:
                 sealed = reseal_with(envelope, key, trust.server_key(server))
                 yield from upload(session, offer, sealed, url, timeout_ms=60_000, once=True)
                 session.brought.add((state.id, executor))
-                yield Tell("brought", f"server {offer.source} forwarded no input; server {server.id} has it from here")
+                yield Tell(
+                    "brought", f"server {offer.source} forwarded no input; sent it directly to server {server.id}"
+                )
     except EdgoraError as error:
         yield Tell("brought", f"server {executor} did not take the input from here: {error.detail}")

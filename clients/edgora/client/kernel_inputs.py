@@ -123,7 +123,7 @@ class _Token(msgspec.Struct, forbid_unknown_fields=True):
 
 def _token(manifest: Manifest, file: bytes, options: Mapping[str, int]) -> _Input:
     if options:
-        raise Refused("all of a token's proof stands in the file", field=min(options))
+        raise Refused("nftcheck takes no options: the whole proof is in the file", field=min(options))
     token = _document(file, _Token)
     path = [_hex(f"path[{i}]", text, 32) for i, text in enumerate(token.path)]
     values: dict[str, Value] = {

@@ -42,7 +42,7 @@ def _described(kernel: str, output: bytes) -> dict[str, object]:
             return {"m": m, "n": n, "c": [list(flat[i : i + n]) for i in range(0, m * n, n)]}
         values = struct.unpack("<" + "".join(_RESULTS[kernel].values()), output)
     except struct.error:
-        raise WireError(f"{len(output)} octets are no result of {kernel}") from None
+        raise WireError(f"{len(output)} octets are not a result of {kernel}") from None
     return {
         name: value.hex() if isinstance(value, bytes) else bool(value) if name in {"found", "valid"} else value
         for name, value in zip(_RESULTS[kernel], values, strict=True)
@@ -65,4 +65,4 @@ def to_kernel_output(kernel: str, file: bytes) -> bytes:
             for name, form in _RESULTS[kernel].items()
         )
     except (msgspec.DecodeError, KeyError, TypeError, ValueError, struct.error):
-        raise Refused(f"the file is no result of {kernel}", field="output") from None
+        raise Refused(f"the file is not a result of {kernel}", field="output") from None

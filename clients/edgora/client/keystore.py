@@ -78,7 +78,7 @@ def _opened(path: Path, document: dict[str, Any], passphrase: str) -> SigningKey
     from eth_keyfile.keyfile import decode_keyfile_json
 
     if document.get("version") != 3:
-        raise Refused(f"key file {path} is no keystore of version 3", field="key")
+        raise Refused(f"key file {path} is not a keystore of version 3", field="key")
     try:
         return SigningKey(decode_keyfile_json(document, passphrase.encode()))
     except (KeyError, TypeError, ValueError) as error:

@@ -297,7 +297,7 @@ def read(reply: Reply, kind: type[R]) -> R:
     try:
         return msgspec.json.decode(reply.body, type=kind)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise errors.Unavailable(f"the node's answer is no {kind.__name__}: {error}") from None
+        raise errors.Unavailable(f"the node's answer is not a {kind.__name__}: {error}") from None
 
 
 def connect(nodes: Nodes) -> Flow[rest.Info]:

@@ -229,7 +229,7 @@ def _check_deadline(patience_ms: int, least_ms: int, most_ms: int) -> None:
     """Raise Refused if the deadline is too far ahead, and RuleRefused if no server can meet it."""
     if patience_ms > most_ms:
         raise Refused(
-            f"the deadline is {patience_ms} ms ahead, at most {most_ms} may be",
+            f"the deadline is {patience_ms} ms ahead, at most {most_ms} are allowed",
             field="deadline",
             fix="ask for less fuel or set an earlier deadline",
         )
@@ -281,7 +281,7 @@ def _within_limits(order: Order, limits: rest.Limits) -> None:
         ("memory_pages", order.memory_pages, 0),
     ):
         if given < least:
-            raise Refused(f"{field} is {given}; {least} or more may be", field=field)
+            raise Refused(f"{field} is {given}; {least} or more are allowed", field=field)
     for field, what, asked, most in (
         ("input", "the input has {} octets", len(order.plaintext), limits.input_octets),
         ("module", "the module has {} octets", len(order.module), limits.module_octets),
@@ -289,7 +289,9 @@ def _within_limits(order: Order, limits: rest.Limits) -> None:
         ("memory_pages", "{} pages of memory are asked for", order.memory_pages, limits.memory_pages),
     ):
         if asked > most:
-            raise TooLarge(f"{what.format(f'{asked:,}')}; at most {most:,} may be", field=field, fix="ask for less")
+            raise TooLarge(
+                f"{what.format(f'{asked:,}')}; at most {most:,} are allowed", field=field, fix="ask for less"
+            )
 
 
 def _no_taker_error(order: Order, live: Sequence[rest.Server], refusals: Sequence[str]) -> Refused:

@@ -120,7 +120,7 @@ def node_urls(nodes: str | Sequence[str]) -> list[str]:
     urls = [u.rstrip("/") for u in ([nodes] if isinstance(nodes, str) else nodes)]
     for url in urls or [""]:
         if not url.startswith(("http://", "https://")):
-            raise Refused(f"node {url!r} is no URL", field="node", fix="give it as http://127.0.0.1:8100")
+            raise Refused(f"node {url!r} is not a URL", field="node", fix="give it as http://127.0.0.1:8100")
     return urls
 
 

@@ -74,7 +74,7 @@ class LaterEpoch(Untrusted):
     """A certificate is from an epoch whose validators are not known yet. The handovers up to `epoch` name them."""
 
     def __init__(self, epoch: int) -> None:
-        super().__init__(f"nobody proves who the validators of epoch {epoch} are", field="proof")
+        super().__init__(f"no node proved the validators of epoch {epoch}", field="proof")
         self.epoch = epoch
 
 

@@ -49,14 +49,14 @@ function wrongChain({ headers, certificate }, validators, domain, epoch) {
   const hashes = headers.map(Header.hash);
   for (let at = 1; at < headers.length; at += 1) {
     const follows = same(headers[at].parent, hashes[at - 1]) && headers[at].height === headers[at - 1].height + 1n;
-    if (!follows) return "the proof's headers are no chain";
+    if (!follows) return "the proof's headers do not form a chain";
   }
   const [last, { vote }] = [headers[headers.length - 1], certificate];
   if (vote.phase !== COMMIT || vote.epoch !== epoch || last.epoch !== epoch) {
     return `the certificate is phase ${vote.phase} of epoch ${vote.epoch}; a commit of epoch ${epoch} is needed`;
   }
   if (vote.height !== last.height || !same(vote.blockHash, hashes[hashes.length - 1])) {
-    return "the certificate signs another block than the proof's last header";
+    return "the certificate signs a different block than the proof's last header";
   }
   return wrongCertificate(certificate, validators, domain);
 }

@@ -26,7 +26,7 @@ export const standing = async (session) => leaving(await look(session));
  */
 function neighbour(own, other) {
   if (own.shared && other.shared && same(own.shared, other.shared) && own.id !== other.id) return other.contract;
-  throw refused(`consortium ${other.id} is no other region of this one's contract`, {
+  throw refused(`consortium ${other.id} is not another region of this contract`, {
     field: "region", fix: "take the deposit out to your address, and deposit it there",
   });
 }

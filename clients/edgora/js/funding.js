@@ -62,7 +62,7 @@ async function faucet(session) {
     if ("reason" in reply) silent.push(url);
     else if (reply.status === 200 && JSON.parse(reply.text).development) return url;
   }
-  if (silent.length) throw unavailable(`no node that answers gives deposits away; silent: ${silent.join(", ")}`, { field: "balance" });
+  if (silent.length) throw unavailable(`no reachable node has a faucet; silent: ${silent.join(", ")}`, { field: "balance" });
   return null;
 }
 

@@ -29,7 +29,7 @@ export function pictureOf({ width, height, data }) {
   const count = width * height;
   const each = data.length / count;
   if (![1, 3, 4].includes(each)) {
-    throw refused(`${data.length} octets are no picture of ${width} x ${height}`, { field: "FILE", fix: "give 1, 3 or 4 octets a pixel" });
+    throw refused(`${data.length} octets are not a picture of ${width} x ${height}`, { field: "FILE", fix: "give 1, 3 or 4 octets a pixel" });
   }
   if (count * Math.min(each, 3) > MOST_PICTURE) {
     throw tooLarge(`the picture is ${width} x ${height}: ${count * Math.min(each, 3)} samples; at most ${MOST_PICTURE} fit`, {
@@ -63,7 +63,7 @@ export function readRaster(octets) {
   const view = new DataView(octets.buffer, octets.byteOffset);
   const [width, height, channels] = [view.getUint32(0, true), view.getUint32(4, true), view.getUint32(8, true)];
   if ((channels !== 1 && channels !== 3) || !width || !height || width * height * channels + HEAD !== octets.length) {
-    throw badEncoding(`${octets.length} octets are no raster of ${width} x ${height} x ${channels}`);
+    throw badEncoding(`${octets.length} octets are not a raster of ${width} x ${height} x ${channels}`);
   }
   return { width, height, channels, data: octets.subarray(HEAD) };
 }

@@ -91,7 +91,7 @@ function hex(name, text, octets) {
 
 /** @param {Octets} file @param {Options} options @returns {Call} */
 function token(file, options) {
-  none(options, "all of a token's proof stands in the file");
+  none(options, "nftcheck takes no options: the whole proof is in the file");
   const given = document(file) ?? {};
   if (!Array.isArray(given.path) || typeof given.metadata !== "string") {
     throw refused("the file is not the JSON that is needed: path and metadata are missing", { field: "FILE" });
@@ -143,6 +143,6 @@ export function valueOf(kernel, output) {
     return { value: view.getBigUint64(0, true) };
   } catch (error) {
     if (error instanceof EdgoraError) throw error;
-    throw badEncoding(`${output.length} octets are no result of ${kernel}`);
+    throw badEncoding(`${output.length} octets are not a result of ${kernel}`);
   }
 }

@@ -45,7 +45,7 @@ function octetsOf({ name, type, least = 0, most }, value) {
     return value;
   }
   const end = most === undefined ? (1n << BigInt(8 * width)) - 1n : BigInt(most);
-  if (value < BigInt(least) || value > end) throw refused(`${name} is ${value}; ${least} to ${end} may be`, { field: name });
+  if (value < BigInt(least) || value > end) throw refused(`${name} is ${value}; ${least} to ${end} are allowed`, { field: name });
   const octets = new Uint8Array(width);
   for (let at = 0, left = value; at < width; at += 1, left >>= 8n) octets[at] = Number(left & 0xffn);
   return octets;

@@ -106,7 +106,7 @@ class Reader {
     if (lead >= 0xd9 && lead <= 0xdb) return this.text(this.length(lead - 0xd9, 32));
     if (lead === 0xdc) return this.array(Number(this.wide(2, 16)));
     if (lead === 0xdd) return this.array(Number(this.wide(4, 65_536)));
-    throw badEncoding(`0x${lead.toString(16)} begins nothing that the ledger writes`);
+    throw badEncoding(`0x${lead.toString(16)} is not a MessagePack type that the ledger writes`);
   }
 }
 

@@ -33,7 +33,7 @@ export const SILENCE = "no node answers; it goes on by itself once one does";
 export function nodeUrls(nodes) {
   const urls = [nodes].flat().map((url) => url.replace(/\/+$/, ""));
   const wrong = urls.length ? urls.find((url) => !/^https?:\/\//.test(url)) : "";
-  if (wrong !== undefined) throw refused(`node '${wrong}' is no URL`, { field: "node", fix: "give it as http://127.0.0.1:8100" });
+  if (wrong !== undefined) throw refused(`node '${wrong}' is not a URL`, { field: "node", fix: "give it as http://127.0.0.1:8100" });
   return urls;
 }
 
@@ -209,7 +209,7 @@ export class Nodes {
             this.#resting.delete(base);
             this.answering.add(base);
           } catch (error) {
-            const nonsense = unavailable(`the answer of ${base} to ${path} is none: ${error}`, { field: "node" });
+            const nonsense = unavailable(`the answer of ${base} to ${path} is invalid: ${error}`, { field: "node" });
             problems.push(error instanceof EdgoraError ? error : nonsense);
             this.rest(base);
           }

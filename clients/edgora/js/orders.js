@@ -111,7 +111,7 @@ function termsOf(session, order, wishes, info, listed, live, source) {
   const desiredMs = Math.min(Math.max(HASTE * expectedMs, 1_000), info.limits.desired_ms);
   const patienceMs = wishes.deadlineMs ?? Math.max(PATIENCE_MS, 4 * desiredMs);
   if (patienceMs > info.limits.deadline_ms) {
-    throw refused(`the deadline is ${patienceMs} ms ahead, at most ${info.limits.deadline_ms} may be`, {
+    throw refused(`the deadline is ${patienceMs} ms ahead, at most ${info.limits.deadline_ms} are allowed`, {
       field: "deadline", fix: "ask for less fuel or set an earlier deadline",
     });
   }
@@ -172,7 +172,7 @@ function withinLimits({ plaintext, module, fuelLimit, outputOctets, memoryPages 
   /** @type {[string, number, number][]} */
   const given = [["fuel_limit", fuelLimit, 1], ["output_octets", outputOctets, 0], ["memory_pages", memoryPages, 0]];
   for (const [field, value, least] of given) {
-    if (value < least) throw refused(`${field} is ${value}; ${least} or more may be`, { field });
+    if (value < least) throw refused(`${field} is ${value}; ${least} or more are allowed`, { field });
   }
   /** @type {[string, (count: string) => string, number, number][]} */
   const rows = [
@@ -183,7 +183,7 @@ function withinLimits({ plaintext, module, fuelLimit, outputOctets, memoryPages 
   ];
   for (const [field, words, asked, most] of rows) {
     const counted = (/** @type {number} */ count) => count.toLocaleString("en-US");
-    if (asked > most) throw tooLarge(`${words(counted(asked))}; at most ${counted(most)} may be`, { field, fix: "ask for less" });
+    if (asked > most) throw tooLarge(`${words(counted(asked))}; at most ${counted(most)} are allowed`, { field, fix: "ask for less" });
   }
 }
 
@@ -228,7 +228,7 @@ function auditable(fuelLimit, listed, info) {
   if (able >= needed) return;
   throw new EdgoraError("rule_refused", `${able} servers could audit ${fuelLimit} fuel in time, ${needed} are needed`, {
     rule: "NOT_AUDITABLE", field: "fuel_limit",
-    fix: `ask for at most ${Math.floor((speeds[needed - 1] * mostMs) / 1000)} fuel, or for a task without audits`,
+    fix: `ask for at most ${Math.floor((speeds[needed - 1] * mostMs) / 1000)} fuel`,
   });
 }
 

@@ -69,7 +69,7 @@ export const reseal = async (jwe, key, recipient) => ({ ...jwe, recipients: awai
  * @param {(octets: Octets) => Octets} [random] fills a buffer with random bytes
  */
 export async function seal(plaintext, recipient, aad, random = (octets) => crypto.getRandomValues(octets)) {
-  if (plaintext.length > MOST) throw tooLarge(`${plaintext.length} octets to seal; at most ${MOST} may be`);
+  if (plaintext.length > MOST) throw tooLarge(`${plaintext.length} octets to seal; at most ${MOST} are allowed`);
   const key = random(new Uint8Array(32));
   const iv = random(new Uint8Array(12));
   const content = await subtle().importKey("raw", key, "AES-GCM", false, ["encrypt"]);
@@ -164,6 +164,6 @@ async function openWith({ aad, iv, sealed }, octets, context) {
     const key = await subtle().importKey("raw", octets, "AES-GCM", false, ["decrypt"]);
     return new Uint8Array(await subtle().decrypt({ name: "AES-GCM", iv, additionalData: associated(aad) }, key, sealed));
   } catch {
-    throw badSeal("the sealed content was changed: its tag does not fit");
+    throw badSeal("the sealed content was changed: its tag does not match");
   }
 }

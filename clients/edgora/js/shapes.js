@@ -50,7 +50,7 @@ export const wide = (bits) => ({
 export const octets = (length) => ({
   read: (value) => {
     if (!(value instanceof Uint8Array)) throw badEncoding("octets are needed");
-    if (length !== undefined && value.length !== length) throw badEncoding(`${value.length} octets where ${length} are fixed`);
+    if (length !== undefined && value.length !== length) throw badEncoding(`${value.length} octets, expected ${length}`);
     return /** @type {Octets} */ (value);
   },
   write: (value) => value,

@@ -91,7 +91,7 @@ export class Wallet {
     try {
       const file = JSON.parse(text);
       const pem = PEM.exec(file.sealing_key_pem);
-      if (!pem) throw new TypeError("its sealing key is no PKCS #8 PEM");
+      if (!pem) throw new TypeError("its sealing key is not a PKCS #8 PEM");
       const opening = await subtle().importKey("pkcs8", fromBase64(pem[1].replace(/\s/g, "")), OAEP, true, ["decrypt"]);
       const { n, e } = await subtle().exportKey("jwk", opening);
       const open = await subtle().importKey("jwk", { kty: "RSA", n, e }, OAEP, true, ["encrypt"]);

@@ -46,7 +46,7 @@ def _host_and_port(url: str) -> tuple[str, int]:
     except ValueError:
         host, port = None, None
     if not host or parts.scheme not in {"http", "https"}:
-        raise Refused(f"{url!r} is no URL of a host", field="url", fix="give it as http://NAME:8100")
+        raise Refused(f"{url!r} is not a URL of a host", field="url", fix="give it as http://NAME:8100")
     return host, port or (443 if parts.scheme == "https" else 80)
 
 
@@ -63,7 +63,7 @@ def check_together(members: Sequence[MemberDocument]) -> None:
     near = [i for i, host in enumerate(hosts) if _is_loopback(host)]
     if near and len(near) < len(hosts):
         raise Refused(
-            f"nobody else reaches {members[near[0]].links}, where member {near[0]} says that its links are",
+            f"other hosts cannot reach {members[near[0]].links}, the link address of member {near[0]}",
             field="links",
             fix="have it draw its keys anew, with the name of its host: edgora keys new --url http://NAME:8100",
         )

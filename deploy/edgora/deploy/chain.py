@@ -93,7 +93,7 @@ def chain_kind(wanted: str) -> str:
     Raises Unavailable if "anvil" is wanted but not installed.
     """
     if wanted == "anvil" and find_anvil() is None:
-        raise Unavailable("no anvil is found", field="chain.kind", fix=f"{GET_ANVIL}, or take chain.kind=evm")
+        raise Unavailable("anvil was not found", field="chain.kind", fix=f"{GET_ANVIL}, or take chain.kind=evm")
     return ("anvil" if find_anvil() else "evm") if wanted == "auto" else wanted
 
 

@@ -108,7 +108,7 @@ def _parse_member(octets: bytes, path: Path) -> MemberDocument:
         by = recover(member.to_sign, signature)
     except (KeyError, TypeError, ValueError, msgspec.DecodeError) as error:
         raise Refused(
-            f"{path} is no member document: {error}", field="members", fix="`edgora keys new` makes one"
+            f"{path} is not a member document: {error}", field="members", fix="`edgora keys new` makes one"
         ) from None
     LinkEndpoint.of(member.links, "links")
     if by != member.signer:
@@ -194,7 +194,7 @@ def sign(home: Path, folder: Path) -> int:
     """
     genesis, own, keys = read_genesis(folder), read_member(home / "member.json"), read_node_keys(home)
     if own.signer not in genesis.addresses:
-        raise Refused(f"0x{own.signer.hex()} is no member of the genesis document in {folder}", field="folder")
+        raise Refused(f"0x{own.signer.hex()} is not a member of the genesis document in {folder}", field="folder")
     index = genesis.addresses.index(own.signer)
     if genesis.validators[index] != own.validator or genesis.servers[index] != own.server(index):
         raise Refused(

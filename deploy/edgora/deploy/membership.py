@@ -64,7 +64,7 @@ def approve(home: Path, joining: Sequence[MemberDocument], leaving: Sequence[int
     own = "0x" + key.address.hex()
     if own not in {validator.address for validator in found.validators}:
         raise Refused(
-            f"the node of {home} ({own}) is no validator now, so it approves nothing",
+            f"the node of {home} ({own}) is not a validator now, so it approves nothing",
             field="home",
             fix="run this at a validator; `edgora consortium members` lists them",
         )
@@ -107,7 +107,7 @@ def changed(
     present = {validator.server: _member(validator) for validator in found.validators}
     for server in leaving:
         if server not in present:
-            raise Refused(f"server {server} is no validator", field="server", fix=f"give one of {_list(present)}")
+            raise Refused(f"server {server} is not a validator", field="server", fix=f"give one of {_list(present)}")
     new = [_newcomer(document, found, registered) for document in joining]
     most = faulty(len(present))
     for what, count in (("join", len(new)), ("leave", len(set(leaving)))):

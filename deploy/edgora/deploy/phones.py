@@ -56,7 +56,7 @@ def choose_address(wanted: str, own: Mapping[str, str]) -> str:
     if wanted in own or wanted.startswith("127."):  # loopback: to try it without a phone
         return wanted
     if wanted:
-        raise Refused(f"{wanted!r} is no IPv4 address of this machine", field="lan", fix=f"it has {others}")
+        raise Refused(f"{wanted!r} is not an IPv4 address of this machine", field="lan", fix=f"it has {others}")
     for kind in _PHYSICAL_PREFIXES:
         for address, name in own.items():
             if name.startswith(kind) and any(ipaddress.IPv4Address(address) in net for net in _PRIVATE_NETWORKS):

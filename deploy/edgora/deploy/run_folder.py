@@ -275,7 +275,7 @@ def rotate_sealing_key(home: Path) -> SealingKey:
     """Generate a new sealing key for task inputs. The node uses it from its next start, and keeps the old key."""
     path, new = home / "sealing.pem", SealingKey.generate()
     if not path.exists():
-        raise Refused(f"{home} is no node's home: it has no sealing.pem", field="home")
+        raise Refused(f"{home} is not a node's home: it has no sealing.pem", field="home")
     retired = retired_keys(path)
     number = 1 + (int(retired[0].name.split(".")[1]) if retired else 0)
     write_secret(home / "sealing.new", new.to_pem())
@@ -303,7 +303,9 @@ def read_endpoint(home: Path) -> Endpoint:
     try:
         return msgspec.json.decode((home / "endpoint.json").read_bytes(), type=Endpoint)
     except (OSError, msgspec.DecodeError) as error:
-        raise Refused(f"{home} is no node's folder: {error}", field="home", fix="run `edgora genesis` first") from None
+        raise Refused(
+            f"{home} is not a node's folder: {error}", field="home", fix="run `edgora genesis` first"
+        ) from None
 
 
 def read_setup(folder: Path, homes: Path | None = None) -> Setup:

@@ -197,9 +197,9 @@ def _params(kind: type[P], changes: Mapping[str, object], table: str) -> P:
     for name, value in changes.items():
         path = f"{table}.{name}"
         if name not in known:
-            raise Refused(f"{path} is no parameter; known: {', '.join(sorted(known))}", field=path)
+            raise Refused(f"{path} is not a parameter; known: {', '.join(sorted(known))}", field=path)
         if not isinstance(value, known[name]) or isinstance(value, bool):
-            raise Refused(f"{path} is {value!r}; a {known[name].__name__} is needed", field=path)
+            raise Refused(f"{path} is {value!r}; expected {known[name].__name__}", field=path)
         if isinstance(value, int) and not 0 <= value <= _MAX_U64:
             raise Refused(f"{path} is {value}; it must be within 0..{_MAX_U64:,}", field=path)
     return msgspec.structs.replace(kind(), **changes)
@@ -215,7 +215,7 @@ def parse(tables: Mapping[str, Any]) -> Scenario:
     if scenario.servers and len(scenario.servers) != scenario.consortium.nodes:
         raise Refused(
             f"scenario: {len(scenario.servers)} servers for consortium.nodes = {scenario.consortium.nodes}; "
-            "give one [[servers]] table a node or none",
+            "give one [[servers]] table per node, or none",
             field="servers",
         )
     _check_rules(scenario)

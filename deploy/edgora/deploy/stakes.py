@@ -31,7 +31,7 @@ def stake_gwei(scenario: Scenario) -> int:
     if needed > _MAX:
         raise Refused(
             f"market.audit_bps is {params.audit_bps}: fines for {params.credit0} fuel at {dearest} gwei/Mfuel need a stake "
-            f"of {needed} gwei, at most {_MAX} may be",
+            f"of {needed} gwei, at most {_MAX} are allowed",
             field="market.audit_bps",
             fix=f"set it to {min(10_000, -(-params.audit_bps * needed // _MAX))} or more, or lower market.credit0",
         )

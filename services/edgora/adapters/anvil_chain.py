@@ -86,7 +86,7 @@ def start_anvil(
     """
     found = binary or find_anvil()
     if found is None:
-        raise Unavailable("no anvil is found", fix=GET_ANVIL)
+        raise Unavailable("anvil was not found", fix=GET_ANVIL)
     if port is not None and not is_free(port):  # otherwise the other process would answer instead of anvil
         raise Unavailable(f"127.0.0.1:{port} is taken by {listener(port)}", field="port", fix="give another port")
     for attempt in range(3):

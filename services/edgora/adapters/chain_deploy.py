@@ -100,7 +100,7 @@ async def deploy_settlement(
             deployment = msgspec.structs.replace(deployment, block=mined.block_number)
         elif await chain.code_hash(address) is None:
             raise Conflict(
-                f"the deployer {deployer_key.address.hex()} has sent transactions before: the contract came to "
+                f"the deployer {deployer_key.address.hex()} has sent transactions before: the contract was created at "
                 f"{(mined.contract or b'').hex()} instead of {address.hex()}; use a fresh key",
                 field="deployer",
             )

@@ -166,7 +166,7 @@ class DockerFaults:
     async def _set_lie(self, index: int, container: _Container, lie: Lie | None) -> None:
         status, said = await self._run(container, (*_SET_LIE, lie or "none"))
         if status:
-            raise Unavailable(f"node {index} could not be told what to say: {said}")
+            raise Unavailable(f"node {index} could not be told to lie: {said}")
         self._lies[index] = lie
 
     async def _load_lie(self, index: int, container: _Container) -> None:
@@ -220,7 +220,7 @@ def _decoded(data: bytes, kind: type[T]) -> T:
     try:
         return msgspec.json.decode(data, type=kind)
     except msgspec.DecodeError as error:
-        raise Unavailable(f"the container engine's answer does not fit: {error}") from None
+        raise Unavailable(f"unexpected response from the container engine: {error}") from None
 
 
 def _error_message(data: bytes) -> str:

@@ -25,7 +25,7 @@ class HttpFaults:
     def __init__(self, url: str, transport: httpx2.AsyncBaseTransport | None = None) -> None:
         """`url` is the server's base URL; Refused is raised if it is invalid. A `transport` of None means TCP."""
         if not server_of(url):
-            raise Refused(f"board {url!r} is no URL", field="board", fix="give it as http://127.0.0.1:8080")
+            raise Refused(f"board {url!r} is not a URL", field="board", fix="give it as http://127.0.0.1:8080")
         self._url = f"{url.rstrip('/')}/faults"
         self._transport = transport
 

@@ -126,7 +126,7 @@ class JsonRpc:
         Raises Unavailable, RuleRefused for a revert, or Refused with the node's message.
         """
         if not self.name:
-            raise Refused("the chain's URL is no HTTP URL", field="rpc", fix="give it as http://127.0.0.1:8545")
+            raise Refused("the chain's URL is not an HTTP URL", field="rpc", fix="give it as http://127.0.0.1:8545")
         wait_s = _FIRST_BACKOFF_S
         while True:
             async with self._pause:  # wait while another call backs off from a rate limit

@@ -209,7 +209,7 @@ class Links:
         elif fits:
             connection.wake.set()
         else:
-            peer.refused = "16 MiB wait for it: it does not read"
+            peer.refused = "it does not read: 16 MiB are queued for it"
             peer.queue.clear()
             peer.close()
 
@@ -249,7 +249,7 @@ class Links:
         if len(content) < 8:
             raise WireError("a request without its number")
         if peer.asking >= _MAX_REQUESTS:
-            self._answer(peer, content[:8], 1, b"busy: too many requests are in work")
+            self._answer(peer, content[:8], 1, b"busy: too many requests are in progress")
             return
         peer.asking += 1
         self._background.start(self._serve_request(peer, content[:8], content[8:]))
@@ -359,7 +359,7 @@ class Links:
     async def _client_handshake(self, stream: Stream, peer: _Peer, traffic: TrafficClass) -> tuple[_Peer, TrafficClass]:
         """Do the handshake as the side that dialled."""
         if self._by_key.get(stream.peer_key) is not peer:
-            raise HandshakeError(f"at the address of validator {peer.index} another one answers")
+            raise HandshakeError(f"another validator answers at the address of validator {peer.index}")
         stream.write(self._handshake.hello(traffic))
         self._check(peer, stream.peer_key, await read_hello(stream), traffic)
         return peer, traffic

@@ -108,9 +108,9 @@ class Purse:
                 return await self._bill_again(sent, found)
             if found is not None and found["blockNumber"] is None:
                 raise Conflict(
-                    f"transaction 0x{sent.hash.hex()} of this key is in no block yet",
+                    f"transaction 0x{sent.hash.hex()} of this key is not mined yet",
                     field="key",
-                    fix="wait for it, or run the command again that began it",
+                    fix="wait for it, or rerun the command that sent it",
                 )
             # The saved transaction is mined, or the next one reuses its nonce, so only one of the two can be mined.
             path.unlink(missing_ok=True)
@@ -176,7 +176,7 @@ class Purse:
             write_file(path, msgspec.json.encode(signed))
             if earlier:
                 price = f"up to {fields['maxFeePerGas'] / 1e9:.3g} gwei for a unit of gas"
-                self._tell(f"no block took the transaction: 0x{keccak(raw).hex()} replaces it, and offers {price}")
+                self._tell(f"the transaction was not mined: 0x{keccak(raw).hex()} replaces it, and offers {price}")
 
         hashes = () if sent is None else (*sent.earlier, sent.hash)
         sending = Sending(self.chain, self._key, bill.fields, most_fee_wei=most, hashes=hashes, keep=keep)

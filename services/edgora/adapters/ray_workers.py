@@ -137,6 +137,6 @@ def _run_with_retries(
             if tries < TRIES:
                 start(item, tries + 1)
             else:
-                yield item, Lost(f"{TRIES} processes that had this piece ended, the last one so: {error}")
+                yield item, Lost(f"{TRIES} workers died on this piece; last error: {error}")
         else:
             yield item, result

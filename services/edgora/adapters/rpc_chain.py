@@ -166,7 +166,7 @@ class RpcChain(ContractChain):
             if await self.nonce(sender, "pending") <= await self.nonce(sender, "latest"):
                 return
             await self.sleep(1)
-        raise Unknown(f"a transaction of {_hex(sender)} is in no block after {BLOCK_S} s", fix="run this again later")
+        raise Unknown(f"a transaction of {_hex(sender)} is not mined after {BLOCK_S} s", fix="run this again later")
 
     async def fields(
         self, sender: bytes, to: bytes | None, data: bytes, wei: int, most_gas: int | None = None
@@ -218,7 +218,7 @@ class RpcChain(ContractChain):
         except NonceTaken:
             raise
         except Unavailable as error:
-            raise Unknown(f"transaction {tx_hash.hex()} was sent, nobody said whether it arrived") from error
+            raise Unknown(f"transaction {tx_hash.hex()} was sent, but its arrival was not confirmed") from error
         return tx_hash
 
     async def _submit(

@@ -127,9 +127,9 @@ class Sending:
         if taken:
             fix = "try again, and give each program a key of its own"
             raise Unavailable(
-                f"another program that sends with the key of {who} took our place: nothing was paid", fix=fix
+                f"another program that sends with the key of {who} used the same nonce: nothing was paid", fix=fix
             )
-        late = f"transaction {self.hashes[-1].hex()} is in no block after {BLOCK_S} s"
+        late = f"transaction {self.hashes[-1].hex()} is not mined after {BLOCK_S} s"
         if blocked:
             fix = "speed that one up in the wallet that sent it, and run the same command again"
             raise Unknown(f"{late}: an older one of {who} is stuck before it", fix=fix)

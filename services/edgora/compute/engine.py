@@ -92,7 +92,7 @@ def new_engine() -> wasmtime.Engine:
 def assemble(text: str) -> bytes:
     """Convert a module from the text format (WAT) to a binary. Raises BadModule or TooLarge."""
     if len(text) > 4 * MAX_MODULE:
-        raise TooLarge(f"{len(text)} characters of WAT; at most {4 * MAX_MODULE} may be")
+        raise TooLarge(f"{len(text)} characters of WAT; at most {4 * MAX_MODULE} are allowed")
     try:
         return bytes(wasmtime.wat2wasm(text))
     except wasmtime.WasmtimeError as error:

@@ -57,7 +57,7 @@ class Limits:
             if value < least:
                 raise Refused(f"{name} is {value}; at least {least} is needed", field=name)
             if value > most:
-                raise TooLarge(f"{name} is {value}; at most {most} may be", field=name)
+                raise TooLarge(f"{name} is {value}; at most {most} are allowed", field=name)
 
 
 @dataclass(frozen=True, slots=True)

@@ -71,11 +71,11 @@ def _check_chain(
     first, last, vote = headers[0], headers[-1], certificate.vote
     top = follow(headers[1:], first.hash, first.height)
     if top is None:
-        return "the proof's headers are no chain"
+        return "the proof's headers do not form a chain"
     if vote.phase != Phase.COMMIT or vote.epoch != epoch or last.epoch != epoch:
         return f"the certificate is phase {vote.phase} of epoch {vote.epoch}; a commit of epoch {epoch} is needed"
     if vote.height != last.height or vote.block_hash != top:
-        return "the certificate signs another block than the proof's last header"
+        return "the certificate signs a different block than the proof's last header"
     return check_certificate(certificate, validators, domain, recover)
 
 

@@ -118,7 +118,7 @@ class Context:
     def aad(self) -> bytes:
         """Return abi.encode of the fields. Raises OverflowError or ValueError if a field does not fit its width."""
         if len(self.genesis_id) != 32 or len(self.ue) != 20 or len(self.module_digest) != 32 or self.nonce >= 2**64:
-            raise ValueError("a field of the sealing context is out of its width")
+            raise ValueError("a field of the sealing context has the wrong size")
         return b"".join(
             (
                 self.chain_id.to_bytes(32, "big"),
@@ -313,7 +313,7 @@ def open_with(envelope: Envelope, key: ContentKey, context: Context) -> Opened:
             envelope.iv, envelope.ciphertext + envelope.tag, _associated(envelope.aad)
         )
     except InvalidTag:
-        raise Tampered("the sealed content was changed: its tag does not fit") from None
+        raise Tampered("the sealed content was changed: its tag does not match") from None
     return Opened(plaintext, key)
 
 

@@ -1,13 +1,13 @@
 """Evidence that a validator misbehaved (ledger.md 14).
 
-Evidence is a pair of signed items that contradict each other. A replica that finds such a pair stores and broadcasts
+Evidence is a pair of signed messages that contradict each other. A replica that finds such a pair stores and broadcasts
 it. The node then files it on the ledger (`node.duties.evidence`). A double vote is an offence even if the validator
 only restarted without its log.
 
-A primary that proposes two blocks for one view and height shows each replica only one of them. So when a peer votes for
-a different block than the one proposed to us, we send that peer the primary's signed vote, as PRIMARY_VOTE. We keep the
-earliest such conflict for each peer, and repeat the message until there is evidence against the primary. A certificate
-can reveal the primary's other signature, too.
+A primary signs a PREPARE for its own proposal. If it proposes two blocks for one view and height, each replica sees only
+one of them. So when a peer votes for a different block than ours, we send that peer the primary's PREPARE, as
+PRIMARY_VOTE. We keep the earliest such conflict for each peer, and repeat the message until there is evidence against
+the primary. A certificate for the other block can also contain the primary's conflicting vote.
 """
 
 from edgora.ledger.effects import ALL
@@ -31,16 +31,17 @@ __all__ = [
 ]
 
 _MAX_EVIDENCE = 64
-"""The maximum number of stored items. Only the first item per epoch, validator and offence is stored."""
+"""The most pieces of evidence that are stored. Only the first one per epoch, validator and offence is stored."""
 _PRIMARY_VOTE_GAP_MS = 1_000
 """The minimum time between two PRIMARY_VOTEs to one peer.
 
-Release 398c6e2 cannot decode this message, and tolerates one undecodable message per second.
+Nodes of the first release (398c6e2) cannot decode it. They cut off a peer that sends more than one such message a
+second.
 """
 
 
 def proven(core: ReplicaState, item: pbft.Evidence) -> bool:
-    """Whether the accused signed both items, and they contradict each other."""
+    """Whether the accused signed both messages, and they contradict each other."""
     if item.epoch != core.config.epoch or item.accused >= core.n:
         return False
     return guilty(item, core.config.domain, core.recover) == core.config.validators[item.accused]
@@ -71,7 +72,7 @@ def _found(
 
 def receive(core: ReplicaState, peer: int, item: pbft.Evidence) -> None:
     """Store evidence from a peer. It is not forwarded, because the finder broadcasts it."""
-    if not _known(core, item.accused, item.offence) and not _keep(core, item):
+    if not _known(core, item.accused, item.offence) and not _keep(core, item) and not proven(core, item):
         core.fault(peer, "evidence that proves nothing")
 
 
@@ -170,7 +171,7 @@ def fork(core: ReplicaState, ours: Certificate, theirs: Certificate) -> None:
 
 
 def forgotten_tip(core: ReplicaState, slot: Slot, cast: Cast, change: pbft.ViewChange) -> None:
-    """Record and broadcast evidence that a validator's VIEW_CHANGE names only blocks below its earlier COMMIT."""
+    """Record and broadcast evidence that a validator sent a COMMIT for a block, then left it out of its VIEW_CHANGE."""
     second = pbft.SignedViewChange(change.body, change.signature)
     _found(core, pbft.Offence.FORGOTTEN_TIP, change.signer, _vote(core, slot, *cast), second)
 

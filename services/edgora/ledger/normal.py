@@ -241,7 +241,7 @@ def _acceptable(core: ReplicaState, proposal: Proposal) -> Known | None:
     view, message = core.view, proposal.message
     base = view.pending_base
     if base is not None and proposal.block_hash != base.hash:
-        raise _Misproposed(f"the view starts with another block than its base at height {base.height}")
+        raise _Misproposed(f"the view starts with a different block than its base at height {base.height}")
     known = proposal.known or core.chain.known.get(proposal.block_hash)
     if known is None:
         known = chain.identify(core, Block(message.header, message.txs), proposal.block_hash)
@@ -257,7 +257,7 @@ def _acceptable(core: ReplicaState, proposal: Proposal) -> Known | None:
         _check_form(core, proposal, known, parent)
         _check_signatures(core, proposal, known)
     if not view.in_flight.isdisjoint(known.hashes):
-        raise _Misproposed("a transaction stands in the uncommitted chain below")
+        raise _Misproposed("a transaction is already in an uncommitted ancestor")
     executed = core.executor.root_after(known.header.exec_height) is not None
     if not executed or not proposal.sound or not _timely(core, proposal, parent):
         return None
@@ -295,7 +295,7 @@ def _check_form(core: ReplicaState, proposal: Proposal, known: Known, parent: He
             "another proposer in the header",
         ),
         (not ends_epoch(core, parent), "a block after the last one of its epoch"),
-        (header.time_ms > parent.time_ms, "a time that does not grow"),
+        (header.time_ms > parent.time_ms, "a time that does not increase"),
         (certifies, "an impossible execution height"),
         (len(txs) <= params.block_txs, "more transactions than a block may hold"),
         (known.octets <= params.block_octets + _BLOCK_OVERHEAD, "more octets than a block may have"),

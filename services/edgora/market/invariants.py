@@ -244,7 +244,7 @@ class Watch:
         if isinstance(event, events.TaskOpened):
             self._maxima[event.offer_id] = event.offer.fuel_limit * event.offer.price * 1000
             if from_u96(event.maximum) != self._maxima[event.offer_id] + most_gas(self._market):
-                yield f"J4: task {event.offer_id.hex()[:8]} reserves another sum than its offer's maximum"
+                yield f"J4: task {event.offer_id.hex()[:8]} reserves an amount other than its offer's maximum"
         elif isinstance(event, events.TaskFinal):
             yield from self._final(event)
         elif isinstance(event, events.TaskSettled):
@@ -306,7 +306,7 @@ class Watch:
                 yield "J4: a server is fined that agreed with the verdict"
             left = event.fuel_used * task.offer.price * 1000 if task is not None else 0
             if part.server not in event.against and (part.to, from_u96(part.wei)) != (None, left):
-                yield f"J4: server {part.server} pays another sum than the price of the run that it left to others"
+                yield f"J4: server {part.server} pays an amount other than the price of the run that it left to others"
 
     # ---- J5, and J2 for plans: no server gets more than its room
 
@@ -360,7 +360,7 @@ class Watch:
             if tx.tx.kind in {Kind.TASK, Kind.POOL} and not outcome.code:
                 own.add(tx.tx.sender)
                 if tx.tx.kind == Kind.TASK and decode(tx.tx.payload, TaskPayload).offer.ue != tx.tx.sender:
-                    yield "J8: somebody opened another one's offer"
+                    yield "J8: an offer was opened by someone other than its UE"
         chain = any(isinstance(event, events.FactApplied | events.BatchClosed) for event in applied.events)
         now = {account.ue: account for account in self._market.accounts()}
         for ue, after in now.items():
@@ -374,7 +374,7 @@ class Watch:
             ):
                 yield f"J8: the money of {ue.hex()[:8]} moved without a fact of the chain"
             if after.spent < before.spent:
-                yield f"J4: what {ue.hex()[:8]} spent fell"
+                yield f"J4: the spent total of {ue.hex()[:8]} decreased"
         self._accounts = now
 
     # ---- batches

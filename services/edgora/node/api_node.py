@@ -289,7 +289,7 @@ class ApiNode:
         try:
             await self._registration.check()
         except Unavailable as error:
-            _log.warning("the chain is not reached yet", extra={"detail": error.detail})
+            _log.warning("the chain is not reachable yet", extra={"detail": error.detail})
         self._ports.consensus.serve(self._answers.answer)
         works: list[Callable[[], Awaitable[None]]] = [
             self._follow,

@@ -56,7 +56,7 @@ def export_node(home: Path, archive: Path | BinaryIO) -> int:
     Raises Conflict if the node is running, and Refused if `home` holds no node or the archive file exists.
     """
     if not (home / "signer.key").exists():
-        raise Refused(f"{home} is no node's home: it has no signer.key", field="home")
+        raise Refused(f"{home} is not a node's home: it has no signer.key", field="home")
     lock = DataDirectory(home / "consensus")
     try:
         files = _files(home)  # list the files first, because the archive may be created inside the home
@@ -128,7 +128,7 @@ def _read(archive: Path | BinaryIO, home: Path) -> _Manifest:
         ) as tar:
             head = tar.next()
             if head is None or head.name != _MANIFEST:
-                raise Refused("the archive is no backup of a node", field="archive")
+                raise Refused("the archive is not a backup of a node", field="archive")
             source = tar.extractfile(head)
             assert source is not None
             manifest = msgspec.json.decode(source.read(), type=_Manifest)

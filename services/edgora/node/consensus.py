@@ -98,7 +98,7 @@ async def run(config: ConsensusConfig) -> None:
         raise Refused(f"endpoints has {len(config.endpoints)} addresses for {count} validators", field="endpoints")
     if config.index >= count and not config.bind:
         detail = f"index is {config.index}, and the genesis document has {count} validators"
-        raise Refused(detail, field="index", fix="correct it; who joined later says in bind where it listens")
+        raise Refused(detail, field="index", fix="correct the index; a node that joined later must set bind")
     signing_key = read_signing_key(Path(config.signer_key_file), "signer_key_file")
     link_key = LinkKey.from_secret(read_secret(Path(config.link_key_file), "link_key_file"))
     clock, lie_file = SystemClock(), Path(config.lie_file)

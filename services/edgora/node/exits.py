@@ -84,7 +84,7 @@ class Exits:
         found = await self.look(address)
         if int(found.deposit) < max(1, self._least):
             raise Refused(
-                f"the deposit of {found.deposit} wei is less than {max(1, self._least)}, from which on a node pays the gas",
+                f"the deposit of {found.deposit} wei is less than {max(1, self._least)}, the minimum for which a node pays the gas",
                 field="address",
                 fix="send the transaction yourself: `edgora wallet exit`",
             )

@@ -179,7 +179,7 @@ class Follower:
 
     def catch_up(self, limit: int | None = None) -> int:
         """Apply at most `limit` stored blocks. Return the number applied."""
-        applied = 0
+        applied, before = 0, self.height
         while limit is None or applied < limit:
             stored = self.store.block(self.height + 1)
             if stored is None:
@@ -191,7 +191,7 @@ class Follower:
                 continue
             self._apply(stored)
             applied += 1
-        if applied:
+        if self.height > before:  # also by a snapshot with no block after it
             self._moved.set()
             self._moved = asyncio.Event()
         return applied

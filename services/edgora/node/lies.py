@@ -103,7 +103,7 @@ def chosen_lie(word: str) -> Lie | None:
         return None
     with contextlib.suppress(ValueError):
         return Lie(word)
-    raise Refused(f"{word!r} is no lie", field="lie", fix=f"name one of {', '.join(Lie)}, or none")
+    raise Refused(f"{word!r} is not a known lie", field="lie", fix=f"name one of {', '.join(Lie)}, or none")
 
 
 class WrongClock(SystemClock):

@@ -102,7 +102,7 @@ class Load:
         waited_s = now - next(iter(self._begun.values()), now)
         if len(self._begun) >= MOST or (len(self._begun) >= MANY and waited_s > SLOW_S):
             raise TooMany(
-                f"this node is busy: {len(self._begun)} requests are in hand, the oldest for {waited_s:.1f} s",
+                f"this node is busy: {len(self._begun)} requests are in progress, the oldest for {waited_s:.1f} s",
                 retry_after_s=max(1, round(waited_s)),
                 fix="send the identical request again after that time, or use another node",
             )

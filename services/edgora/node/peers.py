@@ -89,7 +89,7 @@ class Peers:
         """Fetch a module and verify it against its digest."""
         _, data = await self._download(server, lambda offset: peer.GetModule(digest, offset), peer.Chunk, MAX_MODULE)
         if keccak(data) != digest:
-            raise Unavailable(f"server {server} sent another module than {digest.hex()}")
+            raise Unavailable(f"server {server} sent a module that does not match {digest.hex()}")
         return data
 
     async def sealed_input(self, server: int, offer_id: bytes, input_digest: bytes) -> tuple[Envelope, bytes]:
@@ -112,7 +112,7 @@ class Peers:
         except WireError as error:
             raise Unavailable(f"server {server}: {error.detail}") from None
         if envelope.cipher_digest != input_digest:
-            raise Unavailable(f"server {server} sent another input than {input_digest.hex()}")
+            raise Unavailable(f"server {server} sent an input that does not match {input_digest.hex()}")
         return envelope, first.result_key
 
     async def hold(self, server: int, result: ResultRecord) -> peer.Kept:
@@ -137,7 +137,7 @@ class Peers:
         except WireError as error:
             raise Unavailable(f"server {server}: {error.detail}") from None
         if envelope.cipher_digest != cipher_digest:
-            raise Unavailable(f"server {server} sent another result than {cipher_digest.hex()}")
+            raise Unavailable(f"server {server} sent a result that does not match {cipher_digest.hex()}")
         return envelope, first.result_digest
 
     async def first_of(self, servers: list[int], ask: Callable[[int], Awaitable[T]]) -> T:

@@ -32,8 +32,9 @@ class AdvertSettings(BaseModel):
     speed: Annotated[int, Field(ge=1, lt=2**48)] = 2_000_000
     """Speed of each slot in fuel per second. The node never advertises more than its measured speed."""
     capacity: Annotated[int, Field(ge=0, lt=2**48)] = 2_000_000_000
-    """Fuel that the server accepts at a time. With 0 it accepts no work."""
+    """Most fuel of all tasks that the server holds at a time. With 0 it accepts no work."""
     slots: Annotated[int, Field(ge=1, le=64)] = 2
+    """Number of tasks that the server runs in parallel."""
     ask: Annotated[int, Field(ge=1, lt=2**32)] = 20
     """Asking price in gwei per Mfuel."""
     uplink: Annotated[int, Field(ge=1, lt=2**40)] = 12_500_000
@@ -64,12 +65,13 @@ class LimitSettings(BaseModel):
     """Maximum number of open event streams. One client address can hold at most half of them."""
     disk_octets: Annotated[int, Field(ge=2**30)] = 10 * 2**30
     """Disk quota for user data, in bytes: 40 % for inputs, 40 % for results, 10 % for modules and 10 % for logs.
-    Compiled modules take an additional 10 %. The minimum is 1 GiB, so that strangers can store the largest input.
+    Compiled modules do not count: they take up to another 10 %. At the minimum of 1 GiB, the share of strangers still
+    holds an input of the maximum size.
     """
     traffic_octets: Annotated[int, Field(ge=192 * 2**20)] = 2**30
-    """Limit on the bytes of requests and responses in transit. Large uploads wait on disk: accounts get 1/2 of the
-    limit and strangers 1/8. The rest is in memory: 1/4 for responses and 1/8 for other requests. The minimum is 192
-    MiB, so that strangers can upload the largest input.
+    """Most bytes that are buffered for requests and responses in transit. On disk, 1/2 is for large uploads of accounts
+    and 1/8 for those of strangers. In memory, 1/4 is for responses and 1/8 for other requests. At the minimum of 192
+    MiB, a stranger can still upload an input of the maximum size.
     """
     faucet_wei: Annotated[int, Field(ge=1)] = 10**19
     """Maximum amount that the development faucet pays per call."""
@@ -88,21 +90,21 @@ class NodeSettings(BaseSettings):
     model_config = SettingsConfigDict(env_prefix="EDGORA_", env_nested_delimiter="__", extra="forbid", frozen=True)
 
     data_dir: Path = Path("data")
-    """Folder for bulk data, the journal, the archive and compiled modules. It is created if missing."""
+    """Folder for inputs, results, modules and this node's records of tasks. It is created if missing."""
     genesis_file: Path = Path("genesis.bin")
-    """The canonical genesis document."""
+    """File with the genesis document in its binary encoding."""
     index: Annotated[int, Field(ge=0, le=63)] = 0
     """This node's server id."""
     signer_key_file: Path = Path("signer.key")
-    """File with the secp256k1 secret key in hex. The key signs votes, Held and Stored statements and the node's
-    transactions, and its chain account pays the node's gas.
+    """File with the secp256k1 secret key in hex. The key signs the node's votes, transactions and storage receipts.
+    Its account on the chain pays the node's gas.
     """
     sealing_key_file: Path = Path("sealing.pem")
     """File with the private RSA key, in PEM, that opens the inputs sealed to this server."""
     link_key_file: Path = Path("link.spki")
     """File with the public TLS key of this node's links to other nodes, as SubjectPublicKeyInfo in DER."""
     deployer_key_file: Path | None = None
-    """File with the secret key of the faucet's chain account. For development only."""
+    """File with the secret key of the contract's deployer, from whose account the faucet pays. For development only."""
 
     listen_host: str = "127.0.0.1"
     listen_port: Annotated[int, Field(ge=0, le=65_535)] = 8100
@@ -132,19 +134,18 @@ class NodeSettings(BaseSettings):
     contract_block: Annotated[int, Field(ge=0)] = 0
     """Block in which the contract was deployed, from the deployment file. The node reads the chain from this block."""
     confirmations: Annotated[int, Field(ge=0, le=256)] | None = None
-    """Number of confirmations that a chain fact needs before the node attests it. If unset, the fact's block must be
-    final, or 12 blocks deep if the chain does not report finality, or two seconds old on a development chain such as
-    31337.
+    """Confirmations that the node waits for before it attests an event of the chain. If unset, it waits for finality.
+    On a chain that reports no finality it waits 12 blocks, and on a development chain (such as id 31337) two seconds.
     """
     redis_url: str = ""
     """Redis URL of the bus to the allocator. If empty, the node uses an in-memory bus."""
     development: bool | None = None
-    """Development mode: opens the faucet if there is a deployer key, and relays exits of any amount. If unset, the mode
-    is on for development chains such as 31337.
+    """Development mode enables the faucet if there is a deployer key. The node then also pays the gas of withdrawals
+    below the usual minimum. If unset, the mode is on for development chains, such as id 31337.
     """
     lie_file: Path | None = None
-    """File that names the lie that this node tells (node.lies), if the scenario allows faults. If unset, the node
-    cannot be made to lie.
+    """For fault injection: the file that selects this node's Byzantine behaviour (`node.lies`). If unset, the node is
+    always honest.
     """
     measured_speed: Annotated[int, Field(ge=0, lt=2**48)] = 0
     """Speed in fuel per second that each slot sustains for any module, as `edgora doctor` reports it. With 0 the node
@@ -202,7 +203,7 @@ def read_settings(file: Path | None = None, **overrides: Any) -> NodeSettings:
         found = _FromFile(**overrides)
     except SettingsError as error:
         fix = 'write lists and tables in the environment as JSON, like ["http://127.0.0.1:8080"]'
-        raise Refused(f"the environment cannot be read: {error}", fix=fix) from None
+        raise Refused(f"an EDGORA_ environment variable has an invalid value: {error}", fix=fix) from None
     except ValidationError as error:
         first = error.errors()[0]
         path = ".".join(str(part) for part in first["loc"])

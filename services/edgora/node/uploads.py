@@ -38,7 +38,7 @@ def result_key(spki: str, offer: Offer) -> SealingPublicKey:
         raise Refused(
             f"result_key hashes to 0x{key.digest.hex()}, the offer names 0x{offer.result_key.hex()}",
             field="result_key",
-            fix="send the key whose keccak stands in offer.result_key",
+            fix="send the key whose keccak equals offer.result_key",
         )
     return key
 

@@ -116,7 +116,7 @@ def allowed_order(order: FaultOrder, nodes: Sequence[NodeFault]) -> NodeFault:
     allowed = _ALLOWED_STATES[order.act]
     if found.state not in allowed:
         raise Conflict(
-            f"node {order.node} is {found.state}: {order.act} is for one that is {' or '.join(allowed)}",
+            f"node {order.node} is {found.state}: {order.act} needs a node that is {' or '.join(allowed)}",
             field="act",
             fix="heal it first",
         )

@@ -127,7 +127,7 @@ def _short(message: pbft.Message | None) -> str:
     """Return a short description of a message for the log."""
     match message:
         case None:
-            return "octets that are no message"
+            return "undecodable octets"
         case pbft.PrePrepare():
             return f"PrePrepare {message.view}/{message.header.height} {message.header.struct_hash().hex()[:8]}"
         case pbft.Prepare() | pbft.Commit():

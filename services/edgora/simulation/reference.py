@@ -138,7 +138,7 @@ class Reference:
             (header.parent == parent.struct_hash(), "parent hash is not that of the block below"),
             (header.epoch == self.epoch, f"epoch {header.epoch}, not {self.epoch}"),
             (header.time_ms > parent.time_ms, f"time {header.time_ms} is not above its parent's {parent.time_ms}"),
-            (header.proposer in self.validators, "proposer is no validator"),
+            (header.proposer in self.validators, "proposer is not a validator"),
             (header.next_epoch == self._announced(header.height), "names a next epoch that nobody decided"),
             (parent.exec_height <= header.exec_height < header.height, f"execHeight {header.exec_height}"),
             (header.height - header.exec_height <= self._params.window + 1, "certifies results too late"),

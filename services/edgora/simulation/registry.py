@@ -1,7 +1,7 @@
 """Signatures for simulations: real ones or cheap stubs (ledger.md 19).
 
-A stub signature is the signer's address and the digest, padded to 65 bytes. It is valid only if the registry recorded
-that the signer made it, so it cannot be forged.
+A stub signature is the signer's address and the digest, padded to 65 bytes. `StubRegistry` records every stub that it
+makes and accepts no other, so a stub cannot be forged.
 """
 
 from dataclasses import dataclass

@@ -211,7 +211,7 @@ class World(Environment):
         self.check_end()
         # `ScenarioWorld` skips this check: a scenario may drop all messages of a view, and with them the evidence.
         if self.frontier.split and not any(host.status().evidence for host in self.live):
-            raise Violation("P8", "a primary proposed two blocks for one place, and nobody can prove it")
+            raise Violation("P8", "a primary proposed two blocks for one height, but no replica holds evidence")
 
     def start(self) -> None:
         """Schedule the boots, faults, validator changes, client load and the upgrade."""

@@ -50,7 +50,7 @@ def configure(level: str = "INFO") -> None:
     try:
         root.setLevel(level.upper())
     except ValueError:
-        fix = "take DEBUG, INFO, WARNING, ERROR or CRITICAL"
+        fix = "use DEBUG, INFO, WARNING, ERROR or CRITICAL"
         raise Refused(f"log level {level!r} is unknown", field="log_level", fix=fix) from None
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(JsonFormatter())

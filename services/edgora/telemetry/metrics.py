@@ -80,21 +80,21 @@ class NodeMetrics:
                 ("consensus_reached", "1 while this node's consensus half answers its API half"),
                 ("waiting_seconds", "How long consensus has waited for what edgora_waiting names"),
                 ("alarm", "1 if the replica has stopped voting for good"),
-                ("running_tasks", "Tasks in this node's hands"),
+                ("running_tasks", "Tasks that this node is running"),
                 ("event_streams", "Open event streams"),
                 ("open_tasks", "Tasks that no server has yet"),
                 ("round_age_seconds", "Age of the open round; 0 between rounds"),
                 ("unsettled_receipts", "Receipts that are final and not paid on the chain yet"),
-                ("unsettled_age_seconds", "Age of the oldest of them; 0 if there is none"),
+                ("unsettled_age_seconds", "Age of the oldest unsettled receipt; 0 if there is none"),
                 ("chain_seen", "1 while a quorum of validators sees the chain"),
-                ("chain_trouble", "1 while this node believes its chain no more: /v1/status says why"),
+                ("chain_trouble", "1 while this node distrusts its chain: /v1/status says why"),
                 ("disk_octets", "Size of the file system that this node writes to"),
-                ("disk_free_octets", "What is free of it for this node"),
+                ("disk_free_octets", "Free space on that file system"),
             )
         }
         self._waiting = Gauge(
             "edgora_waiting",
-            "1 at what consensus waits for (ledger.md 18); IDLE: for nothing",
+            "1 for the reason why consensus waits (ledger.md 18); IDLE if there is none",
             ["what"],
             registry=registry,
         )

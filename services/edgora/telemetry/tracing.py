@@ -75,7 +75,7 @@ def open_tracing(service: str, instance: str, settings: TraceSettings) -> Closab
         return NO_TRACING
     if settings.kind not in KINDS:
         raise Refused(
-            f"trace {settings.kind!r} is none of {', '.join(KINDS)}", field="trace", fix="set EDGORA_TRACE=off"
+            f"trace {settings.kind!r} is not one of {', '.join(KINDS)}", field="trace", fix="set EDGORA_TRACE=off"
         )
     try:
         return Exporter(service, instance, _processor(settings))
@@ -95,7 +95,9 @@ def _processor(settings: TraceSettings) -> "SpanProcessor":
 
         if not settings.endpoint.startswith(("http://", "https://")):
             raise Refused(
-                f"trace endpoint {settings.endpoint!r} is no URL", field="trace_endpoint", fix=f"give it as {ENDPOINT}"
+                f"trace endpoint {settings.endpoint!r} is not a URL",
+                field="trace_endpoint",
+                fix=f"give it as {ENDPOINT}",
             )
         return BatchSpanProcessor(OTLPSpanExporter(endpoint=f"{settings.endpoint.rstrip('/')}/v1/traces", timeout=2))
     if settings.file is None:

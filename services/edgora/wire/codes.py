@@ -66,7 +66,10 @@ class Code(_ReceiptCode):
     ADVERT_TOO_SOON = 22, "this server's last advert is {0} ms old; wait until 100 ms have passed"
     TIP_MISSING = 23, "a server's first advert must commit the tip of its audit chain; add tip"
     TIP_BUSY = 24, "{0} results wait for this server's draw; file DRAW first, then renew the tip"
-    SERVERS_FULL = 25, "{0} other servers sell already, and the rest of 64 places is the validators'; try again later"
+    SERVERS_FULL = (
+        25,
+        "{0} other servers sell already, and the rest of the 64 places is reserved for validators; try again later",
+    )
 
     WRONG_UE = 32, "the offer names another UE than the sender; sign the transaction with the offer's ue key"
     OFFER_SEEN = 33, "this very offer is on the ledger already; use a new nonce for a new task"
@@ -101,7 +104,7 @@ class Code(_ReceiptCode):
     PRICE_TOO_LOW = 59, "price {0} is below every server's ask; {1} gwei/Mfuel is the least that can be placed"
     FUEL_TOO_LARGE = 60, "fuelLimit {0} fits no live server; at most {1} fits now"
     NOT_AUDITABLE = 61, "{0} servers could audit this in time, {1} are needed; lower fuelLimit or clear flag 1"
-    OVERFLOW = 62, "a sum of this operation leaves its width; use smaller amounts"
+    OVERFLOW = 62, "a sum in this operation overflows; use smaller amounts"
     TASK_TOO_SMALL = (
         63,
         "it pays {0} gwei at most, and settling takes {1} even in a full batch; offer {2} gwei/Mfuel, or more work at once",
@@ -135,7 +138,7 @@ class Code(_ReceiptCode):
         "an executor files cipherDigest, Held of others and the proof of its run; an auditor the last alone",
     )
     FILING_CLOSED = 119, "filing for this task closed at {0}"
-    AUDIT_CLOSED = 120, "the audit of this task is over, or this server's time for it was"
+    AUDIT_CLOSED = 120, "the audit of this task is over, or this server's deadline for it has passed"
 
     NO_BATCH = 128, "no batch is frozen; wait for one"
     WRONG_BATCH = 129, "the frozen batch is {0} and has another hash or number; recompute it from the state"
@@ -152,8 +155,8 @@ class Code(_ReceiptCode):
     UP_TO = 145, "up_to {0} is not below this block's height {1}; use the executed height"
 
     NOT_YOUR_TASK = 152, "only the task's UE may cancel or dispute it"
-    NOT_OPEN = 153, "the task is {0}, only an open one can be cancelled"
-    NOT_DISPUTABLE = 154, "the task is {0}; it can be disputed only for a short time after its result (2)"
+    NOT_OPEN = 153, "the task is no longer open, so it cannot be cancelled"
+    NOT_DISPUTABLE = 154, "the task cannot be disputed now; that is possible only for a short time after its result"
 
     DISPUTE_UNPAID = (
         155,
@@ -184,7 +187,7 @@ class Code(_ReceiptCode):
     GRANT_LIMIT = 178, "server {0} may be granted {1} to {2} by its reputation, not {3}"
     GRANTS_BUDGET = 179, "the grants add up to {0}, the budget is {1}"
     GRANTS_GIVEN = 180, "this validator has proposed grants for work round {0} already; wait for the next one"
-    NOT_THE_POOL = 181, "only who deployed the contract funds rewards; use the deployer's key"
+    NOT_THE_POOL = 181, "only the contract's deployer may fund rewards; use the deployer's key"
     POOL_SPENT = 182, "the voucher covers {0} gwei, {1} gwei are spent already; sign a larger one"
 
 

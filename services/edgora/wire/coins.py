@@ -17,10 +17,12 @@ def wei_of(text: str, field: str) -> Wei:
     """Parse an amount with a unit into wei. Raises Refused, naming `field`."""
     match = re.fullmatch(r"(\d{1,30})(?:\.(\d{1,18}))?\s*(wei|gwei|ether)", text.strip(), re.ASCII)
     if match is None:
-        raise Refused(f"{text!r} is no amount with a unit", field=field, fix="write it as 0.01ether, 5gwei or 1000wei")
+        raise Refused(
+            f"{text!r} is not an amount with a unit", field=field, fix="write it as 0.01ether, 5gwei or 1000wei"
+        )
     whole, rest, unit = match[1], (match[2] or "").rstrip("0"), match[3]
     if len(rest) > _DECIMALS[unit]:
-        raise Refused(f"{text!r} is no whole number of wei", field=field, fix="leave out the last decimals")
+        raise Refused(f"{text!r} is not a whole number of wei", field=field, fix="leave out the last decimals")
     wei = int(whole + rest.ljust(_DECIMALS[unit], "0"))
     if not 0 < wei < _WEI_LIMIT:
         raise Refused(f"{text!r} is not above 0 and below 2^96 wei", field=field)
@@ -37,7 +39,7 @@ def address_in(text: str, field: str) -> Address:
     """Parse a hex address. Mixed case must match the EIP-55 checksum. Raises Refused, naming `field`."""
     digits = text.strip().removeprefix("0x")
     if re.fullmatch(r"[0-9a-fA-F]{40}", digits) is None:
-        raise Refused(f"{text!r} is no address", field=field, fix="write it as 0x and 40 hex digits")
+        raise Refused(f"{text!r} is not an address", field=field, fix="write it as 0x and 40 hex digits")
     plain = digits.lower()
     hashed = keccak(plain.encode()).hex()
     checked = "".join(a.upper() if b >= "8" else a for a, b in zip(plain, hashed, strict=False))

@@ -46,14 +46,13 @@ class ConsensusParams(msgspec.Struct, frozen=True, array_like=True, forbid_unkno
     block_gap_ms: int = 25
     """Minimum time between two proposals under load, unless a block is full.
 
-    It grows up to fourfold while commits are slow.
+    While commits are slow, the primary waits up to four times as long.
     """
     first_tx_delay_ms: int = 0
     """Minimum time that the primary waits for more transactions before it proposes a block that is not full."""
     seal_delay_ms: int = 50
-    """How long the primary waits before it proposes an empty block to certify executed results (ledger.md 3).
-
-    After a lone transaction, it waits only `first_tx_delay_ms`.
+    """How long the primary waits before it proposes an empty block. Results are certified by a later block, so an idle
+    ledger needs one (ledger.md 3). If the last block held a single transaction, it waits only `first_tx_delay_ms`.
     """
     timeout_ms: int = 1_000
     """Time without progress after which a replica suspects the primary, T (ledger.md 10)."""
@@ -119,6 +118,7 @@ class Genesis(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
 
         Raises WireError.
         """
+        # The number of fields selects the class. Try it without a gas price, then with one.
         parts = document[0] - 0x90 if document else 0  # a short MessagePack array starts with 0x90 + its length
         plain, priced = _BY_PARTS.get(parts, (Genesis, _PricedGenesis))
         try:
@@ -140,6 +140,7 @@ class Genesis(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
 
     @property
     def params_hash(self) -> Digest:
+        """The hash of the consensus, market and work parameters, the WASM engine and the link keys."""
         work = work_params(self)
         rules = [self.consensus, self.market, *([] if work is None else [work])]
         return keccak(encode([rules, self.engine, [v.link_key for v in self.validators]]))
@@ -166,6 +167,8 @@ class Genesis(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
 
 
 class _PricedGenesis(Genesis, frozen=True):
+    """For decoding a document whose market parameters include a gas price."""
+
     market: PricedParams
 
 

@@ -137,14 +137,14 @@ class _Reader:
     def value_type(self) -> str:
         octet = self.octet()
         if octet not in _VALUE_TYPES:
-            raise BadModule(f"value type 0x{octet:02x} is not taken; numbers, v128 and funcref are")
+            raise BadModule(f"value type 0x{octet:02x} is not supported; numbers, v128 and funcref are")
         return _VALUE_TYPES[octet]
 
     def limits(self, thing: str) -> int:
         """Read the limits of a memory or table and return its minimum size. Refuse shared and 64-bit ones."""
         flags = self.octet()
         if flags > 1:
-            raise BadModule(f"a shared or 64-bit {thing} is not taken")
+            raise BadModule(f"a shared or 64-bit {thing} is not supported")
         least = self.u32()
         if flags == 1:
             self.u32()
@@ -153,7 +153,7 @@ class _Reader:
 
 def _sections(wasm: bytes) -> Iterator[tuple[int, _Reader]]:
     if wasm[:8] != _MAGIC:
-        raise BadModule("not a WebAssembly 1.0 binary: text and components are not taken here")
+        raise BadModule("not a WebAssembly 1.0 binary: text and components are not supported")
     reader, last = _Reader(wasm, 8, len(wasm)), -1
     while reader.at < reader.end:
         kind, size = reader.octet(), reader.u32()
@@ -165,7 +165,7 @@ def _sections(wasm: bytes) -> Iterator[tuple[int, _Reader]]:
         if place is None:
             raise BadModule(f"section {kind} belongs to no proposal that is taken")
         if place <= last:
-            raise BadModule("the module's sections are out of order or doubled")
+            raise BadModule("the module's sections are out of order or duplicated")
         last = place
         yield kind, _Reader(wasm, start, start + size)
 
@@ -202,7 +202,7 @@ class _Outline:
     def _entry(self, kind: int, reader: _Reader) -> None:
         if kind == _TYPE:
             if reader.octet() != 0x60:
-                raise BadModule("only function types are taken")
+                raise BadModule("only function types are supported")
             parameters = tuple(reader.value_type() for _ in range(self._count(reader)))
             results = tuple(reader.value_type() for _ in range(self._count(reader)))
             self.types.append((parameters, results))
@@ -220,14 +220,14 @@ class _Outline:
             self.functions.append(reader.u32())
         elif kind == _TABLE:
             if reader.value_type() != "funcref":
-                raise BadModule("only tables of functions are taken")
+                raise BadModule("only tables of functions are supported")
             self.tables.append(reader.limits("table"))
         elif kind == _MEMORY:
             self.memories.append(reader.limits("memory"))
         else:
             name, what, index = reader.name(), reader.octet(), reader.u32()
             if what >= len(_KINDS) or name in self.exports:
-                raise BadModule("an export of the module is doubled or of no known kind")
+                raise BadModule("an export of the module is duplicated or of an unknown kind")
             self.exports[name] = (_KINDS[what], index)
 
     def signature(self, name: str) -> _Signature | None:
@@ -253,17 +253,17 @@ def stripped(wasm: bytes) -> bytes:
 def inspect(wasm: bytes) -> ModuleInfo:
     """Parse and check the module's declarations. Raises BadModule."""
     if len(wasm) > MAX_MODULE:
-        raise BadModule(f"the module has {len(wasm)} octets; at most {MAX_MODULE} may be")
+        raise BadModule(f"the module has {len(wasm)} octets; at most {MAX_MODULE} are allowed")
     outline = _Outline(wasm)
     if len(outline.memories) != 1 or outline.exports.get("memory") != ("memory", 0):
         raise BadModule('the module must have one memory and export it as "memory"')
     if outline.memories[0] > MAX_PAGES:
         raise BadModule(
-            f"the module starts with {outline.memories[0]} pages of memory; at most {MAX_PAGES} may be",
+            f"the module starts with {outline.memories[0]} pages of memory; at most {MAX_PAGES} are allowed",
             fix="give the linker a smaller stack or smaller static arrays",
         )
     if len(outline.tables) > MAX_TABLES or any(size > MAX_TABLE_ELEMENTS for size in outline.tables):
-        raise BadModule(f"at most {MAX_TABLES} tables of {MAX_TABLE_ELEMENTS} elements may be")
+        raise BadModule(f"at most {MAX_TABLES} tables of {MAX_TABLE_ELEMENTS} elements are allowed")
     return ModuleInfo(
         digest=module_digest(wasm),
         form=_form(outline),

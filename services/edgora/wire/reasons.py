@@ -123,13 +123,13 @@ SENTENCES = {
     "WORTH": "settling {0:,} ended tasks costs at most a tenth of what they pay",
 }
 STANDING = {
-    "LATE": "a task of it went late",
-    "REOPENED": "a task of it went back to OPEN",
+    "LATE": "one of its tasks was late",
+    "REOPENED": "one of its tasks went back to OPEN",
     "DRAW_MISSED": "it missed a draw",
     "AUDIT_MISSED": "it missed an audit",
     "DONE": "a task done in time",
     "RECOVERED": "ten minutes without a fault",
-    "GUILTY": "as a validator it signed what contradicts itself",
+    "GUILTY": "as a validator it signed contradictory messages",
     "WALL": "it ran out of wall time",
     "LOST_DISPUTE": "a verdict stands against what it filed",
     "CHAIN_NOT_SEEN_SINCE": "the validators have not seen the chain yet",

@@ -329,7 +329,7 @@ def decode_payload(data: bytes, server_count: int) -> Payload:
         tuple(reader.penalty(places, server_count) for _ in range(penalties)),
     )
     if reader.at != len(data):
-        raise BadPayload(reader.at, f"{len(data) - reader.at} octets behind the end")
+        raise BadPayload(reader.at, f"{len(data) - reader.at} trailing octets")
     for place, server in enumerate(payload.servers):
         if server.id >= server_count:
             raise BadPayload(table + place * sum(_SERVER), f"server {server.id} of {server_count} registered")

@@ -37,7 +37,7 @@ def text_of(data: bytes, what: str, field: str = "$") -> str:
         text = data[len(mark) :].decode(encoding)
     except UnicodeDecodeError as error:
         if encoding != "utf-8" or b"\0" in data:
-            raise Refused(f"{what} is no text: {error}", field=field, fix="save it as UTF-8") from None
+            raise Refused(f"{what} is not text: {error}", field=field, fix="save it as UTF-8") from None
         try:
             text = data[len(mark) :].decode("cp1252")
         except UnicodeDecodeError as unknown:

@@ -120,3 +120,11 @@ def test_a_user_that_does_not_exist_is_refused(user: int) -> None:
     envs.reset(seed=0)
     with pytest.raises(Refused, match=r"0\.\.2"):
         envs.step({"assign": np.array([[user, -1], [0, 1]]), "request": np.full((2, 2), 60.0)})
+
+
+@pytest.mark.parametrize("level", [5, -1])
+def test_a_level_that_does_not_exist_is_refused(level: int) -> None:
+    env = BaaSEnv(U=3, M=2)
+    env.reset(seed=0)
+    with pytest.raises(Refused, match=r"0\.\.4"):
+        env.step(np.array([1, 2, level, 0]))

@@ -58,15 +58,15 @@ def test_a_table_by_hand_needs_the_lists_only() -> None:
 @pytest.mark.parametrize(
     ("text", "detail", "fix"),
     [
-        (ROWS.replace("theta", "thetas"), "line 1: thetas is no field", "perhaps theta"),
+        (ROWS.replace("theta", "thetas"), "line 1: thetas is not a field", "perhaps theta"),
         (
             ROWS.replace("noise", "price").replace(",1\n", ",5\n"),
             "line 1: there are two columns price",
             "leave one out",
         ),
-        (ROWS.replace("noise", "price.1"), "line 1: price.1 is no field", "perhaps price"),
-        (ROWS.replace("noise", "params"), "line 1: params is no field", ""),
-        (ROWS.replace("noise", "price[0]"), "line 1: price[0] is no field", "perhaps price"),
+        (ROWS.replace("noise", "price.1"), "line 1: price.1 is not a field", "perhaps price"),
+        (ROWS.replace("noise", "params"), "line 1: params is not a field", ""),
+        (ROWS.replace("noise", "price[0]"), "line 1: price[0] is not a field", "perhaps price"),
         (ROWS + "5,,2,0\n6,7,8,0\n", "line 3: size has an empty cell", ""),
         (ROWS + '"1,500",7,8,0\n', "line 3: price is '1,500'", "thousands"),
         ("a,b\n1,2\n", "no line names its columns", "price"),

@@ -60,7 +60,7 @@ def test_a_users_package_registers_as_ours_do(install) -> None:
     [
         ("raise ValueError('half an installation')", "cannot be imported: ValueError: half an installation"),
         ("import a_solver_library", "needs the library a_solver_library"),
-        ("PAPER = 3", "my_auction:PAPER is no Paper"),
+        ("PAPER = 3", "my_auction:PAPER is not a Paper"),
     ],
 )
 def test_a_paper_that_cannot_be_used_costs_only_itself(install, source: str, why: str) -> None:

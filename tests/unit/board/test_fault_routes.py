@@ -196,7 +196,7 @@ async def test_a_sidecar_that_is_not_there(pretended: Pretended) -> None:
 
 @pytest.mark.parametrize("url", ["localhost:8080", "http://127.0.0.1:99999"])
 def test_a_board_at_no_url_is_refused(url: str) -> None:
-    with pytest.raises(Refused, match="is no URL"):
+    with pytest.raises(Refused, match="is not a URL"):
         HttpFaults(url)
 
 

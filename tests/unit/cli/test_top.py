@@ -170,7 +170,7 @@ def test_panels_are_shown_as_asked_and_the_last_one_stays() -> None:
 def test_a_dead_platform_leaves_the_last_picture_and_says_since_when() -> None:
     lines = drawn(world.picture(), 120, trouble="no node answers: http://node0.test does not answer")
     assert any("no node answers" in line for line in lines)
-    assert any("what follows was so at" in line for line in lines)
+    assert any("the data below is from" in line for line in lines)
     assert any("TASKS" in line for line in lines)
     assert drawn(None, 80) == ["asking ..."]
 
@@ -285,10 +285,15 @@ def test_json_is_one_document_and_implies_once(nodes: Any) -> None:
 def test_where_there_is_no_terminal_one_picture_is_printed(nodes: Any) -> None:
     done = edgora("top", "--panels", "servers,tasks")
     assert done.exit_code == 0
-    assert "no terminal" in done.stderr
+    assert "not a terminal" in done.stderr
     assert "TASKS" in done.stdout
     assert "LEDGER" not in done.stdout
-    assert "no terminal" not in edgora("top", "--once").stderr
+    assert "not a terminal" not in edgora("top", "--once").stderr
+
+
+def test_the_environment_names_the_node(nodes: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("EDGORA_NODE", "http://node1.test")
+    assert msgspec.json.decode(edgora("top", "--json").stdout)["node"] == "http://node1.test"
 
 
 def test_exit_codes(nodes: Any) -> None:

@@ -34,8 +34,8 @@ def member(links: str) -> MemberDocument:
 def test_an_address_that_others_cannot_use_is_refused_with_a_fix() -> None:
     check_together([member(f"127.0.0.1:{port}") for port in range(7000, 7004)])
     for refused, says in (
-        (lambda: links_beside("north.example:8100"), "is no URL of a host"),
-        (lambda: links_beside("http://north.example:many"), "is no URL of a host"),
+        (lambda: links_beside("north.example:8100"), "is not a URL of a host"),
+        (lambda: links_beside("http://north.example:many"), "is not a URL of a host"),
         (lambda: check_links("fd00::1:7000"), "is ambiguous"),
         (
             lambda: check_together([member("north.example:7000"), member("localhost:7000")]),

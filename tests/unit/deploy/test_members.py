@@ -99,7 +99,7 @@ def test_what_a_member_did_not_say_is_refused(machines: list[Path]) -> None:
     document.write_text(said.replace("n2:8100", "n9:8100"))
     assert "not signed by its member" in refusal(*genesis)
     document.write_text("{}")
-    assert "is no member document" in refusal(*genesis)
+    assert "is not a member document" in refusal(*genesis)
     document.write_text((machines[0] / "1.json").read_text())
     assert "two members have the same signer" in refusal(*genesis)
     document.write_text(said)

@@ -61,7 +61,7 @@ NEXT = rest.NextValidators(epoch=3, validators=[], first_height=128, approved_by
         (present(7), [8, 9, 10], [0, 1, 2], "join", "of 7 at most 2 may"),
         (present(7), [], [0, 1, 2], "leave", "3 validators would leave"),
         (present(4), [], [3], "leave", "3 validators would be left"),
-        (present(4), [9], [7], "server", "server 7 is no validator"),
+        (present(4), [9], [7], "server", "server 7 is not a validator"),
         (present(4), [2], [], "member", "is a validator already"),
         (present(4), [12], [], "member", "is not registered"),
         (replace(present(4), upcoming=NEXT), [9], [], "epoch", "epoch 3 are decided already"),

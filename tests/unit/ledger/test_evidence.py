@@ -1,6 +1,7 @@
 """A primary that proposes two blocks for one place is convicted, though each replica was shown only one (ledger.md 14)."""
 
 import pytest
+from msgspec.structs import replace
 
 from edgora.ledger.effects import Effects
 from edgora.wire.ledger import Phase
@@ -75,3 +76,13 @@ def test_a_certificate_convicts_who_voted_otherwise_here(phase):
     if phase == Phase.PREPARE:
         news = solo.forge.view_change(2, 1, tip=certificate, headers=[second])
     assert [item.accused for item in solo.recv(2, news).evidence] == [1]
+
+
+def test_good_evidence_is_no_fault_where_no_more_is_kept(monkeypatch):
+    finder, full = Solo(2), Solo(1)
+    first, second = two_blocks(finder)
+    finder.recv(3, finder.forge.prepare(3, 0, first))
+    [item] = finder.recv(3, finder.forge.prepare(3, 0, second)).evidence
+    monkeypatch.setattr("edgora.ledger.evidence._MAX_EVIDENCE", 0)
+    assert full.recv(2, item) == Effects()
+    assert [fault.peer for fault in full.recv(2, replace(item, second=item.first)).faults] == [2]

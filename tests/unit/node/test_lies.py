@@ -197,7 +197,7 @@ def test_the_file_names_the_lie_and_outlives_a_restart(tmp_path: Path) -> None:
     assert switch() is None
     assert list(tmp_path.iterdir()) == []
     (tmp_path / "lie").write_text("flattery\n")
-    assert switch() is None, "a word that we do not know is no lie"
+    assert switch() is None, "a word that we do not know is not a known lie"
 
 
 def test_lies_by_name() -> None:

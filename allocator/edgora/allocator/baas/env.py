@@ -104,7 +104,10 @@ class BaaSVectorEnv(VectorEnv[Observation, Action, NDArray[Any]]):
             choice = Choice(assign, np.asarray(action["request"], dtype=np.float64).reshape(-1, M))
         else:
             both = np.asarray(action, dtype=np.int64).reshape(-1, 2 * M)
-            choice = Choice(both[:, :M] - 1, np.asarray(LEVELS)[both[:, M:]])
+            levels = both[:, M:]
+            if levels.min() < 0 or levels.max() >= len(LEVELS):
+                raise Refused(f"a level must be within 0..{len(LEVELS) - 1}", field="action")
+            choice = Choice(both[:, :M] - 1, np.asarray(LEVELS)[levels])
         low, high = choice.assign.min(), choice.assign.max()
         if low < IDLE or high >= U:
             detail = f"users are {low}..{high}: must be within 0..{U - 1}, or {IDLE} for an idle server"

@@ -55,7 +55,7 @@ def affordable(users: int, servers: int, kind: Kind, solver: str) -> None:
     """Raise Refused, suggesting alternatives, if a full lift is too large for Clarabel."""
     order = users * (servers + 1) + 1
     if kind == "full" and solver == "clarabel" and order > MAX_FULL_ORDER:
-        detail = f"lift=full has order {order} at N={users}, M={servers}: Clarabel takes at most {MAX_FULL_ORDER} of it"
+        detail = f"lift=full has order {order} at N={users}, M={servers}: the limit for Clarabel is {MAX_FULL_ORDER}"
         raise Refused(detail, field="lift", fix="lift=blocks is the same relaxation; or take solver=scs")
 
 

@@ -65,7 +65,7 @@ def made(
     """
     for name in given:
         if name not in _FIELDS:
-            raise Refused(f"{name} is no field of a dpe instance: use one of {', '.join(_FIELDS)}", field=name)
+            raise Refused(f"{name} is not a field of a dpe instance: use one of {', '.join(_FIELDS)}", field=name)
     try:
         shape = np.shape(gain)
     except ValueError:  # rows of unequal length

@@ -70,7 +70,7 @@ class Plan:
             if twice is not None:
                 raise Refused(f"--sweep {name} has {twice!r} twice", field=name, fix="name each value once")
         if "seed" in {*self.fixed, *self.swept}:
-            raise Refused("seed is no setting here", field="seed", fix="--seeds A..B")
+            raise Refused("seed is not a setting here", field="seed", fix="--seeds A..B")
         if len(self) > MOST:
             raise Refused(f"{len(self)} pieces are asked for: at most {MOST}", field="--sweep", fix="sweep in parts")
 

@@ -72,7 +72,7 @@ def train(
 
 def card_of(policy: Path) -> Card:
     """Read the card of a policy file. Raises Refused if the card is missing, unreadable, or has another digest."""
-    place, fix = _card_path(policy), "the command that trained it writes its card, and trains nothing anew"
+    place, fix = _card_path(policy), "rerun the training command: it writes the card without training again"
     try:
         digest = hashlib.sha256(policy.read_bytes()).hexdigest()
     except OSError as error:

@@ -52,7 +52,7 @@ def unpacked(data: bytes | str, what: str, field: str = "policy") -> tuple[dict[
             arrays = {name: file[name] for name in file.files}
         header = json.loads(arrays.pop(_HEADER).tobytes())
         if not isinstance(header, dict):
-            raise TypeError("the header is no JSON object")
+            raise TypeError("the header is not a JSON object")
     except Exception as error:  # a damaged file makes zipfile, numpy and json raise many exception types
         detail = f"{what} cannot be read: {type(error).__name__}: {error}"
         raise Refused(detail[:400], field=field) from None

@@ -1,9 +1,12 @@
 """Exact dynamic programming for a single miner: value iteration, and the long-run averages of any policy.
 
+A miner is a device with M streams of data. In each time slot it decides for each stream whether to offload it.
+
 The reward of a slot is known before the decision; only the next state is random. So it is enough to compute values for
 afterstates (D0', g, level). D0' is the data left in the buffer after the decision, g is this slot's channel state, and
-level is the server's background load. One stream has 31 x 2 x 3 = 186 afterstates, compared with 2046 states. With V
-the value of a state s, U the value of an afterstate u, and r the reward of action a:
+level is the server's background load. By default one stream has 31 buffer sizes x 2 channel states x 3 load levels =
+186 afterstates, but 11 times as many states, one for each size of new data. With V the value of a state s, U the value
+of an afterstate u, and r the reward of action a:
 
     V(s) = max_a r(s,a) + discount U(after(s,a)),    U(u) = E[V(next state) | u]
 
@@ -33,7 +36,7 @@ MAX_STATES = 4_000_000
 _PRECISION = 1e-11
 """Convergence tolerance of value iteration for one stream, relative to the largest absolute reward.
 
-It applies to the largest change of a value or, without discounting, to the span of the changes.
+With discounting, the largest change of a value must be within it. Without, the span of the changes must.
 """
 
 
@@ -45,9 +48,9 @@ class Averages:
     privacy: float
     cost: float
     energy: float
-    """Sum over a miner's streams, J."""
+    """Total energy of a miner's streams, in joules."""
     latency: float
-    """Mean over streams, s."""
+    """Mean latency of a stream, in seconds."""
 
     def shown(self) -> dict[str, float]:
         """Return the averages with the names and units used in solutions and evaluations."""
@@ -65,17 +68,17 @@ class Miner:
     def __init__(self, instance: Instance) -> None:
         c = instance.constants
         if not instance.tabular:
-            detail = f"grid is {c.grid:g}: tables need D1_lo, C and B to be multiples of it"
+            detail = f"grid is {c.grid:g}: the exact solver needs D1_lo ({c.D1_lo:g}), C ({c.C:g}) and B ({c.B:g}) to be multiples of it"
             raise Refused(detail, field="grid")
         self.instance, self.M = instance, instance.M
         self.shape = (c.K,) * self.M + (c.buffers,) * self.M + (2, 3)
         states = float(c.K * c.buffers) ** self.M * 6.0
         if states * 2.0**self.M > MAX_STATES:
             most = MAX_STATES / 2**self.M
-            detail = f"M is {self.M}: exact tables would have {states:.3g} states, and {most:.3g} are the most"
+            detail = f"M is {self.M}: exact tables would have {states:.3g} states; the limit is {most:.3g}"
             raise Refused(detail, field="M")
         if self.M * 1000.0 * (c.D1_hi + c.B) * c.X > c.F:
-            detail = f"F is {c.F:g}: tables need a server that finishes the work of every slot"
+            detail = f"F is {c.F:g}: the exact solver needs a server that finishes the work of every slot"
             raise Refused(detail, field="F")
         self.afterstates = 6 * c.buffers**self.M
 
@@ -119,30 +122,32 @@ class Miner:
 
     @cached_property
     def best(self) -> tuple[float, Floats]:
-        """The cached result of `relative`. It takes a second or two for M = 2, which has 700,000 states."""
+        """The best average reward and the afterstate values, cached. They take a second or two for M = 2, which has 700,000 states."""
         return self.relative()
 
     def relative(self, discount: float = 1.0) -> tuple[float, Floats]:
         """Run relative value iteration. Return the best long-run average reward and the afterstate values U.
 
-        The average is an upper bound that is tight to the convergence tolerance. U is relative to the first afterstate.
-        With a discount below 1, U is the expected discounted return instead, and the first result is meaningless.
+        The average exceeds the optimum by at most the tolerance. U is relative to the first afterstate.
+        With a discount below 1, U is the expected discounted return instead; ignore the average then.
         """
         sigma = self.instance.constants.sigma
         if sigma == discount == 1.0:
-            raise Refused("sigma is 1: a channel that never changes has no single best average", field="sigma")
+            raise Refused(
+                "sigma is 1: the channel never changes, so the best average depends on the start", field="sigma"
+            )
         damping = 1.0 if sigma > 0.0 else 0.5  # a channel that always changes makes the chain periodic
         U = np.zeros(self.afterstates)
-        enough = (_PRECISION if self.M == 1 else 1e-7) * max(1.0, float(np.abs(self.reward).max()))
+        tolerance = (_PRECISION if self.M == 1 else 1e-7) * max(1.0, float(np.abs(self.reward).max()))
         for _ in range(100_000):
             step = self.expect((self.reward + discount * U[self.after]).max(axis=1)) - U
             low, high = float(step.min()), float(step.max())
             U += damping * step
             if discount == 1.0:
                 U -= U[0]
-            if (high - low if discount == 1.0 else max(high, -low)) <= enough:
+            if (high - low if discount == 1.0 else max(high, -low)) <= tolerance:
                 return high, U
-        raise Refused("relative values do not converge: several closed classes", field="sigma")
+        raise Refused("value iteration does not converge: the chain may have several recurrent classes", field="sigma")
 
     def table(self, policy: Ints | Floats | Bits) -> Floats:
         """Convert a policy to action probabilities (S,A).

@@ -178,6 +178,8 @@ TABLES = {
 def _table(item: str, beta: float, setting: Setting, note: Note) -> Reproduction:
     """Table II or III: power, latency and cost for five and for ten miners."""
     rows = _played(item, (make(N=miners, M=2, beta=beta, w_P=0.0) for miners in (5, 10)), setting, note)
+    if beta == 0.5:  # this table of the paper weights power by 1, not by beta
+        rows = [row._replace(table_cost=row.power_W + 0.5 * row.latency_ms) for row in rows]
     printed = [
         Printed(
             f"{row.algorithm}, N = {row.N}: power, latency, cost",

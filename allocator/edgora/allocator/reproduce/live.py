@@ -69,7 +69,7 @@ class Live(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         alike = sum(a < b if self.simulated == "rises" else a > b for a, b in pairs)
         if alike == len(pairs):
             return f"{told}; {self.simulated}, as simulated"
-        return f"{told}; simulated it {self.simulated}, live it does in {alike} of {len(pairs)} pairs of rows"
+        return f"{told}; in the simulation it {self.simulated}, and {alike} of {len(pairs)} pairs of live rows agree"
 
     def _means(self, column: int) -> list[float]:
         return [value.mean for row in self.rows if (value := row.values[column]) is not None]

@@ -317,7 +317,7 @@ class Model:
         with np.errstate(invalid="ignore"):  # an infinite delay gives inf - inf
             slack |= {"C10": terms.T - terms.T_u, "C11": terms.T - terms.T_s}
         if not violations and not (np.isfinite(terms.tcr) and np.isfinite(terms.C)):
-            violations = ("the delay or the energy is beyond all numbers",)
+            violations = ("the delay or the energy is not finite",)
         return Audit(not violations, slack, violations, terms)
 
     def even(self, assoc: Ints, phi: Floats | None = None) -> Decision:

@@ -277,7 +277,7 @@ def _messages(runs: Sequence[Live], hosts: Sequence[Many]) -> Growth:
         points=[(servers, float(value)) for servers, value in points],
         exponent=exponent_of(points),
         gives_out=(
-            f"with a host for each, {best.servers} servers do most tasks; "
+            f"with a host for each, {best.servers} servers have the highest throughput; "
             + (
                 f"with {late.servers} a block takes longer than the {_TIMEOUT_MS:,} ms of a view"
                 if late

@@ -143,7 +143,7 @@ def forks(stores: Mapping[int, SqliteReader]) -> Iterable[str]:
             for height, block, root in page:
                 first, *said = known.setdefault(height, (node, block, root))
                 if said != [block, root] and (found := found + 1) <= _MAX_FORKS_LISTED:
-                    yield f"nodes {first} and {node} have another block or state at height {height}"
+                    yield f"nodes {first} and {node} have different blocks or states at height {height}"
             after = page[-1][0]
 
 

@@ -36,7 +36,7 @@ def planned(scenario: Scenario) -> Scenario:
             said = f"there is no node {strangers[0]}" if strangers else "it names no node"
             raise Refused(f"{path}: {said}", field=f"{path}.nodes", fix=f"name some of 0 to {nodes[-1]}")
         if fault.kind == "full_disk" and sys.platform != "linux":
-            said = "only Linux can take room from a running process"
+            said = "full_disk works only on Linux"
             raise Refused(f"{path}: {said}", field=f"{path}.kind", fix="leave it out")
         end_s = round(fault.at_s + fault.for_s, 3)
         if end_s > chaos.seconds:

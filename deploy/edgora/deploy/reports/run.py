@@ -143,7 +143,7 @@ def problems_of(
     records: Sequence[TaskRecord], mined: Sequence[MinedSlot], money: Money, rounds: Sequence[RoundLine]
 ) -> list[str]:
     found = [
-        f"slot {s.number} of mining UE {s.ue} gave no puzzle solved: {s.error or 'a wrong output'}"
+        f"slot {s.number} of mining UE {s.ue} did not solve its puzzle: {s.error or 'a wrong output'}"
         for s in mined
         if s.puzzle_kb > 0 and not s.verified
     ]

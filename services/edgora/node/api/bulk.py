@@ -103,7 +103,7 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
             raise _no_module(digest)
         return Response(wasm, media_type=WASM, headers={"ETag": f'"{digest}"'})
 
-    @routes.head("/modules/{digest}", responses={200: {"description": "it is here"}, 404: {"description": "it is not"}})
+    @routes.head("/modules/{digest}", responses={200: {"description": "stored"}, 404: {"description": "not stored"}})
     async def head_module(digest: Hash) -> Response:
         """Whether this node has a module."""
         octets = bulk.octets(Room.MODULES, views.unhex(digest, "digest"))

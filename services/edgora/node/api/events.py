@@ -28,7 +28,7 @@ def resume_from(last_event_id: str | None, after: int | None) -> int | None:
         return after
     if not (last_event_id.isascii() and last_event_id.isdigit() and len(last_event_id) < 20):
         raise Refused(
-            f"Last-Event-ID {last_event_id[:40]!r} is no event id",
+            f"Last-Event-ID {last_event_id[:40]!r} is not an event id",
             field="header.Last-Event-ID",
             fix="send the id of the last event that you saw, or leave the header out",
         )

@@ -216,9 +216,7 @@ def _epoch(began: Epoch, validators: Sequence[bytes], proof: Handover | None) ->
 
 _OFFENCES = {
     Offence.DOUBLE_VOTE: "validator {0} signed votes for two different blocks at one place",
-    Offence.FORGOTTEN_TIP: (
-        "validator {0} asked for a new view and named nothing as high as a block that it had committed to"
-    ),
+    Offence.FORGOTTEN_TIP: ("validator {0} asked for a new view but omitted a block that it had committed to"),
     Offence.DOUBLE_CHECKPOINT: "validator {0} signed two different states of one height",
 }
 

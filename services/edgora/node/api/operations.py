@@ -51,7 +51,7 @@ def router(
     async def tell_positions(report: rest.PositionReport) -> rest.PositionList:
         """Report the UEs' positions and the papers that they follow, for the board. On development chains only."""
         if faucet is None:
-            raise NotFound("this is no development chain", fix="nothing needs positions of UEs: leave them out")
+            raise NotFound("this is not a development chain", fix="nothing needs positions of UEs: leave them out")
         return positions.tell(report)
 
     @routes.post("/v1/dev/faucet", responses=errors(404, 413, 504), name="faucet")
@@ -59,7 +59,7 @@ def router(
         """Deposit play money for an address. On development chains only."""
         if faucet is None:
             raise NotFound(
-                "this is no development chain", fix="deposit with a transaction of your own: depositFor(address)"
+                "this is not a development chain", fix="deposit with a transaction of your own: depositFor(address)"
             )
         return await faucet.give(order)
 

@@ -53,7 +53,7 @@ class _Uploads:
     """The limits on large uploads for one group of clients: strangers or known accounts."""
 
     def __init__(self, octets: int, rules: Sequence[BodyRule]) -> None:
-        self.coming = Shares(octets, "octets on their way in")
+        self.coming = Shares(octets, "octets of uploads in flight")
         self.turns = {rule.path: asyncio.Semaphore(rule.at_once) for rule in rules if rule.at_once}
 
 
@@ -64,7 +64,7 @@ class Traffic:
         `default` is the maximum body size for paths that match no rule. `folder` holds the buffered uploads.
         """
         self._rules, self._default, self._folder = rules, BodyRule(re.compile(""), default), folder
-        self._small = Shares(octets // 8, "octets on their way in")
+        self._small = Shares(octets // 8, "octets of uploads in flight")
         self._accounts, self._strangers = _Uploads(octets // 2, rules), _Uploads(octets // 8, rules)
         self._answers = Shares(octets // 4, "octets of answers")
 

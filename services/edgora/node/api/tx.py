@@ -134,7 +134,7 @@ class PostTxs(_Handler):
 
 _BINARY_BODY = {"content": {"application/msgpack": {"schema": {"type": "string", "format": "binary"}}}}
 _REACHED: dict[int | str, dict[str, Any]] = {200: {"description": "the level that was asked for is reached"}}
-_ADMITTED = also(202, rest.TxOutcome, "admitted to one pool: no promise")
+_ADMITTED = also(202, rest.TxOutcome, "admitted to this node's pool, not yet committed")
 
 
 def router(gateway: Gateway, txs: Buckets) -> APIRouter:

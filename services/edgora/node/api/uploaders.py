@@ -82,7 +82,7 @@ PROOF = {
     "signature": _parameter(
         "signature",
         "^0x[0-9a-f]{130}$",
-        "an account's signature of Upload(bytes32 content) in the ledger's domain; all uploads without it share a small room",
+        "an account's signature of Upload(bytes32 content) in the ledger's domain; unsigned uploads share a small quota",
     ),
     "offer": _parameter("offer", "^0x[0-9a-f]{64}$", "the offer's id, which is the digest that the signature is for"),
 }

@@ -62,7 +62,7 @@ class Connection:
             refusal = error.detail
         except Exception as error:
             _log.exception("a question of the other half failed")
-            refusal = f"the other half of this node failed on it: {type(error).__name__}"
+            refusal = f"the other half of this node failed to handle the request: {type(error).__name__}"
         self.send(Answer(asked.id, msgspec.Raw(msgspec.msgpack.encode(answer)), refusal))
 
     async def close(self, why: str) -> None:

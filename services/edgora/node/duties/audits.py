@@ -96,7 +96,7 @@ class Audits:
                 for offer_id, duty in owed.items():
                     if offer_id not in self._workers and duty not in self._ended:
                         self._workers.start(offer_id, self._work(duty))
-                self.says = f"{len(self._workers)} audits in hand" if self._workers else "no audit to run"
+                self.says = f"{len(self._workers)} audits in progress" if self._workers else "no audit to run"
                 await self._alarm.wait()
         finally:
             await self._workers.stop()

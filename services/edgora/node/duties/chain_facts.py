@@ -88,7 +88,7 @@ class ChainFacts:
                 await self.once()
                 rest_s = self._poll_delay_s()
             except EdgoraError as error:
-                self.says = f"the chain is not reached: {error.detail}"
+                self.says = f"the chain is unreachable: {error.detail}"
                 rest_s = min(2 * rest_s, MOST_REST_S)
             await within(rest_s, self._asked.wait())
 

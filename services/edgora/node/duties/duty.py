@@ -71,5 +71,5 @@ async def hear(duty: Duty, bus: Bus, topic: str, node: int, heard: Callable[[byt
             if taken:
                 await bus.ack(topic, BUS_GROUP, [delivery.id for delivery in taken])
         except Unavailable as error:
-            duty.says = f"the bus is not reached: {error.detail}"
+            duty.says = f"the bus is unreachable: {error.detail}"
             await asyncio.sleep(BUS_RETRY_S)

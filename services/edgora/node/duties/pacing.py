@@ -64,7 +64,7 @@ class Pacing:
     def __init__(self, member: Member, bus: Bus, default_speed: int) -> None:
         """`default_speed` is used while this server has no advert on the ledger."""
         self._member, self._bus, self._default_speed = member, bus, default_speed
-        self.says = "no shares told: every task runs as fast as it can"
+        self.says = "no shares received: every task runs as fast as it can"
         self.paces = Latest[bytes, Pace](PACES)
         """The pace of each recent task, by offer id."""
         self._shares = Shares(member.index, 0, 0, ())

@@ -56,7 +56,7 @@ class Registration:
         try:
             done = await self.check() and await self._registered()
         except Unavailable as error:
-            self.says = f"the chain is not reached: {error.detail}"
+            self.says = f"the chain is unreachable: {error.detail}"
         except Refused as error:
             self.says = f"{self._doing}: {error.detail}" + (f"; {error.fix}" if error.fix else "")
             _log.warning("the contract or the chain refuses", extra={"detail": self.says})

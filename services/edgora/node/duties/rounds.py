@@ -81,7 +81,7 @@ class Rounds:
             try:
                 await self._bus.publish(rounds_topic(member.index), encode(message))
             except Unavailable as error:
-                self.says = f"the bus is not reached: {error.detail}"
+                self.says = f"the bus is unreachable: {error.detail}"
             else:
                 self.says = f"round {instance.round} was given to the allocators"
 

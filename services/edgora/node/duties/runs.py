@@ -79,7 +79,7 @@ class Runs:
                 for offer_id, duty in owed.items():
                     if offer_id not in self._workers and self._may_begin(duty):
                         self._workers.start(offer_id, self._work(duty))
-                self.says = f"{len(self._workers)} tasks in hand" if self._workers else "nothing assigned"
+                self.says = f"{len(self._workers)} tasks in progress" if self._workers else "nothing assigned"
                 await self._alarm.wait()
         finally:
             await self._workers.stop()

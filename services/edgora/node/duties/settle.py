@@ -127,7 +127,7 @@ class Settle:
             _log.warning("settle outcome unknown", extra={"batch": record.id, "detail": error.detail})
         except Unavailable as error:
             del self._sent[record.id]
-            self.says = f"the chain is not reached: {error.detail}"
+            self.says = f"the chain is unreachable: {error.detail}"
         else:
             self._last_paid = record.id
             self.gas_used[record.id] = mined.gas_used

@@ -53,7 +53,7 @@ class Argument(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             return value
         most = (1 << (8 * width)) - 1 if self.most is None else self.most
         if isinstance(value, bytes) or not self.least <= value <= most:
-            raise Refused(f"{self.name} is {value!r}; {self.least} to {most} may be", field=self.name)
+            raise Refused(f"{self.name} is {value!r}; {self.least} to {most} are allowed", field=self.name)
         return value.to_bytes(width, "little")
 
 

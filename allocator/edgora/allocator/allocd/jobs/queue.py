@@ -165,7 +165,7 @@ class Jobs:
         except OSError as error:
             self._held.pop(folder.id, None)
             folder.remove()
-            raise Unavailable(f"the job cannot be kept: {error}") from None
+            raise Unavailable(f"the job cannot be stored: {error}") from None
 
     def job(self, name: str) -> Job:
         """Return the current state of a job. Raises NotFound."""
@@ -277,7 +277,7 @@ class Jobs:
         except Exception as error:
             _log.exception("job %s was lost", held.folder.id)
             with contextlib.suppress(OSError):
-                await self._set_state(held, "interrupted", f"the allocator lost it: {error}"[:300])
+                await self._set_state(held, "interrupted", f"internal error: {error}"[:300])
         finally:
             held.task = None
             self._start()
@@ -328,7 +328,7 @@ class Jobs:
 
     def _admit_to_queue(self) -> None:
         if len(self._queue) >= self.limits.waiting:
-            raise TooMany(f"{len(self._queue)} jobs wait already", retry_after_s=30, field="job")
+            raise TooMany(f"{len(self._queue)} jobs are already queued", retry_after_s=30, field="job")
 
     async def _enqueue(self, held: _JobEntry) -> Job:
         await self._set_state(held, "queued", "waits to be started")

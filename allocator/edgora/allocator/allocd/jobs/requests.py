@@ -205,7 +205,7 @@ def reference(text: object) -> str | None:
 def check_id(text: str) -> str:
     """Return `text` if it is a well-formed job id. Raises Refused otherwise."""
     if ID.fullmatch(text) is None:
-        raise Refused(f"{text[:40]!r} is no job's id: 16 hexadecimal digits", field="path.id")
+        raise Refused(f"{text[:40]!r} is not a job id: expected 16 hexadecimal digits", field="path.id")
     return text
 
 

@@ -128,7 +128,7 @@ def _paragraph(runs: Sequence[Mapping[str, Run]], means: Means, upper: Sequence[
     text = (
         f"The order of TCR {'holds' if holds else 'does not hold'} on the means: "
         + ", ".join(f"{LABELS[name]} {value[name]:.3f}" for name in ORDER)
-        + f". It is no law of single networks: {singles}. Our solver is {gain:.1f} % above DASHF on average and within "
+        + f". It does not hold for every network: {singles}. Our solver is {gain:.1f} % above DASHF on average and within "
         f"{gap:.2f} % of a proven bound. What the methods gain is energy: {joules['gucaa']:.0f} J of GUCAA, which runs "
         f"every clock at its cap, become {joules['dashf']:.1f} J, at a delay of {delay['dashf']:.1f} s instead of "
         f"{delay['gucaa']:.1f} s. Consumption can therefore not be read off one bar: DASHF is the "

@@ -12,6 +12,7 @@ const SILENT_MS = 40_000;
 // Read the stream until it ends. Call `onOpen` once it is connected, and `onEvent` with each parsed event. Throw on a
 // network failure or an HTTP error status.
 export async function readEvents(url, { after, signal, onOpen, onEvent }) {
+  signal.throwIfAborted();
   const stop = new AbortController();
   const abort = () => stop.abort(signal.reason);
   signal.addEventListener("abort", abort, { once: true });

@@ -79,7 +79,7 @@ class Reader {
       case 0xd0: case 0xd1: case 0xd2: case 0xd3: return this.#signed(1 << (lead - 0xd0));
       case 0xd9: case 0xda: case 0xdb: return this.#text(this.#unsigned(1 << (lead - 0xd9)));
       case 0xdc: case 0xdd: return this.#array(this.#unsigned(2 << (lead - 0xdc)));
-      default: throw new Malformed(`0x${HEX[lead]} begins nothing that the ledger writes`);
+      default: throw new Malformed(`0x${HEX[lead]} is not a MessagePack type that the ledger writes`);
     }
   }
 }

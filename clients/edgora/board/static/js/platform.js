@@ -162,10 +162,9 @@ class Platform {
 
   async #watch(node) {
     while (!this.#stop.signal.aborted) {
-      const started = Date.now();
       await this.#poll(node);
       this.#judge(node);
-      await sleep(Math.max(document.hidden ? POLL_MS * 5 : POLL_MS, POLL_MS - (Date.now() - started)));
+      await sleep(document.hidden ? POLL_MS * 5 : POLL_MS);
     }
   }
 
@@ -202,7 +201,7 @@ class Platform {
     const best = this.#others().find((other) => this.statuses.get(other.index).ok === true);
     if (mine.ok === false) {
       if (best) this.#switch(best);
-      else this.#say("lost", `node ${node.index} is gone since ${clock(mine.gone_ms)}${this.nodes.length > 1 ? ", and no other node answers" : ""}: trying again each second`);
+      else this.#say("lost", `node ${node.index} has been gone since ${clock(mine.gone_ms)}${this.nodes.length > 1 ? ", and no other node answers" : ""}: trying again each second`);
       return;
     }
     const ahead = best && this.statuses.get(best.index).status;
@@ -226,7 +225,7 @@ class Platform {
     this.#left = left;
     this.node = node;
     const gone = this.statuses.get(left.index).gone_ms ?? Date.now();
-    this.#say("switched", sentence ?? `node ${left.index} is gone since ${clock(gone)}: reading from node ${node.index}`);
+    this.#say("switched", sentence ?? `node ${left.index} has been gone since ${clock(gone)}: reading from node ${node.index}`);
     this.#stream?.abort();
   }
 

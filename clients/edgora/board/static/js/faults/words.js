@@ -21,7 +21,7 @@ export const LIES = {
     does: "Whatever it runs, for a user or as an auditor, comes out with a wrong octet, sealed and signed as usual. Only another run can tell: where a task is audited the user does not pay, and the liar does.",
   },
   false_seal: {
-    name: "False seal", state: "seals other results than it computed",
+    name: "False seal", state: "seals results that it did not compute",
     does: "Whatever it runs is computed and digested as it should be, but other octets are sealed to the user, who cannot open them. Whoever runs the task again seals the same octets as every honest server, and so finds the lie.",
   },
 };
@@ -29,7 +29,7 @@ export const LIES = {
 const ACTS = {
   kill: (n) => `Node ${n} ends as in a crash: its REST, its votes and what it was running are gone. Its disk stays.`,
   pause: (n) => `Node ${n} stands still as a stopped process does: connections stay open, and nothing comes out of them.`,
-  cut: (n) => `Node ${n} loses every way to the other nodes. By itself it is well, and can order nothing.`,
+  cut: (n) => `Node ${n} loses all connections to the other nodes. It keeps running, but can order nothing.`,
   heal: (n) => `Node ${n} becomes a correct node again, over the disk that it has, and catches up with the others.`,
 };
 
@@ -51,7 +51,7 @@ function quorumForecast(index, act, nodes) {
   if (bad === 0) return `Then all ${n} nodes are correct.`;
   const count = `Then ${bad} of ${n} ${bad === 1 ? "is" : "are"} faulty`;
   if (bad <= f) return `${count}: the ${n - bad} others are enough for the ${quorum} votes that a block needs, so work goes on.`;
-  return `${count}, more than the ${f} that ${n} nodes bear: while fewer than ${quorum} vote alike nothing can be ordered. Nothing is lost; it goes on when one is healed.`;
+  return `${count}, more than the ${f} that ${n} nodes tolerate: while fewer than ${quorum} vote alike nothing can be ordered. Nothing is lost; it goes on when one is healed.`;
 }
 
 export function isFaulty(node) {

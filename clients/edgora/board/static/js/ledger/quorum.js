@@ -56,9 +56,9 @@ function hear(index, address, known, witnesses, now) {
 
 const one = (count, word) => `${count} ${word}${count === 1 ? "" : "s"}`;
 
-// "node 2 is silent since 13:04:05.120"
+// "node 2 has been silent since 13:04:05.120"
 function silence({ index, since_ms }) {
-  return since_ms === null ? `node ${index} is silent and was never heard` : `node ${index} is silent since ${clock(since_ms)}`;
+  return since_ms === null ? `node ${index} is silent and was never heard` : `node ${index} has been silent since ${clock(since_ms)}`;
 }
 
 // Describe the quorum. The text has no running timers, so it changes only when the state does.

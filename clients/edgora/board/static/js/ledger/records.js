@@ -63,7 +63,7 @@ export class EvidenceTable {
     if (sign === this.sign) return;
     this.sign = sign;
     if (!held.size && !ordered.length) {
-      clear(this.element, h("p", {}, "None: no node holds two words of one validator that contradict each other, and the ledger has none."));
+      clear(this.element, h("p", {}, "None: no node holds two signed messages of one validator that contradict each other, and the ledger has none."));
       return;
     }
     clear(this.element,

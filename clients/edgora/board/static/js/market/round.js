@@ -54,7 +54,7 @@ function content(round, skipped) {
     ]),
     closed ? valuePlot(round) : null,
     h("h2", {}, "Proposals"), proposals(round), skippedWords(skipped),
-    h("h2", {}, "Where the tasks went"), round.choices.length ? round.choices.map((choice) => choiceTable(choice)) : h("p", {}, closed ? "No task was in the round when it closed." : "The close tells."),
+    h("h2", {}, "Where the tasks went"), round.choices.length ? round.choices.map((choice) => choiceTable(choice)) : h("p", {}, closed ? "No task was in the round when it closed." : "Known when the round closes."),
     h("h2", {}, "What the allocators were given"), instance(round.instance),
   ];
 }

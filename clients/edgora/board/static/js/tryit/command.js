@@ -37,6 +37,6 @@ export function optionFault({ name, least, most }, text) {
   if (text === "") return null;
   if (!/^[0-9]{1,20}$/.test(text)) return `${name}: a whole number is needed`;
   const value = BigInt(text);
-  if (value < BigInt(least) || (most !== null && value > BigInt(most))) return `${name}: ${least} to ${most ?? "any number"} may be`;
+  if (value < BigInt(least) || (most !== null && value > BigInt(most))) return `${name}: ${least} to ${most ?? "any number"} are allowed`;
   return null;
 }

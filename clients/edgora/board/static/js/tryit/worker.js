@@ -179,7 +179,7 @@ async function fileOf({ output, picture, value }, { name, kernel }) {
 // Decode the first 4,000 bytes as text. Return null if they are not UTF-8 or contain control characters.
 function readable(octets) {
   try {
-    const text = new TextDecoder("utf-8", { fatal: true }).decode(octets.subarray(0, 4_000));
+    const text = new TextDecoder("utf-8", { fatal: true }).decode(octets.subarray(0, 4_000), { stream: octets.length > 4_000 });
     return /[\0-\x08\x0e-\x1f]/.test(text) ? null : text;
   } catch {
     return null;

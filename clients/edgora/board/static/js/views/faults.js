@@ -305,7 +305,7 @@ function steady(sentence) {
 function restWords(known) {
   if (!known) return "Its REST is not known to this page.";
   if (known.ok === null) return "Its REST was not asked yet.";
-  if (!known.ok) return `Its REST does not answer since ${clock(known.since_ms).slice(0, 8)}.`;
+  if (!known.ok) return `Its REST has not answered since ${clock(known.since_ms).slice(0, 8)}.`;
   if (!known.status) return `Its REST answers: ${known.error}.`;
   return `Height ${integer(known.status.committed_height)}. ${steady(known.status.sentence)}`;
 }

@@ -24,7 +24,7 @@ function mountLedger(root, platform) {
   const blocks = new BlockList(platform);
   const [views, checkpoints, evidence] = [new ViewTable(), new CheckpointTable(), new EvidenceTable()];
   append(root,
-    h("div", { class: "view-head" }, h("h1", {}, "Ledger"), h("p", { class: "muted" }, "Who orders, who is silent, and what was ordered. Each figure is one of the nodes' public REST.")),
+    h("div", { class: "view-head" }, h("h1", {}, "Ledger"), h("p", { class: "muted" }, "Who orders, who is silent, and what was ordered. Each figure comes from the nodes' public REST.")),
     consensus.element,
     h("section", { "aria-labelledby": "blocks-title" }, h("h2", { id: "blocks-title" }, "Blocks"), blocks.element),
     h("section", { "aria-labelledby": "views-title" }, h("h2", { id: "views-title" }, "View changes"), views.element),
