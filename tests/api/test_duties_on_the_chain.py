@@ -126,7 +126,7 @@ async def test_a_chain_that_is_away_is_waited_for() -> None:
         stored = (await draft.upload()).json()["stored"]
         posting = asyncio.ensure_future(draft.post(stored))
         await platform.until(
-            lambda: bool(platform.nodes[0].duties) and "not reached" in platform.nodes[0].duties[6].says
+            lambda: bool(platform.nodes[0].duties) and "unreachable" in platform.nodes[0].duties[6].says
         )
         platform.chain.down = False
         answer = await posting

@@ -83,7 +83,7 @@ def test_a_killed_node_and_a_paying_users_task(
     do(page, victim, "kill", says="the 3 others are enough for the 3 votes that a block needs")
     expect(card(page, victim).locator(".fault-state")).to_contain_text("killed")
     assert faults(own_platform)[victim]["state"] == "killed"
-    expect(card(page, victim)).to_contain_text("does not answer since")
+    expect(card(page, victim)).to_contain_text("has not answered since")
     expect(page.locator(".fault-sentence")).to_contain_text(f"silent: {victim}")
 
     alive = [url for node, url in enumerate(own_platform.urls) if node != victim]

@@ -35,7 +35,7 @@ class Told:
 
 
 class Duty(ChainFacts):
-    async def _heads(self, latest: ChainBlock) -> None:
+    async def _file_head_if_due(self, latest: ChainBlock) -> None:
         """Nobody waits for them here."""
 
 

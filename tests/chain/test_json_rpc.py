@@ -102,7 +102,7 @@ async def test_errors_do_not_tell_the_key_in_a_providers_url() -> None:
 @pytest.mark.parametrize("url", ["", "localhost:8545", "http://", "http://127.0.0.1:99999", "http://[::1"])
 async def test_what_is_no_url_is_refused_and_not_waited_for(url: str) -> None:
     chain = RpcChain(url, MARKET)
-    with pytest.raises(Refused, match="no HTTP URL"):
+    with pytest.raises(Refused, match="not an HTTP URL"):
         await chain.latest()
     await chain.close()
 

@@ -42,7 +42,7 @@ async def test_who_was_interrupted_while_waiting_goes_on_with_the_same_transacti
     with pytest.raises(asyncio.CancelledError):
         await waiting
 
-    with pytest.raises(Conflict, match="in no block yet"):
+    with pytest.raises(Conflict, match="not mined yet"):
         await Purse(anvil, PAYER, tmp_path).bill("depositFor", PAYER.address, wei=701)
     await anvil.rpc("evm_mine")
     again = Purse(anvil, PAYER, tmp_path)
@@ -154,7 +154,7 @@ async def test_gas_that_got_much_dearer_is_paid_only_by_who_agrees_again(
     paying = asyncio.create_task(deposit(Purse(still, PAYER, tmp_path), 5))
     await until_sent(anvil)
     await gas_costs(anvil, 20 * 10**9)
-    with pytest.raises(Unknown, match="in no block after"):
+    with pytest.raises(Unknown, match="not mined after"):
         await paying
     moving = RpcChain(anvil_url, anvil.market, sleep=Hours(anvil, 0))
     again = await Purse(moving, PAYER, tmp_path).bill("depositFor", PAYER.address, wei=5)

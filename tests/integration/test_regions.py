@@ -105,7 +105,7 @@ def test_deposits_move_between_regions_that_share_nothing_else(
     told("exit", "--into", south.urls[0])
     page = moved_by_a_page(north, south, tmp_path / "page.key")
     with north.client(phone) as ue:
-        with pytest.raises(Refused, match="is no other region"):
+        with pytest.raises(Refused, match="is not another region"):
             ue.leave(region=north.genesis)
         ue.leave(region=south.genesis)
         north.run(pass_time(north, north.genesis.market.exit_delay_s))

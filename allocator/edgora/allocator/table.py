@@ -131,7 +131,9 @@ def completed(plan: Plan, value: NDArray[Any], weight: Weights, left: Weights, c
     types, so integers of any size are compared exactly (market.md 4).
     """
     filled, fits = plan.copy(), candidates & (plan == REJECTED) & (weight <= left[:, None])
-    tasks, servers = np.nonzero(fits.T)  # by task, then by server: the stable sort keeps this order of equal values
+    open_tasks = np.flatnonzero(fits.any(axis=0))  # few, if the plan is nearly full
+    places, servers = np.nonzero(fits.T[open_tasks])  # by task, then by server: the stable sort keeps this for ties
+    tasks = open_tasks[places]
     order = np.argsort(-value[servers, tasks], kind="stable")
     for start in range(0, len(order), _CHUNK):
         pairs = order[start : start + _CHUNK]

@@ -326,7 +326,7 @@ def _auditable(order: Order, listed: Sequence[rest.Server], info: rest.Info) -> 
             f"{able} servers could audit {order.fuel_limit} fuel in time, {needed} are needed",
             rule="NOT_AUDITABLE",
             field="fuel_limit",
-            fix=f"ask for at most {speeds[needed - 1] * most_ms // 1000} fuel, or for a task without audits",
+            fix=f"ask for at most {speeds[needed - 1] * most_ms // 1000} fuel",
         )
 
 

@@ -70,7 +70,7 @@ def test_a_table_by_hand_needs_the_lists_only() -> None:
         (ROWS + "5,,2,0\n6,7,8,0\n", "line 3: size has an empty cell", ""),
         (ROWS + '"1,500",7,8,0\n', "line 3: price is '1,500'", "thousands"),
         ("a,b\n1,2\n", "no line names its columns", "price"),
-        ("PAR1 and no more", "no whole Parquet file", ""),
+        ("PAR1 and no more", "not a complete Parquet file", ""),
         ("x" * 200_000, "neither a JSON document nor a table: line 1", ""),
         ('{"problem": "mta",\n "version": 1,,}', "line 2", ""),
     ],

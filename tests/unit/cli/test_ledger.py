@@ -36,7 +36,7 @@ def test_two_of_four_away() -> None:
     found = judge([node(0, {0, 3}, waiting="NO_QUORUM"), gone(1), gone(2), node(3, {0, 3}, waiting="NO_QUORUM")])
     assert not found.commits
     assert "2 of 4 validators can vote, 3 are needed" in found.sentence
-    assert "transactions wait since 12.0s" in found.sentence
+    assert "transactions have been waiting for 12.0s" in found.sentence
     assert [cause.partition(": ")[0] for cause in found.causes] == [
         "validator 1 (http://node1)",
         "validator 2 (http://node2)",

@@ -373,11 +373,11 @@ def test_heic_without_its_library_names_the_extra(monkeypatch):
 
 @pytest.mark.parametrize("form", ["PNG", "JPEG", "GIF", "BMP", "TIFF", "WEBP", "PPM", "AVIF", "JPEG2000"])
 @pytest.mark.parametrize("share", [0.1, 0.5, 0.97])
-def test_a_file_that_ends_early_is_called_cut(form, share):
+def test_a_file_that_ends_early_is_called_truncated(form, share):
     file = io.BytesIO()
     Image.effect_noise((200, 150), 60).convert("RGB").save(file, form)
     whole = file.getvalue()
-    with pytest.raises(Refused, match="cut"):
+    with pytest.raises(Refused, match="truncated"):
         Raster.from_file(whole[: int(len(whole) * share)])
 
 

@@ -91,11 +91,11 @@ def test_what_cannot_run_is_refused_with_its_reason(text, reason):
         (b"\0asm\x01\0\0\0\x01\xff\xff\xff\xff\xff\x01", "32 bits"),
         (b"\0asm\x01\0\0\0\x01\xff\xff\xff\xff\x1f", "32 bits"),
         (b"\0asm\x01\0\0\0\x03\x01\x00\x01\x01\x00", "out of order"),
-        (b"\0asm\x01\0\0\0\x01\x01\x00\x01\x01\x00", "doubled"),
+        (b"\0asm\x01\0\0\0\x01\x01\x00\x01\x01\x00", "duplicated"),
         (b"\0asm\x01\0\0\0\x01\x02\x00\x00", "longer than its entries"),
         (b"\0asm\x01\0\0\0\x07\x05\x01\x01\xff\x00\x00", "UTF-8"),
-        (b"\0asm\x01\0\0\0\x07\x05\x01\x01a\x09\x00", "no known kind"),
-        (b"\0asm\x01\0\0\0\x07\x09\x02\x01a\x00\x00\x01a\x00\x00", "doubled"),
+        (b"\0asm\x01\0\0\0\x07\x05\x01\x01a\x09\x00", "unknown kind"),
+        (b"\0asm\x01\0\0\0\x07\x09\x02\x01a\x00\x00\x01a\x00\x00", "duplicated"),
     ],
 )
 def test_broken_binaries_are_refused_with_their_reason(octets, reason):

@@ -39,7 +39,7 @@ def test_an_address_that_others_cannot_use_is_refused_with_a_fix() -> None:
         (lambda: check_links("fd00::1:7000"), "is ambiguous"),
         (
             lambda: check_together([member("north.example:7000"), member("localhost:7000")]),
-            "nobody else reaches localhost",
+            "other hosts cannot reach localhost",
         ),
     ):
         with pytest.raises(Refused, match=says) as error:

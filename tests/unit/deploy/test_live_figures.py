@@ -70,7 +70,11 @@ def test_a_quick_figure_has_its_ends_alone(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("simulated", "means", "told"),
     [
-        ("rises", (1, 3, 2), "s: 1 to 3, by the model 9; simulated it rises, live it does in 2 of 3 pairs of rows"),
+        (
+            "rises",
+            (1, 3, 2),
+            "s: 1 to 3, by the model 9; in the simulation it rises, and 2 of 3 pairs of live rows agree",
+        ),
         ("falls", (3, 2, 1), "s: 1 to 3, by the model 9; falls, as simulated"),
         ("", (2, 2), "s: 2, by the model 9"),
     ],

@@ -149,4 +149,4 @@ def test_a_new_sealing_key_takes_the_place_of_the_old_one_which_stays(machines: 
     for file in bare:
         file.touch()
     assert retired_keys(bare[0]) == [bare[2], bare[1]]
-    assert "no node's home" in refusal("keys", "rotate", "--home", machines[0])
+    assert "not a node's home" in refusal("keys", "rotate", "--home", machines[0])

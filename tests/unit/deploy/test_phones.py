@@ -51,7 +51,7 @@ def test_without_a_local_network_it_is_refused_with_what_there_is(own: dict[str,
 
 @pytest.mark.parametrize("wanted", ["fe80::1", "laptop.local", "192.168.1.6", "0.0.0.0"])
 def test_only_an_address_of_this_machine_can_be_named(wanted: str) -> None:
-    with pytest.raises(Refused, match="no IPv4 address") as refusal:
+    with pytest.raises(Refused, match="not an IPv4 address") as refusal:
         choose_address(wanted, {"192.168.1.5": "wlan0"})
     assert "192.168.1.5 (wlan0)" in str(refusal.value.fix)
 

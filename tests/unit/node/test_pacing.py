@@ -118,7 +118,7 @@ async def test_a_bus_that_is_away_is_said() -> None:
     member: Any = SimpleNamespace(index=3, clock=Clock())
     pacing = Pacing(member, bus, 100)
     listening = asyncio.create_task(pacing.run())
-    while "not reached" not in pacing.says:
+    while "unreachable" not in pacing.says:
         await asyncio.sleep(0)
     assert pacing.share(UE) is None
     listening.cancel()
