@@ -100,7 +100,7 @@ def test_a_killed_node_and_a_paying_users_task(
     expect(row).to_contain_text(f"node {ended.executor}")
 
     second = backups(own_platform)[1] if backups(own_platform)[0] == victim else backups(own_platform)[0]
-    do(page, second, "cut", says="Then 2 of 4 are faulty, more than the 1 that 4 nodes bear")
+    do(page, second, "cut", says="Then 2 of 4 are faulty, more than the 1 that 4 nodes tolerate")
     expect(page.locator(".fault-sentence")).to_contain_text("3 are needed")
     do(page, second, "heal", says="becomes a correct node again")
     do(page, victim, "heal", says="Then all 4 nodes are correct")
