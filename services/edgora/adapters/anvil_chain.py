@@ -32,13 +32,13 @@ def find_anvil() -> Path | None:
     launcher script leaves its child running when it is killed. If PATH leads to that script, this function looks for
     the native binary instead.
     """
-    if named := os.environ.get("EDGORA_ANVIL"):
-        return Path(named)
+    if configured := os.environ.get("EDGORA_ANVIL"):
+        return Path(configured)
     roots = [Path.cwd(), *Path.cwd().parents, *Path(__file__).resolve().parents]
-    if found := shutil.which("anvil"):
-        launcher = Path(found).resolve()
+    if on_path := shutil.which("anvil"):
+        launcher = Path(on_path).resolve()
         if launcher.suffix != ".mjs":
-            return Path(found)
+            return Path(on_path)
         roots += launcher.parents
     for root in roots:
         for binary in sorted(root.glob(f"node_modules/@foundry-rs/anvil-{sys.platform}-*/bin/anvil*")):
@@ -56,10 +56,10 @@ class Anvil(Program):
             self._process.stdout.read()  # returns when the process that copies the state has exited
 
 
-def _answers(url: str) -> bool:
-    question = {"jsonrpc": "2.0", "id": 1, "method": "eth_chainId", "params": []}
+def _is_up(url: str) -> bool:
+    request = {"jsonrpc": "2.0", "id": 1, "method": "eth_chainId", "params": []}
     try:
-        return httpx2.post(url, json=question, timeout=1, trust_env=False).is_success
+        return httpx2.post(url, json=request, timeout=1, trust_env=False).is_success
     except httpx2.HTTPError:
         return False
 
@@ -84,14 +84,14 @@ def start_anvil(
 
     Raises Unavailable if the port is taken, or with anvil's error output if anvil does not start.
     """
-    found = binary or find_anvil()
-    if found is None:
+    executable = binary or find_anvil()
+    if executable is None:
         raise Unavailable("anvil was not found", fix=GET_ANVIL)
     if port is not None and not is_free(port):  # otherwise the other process would answer instead of anvil
         raise Unavailable(f"127.0.0.1:{port} is taken by {listener(port)}", field="port", fix="give another port")
     for attempt in range(3):
-        listen = port or free_port()
-        command = [str(found), "--host", "127.0.0.1", "--port", str(listen), "--silent", *arguments]
+        listen_port = port or free_port()
+        command = [str(executable), "--host", "127.0.0.1", "--port", str(listen_port), "--silent", *arguments]
         if block_time_s is not None:
             command += ["--block-time", str(block_time_s), "--mixed-mining"]
         if timestamp_s is not None:
@@ -99,20 +99,20 @@ def start_anvil(
         if state is not None:
             command = ["/bin/sh", str(_KEEP_STATE_SCRIPT), str(state), *command]
         options = (group or own_group()).options
-        out = subprocess.DEVNULL if state is None else subprocess.PIPE
+        stdout = subprocess.DEVNULL if state is None else subprocess.PIPE
         try:
-            process = subprocess.Popen(command, stdout=out, stderr=subprocess.PIPE, **options)
+            process = subprocess.Popen(command, stdout=stdout, stderr=subprocess.PIPE, **options)
         except OSError as error:  # EDGORA_ANVIL may name anything
-            raise Unavailable(f"{found} cannot be started: {error.strerror}", fix=GET_ANVIL) from None
-        anvil = Anvil(process, f"http://127.0.0.1:{listen}")
-        end = time.monotonic() + timeout_s
-        while process.poll() is None and time.monotonic() < end:
-            if _answers(anvil.url):
+            raise Unavailable(f"{executable} cannot be started: {error.strerror}", fix=GET_ANVIL) from None
+        anvil = Anvil(process, f"http://127.0.0.1:{listen_port}")
+        deadline = time.monotonic() + timeout_s
+        while process.poll() is None and time.monotonic() < deadline:
+            if _is_up(anvil.url):
                 return anvil
             time.sleep(0.02)
         anvil.stop()
-        words = process.stderr.read().decode(errors="replace").strip() if process.stderr else ""
+        error_text = process.stderr.read().decode(errors="replace").strip() if process.stderr else ""
         # Retry: another process may have taken the free port before anvil bound it.
         if port is not None or attempt == 2:
             break
-    raise Unavailable(f"{found} did not come up: {words or 'no answer'}")
+    raise Unavailable(f"{executable} did not come up: {error_text or 'no answer'}")

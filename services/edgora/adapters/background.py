@@ -40,23 +40,23 @@ class Questions(Generic[T]):
     async def ask(self, send: Callable[[int], None]) -> T:
         """Call `send` with a new request number and wait for the response with that number."""
         number = next(self._numbers) % 2**32
-        answer: asyncio.Future[T] = asyncio.get_running_loop().create_future()
-        self._waiting[number] = answer
+        response: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+        self._waiting[number] = response
         try:
             send(number)
-            return await answer
+            return await response
         finally:
             del self._waiting[number]
 
     def answered(self, number: int, answer: T | Exception) -> None:
         """Pass a response or an exception to the waiting caller. Drop it if the caller no longer waits."""
-        waiting = self._waiting.get(number)
-        if waiting is None or waiting.done():
+        future = self._waiting.get(number)
+        if future is None or future.done():
             return
         if isinstance(answer, Exception):
-            waiting.set_exception(answer)
+            future.set_exception(answer)
         else:
-            waiting.set_result(answer)
+            future.set_result(answer)
 
     def fail(self, error: Exception) -> None:
         """Fail all pending requests with `error`, for example because the connection is lost."""

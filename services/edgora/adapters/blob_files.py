@@ -61,10 +61,10 @@ class BlobFiles:
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         for room in Room:
-            place = folder / room
-            place.mkdir(parents=True, exist_ok=True)
-            for torn in place.glob("*.*"):  # only unfinished files have a suffix
-                torn.unlink()
+            room_folder = folder / room
+            room_folder.mkdir(parents=True, exist_ok=True)
+            for unfinished in room_folder.glob("*.*"):  # only unfinished files have a suffix
+                unfinished.unlink()
         # With two connections, a read never waits for a write's fsync.
         self._writer, self._reader = (_Rows(folder / "small.sqlite") for _ in range(2))
 
@@ -81,9 +81,9 @@ class BlobFiles:
         if durable:
             write_file(path, data)
         else:
-            fresh = path.with_name(path.name + ".new")
-            fresh.write_bytes(data)
-            fresh.replace(path)
+            temporary = path.with_name(path.name + ".new")
+            temporary.write_bytes(data)
+            temporary.replace(path)
         self._writer.write("DELETE FROM small WHERE key = ? AND room = ?", key, room)
 
     def get(self, room: Room, key: bytes) -> bytes | None:

@@ -129,12 +129,12 @@ async def check_deployment(chain: Chain, deployment: Deployment) -> None:
         raise Conflict(
             f"the chain has id {chain_id}, the contract was deployed on {deployment.chain_id}", field="chain_id"
         )
-    found = await chain.code_hash(deployment.market)
-    if found is None:
+    actual_hash = await chain.code_hash(deployment.market)
+    if actual_hash is None:
         raise NotFound(f"no contract at {deployment.address}", field="address", fix="run the deploy command first")
-    if "0x" + found.hex() != deployment.code_hash:
+    if "0x" + actual_hash.hex() != deployment.code_hash:
         raise Conflict(
-            f"the contract at {deployment.address} has code hash 0x{found.hex()} instead of {deployment.code_hash}: "
+            f"the contract at {deployment.address} has code hash 0x{actual_hash.hex()} instead of {deployment.code_hash}: "
             "other parameters or another version",
             field="code_hash",
         )
@@ -143,9 +143,9 @@ async def check_deployment(chain: Chain, deployment: Deployment) -> None:
 def write_deployment(path: Path, deployment: Deployment) -> None:
     """Write the deployment file atomically, so that a reader never sees a partial file."""
     text = msgspec.json.format(msgspec.json.encode(deployment), indent=2)
-    fresh = path.with_name(path.name + ".new")
-    fresh.write_bytes(text + b"\n")
-    fresh.replace(path)
+    temporary = path.with_name(path.name + ".new")
+    temporary.write_bytes(text + b"\n")
+    temporary.replace(path)
 
 
 def read_deployment(path: Path) -> Deployment:

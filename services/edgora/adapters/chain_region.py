@@ -45,20 +45,20 @@ async def begin_region(chain: Chain, key: SigningKey, shared: bytes, parameters:
 
 async def _ensure_shared_contract(chain: Chain, key: SigningKey, shared: bytes) -> None:
     """Deploy the shared contract if it is missing and `key` can create it at `shared`. Then check its code hash."""
-    found = await chain.code_hash(shared)
-    if found is None and shared == market_address(key.address):
+    code_hash = await chain.code_hash(shared)
+    if code_hash is None and shared == market_address(key.address):
         await check_chain(chain)
         await chain.deploy(key, regions().bytecode)
-        found = await chain.code_hash(shared)
-    if found is None:
+        code_hash = await chain.code_hash(shared)
+    if code_hash is None:
         raise NotFound(
             f"no shared contract at 0x{shared.hex()}",
             field="chain.regions",
             fix="deploy the consortium that brings it first, or give the URL of the chain that it is on",
         )
-    if found != regions().runtime_hash:
+    if code_hash != regions().runtime_hash:
         raise Conflict(
-            f"the contract at 0x{shared.hex()} has code hash 0x{found.hex()} instead of "
+            f"the contract at 0x{shared.hex()} has code hash 0x{code_hash.hex()} instead of "
             f"0x{regions().runtime_hash.hex()}: another contract, or that of another release",
             field="chain.regions",
             fix="begin with the release that brought it, or make a new genesis document with chain.regions=new",

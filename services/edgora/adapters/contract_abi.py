@@ -54,8 +54,8 @@ class Interface:
             rule = "OutOfGas" if not data else "Reverted"
             return RuleRefused(f"the contract reverted with 0x{data.hex()}", rule=rule)
         values = abi_decode(get_abi_input_types(entry), data[4:])
-        told = ", ".join(value.hex() if isinstance(value, bytes) else str(value) for value in values)
-        return RuleRefused(f"the contract refused: {entry['name']}({told})", rule=entry["name"])
+        arguments = ", ".join(value.hex() if isinstance(value, bytes) else str(value) for value in values)
+        return RuleRefused(f"the contract refused: {entry['name']}({arguments})", rule=entry["name"])
 
     def event(self, log: Log) -> tuple[str, tuple[Any, ...]] | None:
         """Return a log's event name and arguments, in declaration order. Return None if the ABI lacks the event."""
@@ -64,9 +64,11 @@ class Interface:
             return None
         types, indexed = get_abi_input_types(entry), [parameter["indexed"] for parameter in entry["inputs"]]
         topics = iter(log.topics[1:])
-        rest = iter(abi_decode([kind for kind, in_topic in zip(types, indexed, strict=True) if not in_topic], log.data))
+        data_values = iter(
+            abi_decode([kind for kind, in_topic in zip(types, indexed, strict=True) if not in_topic], log.data)
+        )
         values = [
-            abi_decode([kind], next(topics))[0] if in_topic else next(rest)
+            abi_decode([kind], next(topics))[0] if in_topic else next(data_values)
             for kind, in_topic in zip(types, indexed, strict=True)
         ]
         return entry["name"], tuple(map(_plain, types, values))
@@ -90,18 +92,18 @@ def interface() -> Interface:
     return Interface(regions().abi)
 
 
-_FACTS: dict[str, type[Any]] = {kind.__name__: kind for kind in get_args(Fact)}
-_WEI = frozenset(("stake", "wei", "paid"))
+_FACT_TYPES: dict[str, type[Any]] = {kind.__name__: kind for kind in get_args(Fact)}
+_WEI_FIELDS = frozenset(("stake", "wei", "paid"))
 """The fields of facts that are uint256 in the contract and u96 in the ledger."""
 
 
 def _fact(name: str, values: Sequence[Any]) -> Fact | None:
     """Build the fact named like the event from its leading arguments. Return None if the ledger ignores the event."""
-    kind = _FACTS.get(name)
+    kind = _FACT_TYPES.get(name)
     if kind is None:
         return None
     fields = zip(kind.__struct_fields__, values, strict=False)
-    fact: Fact = kind(*(to_u96(value) if field in _WEI else value for field, value in fields))
+    fact: Fact = kind(*(to_u96(value) if field in _WEI_FIELDS else value for field, value in fields))
     return fact
 
 
@@ -111,21 +113,23 @@ def facts(logs: Sequence[Log]) -> list[FoundFact]:
     The contract emits an event for each section or lock that a batch could not pay, and then BatchSettled. These events
     are merged into one fact.
     """
-    found = []
-    ues: list[bytes] = []
-    locks: list[bytes] = []
+    found_facts = []
+    skipped_ues: list[bytes] = []
+    skipped_locks: list[bytes] = []
     for log in logs:
         name, values = interface().event(log) or ("", ())
         match name:
             case "SectionSkipped":
-                ues.append(values[1])
+                skipped_ues.append(values[1])
             case "LockSkipped":
-                locks.append(values[1])
+                skipped_locks.append(values[1])
             case "BatchSettled":
-                values = (*values, tuple(ues), tuple(locks))
-                ues, locks = [], []
+                values = (*values, tuple(skipped_ues), tuple(skipped_locks))
+                skipped_ues, skipped_locks = [], []
             case "ServerSlashed":
                 values = (values[0], values[2])  # the ledger does not need the reporter
         if (fact := _fact(name, values)) is not None:
-            found.append(FoundFact(log.block_number, ChainFact(log.block_hash, log.tx_index, log.log_index, fact)))
-    return found
+            found_facts.append(
+                FoundFact(log.block_number, ChainFact(log.block_hash, log.tx_index, log.log_index, fact))
+            )
+    return found_facts

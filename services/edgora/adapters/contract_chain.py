@@ -75,10 +75,10 @@ class ContractChain(ABC):
 
     def __init__(self, market: bytes) -> None:
         self.market = market
-        self._looked: ChainBlock | None = None
-        self._gaps_ms = deque[int](maxlen=8)
-        self._senders: dict[bytes, asyncio.Lock] = {}
-        self._page: tuple[bytes, tuple[bytes, ...]] = (b"", ())
+        self._last_block: ChainBlock | None = None
+        self._intervals_ms = deque[int](maxlen=8)
+        self._sender_locks: dict[bytes, asyncio.Lock] = {}
+        self._cached_page: tuple[bytes, tuple[bytes, ...]] = (b"", ())
 
     # ---- primitives
 
@@ -109,13 +109,15 @@ class ContractChain(ABC):
     @property
     def block_ms(self) -> int:
         """The shortest recent block interval. The minimum ignores the one long interval that a stall causes."""
-        return min(self._gaps_ms) if len(self._gaps_ms) > 1 else 0
+        return min(self._intervals_ms) if len(self._intervals_ms) > 1 else 0
 
     def _saw(self, latest: ChainBlock) -> ChainBlock:
         """Record the block interval since the last call, for `block_ms`. Return `latest`."""
-        before, self._looked = self._looked, latest
-        if before is not None and latest.number > before.number:
-            self._gaps_ms.append(1000 * max(0, latest.time_s - before.time_s) // (latest.number - before.number))
+        previous, self._last_block = self._last_block, latest
+        if previous is not None and latest.number > previous.number:
+            self._intervals_ms.append(
+                1000 * max(0, latest.time_s - previous.time_s) // (latest.number - previous.number)
+            )
         return latest
 
     async def final(self) -> int | None:
@@ -133,7 +135,7 @@ class ContractChain(ABC):
         self, key: SigningKey, to: bytes | None, data: bytes, wei: int = 0, most_gas: int | None = None
     ) -> Mined:
         # The lock serialises each sender's nonces. It is released before the wait for the block.
-        async with self._senders.setdefault(key.address, asyncio.Lock()):
+        async with self._sender_locks.setdefault(key.address, asyncio.Lock()):
             mined = await self._submit(key, to, data, wei, most_gas)
         return await mined
 
@@ -195,8 +197,8 @@ class ContractChain(ABC):
     async def settle(
         self, key: SigningKey, batch_id: int, task_root: bytes, payload: bytes, proof: ReceiptProof
     ) -> Mined:
-        exact = exact_quorum(proof.certificate, len(await self.validators()))
-        trimmed = msgspec.structs.replace(proof, certificate=exact)
+        quorum = exact_quorum(proof.certificate, len(await self.validators()))
+        trimmed = msgspec.structs.replace(proof, certificate=quorum)
         return await self.transact(key, "settle", batch_id, task_root, payload, certificate_arguments(trimmed))
 
     async def slash(self, key: SigningKey, first: SignedVote, second: SignedVote) -> Mined:
@@ -205,9 +207,9 @@ class ContractChain(ABC):
         return await self.transact(key, "slash", vote.phase, vote.epoch, vote.view, vote.height, *pair)
 
     async def advance_epoch(self, key: SigningKey, handover: Handover) -> Mined:
-        exact = exact_quorum(handover.certificate, len(await self.validators()))
+        quorum = exact_quorum(handover.certificate, len(await self.validators()))
         params_hash = members_hash(handover.members)
-        arguments = epoch_arguments(handover.header, exact, handover.addresses, params_hash)
+        arguments = epoch_arguments(handover.header, quorum, handover.addresses, params_hash)
         return await self.transact(key, "advanceEpoch", *arguments)
 
     # ---- views
@@ -226,24 +228,24 @@ class ContractChain(ABC):
 
     async def validators(self) -> tuple[bytes, ...]:
         page = (await self.head()).page
-        if page != self._page[0]:
+        if page != self._cached_page[0]:
             # A page is a contract whose code is 0x00 followed by the validators' addresses. It never changes: a new
             # validator set gets a new page.
             code = await self._code(page)
-            self._page = (page, tuple(code[at : at + 20] for at in range(1, len(code), 20)))
-        return self._page[1]
+            self._cached_page = (page, tuple(code[offset : offset + 20] for offset in range(1, len(code), 20)))
+        return self._cached_page[1]
 
     async def server(self, server: int) -> ServerView | None:
         try:
             return ServerView(*await self._read("server", server))
-        except RuleRefused as refused:
-            if refused.rule == "ConsortiumUnknownServer":
+        except RuleRefused as error:
+            if error.rule == "ConsortiumUnknownServer":
                 return None
             raise
 
     async def server_of(self, signer: bytes) -> int | None:
-        (place,) = await self._read("serverOf", signer)
-        return place - 1 if place else None
+        (id_plus_one,) = await self._read("serverOf", signer)
+        return id_plus_one - 1 if id_plus_one else None
 
     async def id_for(self, signer: bytes, stake: int) -> int:
         call = interface().call("register", signer, bytes(32))

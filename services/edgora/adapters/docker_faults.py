@@ -31,8 +31,8 @@ __all__ = ["DockerFaults"]
 
 T = TypeVar("T")
 
-_SERVICE = re.compile(r"node([0-9]{1,2})")
-_PROJECT, _NAME, _ONE_OFF, _NETWORK = (
+_NODE_SERVICE = re.compile(r"node([0-9]{1,2})")
+_PROJECT_LABEL, _SERVICE_LABEL, _ONE_OFF_LABEL, _NETWORK_LABEL = (
     f"com.docker.compose.{label}" for label in ("project", "service", "oneoff", "network")
 )
 _TIMEOUT_S = 30.0
@@ -79,9 +79,9 @@ class DockerFaults:
             timeout=_TIMEOUT_S,
             trust_env=False,
         )
-        self._lock, self._learning = asyncio.Lock(), asyncio.Lock()
+        self._lock, self._load_lock = asyncio.Lock(), asyncio.Lock()
         self._lies: dict[int, Lie | None] = {}
-        self._seen: dict[int, NodeFault] = {}
+        self._last_faults: dict[int, NodeFault] = {}
 
     async def close(self) -> None:
         await self._http.aclose()
@@ -93,103 +93,103 @@ class DockerFaults:
 
     async def act(self, order: FaultOrder) -> NodeFault:
         async with self._lock:
-            seen = await self._list_nodes()
-            found = allowed_order(order, [fault for fault, _ in seen.values()])
-            container = seen[order.node][1]
+            nodes = await self._list_nodes()
+            current = allowed_order(order, [fault for fault, _ in nodes.values()])
+            container = nodes[order.node][1]
             match order.act:
-                case Act.KILL if found.state is not State.KILLED:
-                    if found.state is State.PAUSED:  # a paused process does not receive signals
+                case Act.KILL if current.state is not State.KILLED:
+                    if current.state is State.PAUSED:  # a paused process does not receive signals
                         await self._post(f"/containers/{container.id}/unpause")
                     await self._post(f"/containers/{container.id}/kill?signal=KILL")
-                case Act.PAUSE if found.state is State.UP:
+                case Act.PAUSE if current.state is State.UP:
                     await self._post(f"/containers/{container.id}/pause")
-                case Act.CUT if found.state is State.UP:
+                case Act.CUT if current.state is State.UP:
                     network = await self._network()
                     await self._post(f"/networks/{network.id}/disconnect", {"Container": container.id, "Force": True})
                 case Act.LIE:
                     await self._set_lie(order.node, container, order.lie)
                 case Act.HEAL:
-                    await self._heal(order.node, found, container)
+                    await self._heal(order.node, current, container)
                 case _:
                     pass  # the order does not apply in the node's current state
             return (await self._list_nodes())[order.node][0]
 
-    async def _heal(self, index: int, found: NodeFault, container: _Container) -> None:
+    async def _heal(self, index: int, current: NodeFault, container: _Container) -> None:
         network = await self._network()
         if network.name not in container.network_settings.networks:
-            alias = {"Aliases": [container.labels[_NAME]]}
+            alias = {"Aliases": [container.labels[_SERVICE_LABEL]]}
             await self._post(f"/networks/{network.id}/connect", {"Container": container.id, "EndpointConfig": alias})
-        if found.state is State.PAUSED:
+        if current.state is State.PAUSED:
             await self._post(f"/containers/{container.id}/unpause")
-        elif found.state is State.KILLED:
+        elif current.state is State.KILLED:
             await self._post(f"/containers/{container.id}/start")
-        if found.lie is not None:
+        if current.lie is not None:
             await self._set_lie(index, container, None)
 
     # ---- reading the engine's state
 
     async def _list_nodes(self) -> dict[int, tuple[NodeFault, _Container]]:
         """Return the fault state and the container of every node of the project, by node index."""
-        wanted = [f"{_PROJECT}={self._project}", f"{_ONE_OFF}=False"]
-        listed = await self._get("/containers/json", list[_Container], all="1", filters=_filters(wanted))
+        labels = [f"{_PROJECT_LABEL}={self._project}", f"{_ONE_OFF_LABEL}=False"]
+        containers = await self._get("/containers/json", list[_Container], all="1", filters=_filters(labels))
         network = await self._network()
-        found: dict[int, tuple[NodeFault, _Container]] = {}
-        for container in listed:
-            name = _SERVICE.fullmatch(container.labels.get(_NAME, ""))
-            if name is None or container.labels.get(_PROJECT) != self._project:
+        nodes: dict[int, tuple[NodeFault, _Container]] = {}
+        for container in containers:
+            match = _NODE_SERVICE.fullmatch(container.labels.get(_SERVICE_LABEL, ""))
+            if match is None or container.labels.get(_PROJECT_LABEL) != self._project:
                 continue
-            index = int(name[1])
+            index = int(match[1])
             state = _state(container, network)
             if container.state == "running":
                 await self._load_lie(index, container)
-            found[index] = self._fault_of(index, state), container
-        return dict(sorted(found.items()))
+            nodes[index] = self._fault_of(index, state), container
+        return dict(sorted(nodes.items()))
 
     def _fault_of(self, index: int, state: State) -> NodeFault:
         """Return a node's fault state. `since_ms` is the time at which this object first saw that state."""
-        lie, known = self._lies.get(index), self._seen.get(index)
-        if known is None or (known.state, known.lie) != (state, lie):
-            known = NodeFault(index=index, state=state, lie=lie, since_ms=self._clock.now_ms())
-            self._seen[index] = known
-        return known
+        lie, fault = self._lies.get(index), self._last_faults.get(index)
+        if fault is None or (fault.state, fault.lie) != (state, lie):
+            fault = NodeFault(index=index, state=state, lie=lie, since_ms=self._clock.now_ms())
+            self._last_faults[index] = fault
+        return fault
 
     async def _network(self) -> _Network:
         """Return the project's default network, which the nodes share."""
-        wanted = [f"{_PROJECT}={self._project}", f"{_NETWORK}=default"]
-        listed = await self._get("/networks", list[_Network], filters=_filters(wanted))
-        if not listed:
+        labels = [f"{_PROJECT_LABEL}={self._project}", f"{_NETWORK_LABEL}=default"]
+        networks = await self._get("/networks", list[_Network], filters=_filters(labels))
+        if not networks:
             raise Unavailable(f"the engine knows no network of the project {self._project}")
-        return listed[0]
+        return networks[0]
 
     # ---- lies
 
     async def _set_lie(self, index: int, container: _Container, lie: Lie | None) -> None:
-        status, said = await self._run(container, (*_SET_LIE, lie or "none"))
+        status, output = await self._run(container, (*_SET_LIE, lie or "none"))
         if status:
-            raise Unavailable(f"node {index} could not be told to lie: {said}")
+            raise Unavailable(f"node {index} could not be told to lie: {output}")
         self._lies[index] = lie
 
     async def _load_lie(self, index: int, container: _Container) -> None:
         """Read a node's lie once, because it may have been set before this process started."""
-        async with self._learning:
+        async with self._load_lock:
             if index not in self._lies:
-                status, said = await self._run(container, _READ_LIE)
-                self._lies[index] = Lie(said) if status == 0 and said in set(Lie) else None
+                status, output = await self._run(container, _READ_LIE)
+                self._lies[index] = Lie(output) if status == 0 and output in set(Lie) else None
 
     async def _run(self, container: _Container, command: Sequence[str]) -> tuple[int, str]:
         """Run a command in a container. Return its exit status and its last line of output."""
-        order = {"AttachStdout": True, "AttachStderr": True, "Tty": True, "Cmd": list(command)}
-        made = _decoded(await self._post(f"/containers/{container.id}/exec", order), _ExecCreated)
-        said = await self._post(f"/exec/{made.id}/start", {"Detach": False, "Tty": True})
-        ended = await self._get(f"/exec/{made.id}/json", _ExecStatus)
-        lines = said.decode(errors="replace").split("\n")
-        last = next((line.strip() for line in reversed(lines) if line.strip()), "")
-        return (1 if ended.exit_code is None else ended.exit_code), last
+        config = {"AttachStdout": True, "AttachStderr": True, "Tty": True, "Cmd": list(command)}
+        created = _decode(await self._post(f"/containers/{container.id}/exec", config), _ExecCreated)
+        output = await self._post(f"/exec/{created.id}/start", {"Detach": False, "Tty": True})
+        status = await self._get(f"/exec/{created.id}/json", _ExecStatus)
+        lines = output.decode(errors="replace").split("\n")
+        last_line = next((line.strip() for line in reversed(lines) if line.strip()), "")
+        return (1 if status.exit_code is None else status.exit_code), last_line
 
     # ---- HTTP
 
     async def _get(self, path: str, kind: type[T], **query: str) -> T:
-        return _decoded(await self._send("GET", path, query=query), kind)
+        return _decode(await self._send("GET", path, query=query), kind)
 
     async def _post(self, path: str, body: object = None) -> bytes:
         return await self._send("POST", path, body)
@@ -216,7 +216,7 @@ def _state(container: _Container, network: _Network) -> State:
     return State.UP if network.name in container.network_settings.networks else State.CUT
 
 
-def _decoded(data: bytes, kind: type[T]) -> T:
+def _decode(data: bytes, kind: type[T]) -> T:
     try:
         return msgspec.json.decode(data, type=kind)
     except msgspec.DecodeError as error:

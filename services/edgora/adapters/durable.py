@@ -15,10 +15,10 @@ _UNSUPPORTED = frozenset((errno.EINVAL, errno.ENOTSUP, errno.EOPNOTSUPP, errno.E
 
 def sync(descriptor: int, *, only_data: bool = False) -> None:
     """Flush a file or folder to the disk. `only_data` allows fdatasync; use it if the file's size is unchanged."""
-    full = getattr(fcntl, "F_FULLFSYNC", None)
-    if full is not None:
+    full_fsync = getattr(fcntl, "F_FULLFSYNC", None)
+    if full_fsync is not None:
         try:
-            fcntl.fcntl(descriptor, full)
+            fcntl.fcntl(descriptor, full_fsync)
         except OSError as error:
             if error.errno not in _UNSUPPORTED:  # a network drive, say
                 raise
@@ -41,12 +41,12 @@ def sync_directory(path: Path) -> None:
 
 def write_file(path: Path, content: bytes) -> None:
     """Atomically create or replace a file with mode 0600. The file is durable when this returns."""
-    fresh = path.with_name(path.name + ".new")
-    with os.fdopen(os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+    temporary = path.with_name(path.name + ".new")
+    with os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
         file.write(content)
         file.flush()
         sync(file.fileno())
-    fresh.replace(path)
+    temporary.replace(path)
     sync_directory(path.parent)
 
 

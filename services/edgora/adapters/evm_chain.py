@@ -37,7 +37,7 @@ _FEE_WEI = 2 * 10**9
 _IDLE_S = 2
 
 
-class _Waiting(NamedTuple):
+class _WaitingTx(NamedTuple):
     sender: bytes
     raw: bytes
     done: "asyncio.Future[Mined]"
@@ -58,12 +58,12 @@ class EvmChain(ContractChain):
         self._clock = clock
         self._sleep = sleep
         genesis = PyEVMBackend.generate_genesis_params({"gas_limit": _BLOCK_GAS, "timestamp": int(clock()) - 1})
-        state = {a: {"balance": wei, "nonce": 0, "code": b"", "storage": {}} for a, wei in funded.items()}
+        state = {address: {"balance": wei, "nonce": 0, "code": b"", "storage": {}} for address, wei in funded.items()}
         self._backend = PyEVMBackend(genesis_parameters=genesis, genesis_state=state)
         self._chain_id: int = self._backend.chain.chain_id
-        self._evm = asyncio.Lock()
+        self._evm_lock = asyncio.Lock()
         """Guards the backend, which is not thread-safe."""
-        self._waiting: list[_Waiting] = []
+        self._waiting: list[_WaitingTx] = []
         self._nonces: dict[bytes, int] = {}
         self._miner: asyncio.Task[None] | None = None
 
@@ -71,12 +71,12 @@ class EvmChain(ContractChain):
         if self._miner is not None:
             self._miner.cancel()
             await asyncio.gather(self._miner, return_exceptions=True)
-        for waiting in self._waiting:
-            waiting.done.cancel()
+        for tx in self._waiting:
+            tx.done.cancel()
 
-    async def _run(self, function: Callable[P, T], *arguments: P.args, **named: P.kwargs) -> T:
-        async with self._evm:
-            return await asyncio.to_thread(function, *arguments, **named)
+    async def _run(self, function: Callable[P, T], *arguments: P.args, **keywords: P.kwargs) -> T:
+        async with self._evm_lock:
+            return await asyncio.to_thread(function, *arguments, **keywords)
 
     # ---- the chain itself
 
@@ -84,7 +84,7 @@ class EvmChain(ContractChain):
         return self._chain_id
 
     async def latest(self) -> ChainBlock:
-        return self._saw(await self._run(self._newest_or_empty))
+        return self._saw(await self._run(self._mine_if_idle))
 
     async def block(self, number: int) -> ChainBlock | None:
         return await self._run(self._block_at, number)
@@ -119,68 +119,68 @@ class EvmChain(ContractChain):
             "maxFeePerGas": _FEE_WEI,
             "maxPriorityFeePerGas": 0,
         }
-        waiting = _Waiting(key.address, signed_transaction(key, fields), asyncio.get_running_loop().create_future())
+        tx = _WaitingTx(key.address, signed_transaction(key, fields), asyncio.get_running_loop().create_future())
         self._nonces[key.address] = nonce + 1
-        self._waiting.append(waiting)
+        self._waiting.append(tx)
         if self._miner is None or self._miner.done():
             self._miner = asyncio.create_task(self._mine_waiting())
-        return waiting.done
+        return tx.done
 
     # ---- mining
 
     async def _mine_waiting(self) -> None:
         while self._waiting:
             newest = await self._run(self._newest)
-            ahead = newest.time_s + 1 - self._clock()
-            if ahead > 0:
-                await self._sleep(ahead)
+            wait_s = newest.time_s + 1 - self._clock()
+            if wait_s > 0:
+                await self._sleep(wait_s)
                 continue
             batch = list(self._waiting)
             outcomes = await self._run(self._mine_batch, batch)
             del self._waiting[: len(batch)]  # only after mining, so that `close` can still cancel these futures
-            for waiting, outcome in zip(batch, outcomes, strict=True):
+            for tx, outcome in zip(batch, outcomes, strict=True):
                 if isinstance(outcome, Refused) and not isinstance(outcome, RuleRefused):
                     # The transaction is not in a block, so its nonce is unused and the sender's later transactions
                     # cannot be mined. Read the nonce from the chain next time.
-                    self._nonces.pop(waiting.sender, None)
-                if waiting.done.done():
+                    self._nonces.pop(tx.sender, None)
+                if tx.done.done():
                     continue  # the caller cancelled its wait
                 if isinstance(outcome, Mined):
-                    waiting.done.set_result(outcome)
+                    tx.done.set_result(outcome)
                 else:
-                    waiting.done.set_exception(outcome)
+                    tx.done.set_exception(outcome)
 
-    def _mine_batch(self, batch: Sequence[_Waiting]) -> list[Mined | Refused]:
+    def _mine_batch(self, batch: Sequence[_WaitingTx]) -> list[Mined | Refused]:
         """Mine `batch` as one block. A reverted transaction yields RuleRefused; one left out yields Refused."""
         chain = self._backend.chain
         builder = chain.get_transaction_builder()
         applied: list[tuple[Any, int] | Refused] = []
-        gas = 0
+        cumulative_gas = 0
         self._set_time()
-        for waiting in batch:
+        for tx in batch:
             try:
-                _, receipt, computation = chain.apply_transaction(builder.decode(waiting.raw))
+                _, receipt, computation = chain.apply_transaction(builder.decode(tx.raw))
             except EvmRefused as error:
                 applied.append(Refused(f"the chain refused the transaction: {error}"))
             else:
-                applied.append((computation, receipt.gas_used - gas))
-                gas = receipt.gas_used
+                applied.append((computation, receipt.gas_used - cumulative_gas))
+                cumulative_gas = receipt.gas_used
         self._backend.mine_blocks(1)
-        block, places = self._newest(), itertools.count()
+        block, tx_indexes = self._newest(), itertools.count()
         outcomes: list[Mined | Refused] = []
-        for waiting, result in zip(batch, applied, strict=True):
+        for tx, result in zip(batch, applied, strict=True):
             if isinstance(result, Refused):
                 outcomes.append(result)
                 continue
-            (computation, used), place = result, next(places)
+            (computation, gas_used), tx_index = result, next(tx_indexes)
             if computation.is_error:
                 outcomes.append(_refusal(computation))
             else:
                 created = computation.msg.storage_address if computation.msg.is_create else None
-                outcomes.append(Mined(keccak(waiting.raw), block.number, block.hash, place, used, created))
+                outcomes.append(Mined(keccak(tx.raw), block.number, block.hash, tx_index, gas_used, created))
         return outcomes
 
-    def _newest_or_empty(self) -> ChainBlock:
+    def _mine_if_idle(self) -> ChainBlock:
         """Return the newest block. First mine an empty one if nothing is pending and the newest is `_IDLE_S` old."""
         newest = self._newest()
         if self._waiting or int(self._clock()) - newest.time_s < _IDLE_S:
@@ -232,5 +232,5 @@ class EvmChain(ContractChain):
 
 def _refusal(computation: Any) -> RuleRefused:
     """Convert a failed computation to an exception. An EVM error, such as out of gas, has no revert data."""
-    said = computation.output if isinstance(computation.error, EvmRevert) else b""
-    return interface().refusal(bytes(said))
+    revert_data = computation.output if isinstance(computation.error, EvmRevert) else b""
+    return interface().refusal(bytes(revert_data))

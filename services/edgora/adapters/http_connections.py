@@ -37,10 +37,10 @@ def network_of(host: str) -> str:
 def _most_of_one() -> int:
     """Return the connection limit per client: half of this process's limit on open files."""
     try:
-        files = os.sysconf("SC_OPEN_MAX")
+        max_files = os.sysconf("SC_OPEN_MAX")
     except (AttributeError, ValueError):  # Windows has no such limit
-        files = -1
-    return files // 2 if files > 0 else 1_000_000  # -1 is "unlimited", as `ulimit -n` may say on macOS
+        max_files = -1
+    return max_files // 2 if max_files > 0 else 1_000_000  # -1 is "unlimited", as `ulimit -n` may say on macOS
 
 
 class HttpConnection(HttpToolsProtocol):
@@ -52,7 +52,7 @@ class HttpConnection(HttpToolsProtocol):
 
     held = Counter[str]()
     """The number of open connections per client, shared by all instances."""
-    _octets = 0
+    _head_octets = 0
     _header_timer: asyncio.TimerHandle | None = None
     _write_timer: asyncio.TimerHandle | None = None
 
@@ -74,9 +74,9 @@ class HttpConnection(HttpToolsProtocol):
         self._stop_write_timer()
 
     def data_received(self, data: bytes) -> None:
-        self._octets += len(data)
+        self._head_octets += len(data)
         super().data_received(data)
-        if self._octets > HEAD_OCTETS:
+        if self._head_octets > HEAD_OCTETS:
             self.transport.abort()
 
     def on_message_begin(self) -> None:
@@ -88,11 +88,11 @@ class HttpConnection(HttpToolsProtocol):
         super().on_headers_complete()
 
     def on_body(self, body: bytes) -> None:
-        self._octets = 0
+        self._head_octets = 0
         super().on_body(body)
 
     def on_message_complete(self) -> None:
-        self._octets = 0
+        self._head_octets = 0
         super().on_message_complete()
 
     def pause_writing(self) -> None:
@@ -118,7 +118,7 @@ class HttpConnection(HttpToolsProtocol):
             self._header_timer = self.loop.call_later(HEAD_SECONDS, self.transport.abort)
 
     def _stop_header_timer(self) -> None:
-        self._octets = 0
+        self._head_octets = 0
         if self._header_timer is not None:
             self._header_timer.cancel()
             self._header_timer = None

@@ -30,12 +30,12 @@ class HttpFaults:
         self._transport = transport
 
     async def nodes(self) -> tuple[NodeFault, ...]:
-        return tuple((await self._ask("GET", None, FaultList)).nodes)
+        return tuple((await self._request("GET", None, FaultList)).nodes)
 
     async def act(self, order: FaultOrder) -> NodeFault:
-        return await self._ask("POST", msgspec.json.encode(order), NodeFault)
+        return await self._request("POST", msgspec.json.encode(order), NodeFault)
 
-    async def _ask(self, method: str, body: bytes | None, kind: type[T]) -> T:
+    async def _request(self, method: str, body: bytes | None, kind: type[T]) -> T:
         # Use a new connection for each call: calls are rare, and a restart of the sidecar would break a pooled one.
         async with httpx2.AsyncClient(transport=self._transport, timeout=_TIMEOUT_S, trust_env=False) as http:
             try:
@@ -48,9 +48,9 @@ class HttpFaults:
         try:
             if reply.status_code == 200:
                 return msgspec.json.decode(reply.content, type=kind)
-            told = msgspec.json.decode(reply.content, type=Problem)
+            problem = msgspec.json.decode(reply.content, type=Problem)
         except (msgspec.DecodeError, UnicodeDecodeError):
             raise Unavailable(f"{self._url} answers with HTTP {reply.status_code}, and not as a board does") from None
-        if told.code == "http_404":  # no such route: this board cannot cause faults
+        if problem.code == "http_404":  # no such route: this board cannot cause faults
             raise Refused("this platform's scenario does not allow faults", field="faults.allowed")
-        raise error_of(told)
+        raise error_of(problem)

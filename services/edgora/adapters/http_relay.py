@@ -49,23 +49,25 @@ class HttpRelay:
         self, method: str, url: str, headers: Mapping[str, str], body: AsyncIterator[bytes] | None
     ) -> AsyncIterator[Relayed]:
         """Forward a request and yield the response. Raises NoAnswer if the server does not respond."""
-        passed = {name: headers[name] for name in _REQUEST_HEADERS if name in headers} | {"accept-encoding": "identity"}
-        request = self._http.build_request(method, url, headers=passed, content=body)
+        request_headers = {name: headers[name] for name in _REQUEST_HEADERS if name in headers} | {
+            "accept-encoding": "identity"
+        }
+        request = self._http.build_request(method, url, headers=request_headers, content=body)
         try:
-            answer = await self._http.send(request, stream=True)
+            response = await self._http.send(request, stream=True)
         except httpx2.HTTPError as error:
             raise NoAnswer(f"{request.url.host}:{request.url.port} does not answer: {type(error).__name__}") from None
         try:
-            kept = {name: answer.headers[name] for name in _RESPONSE_HEADERS if name in answer.headers}
-            yield Relayed(answer.status_code, kept, _body_chunks(answer))
+            response_headers = {name: response.headers[name] for name in _RESPONSE_HEADERS if name in response.headers}
+            yield Relayed(response.status_code, response_headers, _body_chunks(response))
         finally:
-            await answer.aclose()
+            await response.aclose()
 
     async def close(self) -> None:
         await self._http.aclose()
 
 
-async def _body_chunks(answer: httpx2.Response) -> AsyncIterator[bytes]:
+async def _body_chunks(response: httpx2.Response) -> AsyncIterator[bytes]:
     with suppress(httpx2.HTTPError):  # a server that shuts down breaks its event streams; clients resume them
-        async for piece in answer.aiter_raw():
-            yield piece
+        async for chunk in response.aiter_raw():
+            yield chunk

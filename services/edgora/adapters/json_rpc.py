@@ -48,8 +48,8 @@ def _any_of(*parts: str) -> re.Pattern[str]:
 
 
 _BUSY = _any_of(r"\brate\b", "request count", "request limit", "too many requests", "units per second", "quota")
-_KNOWN = _any_of("already known", "alreadyknown", "known transaction", "same hash", "already imported")
-_KINDS: tuple[tuple[re.Pattern[str], type[EdgoraError]], ...] = (
+_ALREADY_KNOWN = _any_of("already known", "alreadyknown", "known transaction", "same hash", "already imported")
+_ERROR_PATTERNS: tuple[tuple[re.Pattern[str], type[EdgoraError]], ...] = (
     (
         _any_of(
             "indexing is in progress",
@@ -70,20 +70,20 @@ _KINDS: tuple[tuple[re.Pattern[str], type[EdgoraError]], ...] = (
         Underpriced,
     ),
 )
-_FUNDS = _any_of("insufficient ?funds", "upfront cost", "enough funds")
+_NO_FUNDS = _any_of("insufficient ?funds", "upfront cost", "enough funds")
 
 
-def _revert(code: object, message: str, data: object) -> bytes | None:
+def _revert_data(code: object, message: str, data: object) -> bytes | None:
     """Return the revert data of a JSON-RPC error, or None if the error is not a revert.
 
     Nethermind writes "Reverted 0x…". EDR and Ganache wrap the data in an object.
     """
     if isinstance(data, Mapping):
         data = data.get("data", data.get("result"))
-    found = re.search(r"0x((?:[0-9a-f]{2})*)$", data, re.IGNORECASE) if isinstance(data, str) else None
-    if code != 3 and "revert" not in message.lower() and not (found and found[1]):
+    match = re.search(r"0x((?:[0-9a-f]{2})*)$", data, re.IGNORECASE) if isinstance(data, str) else None
+    if code != 3 and "revert" not in message.lower() and not (match and match[1]):
         return None
-    return bytes.fromhex(found[1]) if found else b""
+    return bytes.fromhex(match[1]) if match else b""
 
 
 def failure(method: str, error: Mapping[str, Any], status: int = 200) -> EdgoraError:
@@ -93,12 +93,12 @@ def failure(method: str, error: Mapping[str, Any], status: int = 200) -> EdgoraE
         busy = Busy(f"the chain's provider limits requests: {message}")
         busy.after_s = float(data.get("backoff_seconds", 0)) if isinstance(data, Mapping) else 0.0
         return busy
-    if (returned := _revert(code, message, data)) is not None:
-        return interface().refusal(returned)
-    said = f"the chain refused {method}: {message}"
-    if _FUNDS.search(message):
-        return Refused(said, field="sender", fix="send ether to the account that pays")
-    return next((kind(said) for words, kind in _KINDS if words.search(message)), Refused(said))
+    if (revert_data := _revert_data(code, message, data)) is not None:
+        return interface().refusal(revert_data)
+    detail = f"the chain refused {method}: {message}"
+    if _NO_FUNDS.search(message):
+        return Refused(detail, field="sender", fix="send ether to the account that pays")
+    return next((kind(detail) for pattern, kind in _ERROR_PATTERNS if pattern.search(message)), Refused(detail))
 
 
 class JsonRpc:
@@ -114,7 +114,7 @@ class JsonRpc:
         Those messages are public in /v1/status, and the rest of the URL may contain the user's API key.
         """
         self._http = httpx2.AsyncClient(timeout=timeout_s, trust_env=False)
-        self._pause = asyncio.Lock()
+        self._backoff_lock = asyncio.Lock()
         """Held by a call that backs off from a rate limit, so that all other calls wait too."""
 
     async def close(self) -> None:
@@ -127,9 +127,9 @@ class JsonRpc:
         """
         if not self.name:
             raise Refused("the chain's URL is not an HTTP URL", field="rpc", fix="give it as http://127.0.0.1:8545")
-        wait_s = _FIRST_BACKOFF_S
+        backoff_s = _FIRST_BACKOFF_S
         while True:
-            async with self._pause:  # wait while another call backs off from a rate limit
+            async with self._backoff_lock:  # wait while another call backs off from a rate limit
                 pass
             try:
                 return await self._post(method, params)
@@ -139,11 +139,11 @@ class JsonRpc:
                 if tries <= 0 or after_s > _MAX_BACKOFF_S:
                     raise
                 if isinstance(error, Busy):
-                    async with self._pause:
-                        await self._sleep(max(wait_s, after_s))
+                    async with self._backoff_lock:
+                        await self._sleep(max(backoff_s, after_s))
                 else:
-                    await self._sleep(wait_s)
-                wait_s = min(2 * wait_s, _MAX_BACKOFF_S)
+                    await self._sleep(backoff_s)
+                backoff_s = min(2 * backoff_s, _MAX_BACKOFF_S)
 
     async def _post(self, method: str, params: tuple[object, ...]) -> Any:
         call = {"jsonrpc": "2.0", "id": 1, "method": method, "params": params}
@@ -152,18 +152,18 @@ class JsonRpc:
         except httpx2.HTTPError as error:
             raise Unavailable(f"the chain at {self.name} does not answer {method}: {error!r}") from error
         try:
-            answer = reply.json()
+            body = reply.json()
         except ValueError:
-            answer = None
-        if not isinstance(answer, Mapping) or not answer.keys() & {"result", "error"}:
+            body = None
+        if not isinstance(body, Mapping) or not body.keys() & {"result", "error"}:
             if reply.status_code in {413, 429}:
                 raise failure(method, {"message": reply.reason_phrase}, reply.status_code)
             raise Unavailable(
                 f"the chain at {self.name} answers {method} with HTTP {reply.status_code} and no JSON-RPC"
             )
-        refusal = cast("Mapping[str, Any] | None", answer.get("error"))
-        if refusal is None:
-            return answer["result"]
-        if method == "eth_sendRawTransaction" and _KNOWN.search(str(refusal.get("message", ""))):
+        rpc_error = cast("Mapping[str, Any] | None", body.get("error"))
+        if rpc_error is None:
+            return body["result"]
+        if method == "eth_sendRawTransaction" and _ALREADY_KNOWN.search(str(rpc_error.get("message", ""))):
             return None  # the node already has this transaction
-        raise failure(method, refusal, reply.status_code)
+        raise failure(method, rpc_error, reply.status_code)

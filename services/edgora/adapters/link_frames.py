@@ -68,10 +68,10 @@ def parse_header(data: bytes, traffic: TrafficClass | None) -> tuple[int, int]:
     if length > MAX_FRAME:
         raise WireError(f"a frame of {length} octets was announced; at most {MAX_FRAME} are read")
     if traffic is None:
-        fits = kind in (Kind.HELLO, Kind.REFUSED)
+        allowed = kind in (Kind.HELLO, Kind.REFUSED)
     else:
-        fits = kind in (traffic, Kind.PING) or (traffic is TrafficClass.SYNC and kind in (Kind.REQUEST, Kind.ANSWER))
-    if not fits:
+        allowed = kind in (traffic, Kind.PING) or (traffic is TrafficClass.SYNC and kind in (Kind.REQUEST, Kind.ANSWER))
+    if not allowed:
         raise WireError(f"a frame of kind {kind} is out of place {'before HELLO' if traffic is None else traffic.name}")
     return length, kind
 
@@ -103,9 +103,9 @@ class EgressQueue:
 
     def take(self, traffic: TrafficClass, octets: int) -> bytes:
         """Remove and join the next frames of a class: as many as fit in `octets`, but at least one if any is queued."""
-        waiting, batch, size = self._queues[traffic], list[bytes](), 0
-        while waiting and (not batch or size + len(waiting[0]) <= octets):
-            batch.append(waiting.popleft())
+        queue, batch, size = self._queues[traffic], list[bytes](), 0
+        while queue and (not batch or size + len(queue[0]) <= octets):
+            batch.append(queue.popleft())
             size += len(batch[-1])
         self._sizes[traffic] -= size
         return b"".join(batch)
@@ -115,8 +115,8 @@ class EgressQueue:
 
         All sync frames are dropped, because the peer that requested them has given up.
         """
-        for traffic, waiting in self._queues.items():
-            while waiting and self._sizes[traffic] > (0 if traffic is TrafficClass.SYNC else keep):
+        for traffic, queue in self._queues.items():
+            while queue and self._sizes[traffic] > (0 if traffic is TrafficClass.SYNC else keep):
                 self._drop(traffic)
 
     def _drop(self, traffic: TrafficClass) -> None:

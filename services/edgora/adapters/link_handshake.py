@@ -21,7 +21,7 @@ __all__ = ["Handshake", "HandshakeError", "Identity", "Stream", "read_hello", "r
 
 _VERSION = 1
 _STATEMENT_LIFE_MS = 3_600_000
-_HELLO_OCTETS = 4_096
+_MAX_HELLO_OCTETS = 4_096
 
 
 class HandshakeError(Refused):
@@ -62,17 +62,17 @@ class Handshake:
     """Builds this validator's HELLOs and checks those of its peers. Each start of the node makes a new instance."""
 
     def __init__(self, identity: Identity, clock: Clock, boot_nonce: int) -> None:
-        self._me, self._clock, self._nonce = identity, clock, boot_nonce
+        self._identity, self._clock, self._boot_nonce = identity, clock, boot_nonce
         self._domain, self._genesis_id = identity.genesis.ledger_domain(), identity.genesis.id
 
     def hello(self, traffic: TrafficClass) -> bytes:
         """Return the HELLO frame for a connection of this traffic class."""
         expires_ms = self._clock.now_ms() + _STATEMENT_LIFE_MS
-        key, epoch = self._me.signing_key, self._me.epoch
+        key, epoch = self._identity.signing_key, self._identity.epoch
         statement = SignedStatement.make(
-            key, self._me.link_key.spki, epoch=epoch, expires_ms=expires_ms, domain=self._domain
+            key, self._identity.link_key.spki, epoch=epoch, expires_ms=expires_ms, domain=self._domain
         )
-        return frame(Kind.HELLO, encode(Hello(_VERSION, self._genesis_id, epoch, traffic, self._nonce, statement)))
+        return frame(Kind.HELLO, encode(Hello(_VERSION, self._genesis_id, epoch, traffic, self._boot_nonce, statement)))
 
     def objection(self, validator: bytes, key: bytes, hello: Hello, traffic: TrafficClass) -> str | None:
         """Check a HELLO from the validator with this address and link key. Return why it is invalid, or None."""
@@ -80,15 +80,15 @@ class Handshake:
             return f"speaks link version {hello.version}, we speak {_VERSION}"
         if hello.genesis_id != self._genesis_id:
             return f"belongs to genesis {hello.genesis_id.hex()}, we to {self._genesis_id.hex()}"
-        if hello.epoch != self._me.epoch:
-            return f"is in epoch {hello.epoch}, we are in {self._me.epoch}"
+        if hello.epoch != self._identity.epoch:
+            return f"is in epoch {hello.epoch}, we are in {self._identity.epoch}"
         if hello.traffic != traffic:
             return f"answers for traffic class {hello.traffic} where {traffic} was dialled"
         return check_statement(
             hello.statement,
             validator=validator,
             link_key=key,
-            epoch=self._me.epoch,
+            epoch=self._identity.epoch,
             now_ms=self._clock.now_ms(),
             domain=self._domain,
         )
@@ -97,7 +97,7 @@ class Handshake:
 async def read_hello(stream: Stream) -> Hello:
     """Read the peer's HELLO. Raises HandshakeError if it is too long, or if the peer refuses the connection."""
     length, kind = parse_header(await stream.readexactly(HEADER.size), None)
-    if length > _HELLO_OCTETS:
+    if length > _MAX_HELLO_OCTETS:
         raise HandshakeError("its HELLO is too long")
     content = await stream.readexactly(length)
     if kind == Kind.REFUSED:

@@ -47,14 +47,14 @@ class LinkRelay:
         self._server: asyncio.Server | None = None
 
     async def start(self) -> None:
-        self._server = await asyncio.start_server(self._accepted, "127.0.0.1", self.port)
+        self._server = await asyncio.start_server(self._on_accept, "127.0.0.1", self.port)
 
     async def stop(self) -> None:
         if self._server is not None:
             self._server.close()
         await self._background.stop()
 
-    def _accepted(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    def _on_accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._background.start(self._relay(reader, writer))
 
     async def _relay(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -62,18 +62,18 @@ class LinkRelay:
             await self.there.open()
             await self.back.open()
             try:
-                far_reader, far_writer = await asyncio.open_connection(*self._target)
+                target_reader, target_writer = await asyncio.open_connection(*self._target)
             except OSError:
                 return
-            with contextlib.closing(far_writer):
-                async with asyncio.TaskGroup() as both:
-                    both.create_task(_carry(reader, far_writer, self.there))
-                    both.create_task(_carry(far_reader, writer, self.back))
+            with contextlib.closing(target_writer):
+                async with asyncio.TaskGroup() as group:
+                    group.create_task(_forward(reader, target_writer, self.there))
+                    group.create_task(_forward(target_reader, writer, self.back))
 
 
-async def _carry(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, way: Way) -> None:
-    """Copy `reader` to `writer`, delaying each chunk as `way` says. EOF is delayed and held back like data."""
-    pieces: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(_BUFFERED_CHUNKS)
+async def _forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, direction: Way) -> None:
+    """Copy `reader` to `writer`, delaying each chunk as `direction` says. EOF is delayed and held back like data."""
+    chunks: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(_BUFFERED_CHUNKS)
     now = asyncio.get_running_loop().time
 
     async def read() -> None:
@@ -83,14 +83,14 @@ async def _carry(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, way
                 data = await reader.read(_CHUNK_OCTETS)
             except OSError:
                 data = b""
-            await pieces.put((now(), data))
+            await chunks.put((now(), data))
 
-    reading = asyncio.create_task(read())
+    read_task = asyncio.create_task(read())
     try:
         while True:
-            came, data = await pieces.get()
-            await asyncio.sleep(came + way.delay_s - now())
-            await way.open()
+            arrived_at, data = await chunks.get()
+            await asyncio.sleep(arrived_at + direction.delay_s - now())
+            await direction.open()
             if not data:
                 break
             writer.write(data)
@@ -98,5 +98,5 @@ async def _carry(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, way
     except OSError:
         pass  # the destination is gone; the task of the opposite direction closes the source
     finally:
-        reading.cancel()
+        read_task.cancel()
         writer.close()

@@ -35,7 +35,7 @@ SILENCE_S = 5.0
 """A connection that receives no frame for this long is closed. An idle connection sends a PING every second."""
 _WRITE_OCTETS = 256 * 1024
 """Queued frames are joined into writes of up to this many bytes."""
-_KEPT_OFFLINE = 2**20
+_OFFLINE_OCTETS = 2**20
 """Bytes of consensus, and bytes of gossip, that stay queued for a disconnected peer."""
 _MAX_REQUESTS = 16
 """The limit on concurrent requests from one peer."""
@@ -100,10 +100,10 @@ class Links:
     """The transport of one validator over a carrier."""
 
     def __init__(self, identity: Identity, carrier: Carrier, clock: Clock, limits: LinkLimits | None = None) -> None:
-        self._me, self._carrier, self._clock, self._limits = identity, carrier, clock, limits or LinkLimits()
+        self._identity, self._carrier, self._clock, self._limits = identity, carrier, clock, limits or LinkLimits()
         founders = enumerate(identity.genesis.validators)
         self._peers = {i: _Peer(i, v.address, v.link_key) for i, v in founders if i != identity.index}
-        self._by_key = {peer.link_key: peer for peer in self._peers.values()}
+        self._peer_by_key = {peer.link_key: peer for peer in self._peers.values()}
         self._background = Background()
         self._stopping = False
         self._handshake: Handshake
@@ -121,7 +121,7 @@ class Links:
     # ---- Transport ---------------------------------------------------------------------------------------------------
 
     async def start(self, receiver: Receiver, boot_nonce: int) -> None:
-        self._receiver, self._handshake = receiver, Handshake(self._me, self._clock, boot_nonce)
+        self._receiver, self._handshake = receiver, Handshake(self._identity, self._clock, boot_nonce)
         await self._carrier.listen(self._accept)
         self._started = True
         self._background.start(self._watch_silence())
@@ -129,7 +129,7 @@ class Links:
             self._start_dialling(peer)
 
     def admit(self, member: Member) -> None:
-        if member.server == self._me.index:
+        if member.server == self._identity.index:
             return
         try:
             self._carrier.admit(member.server, member.link_key, member.endpoint)
@@ -142,14 +142,14 @@ class Links:
             if self._started:
                 self._start_dialling(peer)
         elif peer.link_key != member.link_key:
-            del self._by_key[peer.link_key]
+            del self._peer_by_key[peer.link_key]
             peer.address, peer.link_key = member.address, member.link_key
             peer.close()
-        self._by_key[member.link_key] = peer
+        self._peer_by_key[member.link_key] = peer
 
     def _start_dialling(self, peer: _Peer) -> None:
         """Start the dial loops for a peer, if this validator has the higher index."""
-        if peer.index < self._me.index:
+        if peer.index < self._identity.index:
             for traffic in TrafficClass:
                 self._background.start(self._dial(peer, traffic))
 
@@ -158,37 +158,37 @@ class Links:
             self._push(self._peers[peer], traffic, frame(traffic, data))
 
     async def call(self, peer: int, request: bytes, timeout_ms: int) -> bytes:
-        other = self._peers.get(peer)
+        remote = self._peers.get(peer)
         if len(request) > MAX_ANSWER:
             raise TooLarge(f"a request of {len(request)} octets; at most {MAX_ANSWER} may be asked")
-        if other is None or TrafficClass.SYNC not in other.connections:
-            raise Unavailable(f"server {peer} is not connected: {(other and other.refused) or 'no link is up'}")
+        if remote is None or TrafficClass.SYNC not in remote.connections:
+            raise Unavailable(f"server {peer} is not connected: {(remote and remote.refused) or 'no link is up'}")
 
         def send(number: int) -> None:
-            self._push(other, TrafficClass.SYNC, frame(Kind.REQUEST, number.to_bytes(8, "big") + request))
+            self._push(remote, TrafficClass.SYNC, frame(Kind.REQUEST, number.to_bytes(8, "big") + request))
 
         try:
             async with asyncio.timeout(timeout_ms / 1000):
-                return await other.calls.ask(send)
+                return await remote.calls.ask(send)
         except TimeoutError:
             raise Unavailable(f"server {peer} did not answer within {timeout_ms} ms") from None
 
     def cut(self, peer: int, reason: str) -> None:
-        other = self._peers[peer]
-        other.refused, other.banned_until = reason, self._now() + self._limits.penalty_s
-        other.close()
+        remote = self._peers[peer]
+        remote.refused, remote.banned_until = reason, self._now() + self._limits.penalty_s
+        remote.close()
 
     def links(self) -> Sequence[LinkView]:
         now = self._now()
         return [
             LinkView(
-                p.index,
-                len(p.connections) == len(TrafficClass),
-                None if p.heard_at is None else int((now - p.heard_at) * 1000),
-                p.refused,
-                p.queue.dropped,
+                peer.index,
+                len(peer.connections) == len(TrafficClass),
+                None if peer.heard_at is None else int((now - peer.heard_at) * 1000),
+                peer.refused,
+                peer.queue.dropped,
             )
-            for p in self._peers.values()
+            for peer in self._peers.values()
         ]
 
     async def stop(self) -> None:
@@ -203,7 +203,7 @@ class Links:
     def _push(self, peer: _Peer, traffic: TrafficClass, data: bytes) -> None:
         fits, connection = peer.queue.push(traffic, data), peer.connections.get(traffic)
         if not peer.connections:
-            peer.queue.clear(keep=_KEPT_OFFLINE)
+            peer.queue.clear(keep=_OFFLINE_OCTETS)
         elif connection is None:
             return
         elif fits:
@@ -272,17 +272,17 @@ class Links:
     def _on_answer(peer: _Peer, content: bytes) -> None:
         if len(content) < 9:
             raise WireError("an answer without its number")
-        number, said = int.from_bytes(content[:8], "big"), content[9:]
+        number, body = int.from_bytes(content[:8], "big"), content[9:]
         if content[8] == 0:
-            peer.calls.answered(number, said)
+            peer.calls.answered(number, body)
         else:
-            why = said.decode(errors="replace")[:300]
-            peer.calls.answered(number, Unavailable(f"server {peer.index} refused: {why}"))
+            reason = body.decode(errors="replace")[:300]
+            peer.calls.answered(number, Unavailable(f"server {peer.index} refused: {reason}"))
 
     # ---- connections -------------------------------------------------------------------------------------------------
 
     async def _dial(self, peer: _Peer, traffic: TrafficClass) -> None:
-        pause = 0.05
+        backoff_s = 0.05
         while True:
             await asyncio.sleep(max(0.0, peer.banned_until - self._now()))
             try:
@@ -291,12 +291,12 @@ class Links:
             except (OSError, EOFError, UnicodeError) as error:  # TimeoutError is an OSError
                 peer.refused = str(error) or f"cannot be reached: {type(error).__name__}"
             else:
-                began = self._now()
+                connected_at = self._now()
                 peer.refused = await self._serve(stream, (peer, traffic)) or peer.refused
-                if self._now() - began > 1:
-                    pause = 0.05
-            await asyncio.sleep(pause)
-            pause = min(2 * pause, 1.0)
+                if self._now() - connected_at > 1:
+                    backoff_s = 0.05
+            await asyncio.sleep(backoff_s)
+            backoff_s = min(2 * backoff_s, 1.0)
 
     async def _accept(self, stream: Stream) -> None:
         if self._stopping:
@@ -352,41 +352,41 @@ class Links:
                 if connection.traffic is TrafficClass.SYNC:
                     peer.calls.fail(Unavailable(f"the link to server {peer.index} broke"))
                 if not peer.connections:
-                    peer.queue.clear(keep=_KEPT_OFFLINE)
+                    peer.queue.clear(keep=_OFFLINE_OCTETS)
 
     # ---- handshake ---------------------------------------------------------------------------------------------------
 
     async def _client_handshake(self, stream: Stream, peer: _Peer, traffic: TrafficClass) -> tuple[_Peer, TrafficClass]:
         """Do the handshake as the side that dialled."""
-        if self._by_key.get(stream.peer_key) is not peer:
+        if self._peer_by_key.get(stream.peer_key) is not peer:
             raise HandshakeError(f"another validator answers at the address of validator {peer.index}")
         stream.write(self._handshake.hello(traffic))
-        self._check(peer, stream.peer_key, await read_hello(stream), traffic)
+        self._check_hello(peer, stream.peer_key, await read_hello(stream), traffic)
         return peer, traffic
 
     async def _server_handshake(self, stream: Stream) -> tuple[_Peer, TrafficClass]:
         """Do the handshake as the side that accepted the connection."""
         hello = await read_hello(stream)
-        peer = self._by_key.get(stream.peer_key)
-        if peer is None or peer.index <= self._me.index or hello.traffic not in tuple(TrafficClass):
+        peer = self._peer_by_key.get(stream.peer_key)
+        if peer is None or peer.index <= self._identity.index or hello.traffic not in tuple(TrafficClass):
             await refuse(stream, "this is not a link that a validator of higher index dials")
         traffic = TrafficClass(hello.traffic)
         try:
-            self._check(peer, stream.peer_key, hello, traffic)
+            self._check_hello(peer, stream.peer_key, hello, traffic)
         except HandshakeError as error:
             peer.refused = error.detail
             await refuse(stream, peer.refused)
         stream.write(self._handshake.hello(traffic))
         return peer, traffic
 
-    def _check(self, peer: _Peer, key: bytes, hello: Hello, traffic: TrafficClass) -> None:
-        why = self._handshake.objection(peer.address, key, hello, traffic)
+    def _check_hello(self, peer: _Peer, key: bytes, hello: Hello, traffic: TrafficClass) -> None:
+        objection = self._handshake.objection(peer.address, key, hello, traffic)
         if self._now() < peer.banned_until:
-            why = peer.refused
+            objection = peer.refused
         elif peer.connections and peer.nonce != hello.boot_nonce:
-            why = "is a second instance of a validator that is connected already: never run one key twice"
-        if why is not None:
-            raise HandshakeError(f"validator {peer.index}: {why}")
+            objection = "is a second instance of a validator that is connected already: never run one key twice"
+        if objection is not None:
+            raise HandshakeError(f"validator {peer.index}: {objection}")
         peer.nonce = hello.boot_nonce
 
     async def _watch_silence(self) -> None:

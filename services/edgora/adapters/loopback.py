@@ -16,11 +16,11 @@ _LOW = 20_000
 _HIGH = 32_767
 """The range ends below the ephemeral ports, so that no outgoing connection takes a chosen port."""
 
-_draw = random.SystemRandom()  # not seeded: processes that start together must not choose the same port
-_given: set[int] = set()  # ports that this process handed out; their servers may not be listening yet
-_marks: deque[socket.socket] = deque()
-"""Sockets whose names reserve this process's most recent ports against other processes; see `_mark`."""
-_MOST_MARKS = 64
+_rng = random.SystemRandom()  # not seeded: processes that start together must not choose the same port
+_handed_out: set[int] = set()  # ports that this process handed out; their servers may not be listening yet
+_reservations: deque[socket.socket] = deque()
+"""Sockets whose names reserve this process's most recent ports against other processes; see `_reserve`."""
+_MAX_RESERVATIONS = 64
 _lock = threading.Lock()
 
 
@@ -31,21 +31,21 @@ def free_port() -> int:
     """
     with _lock:
         for _ in range(1_000):
-            port = _draw.randint(_LOW, _HIGH)
-            if port in _given:
+            port = _rng.randint(_LOW, _HIGH)
+            if port in _handed_out:
                 continue
             with socket.socket() as probe:
                 try:
                     probe.bind(("127.0.0.1", port))
                 except OSError:
                     continue
-            if _mark(port):
-                _given.add(port)
+            if _reserve(port):
+                _handed_out.add(port)
                 return port
     raise OSError(f"no free port between {_LOW} and {_HIGH} on 127.0.0.1")
 
 
-def _mark(port: int) -> bool:
+def _reserve(port: int) -> bool:
     """Reserve a port against other processes that call `free_port`. Return False if one has reserved it already.
 
     The reservation is an abstract Unix socket, which needs no file and disappears with its process. Only Linux has
@@ -53,15 +53,15 @@ def _mark(port: int) -> bool:
     """
     if sys.platform != "linux":
         return True
-    mark = socket.socket(socket.AF_UNIX)
+    reservation = socket.socket(socket.AF_UNIX)
     try:
-        mark.bind(f"\0edgora port {port}")
+        reservation.bind(f"\0edgora port {port}")
     except OSError:
-        mark.close()
+        reservation.close()
         return False
-    _marks.append(mark)
-    if len(_marks) > _MOST_MARKS:
-        _marks.popleft().close()
+    _reservations.append(reservation)
+    if len(_reservations) > _MAX_RESERVATIONS:
+        _reservations.popleft().close()
     return True
 
 
@@ -81,6 +81,6 @@ def listener(port: int) -> str:
     for process in psutil.process_iter():
         with suppress(psutil.Error):  # the process belongs to another user, or has exited
             sockets = process.net_connections("tcp")
-            if any(each.status == psutil.CONN_LISTEN and each.laddr.port == port for each in sockets):
+            if any(entry.status == psutil.CONN_LISTEN and entry.laddr.port == port for entry in sockets):
                 return f"process {process.pid} ({' '.join(process.cmdline())[:80]})"
     return "a process that this user may not see"

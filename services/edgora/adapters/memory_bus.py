@@ -48,70 +48,75 @@ class MemoryBus:
         stale_ms: int = 5_000,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        self._kept, self._kept_s, self._stale_s, self._clock = kept, kept_ms / 1000.0, stale_ms / 1000.0, clock
+        self._max_entries, self._max_age_s, self._stale_s, self._clock = (
+            kept,
+            kept_ms / 1000.0,
+            stale_ms / 1000.0,
+            clock,
+        )
         self._topics: dict[str, _Topic] = {}
         self._closed = False
 
     async def publish(self, topic: str, data: bytes) -> None:
-        self._expect_open()
-        place = self._topics.setdefault(topic, _Topic())
+        self._check_open()
+        stream = self._topics.setdefault(topic, _Topic())
         now = self._clock()
-        place.last += 1
-        place.entries[place.last] = now, data
-        while len(place.entries) > self._kept or next(iter(place.entries.values()))[0] < now - self._kept_s:
-            place.entries.popitem(last=False)
-        place.arrival.set()
+        stream.last += 1
+        stream.entries[stream.last] = now, data
+        while len(stream.entries) > self._max_entries or next(iter(stream.entries.values()))[0] < now - self._max_age_s:
+            stream.entries.popitem(last=False)
+        stream.arrival.set()
 
     async def take(self, topic: str, group: str, consumer: str, *, limit: int, wait_ms: int) -> Sequence[Delivery]:
         del consumer  # any consumer of a group may get a stale entry
-        self._expect_open()
-        place = self._topics.setdefault(topic, _Topic())
-        state = place.groups.setdefault(group, _Group())
+        self._check_open()
+        stream = self._topics.setdefault(topic, _Topic())
+        state = stream.groups.setdefault(group, _Group())
         deadline = self._clock() + wait_ms / 1000.0
         while True:
-            taken = self._stale(place, state, limit)
-            taken += self._new(place, state, limit - len(taken))
-            left_s = deadline - self._clock()
-            if taken or left_s <= 0.0:
-                return [Delivery(str(number), place.entries[number][1]) for number in taken]
-            place.arrival.clear()
+            numbers = self._take_stale(stream, state, limit)
+            numbers += self._take_new(stream, state, limit - len(numbers))
+            remaining_s = deadline - self._clock()
+            if numbers or remaining_s <= 0.0:
+                return [Delivery(str(number), stream.entries[number][1]) for number in numbers]
+            stream.arrival.clear()
             try:
-                await asyncio.wait_for(place.arrival.wait(), left_s)
+                await asyncio.wait_for(stream.arrival.wait(), remaining_s)
             except TimeoutError:
                 return []
-            self._expect_open()
+            self._check_open()
 
-    def _stale(self, place: _Topic, state: _Group, limit: int) -> list[int]:
+    def _take_stale(self, stream: _Topic, state: _Group, limit: int) -> list[int]:
         now = self._clock()
-        for dropped in [number for number in state.pending if number not in place.entries]:
+        for dropped in [number for number in state.pending if number not in stream.entries]:
             del state.pending[dropped]
-        due = [number for number, given in state.pending.items() if now - given >= self._stale_s][:limit]
+        due = [number for number, delivered_at in state.pending.items() if now - delivered_at >= self._stale_s][:limit]
         for number in due:
             del state.pending[number]
             state.pending[number] = now
         return due
 
-    def _new(self, place: _Topic, state: _Group, limit: int) -> list[int]:
-        first = max(state.seen + 1, next(iter(place.entries), place.last + 1))
-        fresh = list(range(first, min(place.last, first + limit - 1) + 1))
-        if fresh:
-            state.seen = fresh[-1]
-            state.pending.update(dict.fromkeys(fresh, self._clock()))
-        return fresh
+    def _take_new(self, stream: _Topic, state: _Group, limit: int) -> list[int]:
+        first = max(state.seen + 1, next(iter(stream.entries), stream.last + 1))
+        numbers = list(range(first, min(stream.last, first + limit - 1) + 1))
+        if numbers:
+            state.seen = numbers[-1]
+            state.pending.update(dict.fromkeys(numbers, self._clock()))
+        return numbers
 
     async def ack(self, topic: str, group: str, ids: Sequence[str]) -> None:
-        self._expect_open()
-        place = self._topics.get(topic)
-        state = place.groups.get(group) if place else None
+        self._check_open()
+        stream = self._topics.get(topic)
+        state = stream.groups.get(group) if stream else None
         if state:
             for number in ids:
                 state.pending.pop(int(number), None)
 
     async def close(self) -> None:
         self._closed = True
-        for place in self._topics.values():
-            place.arrival.set()
+        for stream in self._topics.values():
+            stream.arrival.set()
 
-    def _expect_open(self) -> None:
+    def _check_open(self) -> None:
         if self._closed:
             raise Unavailable("the bus is closed")

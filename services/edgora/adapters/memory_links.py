@@ -26,7 +26,7 @@ class _MemoryStream:
         self.peer_key = peer_key
         self._delay_ms, self._held = delay_ms, held
         self._reader = asyncio.StreamReader()
-        self._late: list[bytes] = []
+        self._backlog: list[bytes] = []
         """Data that arrived while either validator was held (`MemoryNetwork.hold`)."""
         self._last_arrival = 0.0
         self._unread = 0
@@ -77,15 +77,15 @@ class _MemoryStream:
             loop.call_at(arrival, self._arrive, data)
 
     def _arrive(self, data: bytes) -> None:
-        if self._held() or self._late:
-            self._late.append(data)
+        if self._held() or self._backlog:
+            self._backlog.append(data)
         elif not self.closed:
             self._reader.feed_data(data)
 
     def flush(self) -> None:
         """Deliver the data that was held back, in order."""
-        late, self._late = self._late, []
-        for data in late:
+        backlog, self._backlog = self._backlog, []
+        for data in backlog:
             self._arrive(data)
 
 
@@ -94,7 +94,7 @@ class MemoryNetwork:
 
     def __init__(self) -> None:
         self.listening: dict[int, _MemoryCarrier] = {}
-        self._cut: set[frozenset[int]] = set()
+        self._cut_pairs: set[frozenset[int]] = set()
         self._delay_ms: dict[frozenset[int], int] = {}
         self._held: set[int] = set()
         self._streams: dict[frozenset[int], list[_MemoryStream]] = {}
@@ -107,12 +107,12 @@ class MemoryNetwork:
     def cut(self, a: int, b: int) -> None:
         """Break all links between two validators, until `mend`."""
         pair = frozenset((a, b))
-        self._cut.add(pair)
+        self._cut_pairs.add(pair)
         for stream in self._streams.pop(pair, []):
             stream.close()
 
     def mend(self, a: int, b: int) -> None:
-        self._cut.discard(frozenset((a, b)))
+        self._cut_pairs.discard(frozenset((a, b)))
 
     def delay(self, a: int, b: int, delay_ms: int) -> None:
         """Set the one-way latency between two validators, for both directions."""
@@ -132,18 +132,18 @@ class MemoryNetwork:
 
     def dial(self, caller: "_MemoryCarrier", peer: int) -> Stream:
         """Open a stream to `peer`. Raises ConnectionRefusedError if the link is cut or the peer is not listening."""
-        pair, there = frozenset((caller.index, peer)), self.listening.get(peer)
-        if pair in self._cut or there is None:
+        pair, callee = frozenset((caller.index, peer)), self.listening.get(peer)
+        if pair in self._cut_pairs or callee is None:
             raise ConnectionRefusedError(f"validator {peer} cannot be reached")
 
-        def end(peer_key: bytes) -> _MemoryStream:
+        def new_end(peer_key: bytes) -> _MemoryStream:
             return _MemoryStream(peer_key, lambda: self._delay_ms.get(pair, 0), lambda: not self._held.isdisjoint(pair))
 
-        mine, theirs = end(there.key), end(caller.key)
-        mine.other, theirs.other = theirs, mine
-        self._streams[pair] = [*(stream for stream in self._streams.get(pair, []) if not stream.closed), mine]
-        self._background.start(there.accept(theirs))
-        return mine
+        caller_end, callee_end = new_end(callee.key), new_end(caller.key)
+        caller_end.other, callee_end.other = callee_end, caller_end
+        self._streams[pair] = [*(stream for stream in self._streams.get(pair, []) if not stream.closed), caller_end]
+        self._background.start(callee.accept(callee_end))
+        return caller_end
 
 
 class _MemoryCarrier:

@@ -41,21 +41,21 @@ class PoolRunner:
         self._sandbox = sandbox
         self._clock = clock
         self._sleep = sleep
-        self._free = asyncio.Semaphore(slots)
+        self._free_slots = asyncio.Semaphore(slots)
         self._pool = ThreadPoolExecutor(slots, thread_name_prefix="edgora-slot")
         self._running: set[Stop] = set()
-        self._preparing = asyncio.Lock()
+        self._prepare_lock = asyncio.Lock()
         self._closed = False
 
     async def run(self, job: Job) -> RunResult:
-        async with self._free:
-            begin = self._clock()
+        async with self._free_slots:
+            started_at = self._clock()
             outcome = await self._compute(job)
             if job.speed is not None:
-                due = release_ms(outcome.fuel_used, job.speed, outcome.wall_ms) / 1000
-                early = begin + due - self._clock()
-                if early > 0:
-                    await self._sleep(early)
+                duration_s = release_ms(outcome.fuel_used, job.speed, outcome.wall_ms) / 1000
+                remaining_s = started_at + duration_s - self._clock()
+                if remaining_s > 0:
+                    await self._sleep(remaining_s)
             return outcome
 
     async def _compute(self, job: Job) -> RunResult:
@@ -64,16 +64,16 @@ class PoolRunner:
         stop = Stop()
         self._running.add(stop)
         call = partial(self._sandbox.run, job.wasm, job.plaintext, job.limits, digest=job.digest, stop=stop)
-        work = asyncio.get_running_loop().run_in_executor(self._pool, call)
+        future = asyncio.get_running_loop().run_in_executor(self._pool, call)
         # Retrieve the exception even if the caller is gone. Otherwise asyncio logs that it was never retrieved.
-        work.add_done_callback(lambda ended: ended.cancelled() or ended.exception())
+        future.add_done_callback(lambda done: done.cancelled() or done.exception())
         try:
-            return await asyncio.shield(work)
+            return await asyncio.shield(future)
         except Stopped:
             raise Unavailable("the runner was closed while the job ran") from None
         except asyncio.CancelledError:
             stop.stop()
-            await asyncio.wait((work,))
+            await asyncio.wait((future,))
             raise
         finally:
             self._running.discard(stop)
@@ -83,7 +83,7 @@ class PoolRunner:
 
     async def prepare(self, wasm: bytes) -> ModuleInfo:
         info = await self.check(wasm)
-        async with self._preparing:  # one at a time: compiling can take seconds of CPU time and much memory
+        async with self._prepare_lock:  # one at a time: compiling can take seconds of CPU time and much memory
             await asyncio.to_thread(self._sandbox.prepare, wasm)
         return info
 

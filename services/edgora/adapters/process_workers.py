@@ -32,29 +32,32 @@ class Processes:
     def run(self, task: Callable[[Item], Result], items: Sequence[Item]) -> Iterator[tuple[Item, Result | Lost]]:
         waiting = deque((item, 1) for item in items)
         busy: dict[Connection, tuple[_Worker, Item, int]] = {}
-        free: list[_Worker] = []
+        idle: list[_Worker] = []
         try:
             while waiting or busy:
                 while waiting and len(busy) < self.count:
-                    worker, (item, tries) = free.pop() if free else _Worker(), waiting.popleft()
+                    worker, (item, tries) = idle.pop() if idle else _Worker(), waiting.popleft()
                     busy[worker.connection] = worker, item, tries
                     worker.give(task, item)
-                for answered in wait(list(busy)):
-                    assert isinstance(answered, Connection)
-                    worker, item, tries = busy.pop(answered)
+                for ready in wait(list(busy)):
+                    assert isinstance(ready, Connection)
+                    worker, item, tries = busy.pop(ready)
                     try:
                         result: Result = worker.answer()
                     except EOFError:
-                        why = worker.end()
+                        exit_status = worker.end()
                         if tries < TRIES:
                             waiting.appendleft((item, tries + 1))
                         else:
-                            yield item, Lost(f"{TRIES} processes that had this piece ended, the last one with {why}")
+                            yield (
+                                item,
+                                Lost(f"{TRIES} processes that had this piece ended, the last one with {exit_status}"),
+                            )
                     else:
-                        free.append(worker)
+                        idle.append(worker)
                         yield item, result
         finally:
-            for worker in (*free, *(worker for worker, _, _ in busy.values())):
+            for worker in (*idle, *(worker for worker, _, _ in busy.values())):
                 worker.end()
 
 
@@ -62,10 +65,10 @@ class _Worker:
     """One process, which computes one item at a time."""
 
     def __init__(self) -> None:
-        self.connection, theirs = _CONTEXT.Pipe()
-        self._process = _CONTEXT.Process(target=_serve, args=(theirs,))
+        self.connection, child_end = _CONTEXT.Pipe()
+        self._process = _CONTEXT.Process(target=_serve, args=(child_end,))
         self._process.start()
-        theirs.close()  # so that the pipe reports EOF when the process exits
+        child_end.close()  # so that the pipe reports EOF when the process exits
 
     def give(self, task: Callable[[Item], Result], item: Item) -> None:
         data = pickle.dumps((task, item))

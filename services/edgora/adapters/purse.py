@@ -27,11 +27,11 @@ from edgora.wire.hashing import keccak
 
 __all__ = ["Bill", "Paid", "Purse"]
 
-_PAYMENTS = frozenset(("EarningsWithdrawn", "Exited", "OfferRefunded", "StakeReturned"))
+_PAYMENT_EVENTS = frozenset(("EarningsWithdrawn", "Exited", "OfferRefunded", "StakeReturned"))
 """The contract's events whose last two arguments are a recipient and the wei paid to it."""
 
 
-class _Sent(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class _SavedTx(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A signed transaction as it is saved in the file. `wei`, `fee` and `before` are those of its `Bill`."""
 
     contract: bytes
@@ -59,7 +59,7 @@ class Bill(NamedTuple):
     before: int
     """The payer's balance before the transaction."""
     fields: Fields
-    sent: _Sent | None = None
+    sent: _SavedTx | None = None
 
     @property
     def dearer(self) -> bool:
@@ -88,7 +88,7 @@ class Purse:
     ) -> None:
         """`folder` stores a transaction until it is mined. `tell` is called with a message when one is replaced."""
         self.chain, self.address = chain, key.address
-        self._key, self._folder, self._tell = key, folder, tell
+        self._key, self._folder, self._notify = key, folder, tell
 
     async def bill(self, function: str, *arguments: object, wei: int = 0) -> Bill:
         """Return the cost of a contract call. If the saved transaction is the same call, the bill resumes it.
@@ -98,15 +98,15 @@ class Purse:
         """
         data = interface().call(function, *arguments)
         path = await self._path()
-        sent = _read(path)
+        sent = _read_saved(path)
         if sent is not None:
-            found = await self._found(sent)
-            same = (sent.contract, sent.data, int(sent.wei)) == (self.chain.market, data, wei)
-            if same and found is None:
-                found = await self._found_late(sent)
-            if same and (found is not None or await self._nonce() == sent.nonce):
-                return await self._bill_again(sent, found)
-            if found is not None and found["blockNumber"] is None:
+            tx = await self._find_tx(sent)
+            same_call = (sent.contract, sent.data, int(sent.wei)) == (self.chain.market, data, wei)
+            if same_call and tx is None:
+                tx = await self._poll_for_tx(sent)
+            if same_call and (tx is not None or await self._nonce() == sent.nonce):
+                return await self._resume_bill(sent, tx)
+            if tx is not None and tx["blockNumber"] is None:
                 raise Conflict(
                     f"transaction 0x{sent.hash.hex()} of this key is not mined yet",
                     field="key",
@@ -114,24 +114,24 @@ class Purse:
                 )
             # The saved transaction is mined, or the next one reuses its nonce, so only one of the two can be mined.
             path.unlink(missing_ok=True)
-        before = await self.chain.balance(self.address)
-        self._check_balance(before, wei, 0)
+        balance = await self.chain.balance(self.address)
+        self._check_balance(balance, wei, 0)
         fields = await self.chain.fields(self.address, self.chain.market, data, wei)
-        self._check_balance(before, wei, fields["gas"] * fields["maxFeePerGas"])
-        return Bill(data, wei, self._max_fee(fields, fields, before - wei), before, fields)
+        self._check_balance(balance, wei, fields["gas"] * fields["maxFeePerGas"])
+        return Bill(data, wei, self._max_fee(fields, fields, balance - wei), balance, fields)
 
-    async def _bill_again(self, sent: _Sent, found: Mapping[str, Any] | None) -> Bill:
+    async def _resume_bill(self, sent: _SavedTx, tx: Mapping[str, Any] | None) -> Bill:
         fields, fee = signed_fields(sent.raw), int(sent.fee)
-        if found is None or found["blockNumber"] is None:
+        if tx is None or tx["blockNumber"] is None:
             with suppress(Unavailable):  # gas is above the cap: the transaction keeps waiting at its old fee
                 fees = await self.chain.fees()
                 if fields["gas"] * fees["maxFeePerGas"] > fee:
                     fee = max(fee, self._max_fee(fields, fees, await self.chain.balance(self.address) - int(sent.wei)))
         return Bill(sent.data, int(sent.wei), fee, int(sent.before), fields, sent)
 
-    def _max_fee(self, fields: Fields, fees: Mapping[str, int], coins: int) -> int:
-        """Return the maximum gas fee: enough for twice the current maxFeePerGas, within the cap and `coins`."""
-        return min(int(fields["gas"]) * min(2 * fees["maxFeePerGas"], self.chain.most_fee_wei), coins)
+    def _max_fee(self, fields: Fields, fees: Mapping[str, int], balance: int) -> int:
+        """Return the maximum gas fee: enough for twice the current maxFeePerGas, within the cap and `balance`."""
+        return min(int(fields["gas"]) * min(2 * fees["maxFeePerGas"], self.chain.most_fee_wei), balance)
 
     async def pay(self, bill: Bill, *, keep: bool = False) -> Paid:
         """Sign and send a transaction, and wait until it is mined. Raises Unknown on timeout; repeat the request then.
@@ -144,7 +144,7 @@ class Purse:
             if bill.sent is None and path.exists():
                 raise Conflict("another command has just sent a transaction of this key", field="key")
             try:
-                receipt = await self._mined(bill, path)
+                receipt = await self._send_and_wait(bill, path)
                 call = call_of(self.address, self.chain.market, bill.data, bill.wei)
                 mined = await self.chain.outcome(receipt, call)
             except Unavailable as error:
@@ -157,64 +157,64 @@ class Purse:
             after = await self.chain.balance(self.address)
             if not keep:
                 path.unlink(missing_ok=True)
-        return Paid(mined.tx_hash, mined.block_number, bill.wei, fee, self._gained(receipt), bill.before, after)
+        return Paid(mined.tx_hash, mined.block_number, bill.wei, fee, self._wei_received(receipt), bill.before, after)
 
     async def forget(self, paid: Paid) -> None:
         """Delete the transaction that `pay(keep=True)` left saved. Repeating the request then makes a new payment."""
         path = await self._path()
-        sent = _read(path)
+        sent = _read_saved(path)
         if sent is not None and paid.tx_hash in {sent.hash, *sent.earlier}:
             path.unlink(missing_ok=True)
 
-    async def _mined(self, bill: Bill, path: Path, tries: int = 4) -> Mapping[str, Any]:
+    async def _send_and_wait(self, bill: Bill, path: Path, tries: int = 4) -> Mapping[str, Any]:
         """Send or resume the bill's transaction. Return its receipt, or the receipt of its replacement."""
-        sent, most = bill.sent, bill.fee // bill.fields["gas"]
+        sent, max_price_wei = bill.sent, bill.fee // bill.fields["gas"]
 
-        def keep(raw: bytes, fields: Fields) -> None:
-            sums, earlier = (str(bill.wei), str(bill.fee), str(bill.before)), tuple(sending.hashes)
-            signed = _Sent(self.chain.market, bill.data, *sums, fields["nonce"], raw, earlier)
+        def save(raw: bytes, fields: Fields) -> None:
+            amounts, earlier = (str(bill.wei), str(bill.fee), str(bill.before)), tuple(sending.hashes)
+            signed = _SavedTx(self.chain.market, bill.data, *amounts, fields["nonce"], raw, earlier)
             write_file(path, msgspec.json.encode(signed))
             if earlier:
                 price = f"up to {fields['maxFeePerGas'] / 1e9:.3g} gwei for a unit of gas"
-                self._tell(f"the transaction was not mined: 0x{keccak(raw).hex()} replaces it, and offers {price}")
+                self._notify(f"the transaction was not mined: 0x{keccak(raw).hex()} replaces it, and offers {price}")
 
         hashes = () if sent is None else (*sent.earlier, sent.hash)
-        sending = Sending(self.chain, self._key, bill.fields, most_fee_wei=most, hashes=hashes, keep=keep)
+        sending = Sending(self.chain, self._key, bill.fields, most_fee_wei=max_price_wei, hashes=hashes, keep=save)
         if sent is not None:
-            cheap = bill.dearer
-            if await self._found(sent) is None:
+            underpriced = bill.dearer
+            if await self._find_tx(sent) is None:
                 try:
                     await self.chain.broadcast(sent.raw)
                 except Underpriced:
-                    cheap = True
-            return await sending.land(stuck=cheap)
+                    underpriced = True
+            return await sending.land(stuck=underpriced)
         try:
             await sending.send()
         except NonceTaken:  # a running node may use the same key
             if tries == 0:
                 raise
-            again = bill._replace(fields={**bill.fields, "nonce": await self._nonce()})
-            return await self._mined(again, path, tries - 1)
+            retry_bill = bill._replace(fields={**bill.fields, "nonce": await self._nonce()})
+            return await self._send_and_wait(retry_bill, path, tries - 1)
         return await sending.land()
 
-    def _gained(self, receipt: Mapping[str, Any]) -> int:
+    def _wei_received(self, receipt: Mapping[str, Any]) -> int:
         """Return the wei that the contract paid to this address in a transaction."""
         gained, market = 0, int.from_bytes(self.chain.market, "big")
         for log in receipt["logs"]:
             topics = tuple(bytes.fromhex(topic[2:]) for topic in log["topics"])
             name, values = interface().event(Log(0, b"", 0, 0, topics, bytes.fromhex(log["data"][2:]))) or ("", ())
-            if name in _PAYMENTS and values[-2] == self.address:
+            if name in _PAYMENT_EVENTS and values[-2] == self.address:
                 gained += values[-1]
             elif name == "Deposited" and values[0] == self.address and int(log["address"], 16) != market:
                 gained -= values[1]  # the exit moved the money into another region, not to this address
         return gained
 
-    def _check_balance(self, coins: int, wei: int, fee: int) -> None:
-        """Raise Refused if the balance `coins` does not cover a payment and its fee."""
-        if coins < wei + fee:
-            who, missing = f"0x{self.address.hex()}", wei + fee - coins
+    def _check_balance(self, balance: int, wei: int, fee: int) -> None:
+        """Raise Refused if the balance `balance` does not cover a payment and its fee."""
+        if balance < wei + fee:
+            address, missing = f"0x{self.address.hex()}", wei + fee - balance
             raise Refused(
-                f"{who} has {ether(coins)}; {ether(wei)} and at most {ether(fee)} for gas are needed",
+                f"{address} has {ether(balance)}; {ether(wei)} and at most {ether(fee)} for gas are needed",
                 field="balance",
                 fix=f"send it {ether(missing)} or more from another wallet",
             )
@@ -237,17 +237,17 @@ class Purse:
                 ) from None
             yield
 
-    async def _found(self, sent: _Sent) -> Mapping[str, Any] | None:
+    async def _find_tx(self, sent: _SavedTx) -> Mapping[str, Any] | None:
         """Look up the saved transaction and those it replaced. Return a mined one, else a pending one, else None."""
-        waiting = None
+        pending = None
         for tx_hash in (sent.hash, *sent.earlier):
-            found = await self.chain.rpc("eth_getTransactionByHash", "0x" + tx_hash.hex())
-            if found is not None and found["blockNumber"] is not None:
-                return cast("Mapping[str, Any]", found)
-            waiting = waiting or found
-        return waiting
+            tx = await self.chain.rpc("eth_getTransactionByHash", "0x" + tx_hash.hex())
+            if tx is not None and tx["blockNumber"] is not None:
+                return cast("Mapping[str, Any]", tx)
+            pending = pending or tx
+        return pending
 
-    async def _found_late(self, sent: _Sent) -> Mapping[str, Any] | None:
+    async def _poll_for_tx(self, sent: _SavedTx) -> Mapping[str, Any] | None:
         """If the saved transaction's nonce is used, poll for the transaction for up to LAG_S. Return it, or None.
 
         A lagging Ethereum node may not know the transaction yet, and paying again too early would pay twice.
@@ -256,17 +256,17 @@ class Purse:
             if await self._nonce() == sent.nonce:
                 return None
             await self.chain.sleep(1)
-            if found := await self._found(sent):
-                return found
+            if tx := await self._find_tx(sent):
+                return tx
         return None
 
     async def _nonce(self) -> int:
         return await self.chain.nonce(self.address, "pending")
 
 
-def _read(path: Path) -> _Sent | None:
+def _read_saved(path: Path) -> _SavedTx | None:
     try:
-        return msgspec.json.decode(path.read_bytes(), type=_Sent)
+        return msgspec.json.decode(path.read_bytes(), type=_SavedTx)
     except FileNotFoundError:
         return None
     except (msgspec.DecodeError, UnicodeDecodeError) as error:

@@ -33,7 +33,7 @@ Result = TypeVar("Result")
 
 _MAX_IN_FLIGHT = 1_000
 """The limit on pieces that are submitted at a time. An autoscaling cluster sees the demand from these pieces."""
-_LOST = (
+_WORKER_ERRORS = (
     exceptions.WorkerCrashedError,
     exceptions.NodeDiedError,
     exceptions.OutOfMemoryError,
@@ -71,19 +71,19 @@ class _Cluster:
             future: Future[tuple[bytes, str]] = perform.remote(pickle.dumps((task, item))).future()
             return future
 
-        for item, answer in _run_with_retries(submit, items, *_LOST):
+        for item, answer in _run_with_retries(submit, items, *_WORKER_ERRORS):
             if isinstance(answer, Lost):
                 yield item, answer
                 continue
-            data, refused = answer
-            if refused:
-                raise Refused(refused, field="--on")
+            data, error = answer
+            if error:
+                raise Refused(error, field="--on")
             yield item, pickle.loads(data)  # noqa: S301 - our own task, on the user's own cluster
 
 
 def _remote_function() -> Callable[[bytes], tuple[bytes, str]]:
     """Return the function that workers run. It is nested, so Ray sends its code instead of a name to import."""
-    ours, folder, places = metadata.version("edgora"), Path.cwd(), list(sys.path)
+    our_version, folder, import_paths = metadata.version("edgora"), Path.cwd(), list(sys.path)
 
     def perform(data: bytes) -> tuple[bytes, str]:
         """Run a pickled task. Return the pickled result and an error message, one of which is empty."""
@@ -96,13 +96,16 @@ def _remote_function() -> Callable[[bytes], tuple[bytes, str]]:
 
         with suppress(OSError):  # another machine may have no such folder
             os.chdir(folder)
-        sys.path += [place for place in places if place not in sys.path]
+        sys.path += [path for path in import_paths if path not in sys.path]
         try:
-            theirs = metadata.version("edgora")
+            worker_version = metadata.version("edgora")
         except metadata.PackageNotFoundError:
-            theirs = "none"
-        if theirs != ours:
-            return b"", f"{socket.gethostname()} has another Edgora than this machine: {theirs}, not {ours}"
+            worker_version = "none"
+        if worker_version != our_version:
+            return (
+                b"",
+                f"{socket.gethostname()} has another Edgora than this machine: {worker_version}, not {our_version}",
+            )
         task, item = pickle.loads(data)  # noqa: S301 - from the user's own command
         return pickle.dumps(task(item)), ""
 
@@ -117,20 +120,20 @@ def _run_with_retries(
     `lost` are the exceptions that mean that a worker died. The item is then retried, up to TRIES attempts in all.
     """
     running: dict[Future[Result], tuple[Item, int]] = {}
-    ended: SimpleQueue[Future[Result]] = SimpleQueue()
+    finished: SimpleQueue[Future[Result]] = SimpleQueue()
 
     def start(item: Item, tries: int) -> None:
         future = submit(item)
         running[future] = item, tries
-        future.add_done_callback(ended.put)
+        future.add_done_callback(finished.put)
 
-    waiting = iter(items)
+    unsubmitted = iter(items)
     while True:
-        for item in islice(waiting, _MAX_IN_FLIGHT - len(running)):
+        for item in islice(unsubmitted, _MAX_IN_FLIGHT - len(running)):
             start(item, 1)
         if not running:
             return
-        item, tries = running.pop(future := ended.get())
+        item, tries = running.pop(future := finished.get())
         try:
             result = future.result()
         except lost as error:

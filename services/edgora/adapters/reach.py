@@ -14,10 +14,10 @@ def server_of(url: str) -> str:
     """Return the scheme, host and port of an HTTP URL, without password, path or query. Empty if the URL is invalid."""
     try:
         parts = urlsplit(url.strip())
-        sound = parts.scheme in {"http", "https"} and parts.hostname and parts.port != 0
+        valid = parts.scheme in {"http", "https"} and parts.hostname and parts.port != 0
     except ValueError:  # a port above 65535, say
         return ""
-    return f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}" if sound else ""
+    return f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}" if valid else ""
 
 
 async def connect(host: str, port: int, turn: int = 0) -> socket.socket:
@@ -25,24 +25,24 @@ async def connect(host: str, port: int, turn: int = 0) -> socket.socket:
 
     `turn` selects one of the host's addresses. Increase it with each retry, because IPv6 may fail where IPv4 works.
     """
-    loop, where = asyncio.get_running_loop(), f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+    loop, endpoint = asyncio.get_running_loop(), f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
     try:
-        found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+        addresses = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError) as error:
         raise ConnectionError(f"the name {host} has no address here ({error})") from None
-    family, kind, protocol, _, address = found[turn % len(found)]
-    connected = socket.socket(family, kind, protocol)
+    family, kind, protocol, _, address = addresses[turn % len(addresses)]
+    sock = socket.socket(family, kind, protocol)
     try:
-        connected.setblocking(False)
+        sock.setblocking(False)
         async with asyncio.timeout(_TIMEOUT_S):
-            await loop.sock_connect(connected, address)
+            await loop.sock_connect(sock, address)
     except BaseException as error:
-        connected.close()
+        sock.close()
         if isinstance(error, TimeoutError):
-            raise ConnectionError(f"{where} does not answer: do firewalls let TCP port {port} through?") from None
+            raise ConnectionError(f"{endpoint} does not answer: do firewalls let TCP port {port} through?") from None
         if isinstance(error, ConnectionRefusedError):
-            raise ConnectionError(f"nothing listens at {where}") from None
+            raise ConnectionError(f"nothing listens at {endpoint}") from None
         if isinstance(error, OSError):
-            raise ConnectionError(f"{where} cannot be reached: {error.strerror or error}") from None
+            raise ConnectionError(f"{endpoint} cannot be reached: {error.strerror or error}") from None
         raise
-    return connected
+    return sock

@@ -26,10 +26,10 @@ __all__ = ["RedisBus"]
 
 _FIELD = b"d"
 """The name of the only field of a stream entry."""
-_LONGEST_WAIT_MS = 5_000
+_MAX_WAIT_MS = 5_000
 """The longest that `take` blocks. The socket timeout must be well above this."""
 _SOCKET_TIMEOUT_S = 15.0
-_KEPT_WHEN_FULL = 4
+_ENTRIES_WHEN_FULL = 4
 """A stream is trimmed to this many entries when Redis is out of memory."""
 _EXPIRY_S = 3_600
 """A stream expires this long after its last write."""
@@ -50,7 +50,7 @@ class RedisBus:
             )
         except ValueError as error:
             raise Refused(f"redis url: {error}", field="redis", fix="write redis://host:port/0") from error
-        self._prefix, self._kept, self._kept_ms, self._stale_ms = prefix, kept, kept_ms, stale_ms
+        self._prefix, self._max_entries, self._max_age_ms, self._stale_ms = prefix, kept, kept_ms, stale_ms
         self._groups: set[tuple[str, str]] = set()
         self._closed = False
 
@@ -58,17 +58,17 @@ class RedisBus:
         key = self._key(topic)
         async with self._translate_errors():
             try:
-                number = await self._add(key, data)
+                entry_id = await self._add(key, data)
             except OutOfMemoryError:
-                await self._redis.xtrim(key, maxlen=_KEPT_WHEN_FULL, approximate=False)
-                number = await self._add(key, data)
-            oldest = int(number.partition(b"-")[0]) - self._kept_ms  # entry ids begin with Redis's time in ms
-            await self._redis.xtrim(key, minid=str(max(0, oldest)), approximate=False)
+                await self._redis.xtrim(key, maxlen=_ENTRIES_WHEN_FULL, approximate=False)
+                entry_id = await self._add(key, data)
+            oldest_ms = int(entry_id.partition(b"-")[0]) - self._max_age_ms  # entry ids begin with Redis's time in ms
+            await self._redis.xtrim(key, minid=str(max(0, oldest_ms)), approximate=False)
             await self._redis.expire(key, _EXPIRY_S)
 
     async def _add(self, key: str, data: bytes) -> bytes:
-        number: Any = await self._redis.xadd(key, {_FIELD: data}, maxlen=self._kept, approximate=False)
-        return bytes(number)
+        entry_id: Any = await self._redis.xadd(key, {_FIELD: data}, maxlen=self._max_entries, approximate=False)
+        return bytes(entry_id)
 
     async def take(self, topic: str, group: str, consumer: str, *, limit: int, wait_ms: int) -> Sequence[Delivery]:
         async with self._translate_errors():
@@ -90,10 +90,10 @@ class RedisBus:
         if (task := asyncio.current_task()) is not None and task.cancelling():
             raise asyncio.CancelledError  # the Redis client may have swallowed the cancellation
         # Redis takes BLOCK 0 as "for ever". None leaves BLOCK out, which does not wait.
-        block = min(wait_ms, _LONGEST_WAIT_MS) if wait_ms > 0 and not stale else None
-        asked = self._redis.xreadgroup(group, consumer, {key: ">"}, count=limit - len(stale), block=block)
-        read: Any = await _cancellable(asked)
-        return stale + [delivery for _, entries in read or () for delivery in _deliveries(entries)]
+        block_ms = min(wait_ms, _MAX_WAIT_MS) if wait_ms > 0 and not stale else None
+        command = self._redis.xreadgroup(group, consumer, {key: ">"}, count=limit - len(stale), block=block_ms)
+        reply: Any = await _cancellable(command)
+        return stale + [delivery for _, entries in reply or () for delivery in _deliveries(entries)]
 
     async def ack(self, topic: str, group: str, ids: Sequence[str]) -> None:
         if ids:

@@ -24,15 +24,15 @@ __all__ = ["MOST_FEE_GWEI", "RpcChain"]
 
 MOST_FEE_GWEI = 200
 """The default cap on the gas price, in gwei."""
-_LEAST_TIP_WEI = 10**6
+_MIN_TIP_WEI = 10**6
 """The smallest tip that is offered. By default, geth's block producers accept no less."""
 _NONCE_BACKOFF_S = 0.02, 1.0
 """The first and the longest backoff after another program has used the same nonce."""
-_WINDOW = 10_000
+_MAX_LOG_WINDOW = 10_000
 """The largest number of blocks in one eth_getLogs request."""
-_PLAIN = "0x600160005260206000f3"
+_MEMORY_PROBE = "0x600160005260206000f3"
 """EVM code that returns 1 and uses only memory."""
-_TRANSIENT = "0x600160005d60005c60005260206000f3"
+_TRANSIENT_PROBE = "0x600160005d60005c60005260206000f3"
 """EVM code that returns 1 by way of transient storage."""
 
 
@@ -65,7 +65,7 @@ class RpcChain(ContractChain):
         self.rpc = self._node.call
         self.most_fee_wei, self.sleep = most_fee_gwei * 10**9, sleep
         self._chain_id: int | None = None
-        self._window = _WINDOW
+        self._log_window = _MAX_LOG_WINDOW
         self.waiting: set[tuple[bytes, int]] = set()
         """The sender and nonce of each transaction whose receipt is being awaited."""
         self._background = Background()
@@ -97,8 +97,8 @@ class RpcChain(ContractChain):
             return None
         return (block.number or None) if block else None
 
-    async def _block(self, which: str, **named: int) -> ChainBlock | None:
-        block = await self.rpc("eth_getBlockByNumber", which, False, **named)
+    async def _block(self, tag: str, **options: int) -> ChainBlock | None:
+        block = await self.rpc("eth_getBlockByNumber", tag, False, **options)
         if block is None:
             return None
         number, time_s = _int(block["number"]), _int(block["timestamp"])
@@ -108,13 +108,13 @@ class RpcChain(ContractChain):
         return _int(await self.rpc("eth_getBalance", _hex(address), "latest"))
 
     async def has_transient_storage(self) -> bool:
-        async def runs(code: str) -> bool:
+        async def can_run(code: str) -> bool:
             try:
                 return _int(await self.rpc("eth_call", {"data": code}, "latest")) == 1
             except Refused:
                 return False
 
-        return await runs(_TRANSIENT) or not await runs(_PLAIN)  # if neither runs, assume support
+        return await can_run(_TRANSIENT_PROBE) or not await can_run(_MEMORY_PROBE)  # if neither runs, assume support
 
     async def nonce(self, address: bytes, which: str) -> int:
         return _int(await self.rpc("eth_getTransactionCount", _hex(address), which))
@@ -135,14 +135,14 @@ class RpcChain(ContractChain):
         """
         logs: list[Log] = []
         while from_block <= to_block:
-            last = min(from_block + self._window - 1, to_block)
+            last = min(from_block + self._log_window - 1, to_block)
             window = {"address": _hex(self.market), "fromBlock": hex(from_block), "toBlock": hex(last)}
             try:
-                found = await self.rpc("eth_getLogs", window)
+                entries = await self.rpc("eth_getLogs", window)
             except Refused:
                 if last == from_block:
                     raise
-                self._window = (last - from_block + 1) // 2
+                self._log_window = (last - from_block + 1) // 2
                 continue
             logs += [
                 Log(
@@ -153,10 +153,10 @@ class RpcChain(ContractChain):
                     tuple(map(_bytes, log["topics"])),
                     _bytes(log["data"]),
                 )
-                for log in found
+                for log in entries
             ]
             from_block = last + 1
-            self._window = min(self._window + self._window // 8 + 1, _WINDOW)
+            self._log_window = min(self._log_window + self._log_window // 8 + 1, _MAX_LOG_WINDOW)
         return sorted(logs, key=lambda log: (log.block_number, log.log_index))
 
     # ---- transactions
@@ -196,7 +196,7 @@ class RpcChain(ContractChain):
         history = await self.rpc("eth_feeHistory", hex(20), "latest", [50])
         base = _int(history["baseFeePerGas"][-1])  # of the next block
         tips = [_int(reward[0]) for reward in history.get("reward") or () if _int(reward[0])]
-        return base, max(median_low(tips) if tips else 0, _LEAST_TIP_WEI)
+        return base, max(median_low(tips) if tips else 0, _MIN_TIP_WEI)
 
     async def fees(self) -> dict[str, int]:
         """Return fee fields with the median tip and headroom for the base fee to double.
@@ -205,9 +205,9 @@ class RpcChain(ContractChain):
         """
         base, tip = await self._base_fee_and_tip()
         if base + tip > self.most_fee_wei:
-            now, most = (base + tip) / 1e9, self.most_fee_wei // 10**9
+            price_gwei, max_gwei = (base + tip) / 1e9, self.most_fee_wei // 10**9
             fix = "wait until gas is cheaper; a node's limit is EDGORA_CHAIN_MOST_FEE_GWEI"
-            raise Unavailable(f"gas costs {now:.1f} gwei now, and we pay {most} at most", fix=fix)
+            raise Unavailable(f"gas costs {price_gwei:.1f} gwei now, and we pay {max_gwei} at most", fix=fix)
         return {"maxFeePerGas": min(2 * base + tip, self.most_fee_wei), "maxPriorityFeePerGas": tip}
 
     async def broadcast(self, raw: bytes) -> bytes:
@@ -224,16 +224,16 @@ class RpcChain(ContractChain):
     async def _submit(
         self, key: SigningKey, to: bytes | None, data: bytes, wei: int, most_gas: int | None
     ) -> asyncio.Future[Mined]:
-        pause, longest = _NONCE_BACKOFF_S
+        backoff_s, max_backoff_s = _NONCE_BACKOFF_S
         while True:
             sending = Sending(self, key, await self.fields(key.address, to, data, wei, most_gas))
             try:
                 await sending.send()
             except NonceTaken:  # another program used this key, and the node's nonce count lags behind
-                if pause > longest:
+                if backoff_s > max_backoff_s:
                     raise
-                await self.sleep(pause)
-                pause *= 4
+                await self.sleep(backoff_s)
+                backoff_s *= 4
                 continue
             except Unknown:
                 pass  # if the transaction did not arrive, `Sending.land` sends a replacement

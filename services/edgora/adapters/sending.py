@@ -16,10 +16,10 @@ from edgora.wire.hashing import keccak
 
 __all__ = ["BLOCK_S", "LAG_S", "Fields", "Sending", "call_of"]
 
-_MORE_TIP_WEI = 10**9
+_EXTRA_TIP_WEI = 10**9
 """Added to the tip when the Ethereum node rejects the first attempt as underpriced."""
-_POLL_FIRST_S = 0.02
-_POLL_MOST_S = 1.0
+_FIRST_POLL_S = 0.02
+_MAX_POLL_S = 1.0
 """The interval between polls for a receipt doubles up to this limit."""
 BLOCK_S = 120
 """How long to wait for a transaction to be mined."""
@@ -73,8 +73,8 @@ class Sending:
         wallet.
         """
         self.fields, self.hashes = fields, list(hashes)
-        self._chain, self._key, self._keep = chain, key, keep
-        self._most_wei = chain.most_fee_wei if most_fee_wei is None else most_fee_wei
+        self._chain, self._key, self._save = chain, key, keep
+        self._max_fee_wei = chain.most_fee_wei if most_fee_wei is None else most_fee_wei
         self._place = key.address, fields["nonce"]
 
     async def send(self) -> None:
@@ -82,15 +82,17 @@ class Sending:
         try:
             await self._sign_and_send(self.fields)
         except Underpriced:  # this node's minimum tip is above the chain's median
-            more = {name: self.fields[name] + _MORE_TIP_WEI for name in ("maxPriorityFeePerGas", "maxFeePerGas")}
-            if more["maxFeePerGas"] > self._most_wei:
+            higher_fees = {
+                name: self.fields[name] + _EXTRA_TIP_WEI for name in ("maxPriorityFeePerGas", "maxFeePerGas")
+            }
+            if higher_fees["maxFeePerGas"] > self._max_fee_wei:
                 raise
-            await self._sign_and_send({**self.fields, **more})
+            await self._sign_and_send({**self.fields, **higher_fees})
 
     async def _sign_and_send(self, fields: Fields) -> None:
         raw = signed_transaction(self._key, fields)
-        if self._keep is not None:
-            self._keep(raw, fields)
+        if self._save is not None:
+            self._save(raw, fields)
         self.fields = fields
         self.hashes.append(keccak(raw))
         await self._chain.broadcast(raw)
@@ -102,38 +104,41 @@ class Sending:
         another transaction has used the nonce.
         """
         self._chain.waiting.add(self._place)
-        taken = blocked = False
+        nonce_taken = blocked = False
         try:
-            for turn in range(BLOCK_S // _STUCK_S):
-                if receipt := await self._receipt(0 if stuck and turn == 0 else _STUCK_S):
+            for attempt in range(BLOCK_S // _STUCK_S):
+                if receipt := await self._poll_receipt(0 if stuck and attempt == 0 else _STUCK_S):
                     return receipt
                 with suppress(Unavailable, Refused):  # an earlier attempt may still be mined
-                    lowest = await self._chain.nonce(self._key.address, "latest")  # the lowest unmined nonce
-                    taken = lowest > self.fields["nonce"]
-                    if taken:
+                    lowest_nonce = await self._chain.nonce(self._key.address, "latest")  # the lowest unmined nonce
+                    nonce_taken = lowest_nonce > self.fields["nonce"]
+                    if nonce_taken:
                         break
-                    forgotten = lowest < self.fields["nonce"] and (self._key.address, lowest) not in self._chain.waiting
-                    blocked = forgotten and self._keep is not None
+                    abandoned = (
+                        lowest_nonce < self.fields["nonce"]
+                        and (self._key.address, lowest_nonce) not in self._chain.waiting
+                    )
+                    blocked = abandoned and self._save is not None
                     if blocked:
                         continue
-                    if forgotten:
-                        await self._unblock(lowest)
+                    if abandoned:
+                        await self._cancel_older(lowest_nonce)
                     await self._sign_and_send(await self._with_higher_fees(self.fields))
-            if receipt := await self._receipt(LAG_S):
+            if receipt := await self._poll_receipt(LAG_S):
                 return receipt
         finally:
             self._chain.waiting.discard(self._place)
-        who = f"0x{self._key.address.hex()}"
-        if taken:
+        address = f"0x{self._key.address.hex()}"
+        if nonce_taken:
             fix = "try again, and give each program a key of its own"
             raise Unavailable(
-                f"another program that sends with the key of {who} used the same nonce: nothing was paid", fix=fix
+                f"another program that sends with the key of {address} used the same nonce: nothing was paid", fix=fix
             )
-        late = f"transaction {self.hashes[-1].hex()} is not mined after {BLOCK_S} s"
+        detail = f"transaction {self.hashes[-1].hex()} is not mined after {BLOCK_S} s"
         if blocked:
             fix = "speed that one up in the wallet that sent it, and run the same command again"
-            raise Unknown(f"{late}: an older one of {who} is stuck before it", fix=fix)
-        raise Unknown(late)
+            raise Unknown(f"{detail}: an older one of {address} is stuck before it", fix=fix)
+        raise Unknown(detail)
 
     async def _with_higher_fees(self, fields: Fields) -> Fields:
         """Return `fields` with fees high enough for a replacement: nodes require 10 % more on both fee fields.
@@ -141,30 +146,32 @@ class Sending:
         Raises Unavailable if that exceeds the cap on the gas price.
         """
         fees = await self._chain.fees()
-        raised = {name: max(min(fees[name], self._most_wei), fields[name] * 9 // 8 + 1) for name in fees}
-        if raised["maxFeePerGas"] > self._most_wei:
-            raise Unavailable(f"a replacement would cost more than {self._most_wei / 1e9:.1f} gwei for a unit of gas")
-        return {**fields, **raised}
+        higher_fees = {name: max(min(fees[name], self._max_fee_wei), fields[name] * 9 // 8 + 1) for name in fees}
+        if higher_fees["maxFeePerGas"] > self._max_fee_wei:
+            raise Unavailable(
+                f"a replacement would cost more than {self._max_fee_wei / 1e9:.1f} gwei for a unit of gas"
+            )
+        return {**fields, **higher_fees}
 
-    async def _unblock(self, nonce: int) -> None:
+    async def _cancel_older(self, nonce: int) -> None:
         """Cancel an older transaction that was abandoned, as in a restart, by replacing it with an empty one."""
         empty = {**self.fields, "nonce": nonce, "to": self._key.address, "value": 0, "data": b"", "gas": 21_000}
         with suppress(NonceTaken):
             await self._chain.broadcast(signed_transaction(self._key, await self._with_higher_fees(empty)))
 
-    async def _receipt(self, patience_s: float) -> Mapping[str, Any] | None:
-        """Poll for the receipt of any of `hashes`. Return None if none is mined within `patience_s`."""
-        pause, waited = _POLL_FIRST_S, 0.0
+    async def _poll_receipt(self, timeout_s: float) -> Mapping[str, Any] | None:
+        """Poll for the receipt of any of `hashes`. Return None if none is mined within `timeout_s`."""
+        interval_s, waited_s = _FIRST_POLL_S, 0.0
         while True:
             for tx_hash in self.hashes:
                 try:
-                    found = await self._chain.rpc("eth_getTransactionReceipt", "0x" + tx_hash.hex(), tries=1)
+                    receipt = await self._chain.rpc("eth_getTransactionReceipt", "0x" + tx_hash.hex(), tries=1)
                 except Unavailable:  # a brief outage of the node does not undo the send
                     continue
-                if found is not None:
-                    return cast("Mapping[str, Any]", found)
-            if waited >= patience_s:
+                if receipt is not None:
+                    return cast("Mapping[str, Any]", receipt)
+            if waited_s >= timeout_s:
                 return None
-            await self._chain.sleep(pause)
-            waited += pause
-            pause = min(2 * pause, _POLL_MOST_S)
+            await self._chain.sleep(interval_s)
+            waited_s += interval_s
+            interval_s = min(2 * interval_s, _MAX_POLL_S)

@@ -15,7 +15,7 @@ from edgora.wire.errors import Broken
 
 __all__ = ["ShelfDb"]
 
-_BY_SELECTIVITY = ("ue", "kernel", "state", "server")
+_FILTER_LABELS = ("ue", "kernel", "state", "server")
 """The labels that a query can filter by, most selective first."""
 _SCHEMA = """
 CREATE TABLE IF NOT EXISTS tasks (
@@ -36,7 +36,7 @@ _Row = tuple[int | bytes | None, ...]
 _log = logging.getLogger(__name__)
 
 
-def _opened(path: Path | None) -> sqlite3.Connection:
+def _open_database(path: Path | None) -> sqlite3.Connection:
     database = sqlite3.connect(path or ":memory:", isolation_level=None, check_same_thread=False)
     try:
         database.execute("PRAGMA journal_mode = WAL")
@@ -48,26 +48,26 @@ def _opened(path: Path | None) -> sqlite3.Connection:
     return database
 
 
-def _by_statement(records: Iterable[tuple[Room, Kept]]) -> Mapping[tuple[Room, tuple[str, ...]], Sequence[_Row]]:
+def _group_by_statement(records: Iterable[tuple[Room, Kept]]) -> Mapping[tuple[Room, tuple[str, ...]], Sequence[_Row]]:
     """Group the records by table and label names, so that each group needs one SQL statement."""
-    found = defaultdict[tuple[Room, tuple[str, ...]], list[_Row]](list)
-    for room, kept in records:
-        found[room, tuple(kept.labels)].append((kept.number, kept.key, kept.data, *kept.labels.values()))
-    return found
+    groups = defaultdict[tuple[Room, tuple[str, ...]], list[_Row]](list)
+    for room, record in records:
+        groups[room, tuple(record.labels)].append((record.number, record.key, record.data, *record.labels.values()))
+    return groups
 
 
 class ShelfDb:
     def __init__(self, path: Path | None) -> None:
         """If `path` is None, the database is kept in memory."""
         try:
-            self._db = _opened(path)
+            self._db = _open_database(path)
         except sqlite3.DatabaseError as error:
             if path is None or isinstance(error, sqlite3.OperationalError):  # a full disk, say, is not damage
                 raise
             _log.warning("%s is damaged and is made anew from the blocks: %s", path, error)
-            for end in ("", "-wal", "-shm"):
-                path.with_name(path.name + end).unlink(missing_ok=True)
-            self._db = _opened(path)
+            for suffix in ("", "-wal", "-shm"):
+                path.with_name(path.name + suffix).unlink(missing_ok=True)
+            self._db = _open_database(path)
 
     def get(self, room: Room, key: bytes) -> bytes | None:
         row = self._db.execute(f"SELECT data FROM {room} WHERE key = ?", (key,)).fetchone()
@@ -76,13 +76,13 @@ class ShelfDb:
     def newest(
         self, room: Room, below: int | None, limit: int, labels: Mapping[str, int | bytes] = {}
     ) -> Sequence[tuple[int, bytes]]:
-        terms, values = ["number < ?"], list[int | bytes]([2**63 - 1 if below is None else below])
-        for place, label in enumerate(sorted(labels, key=_BY_SELECTIVITY.index)):
+        conditions, values = ["number < ?"], list[int | bytes]([2**63 - 1 if below is None else below])
+        for rank, label in enumerate(sorted(labels, key=_FILTER_LABELS.index)):
             columns = ("source", "executor") if label == "server" else (label,)
-            plus = "+" if place else ""  # a unary plus keeps SQLite from using a less selective label's index
-            terms.append(f"({' OR '.join(f'{plus}{column} = ?' for column in columns)})")
+            plus = "+" if rank else ""  # a unary plus keeps SQLite from using a less selective label's index
+            conditions.append(f"({' OR '.join(f'{plus}{column} = ?' for column in columns)})")
             values += [labels[label]] * len(columns)
-        query = f"SELECT number, data FROM {room} WHERE {' AND '.join(terms)} ORDER BY number DESC LIMIT ?"
+        query = f"SELECT number, data FROM {room} WHERE {' AND '.join(conditions)} ORDER BY number DESC LIMIT ?"
         return [(number, bytes(data)) for number, data in self._db.execute(query, (*values, limit))]
 
     def save(self, records: Iterable[tuple[Room, Kept]], summary: bytes) -> None:
@@ -97,12 +97,12 @@ class ShelfDb:
     def _save(self, records: Iterable[tuple[Room, Kept]], summary: bytes) -> None:
         with self._db:
             self._db.execute("BEGIN")
-            for (room, labels), rows in _by_statement(records).items():
+            for (room, labels), rows in _group_by_statement(records).items():
                 names = ("number", "key", "data", *labels)
-                changed = ", ".join(f"{name} = excluded.{name}" for name in names)
+                assignments = ", ".join(f"{name} = excluded.{name}" for name in names)
                 self._db.executemany(  # REPLACE would rewrite every index entry and take twice as long
                     f"INSERT INTO {room} ({', '.join(names)}) VALUES ({', '.join('?' * len(names))})"
-                    f" ON CONFLICT (number) DO UPDATE SET {changed} ON CONFLICT (key) DO UPDATE SET {changed}",
+                    f" ON CONFLICT (number) DO UPDATE SET {assignments} ON CONFLICT (key) DO UPDATE SET {assignments}",
                     rows,
                 )
             self._db.execute("INSERT OR REPLACE INTO standing VALUES (1, ?)", (summary,))

@@ -35,8 +35,8 @@ from edgora.wire.ledger import Block, Certificate, Header, Receipt, SignedTx
 __all__ = ["SqliteReader", "SqliteStore"]
 
 _SCHEMA_VERSION = 1
-_writes = msgspec.msgpack.Decoder(dict[bytes, bytes | None])
-_NOT_RUN = ", ".join(str(int(code)) for code in sorted(NOT_EXECUTED))
+_writes_decoder = msgspec.msgpack.Decoder(dict[bytes, bytes | None])
+_NOT_EXECUTED_SQL = ", ".join(str(int(code)) for code in sorted(NOT_EXECUTED))
 """The receipt codes of transactions that were not executed, as an SQL list.
 
 Such a transaction may appear again in a later block. The index then points to the later block.
@@ -66,14 +66,14 @@ class SqliteReader:
     def __init__(self, path: Path, genesis_id: bytes) -> None:
         """Open the file read-only. Raises Broken if it is missing, or has another genesis or schema version."""
         try:
-            self._read = sqlite3.connect(f"{path.absolute().as_uri()}?mode=ro", uri=True, check_same_thread=False)
-            (version,) = self._read.execute("PRAGMA user_version").fetchone()
+            self._reader = sqlite3.connect(f"{path.absolute().as_uri()}?mode=ro", uri=True, check_same_thread=False)
+            (version,) = self._reader.execute("PRAGMA user_version").fetchone()
             if version != _SCHEMA_VERSION:
                 raise Broken(f"{path} has schema version {version}, this build reads {_SCHEMA_VERSION}")
-            found = self._read.execute("SELECT value FROM meta WHERE key = 'genesis'").fetchone()
+            genesis_row = self._reader.execute("SELECT value FROM meta WHERE key = 'genesis'").fetchone()
         except sqlite3.Error as error:
             raise Broken(f"{path} cannot be read as a block store: {error}") from error
-        if found is None or found[0] != genesis_id:
+        if genesis_row is None or genesis_row[0] != genesis_id:
             raise Broken(f"{path} belongs to another genesis: use a data directory of its own for each consortium")
         self._lock = threading.Lock()
 
@@ -85,11 +85,11 @@ class SqliteReader:
 
     def close(self) -> None:
         with self._lock:
-            self._read.close()
+            self._reader.close()
 
     def _all(self, query: str, *values: object) -> list[Any]:
         with self._lock:
-            return self._read.execute(query, values).fetchall()
+            return self._reader.execute(query, values).fetchall()
 
     def _one(self, query: str, *values: object) -> Any:
         rows = self._all(query, *values)
@@ -143,11 +143,11 @@ class SqliteReader:
             return None
         if row is None:
             return None
-        first = height * EVENTS_A_BLOCK
-        found = self._all(
-            "SELECT data FROM events WHERE id BETWEEN ? AND ? ORDER BY id", first, first + EVENTS_A_BLOCK - 1
+        first_id = height * EVENTS_A_BLOCK
+        event_rows = self._all(
+            "SELECT data FROM events WHERE id BETWEEN ? AND ? ORDER BY id", first_id, first_id + EVENTS_A_BLOCK - 1
         )
-        return Changes([data for (data,) in found], _writes.decode(row[0]))
+        return Changes([data for (data,) in event_rows], _writes_decoder.decode(row[0]))
 
     def newest_snapshot(self) -> SnapshotImage | None:
         """Return the newest snapshot, or None. Raises Broken if the snapshot is damaged."""
@@ -213,13 +213,13 @@ class SqliteStore(SqliteReader):
             return
         self._write.executemany(
             "INSERT INTO txs VALUES (?, ?, ?, ?) ON CONFLICT (hash) DO UPDATE SET height = excluded.height,"
-            f" place = excluded.place, code = excluded.code WHERE code IN ({_NOT_RUN})",
-            [(r.tx_hash, height, r.index, r.code) for r in stored.receipts],
+            f" place = excluded.place, code = excluded.code WHERE code IN ({_NOT_EXECUTED_SQL})",
+            [(receipt.tx_hash, height, receipt.index, receipt.code) for receipt in stored.receipts],
         )
-        first = height * EVENTS_A_BLOCK
+        first_id = height * EVENTS_A_BLOCK
         self._write.executemany(
             "INSERT INTO events VALUES (?, ?, ?, ?)",
-            [(first + place, height, header.time_ms, data) for place, data in enumerate(events)],
+            [(first_id + index, height, header.time_ms, data) for index, data in enumerate(events)],
         )
         if writes is not None:
             self._write.execute("INSERT INTO writes VALUES (?, ?)", (height, encode(writes)))

@@ -27,10 +27,10 @@ class SystemClock:
 
     def now_ms(self) -> Millis:
         steady = self._steady_ns()
-        passed, self._read_at = steady - self._read_at, steady
+        elapsed_ns, self._read_at = steady - self._read_at, steady
         wall = self._wall_ns()
-        if wall < self._now_ns + passed:  # the system time was set back
-            wall = max(wall, self._now_ns + passed // 2)
+        if wall < self._now_ns + elapsed_ns:  # the system time was set back
+            wall = max(wall, self._now_ns + elapsed_ns // 2)
         self._now_ns = wall
         return Millis(self._now_ns // 1_000_000)
 

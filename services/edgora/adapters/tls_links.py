@@ -20,9 +20,9 @@ from edgora.wire.genesis import LinkEndpoint
 
 __all__ = ["TlsCarrier", "link_context", "tls_links"]
 
-_BUFFERED = 256 * 1024
-_HANDSHAKE_S = 5.0
-_SHUTDOWN_S = 1.0
+_WRITE_BUFFER_OCTETS = 256 * 1024
+_HANDSHAKE_TIMEOUT_S = 5.0
+_SHUTDOWN_TIMEOUT_S = 1.0
 
 
 def link_context(key: LinkKey, peers: Sequence[bytes], *, server: bool) -> ssl.SSLContext:
@@ -48,7 +48,7 @@ class _TlsStream:
     """`links.Stream` over asyncio's TLS."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        writer.transport.set_write_buffer_limits(high=_BUFFERED)
+        writer.transport.set_write_buffer_limits(high=_WRITE_BUFFER_OCTETS)
         certificate = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
         if certificate is None:
             raise ConnectionError("the peer showed no certificate")
@@ -65,17 +65,17 @@ class TlsCarrier:
         self, key: LinkKey, index: int, peers: Sequence[bytes], endpoints: Sequence[LinkEndpoint], bind: LinkEndpoint
     ) -> None:
         """`peers` and `endpoints` are the link keys and the addresses of all validators, by index."""
-        others = [spki for i, spki in enumerate(peers) if i != index]
-        self._server_context = link_context(key, others, server=True)
-        self._client_context = link_context(key, others, server=False)
+        peer_keys = [spki for i, spki in enumerate(peers) if i != index]
+        self._server_context = link_context(key, peer_keys, server=True)
+        self._client_context = link_context(key, peer_keys, server=False)
         self._endpoints = dict(enumerate(endpoints))
         self._bind = bind
-        self._dialled = 0
+        self._dial_count = 0
         self._server: asyncio.Server | None = None
         self._streams: set[_TlsStream] = set()
 
     async def listen(self, accept: Callable[[Stream], Awaitable[None]]) -> None:
-        async def connected(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        async def on_connect(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             stream = _TlsStream(reader, writer)
             self._streams.add(stream)
             try:
@@ -84,12 +84,12 @@ class TlsCarrier:
                 self._streams.discard(stream)
 
         self._server = await asyncio.start_server(
-            connected,
+            on_connect,
             self._bind.host or None,
             self._bind.port,
             ssl=self._server_context,
-            ssl_handshake_timeout=_HANDSHAKE_S,
-            ssl_shutdown_timeout=_SHUTDOWN_S,
+            ssl_handshake_timeout=_HANDSHAKE_TIMEOUT_S,
+            ssl_shutdown_timeout=_SHUTDOWN_TIMEOUT_S,
         )
 
     @property
@@ -107,14 +107,14 @@ class TlsCarrier:
             self._endpoints[peer] = LinkEndpoint.of(endpoint, "endpoint")
 
     async def dial(self, peer: int) -> Stream:
-        there = self._endpoints[peer]
-        self._dialled += 1
+        endpoint = self._endpoints[peer]
+        self._dial_count += 1
         reader, writer = await asyncio.open_connection(
-            sock=await connect(there.host, there.port, self._dialled),
+            sock=await connect(endpoint.host, endpoint.port, self._dial_count),
             ssl=self._client_context,
             server_hostname="",
-            ssl_handshake_timeout=_HANDSHAKE_S,
-            ssl_shutdown_timeout=_SHUTDOWN_S,
+            ssl_handshake_timeout=_HANDSHAKE_TIMEOUT_S,
+            ssl_shutdown_timeout=_SHUTDOWN_TIMEOUT_S,
         )
         return _TlsStream(reader, writer)
 
@@ -139,6 +139,6 @@ def tls_links(
     `endpoints` holds the address at which each validator is dialled. This validator listens at `bind`, by default at
     its own endpoint.
     """
-    keys = [v.link_key for v in identity.genesis.validators]
+    keys = [validator.link_key for validator in identity.genesis.validators]
     carrier = TlsCarrier(identity.link_key, identity.index, keys, endpoints, bind or endpoints[identity.index])
     return Links(identity, carrier, clock, limits)

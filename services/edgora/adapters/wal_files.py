@@ -20,19 +20,19 @@ from edgora.wire.pbft import WalRecord
 __all__ = ["DataDirectory", "WalFiles", "write_file"]
 
 _SUFFIX = ".wal"
-_BEGUN = "begun"
+_BEGUN_FILE = "begun"
 
 
 def begin_log(folder: Path) -> None:
     """Durably mark that this directory's log holds everything that its validator signs, even if it is still empty."""
     folder.mkdir(parents=True, exist_ok=True)
     if not has_begun(folder):
-        write_file(folder / _BEGUN, b"")
+        write_file(folder / _BEGUN_FILE, b"")
 
 
 def has_begun(folder: Path) -> bool:
     """Return whether this directory's log holds everything that its validator has signed (ledger.md 12)."""
-    return (folder / _BEGUN).exists()
+    return (folder / _BEGUN_FILE).exists()
 
 
 class DataDirectory:
@@ -69,28 +69,28 @@ class WalFiles:
         """Read the log. Raises Broken, and changes nothing, if there is any damage other than a torn tail."""
         folder.mkdir(parents=True, exist_ok=True)
         self._folder = folder
-        self._octets = segment_octets
-        found = sorted((int(path.stem), path) for path in folder.glob("*" + _SUFFIX))
-        read = scan([(first, path.read_bytes()) for first, path in found], segment_octets)
-        self.records: tuple[WalRecord, ...] = read.records
+        self._segment_octets = segment_octets
+        segments = sorted((int(path.stem), path) for path in folder.glob("*" + _SUFFIX))
+        recovered = scan([(first, path.read_bytes()) for first, path in segments], segment_octets)
+        self.records: tuple[WalRecord, ...] = recovered.records
         """The records that the log held when it was opened, in order."""
-        self._cursor = read.cursor
-        self._firsts = [first for first, _ in found]
-        self._mutex = threading.Lock()  # guards _waiting, _cursor and _firsts; never held during disk I/O
+        self._cursor = recovered.cursor
+        self._segment_starts = [first for first, _ in segments]
+        self._mutex = threading.Lock()  # guards _waiting, _cursor and _segment_starts; never held during disk I/O
         self._waiting: list[Write] = []
-        self._open: tuple[int, int] | None = None  # (first index, descriptor) of the last segment
+        self._open_segment: tuple[int, int] | None = None  # (first index, descriptor) of the last segment
         self._unsynced = False
         """Whether the open segment has writes that no sync has covered."""
-        self._broken = ""
-        self._cut_tail(read.torn)
+        self._failure = ""
+        self._cut_tail(recovered.torn)
         self._sync_recovered()
 
     def _cut_tail(self, torn: int) -> None:
         """Remove what a crash left half written: an empty last segment, or `torn` bytes after the last record."""
         cursor = self._cursor
-        if self._firsts and cursor.segment != self._firsts[-1]:
+        if self._segment_starts and cursor.segment != self._segment_starts[-1]:
             # The last segment was created and nothing in it became durable.
-            self._path(self._firsts.pop()).unlink()
+            self._path(self._segment_starts.pop()).unlink()
             sync_directory(self._folder)
         elif torn and cursor.segment is not None:
             with self._path(cursor.segment).open("r+b") as file:
@@ -101,8 +101,8 @@ class WalFiles:
 
     def _sync_recovered(self) -> None:
         """Sync the log that was just read. The previous process may have died between a write and its sync."""
-        if self._firsts:
-            with self._path(self._firsts[-1]).open("r+b") as file:
+        if self._segment_starts:
+            with self._path(self._segment_starts[-1]).open("r+b") as file:
                 sync(file.fileno())
             sync_directory(self._folder)
 
@@ -120,7 +120,7 @@ class WalFiles:
                 self._cursor.segment = None
             for write in self._cursor.place(records):
                 if write.offset == 0:
-                    self._firsts.append(write.segment)
+                    self._segment_starts.append(write.segment)
                 self._waiting.append(write)
             return self._cursor.next_index
 
@@ -134,57 +134,61 @@ class WalFiles:
         """Write the queued records, and sync them if `synced` is set. Return the index after the last record."""
         with self._mutex:
             writes, self._waiting = self._waiting, []
-            upto = self._cursor.next_index
-        if self._broken:
-            raise Broken(f"the log is closed for good: {self._broken}")
+            end_index = self._cursor.next_index
+        if self._failure:
+            raise Broken(f"the log is closed for good: {self._failure}")
         try:
             for write in writes:
-                self._perform(write)
+                self._write_to_segment(write)
                 self._unsynced = True
-            if synced and self._unsynced and self._open is not None:
-                sync(self._open[1], only_data=True)
+            if synced and self._unsynced and self._open_segment is not None:
+                sync(self._open_segment[1], only_data=True)
                 self._unsynced = False
         except OSError as error:
-            self._broken = str(error)
+            self._failure = str(error)
             raise Broken(f"the log in {self._folder} cannot be made durable: {error}") from error
-        return upto
+        return end_index
 
-    def _perform(self, write: Write) -> None:
+    def _write_to_segment(self, write: Write) -> None:
         if write.offset == 0:
             self._close_segment()
             path = self._path(write.segment)
             descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
-            self._open = (write.segment, descriptor)
-            reserve(descriptor, max(self._octets, len(write.data)))
+            self._open_segment = (write.segment, descriptor)
+            reserve(descriptor, max(self._segment_octets, len(write.data)))
             sync(descriptor)
             sync_directory(self._folder)
-        elif self._open is None:
+        elif self._open_segment is None:
             descriptor = os.open(self._path(write.segment), os.O_RDWR)
-            self._open = (write.segment, descriptor)
+            self._open_segment = (write.segment, descriptor)
         else:
-            descriptor = self._open[1]
+            descriptor = self._open_segment[1]
         written = os.pwrite(descriptor, write.data, write.offset)
         if written != len(write.data):
             raise OSError(f"{written} of {len(write.data)} octets were written")
 
     def _close_segment(self) -> None:
-        if self._open is not None:
-            sync(self._open[1], only_data=True)
-            os.close(self._open[1])
-            self._open = None
+        if self._open_segment is not None:
+            sync(self._open_segment[1], only_data=True)
+            os.close(self._open_segment[1])
+            self._open_segment = None
 
     def drop_before(self, index: int) -> None:
         with self._mutex:
             # A segment ends where the next one begins; the last one is always kept.
-            gone = [first for first, end in zip(self._firsts, self._firsts[1:], strict=False) if end <= index]
-            self._firsts = self._firsts[len(gone) :]
-        for first in gone:
+            obsolete = [
+                first
+                for first, end in zip(self._segment_starts, self._segment_starts[1:], strict=False)
+                if end <= index
+            ]
+            self._segment_starts = self._segment_starts[len(obsolete) :]
+        for first in obsolete:
             self._path(first).unlink()
-        if gone:
+        if obsolete:
             sync_directory(self._folder)
 
     def close(self) -> None:
         """Close the file. Records that were appended but not flushed may be lost, as in a crash."""
-        if self._open is not None:
-            os.close(self._open[1])
-            self._open = None
+        if self._open_segment is not None:
+            os.close(self._open_segment[1])
+            self._open_segment = None

@@ -18,19 +18,19 @@ def workers(on: str) -> Iterator[Workers]:
 
     `here` is this process. `local` and `local:N` are local processes. `ray` and `ray://HOST:PORT` are Ray clusters.
     """
-    kind, _, count = on.partition(":")
+    kind, _, argument = on.partition(":")
     if on == "here":
         yield HERE
-    elif kind == "local" and (on == kind or (count.isdecimal() and int(count) > 0)):
-        yield Processes(int(count or os.cpu_count() or 1))
-    elif kind == "ray" and (on == kind or count.startswith("//")):
+    elif kind == "local" and (on == kind or (argument.isdecimal() and int(argument) > 0)):
+        yield Processes(int(argument or os.cpu_count() or 1))
+    elif kind == "ray" and (on == kind or argument.startswith("//")):
         try:
             from edgora.adapters.ray_workers import ray_workers
         except ModuleNotFoundError as error:
             detail = f"--on {on} needs the library {error.name}"
             raise Refused(detail, field="--on", fix=extras.install("ray")) from None
-        with ray_workers(None if on == kind else on) as found:
-            yield found
+        with ray_workers(None if on == kind else on) as cluster:
+            yield cluster
     else:
         fix = "use here, local, local:N, ray or ray://HOST:PORT"
         raise Refused(f"--on {on} names no workers", field="--on", fix=fix)

@@ -198,14 +198,14 @@ NOT_EXECUTED = frozenset(
 """The codes of transactions that are on the ledger but were not executed, and so used up no sequence number."""
 
 
-def _known(code: int) -> LedgerCode | Code:
+def _lookup(code: int) -> LedgerCode | Code:
     return LedgerCode(code) if code < Code.NOT_A_SERVER else Code(code)
 
 
 def code_name(code: int) -> str:
     """Stable name of a receipt's code."""
     try:
-        return _known(code).name
+        return _lookup(code).name
     except ValueError:
         return f"CODE_{code}"
 
@@ -221,6 +221,6 @@ def refusal_numbers(output: bytes) -> tuple[int, ...]:
 def refusal_sentence(code: int, numbers: tuple[int, ...] = ()) -> str:
     """Return the code's sentence, filled with `numbers`."""
     try:
-        return _known(code).sentence.format(*(f"{x:,}" for x in numbers))
+        return _lookup(code).sentence.format(*(f"{number:,}" for number in numbers))
     except (ValueError, IndexError):
         return f"refused with code {code}"

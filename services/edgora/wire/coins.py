@@ -20,10 +20,10 @@ def wei_of(text: str, field: str) -> Wei:
         raise Refused(
             f"{text!r} is not an amount with a unit", field=field, fix="write it as 0.01ether, 5gwei or 1000wei"
         )
-    whole, rest, unit = match[1], (match[2] or "").rstrip("0"), match[3]
-    if len(rest) > _DECIMALS[unit]:
+    whole, fraction, unit = match[1], (match[2] or "").rstrip("0"), match[3]
+    if len(fraction) > _DECIMALS[unit]:
         raise Refused(f"{text!r} is not a whole number of wei", field=field, fix="leave out the last decimals")
-    wei = int(whole + rest.ljust(_DECIMALS[unit], "0"))
+    wei = int(whole + fraction.ljust(_DECIMALS[unit], "0"))
     if not 0 < wei < _WEI_LIMIT:
         raise Refused(f"{text!r} is not above 0 and below 2^96 wei", field=field)
     return Wei(wei)
@@ -31,8 +31,8 @@ def wei_of(text: str, field: str) -> Wei:
 
 def ether(wei: int) -> str:
     """Format an amount in ether, without rounding."""
-    whole, rest = divmod(abs(wei), 10**18)
-    return f"{'-' if wei < 0 else ''}{whole:,}.{rest:018}".rstrip("0").rstrip(".") + " ether"
+    whole, fraction = divmod(abs(wei), 10**18)
+    return f"{'-' if wei < 0 else ''}{whole:,}.{fraction:018}".rstrip("0").rstrip(".") + " ether"
 
 
 def address_in(text: str, field: str) -> Address:
@@ -40,12 +40,14 @@ def address_in(text: str, field: str) -> Address:
     digits = text.strip().removeprefix("0x")
     if re.fullmatch(r"[0-9a-fA-F]{40}", digits) is None:
         raise Refused(f"{text!r} is not an address", field=field, fix="write it as 0x and 40 hex digits")
-    plain = digits.lower()
-    hashed = keccak(plain.encode()).hex()
-    checked = "".join(a.upper() if b >= "8" else a for a, b in zip(plain, hashed, strict=False))
-    if digits not in {plain, plain.upper(), checked}:
+    lower = digits.lower()
+    hashed = keccak(lower.encode()).hex()
+    checksummed = "".join(
+        digit.upper() if nibble >= "8" else digit for digit, nibble in zip(lower, hashed, strict=False)
+    )
+    if digits not in {lower, lower.upper(), checksummed}:
         raise Refused(f"{text} has a wrong check sum", field=field, fix="copy the address again")
-    address = Address(bytes.fromhex(plain))
+    address = Address(bytes.fromhex(lower))
     if address == NOBODY:
         raise Refused(f"{text} belongs to nobody", field=field, fix="give an address of yours")
     return address

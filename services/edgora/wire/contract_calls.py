@@ -10,13 +10,13 @@ __all__ = ["CertificateArguments", "certificate_arguments", "epoch_arguments", "
 
 def exact_quorum(certificate: Certificate, validators: int) -> Certificate:
     """Return the certificate without surplus signatures. The contract requires exactly a quorum."""
-    spare = len(certificate.signatures) - quorum(validators)
-    if spare <= 0:
+    surplus = len(certificate.signatures) - quorum(validators)
+    if surplus <= 0:
         return certificate
     bitmap = certificate.bitmap
-    for index in reversed(certificate.signers()[-spare:]):
+    for index in reversed(certificate.signers()[-surplus:]):
         bitmap ^= 1 << index
-    return Certificate(certificate.vote, bitmap, certificate.signatures[:-spare])
+    return Certificate(certificate.vote, bitmap, certificate.signatures[:-surplus])
 
 
 class CertificateArguments(NamedTuple):

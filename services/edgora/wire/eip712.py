@@ -17,51 +17,51 @@ from edgora.wire.units import Digest
 
 __all__ = ["Domain", "Typed"]
 
-_Word = Callable[[Any], bytes]
+_WordEncoder = Callable[[Any], bytes]
 
 
-def _fixed(length: int, left: bool) -> _Word:
+def _fixed_encoder(length: int, pad_left: bool) -> _WordEncoder:
     pad = bytes(32 - length)
 
-    def word(value: bytes) -> bytes:
+    def encode(value: bytes) -> bytes:
         if len(value) != length:
             raise ValueError(f"{len(value)} octets where {length} are fixed")
-        return pad + value if left else value + pad
+        return pad + value if pad_left else value + pad
 
-    return word
+    return encode
 
 
-def _word_of(solidity: str) -> _Word:
-    if solidity == "address":
-        return _fixed(20, left=True)
-    if solidity == "bytes":
+def _word_encoder(solidity_type: str) -> _WordEncoder:
+    if solidity_type == "address":
+        return _fixed_encoder(20, pad_left=True)
+    if solidity_type == "bytes":
         return keccak
-    if solidity == "string":
+    if solidity_type == "string":
         return lambda text: keccak(text.encode())
-    if solidity.startswith("bytes"):
-        return _fixed(int(solidity[5:]), left=False)
-    raise TypeError(f"no EIP-712 word for {solidity}")
+    if solidity_type.startswith("bytes"):
+        return _fixed_encoder(int(solidity_type[5:]), pad_left=False)
+    raise TypeError(f"no EIP-712 word for {solidity_type}")
 
 
 @cache
-def _packer(kind: type["Typed"]) -> Callable[["Typed"], bytes]:
+def _compile_packer(kind: type["Typed"]) -> Callable[["Typed"], bytes]:
     """Return a function that concatenates a structure's type hash and field words.
 
     The function is a single expression, generated from the type string. A loop over the fields takes twice as long, and
     nodes hash each transaction and receipt many times.
     """
-    names: dict[str, object] = {"join": b"".join, "type_hash": kind.TYPE_HASH}
-    words = ["type_hash"]
+    namespace: dict[str, object] = {"join": b"".join, "type_hash": kind.TYPE_HASH}
+    expressions = ["type_hash"]
     fields = kind.TYPE[kind.TYPE.index("(") + 1 : -1].split(",")
-    for name, solidity in zip(kind.__struct_fields__, (field.split()[0] for field in fields), strict=True):
-        if solidity.startswith("uint"):
-            octets = int(solidity[4:]) // 8
-            names[f"zeros{octets}"] = bytes(32 - octets)
-            words.append(f"zeros{octets} + s.{name}.to_bytes({octets}, 'big')")
+    for name, solidity_type in zip(kind.__struct_fields__, (field.split()[0] for field in fields), strict=True):
+        if solidity_type.startswith("uint"):
+            octets = int(solidity_type[4:]) // 8
+            namespace[f"zeros{octets}"] = bytes(32 - octets)
+            expressions.append(f"zeros{octets} + s.{name}.to_bytes({octets}, 'big')")
         else:
-            names[solidity] = _word_of(solidity)
-            words.append(f"{solidity}(s.{name})")
-    packer: Callable[[Typed], bytes] = eval(f"lambda s: join(({', '.join(words)}))", names)  # noqa: S307 - our own text
+            namespace[solidity_type] = _word_encoder(solidity_type)
+            expressions.append(f"{solidity_type}(s.{name})")
+    packer: Callable[[Typed], bytes] = eval(f"lambda s: join(({', '.join(expressions)}))", namespace)  # noqa: S307 - our own text
     return packer
 
 
@@ -78,7 +78,7 @@ class Typed(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=
     def struct_hash(self) -> Digest:
         """Return the EIP-712 hashStruct. Raises ValueError if a field does not fit its type."""
         try:
-            return keccak(_packer(type(self))(self))
+            return keccak(_compile_packer(type(self))(self))
         except OverflowError as error:
             raise ValueError(f"a number does not fit into {self.TYPE}: {error}") from None
 
@@ -93,12 +93,12 @@ class Domain:
     __slots__ = ("separator",)
 
     def __init__(self, name: str, chain_id: int, salt: bytes, verifying_contract: bytes | None = None) -> None:
-        head = "EIP712Domain(string name,string version,uint256 chainId,"
+        type_prefix = "EIP712Domain(string name,string version,uint256 chainId,"
         words = [keccak(name.encode()), keccak(b"1"), chain_id.to_bytes(32, "big")]
         if verifying_contract is not None:
-            head += "address verifyingContract,"
+            type_prefix += "address verifyingContract,"
             words.append(bytes(12) + verifying_contract)
-        self.separator = keccak(keccak((head + "bytes32 salt)").encode()) + b"".join(words) + salt)
+        self.separator = keccak(keccak((type_prefix + "bytes32 salt)").encode()) + b"".join(words) + salt)
 
     @classmethod
     def ledger(cls, consortium_id: int, genesis_id: bytes) -> "Domain":

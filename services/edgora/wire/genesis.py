@@ -119,16 +119,16 @@ class Genesis(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
         Raises WireError.
         """
         # The number of fields selects the class. Try it without a gas price, then with one.
-        parts = document[0] - 0x90 if document else 0  # a short MessagePack array starts with 0x90 + its length
-        plain, priced = _BY_PARTS.get(parts, (Genesis, _PricedGenesis))
+        field_count = document[0] - 0x90 if document else 0  # a short MessagePack array starts with 0x90 + its length
+        plain_class, priced_class = _BY_FIELD_COUNT.get(field_count, (Genesis, _PricedGenesis))
         try:
-            return decode(document, plain)
+            return decode(document, plain_class)
         except WireError as error:
             try:
-                found = decode(document, priced)
+                genesis = decode(document, priced_class)
             except WireError:
                 raise error from None
-        return plain(**msgspec.structs.asdict(found))
+        return plain_class(**msgspec.structs.asdict(genesis))
 
     @property
     def id(self) -> Digest:
@@ -201,7 +201,7 @@ class _PricedRegionGenesis(RegionGenesis, frozen=True):
     market: PricedParams
 
 
-_BY_PARTS = {
+_BY_FIELD_COUNT = {
     len(plain.__struct_fields__): (plain, priced)
     for plain, priced in ((WorkGenesis, _PricedWorkGenesis), (RegionGenesis, _PricedRegionGenesis))
 }

@@ -33,7 +33,7 @@ def _parents(row: Sequence[bytes]) -> list[bytes]:
 def merkle_root(leaves: Sequence[bytes]) -> Digest:
     if not leaves:
         return EMPTY_ROOT
-    row: list[bytes] = [merkle_leaf(x) for x in leaves]
+    row: list[bytes] = [merkle_leaf(leaf) for leaf in leaves]
     while len(row) > 1:
         row = _parents(row)
     return Digest(row[0])
@@ -56,7 +56,7 @@ def merkle_path(leaves: Sequence[bytes], index: int) -> list[bytes]:
 def _rows(leaves: tuple[bytes, ...]) -> Sequence[Sequence[bytes]]:
     """All hashes below the root, row by row."""
     rows: list[list[bytes]] = []
-    row: list[bytes] = [merkle_leaf(x) for x in leaves]
+    row: list[bytes] = [merkle_leaf(leaf) for leaf in leaves]
     while len(row) > 1:
         rows.append(row)
         row = _parents(row)
@@ -67,16 +67,16 @@ def merkle_verify(data: bytes, index: int, count: int, path: Sequence[bytes], ro
     """Whether data is leaf `index` of `count` under this root."""
     if not 0 <= index < count:
         return False
-    node, rest = bytes(merkle_leaf(data)), list(path)
+    node, siblings = bytes(merkle_leaf(data)), list(path)
     while count > 1:
         if index % 2:
-            if not rest:
+            if not siblings:
                 return False
-            node = keccak(b"\x01" + rest.pop(0) + node)
+            node = keccak(b"\x01" + siblings.pop(0) + node)
         elif index + 1 < count:
-            if not rest:
+            if not siblings:
                 return False
-            node = keccak(b"\x01" + node + rest.pop(0))
+            node = keccak(b"\x01" + node + siblings.pop(0))
         index //= 2
         count = (count + 1) // 2
-    return not rest and node == root
+    return not siblings and node == root

@@ -277,7 +277,7 @@ def tx_hash(tx: Tx, domain: Domain) -> Digest:
 
 def tx_leaves(txs: Iterable[SignedTx], hashes: Iterable[bytes]) -> list[bytes]:
     """Return the Merkle leaves of `tx_root`. Each is a hash and its signature, so a block commits to the signatures."""
-    return [name + signed.signature for name, signed in zip(hashes, txs, strict=True)]
+    return [digest + signed.signature for digest, signed in zip(hashes, txs, strict=True)]
 
 
 def follow(headers: Iterable[Header], parent: bytes, height: int) -> bytes | None:

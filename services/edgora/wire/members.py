@@ -94,5 +94,5 @@ class Handover(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fiel
         The signatures are not checked.
         """
         header = self.header
-        named = epoch_hash(header.epoch + 1, header.height + 1, self.members)
-        return (header.next_epoch, self.certificate.vote.block_hash) == (named, header.hash)
+        next_epoch = epoch_hash(header.epoch + 1, header.height + 1, self.members)
+        return (header.next_epoch, self.certificate.vote.block_hash) == (next_epoch, header.hash)

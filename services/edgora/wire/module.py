@@ -43,7 +43,7 @@ _MAGIC: Final = b"\x00asm\x01\x00\x00\x00"
 # Section ids.
 _CUSTOM, _TYPE, _IMPORT, _FUNCTION, _TABLE, _MEMORY, _GLOBAL, _EXPORT, _START = range(9)
 _ELEMENT, _CODE, _DATA, _DATA_COUNT = range(9, 13)
-_ORDER: Final = {
+_SECTION_ORDER: Final = {
     kind: place
     for place, kind in enumerate(
         (_TYPE, _IMPORT, _FUNCTION, _TABLE, _MEMORY, _GLOBAL, _EXPORT, _START, _ELEMENT, _DATA_COUNT, _CODE, _DATA)
@@ -51,14 +51,14 @@ _ORDER: Final = {
 }
 """The required position of each known section. The data count section comes before the code section."""
 
-_KINDS: Final = ("func", "table", "memory", "global", "tag")
+_EXTERNAL_KINDS: Final = ("func", "table", "memory", "global", "tag")
 _VALUE_TYPES: Final = {0x7F: "i32", 0x7E: "i64", 0x7D: "f32", 0x7C: "f64", 0x7B: "v128", 0x70: "funcref"}
 
 _MAX_ENTRIES: Final = 200_000
 """The most entries in all parsed sections together. The limit keeps parsing fast."""
 
 _Signature = tuple[tuple[str, ...], tuple[str, ...]]
-_BARE: Final[dict[str, _Signature]] = {"alloc": (("i32",), ("i32",)), "run": (("i32", "i32"), ("i64",))}
+_BARE_EXPORTS: Final[dict[str, _Signature]] = {"alloc": (("i32",), ("i32",)), "run": (("i32", "i32"), ("i64",))}
 
 
 class BadModule(Refused):
@@ -145,28 +145,28 @@ class _Reader:
         flags = self.octet()
         if flags > 1:
             raise BadModule(f"a shared or 64-bit {thing} is not supported")
-        least = self.u32()
+        minimum = self.u32()
         if flags == 1:
             self.u32()
-        return least
+        return minimum
 
 
 def _sections(wasm: bytes) -> Iterator[tuple[int, _Reader]]:
     if wasm[:8] != _MAGIC:
         raise BadModule("not a WebAssembly 1.0 binary: text and components are not supported")
-    reader, last = _Reader(wasm, 8, len(wasm)), -1
+    reader, last_position = _Reader(wasm, 8, len(wasm)), -1
     while reader.at < reader.end:
         kind, size = reader.octet(), reader.u32()
         start = reader.at
         reader.take(size)
         if kind == _CUSTOM:
             continue
-        place = _ORDER.get(kind)
-        if place is None:
+        position = _SECTION_ORDER.get(kind)
+        if position is None:
             raise BadModule(f"section {kind} belongs to no proposal that is taken")
-        if place <= last:
+        if position <= last_position:
             raise BadModule("the module's sections are out of order or duplicated")
-        last = place
+        last_position = position
         yield kind, _Reader(wasm, start, start + size)
 
 
@@ -187,29 +187,29 @@ class _Outline:
             if kind == _START:
                 self.has_start = True
             elif kind in {_TYPE, _IMPORT, _FUNCTION, _TABLE, _MEMORY, _EXPORT}:
-                for _ in range(self._count(reader)):
-                    self._entry(kind, reader)
+                for _ in range(self._read_count(reader)):
+                    self._read_entry(kind, reader)
                 if reader.at != reader.end:
                     raise BadModule("a section of the module is longer than its entries")
 
-    def _count(self, reader: _Reader) -> int:
+    def _read_count(self, reader: _Reader) -> int:
         count = reader.u32()
         self._entries += count
         if self._entries > _MAX_ENTRIES:
             raise BadModule(f"the module has over {_MAX_ENTRIES} types, imports, functions, tables and exports")
         return count
 
-    def _entry(self, kind: int, reader: _Reader) -> None:
+    def _read_entry(self, kind: int, reader: _Reader) -> None:
         if kind == _TYPE:
             if reader.octet() != 0x60:
                 raise BadModule("only function types are supported")
-            parameters = tuple(reader.value_type() for _ in range(self._count(reader)))
-            results = tuple(reader.value_type() for _ in range(self._count(reader)))
+            parameters = tuple(reader.value_type() for _ in range(self._read_count(reader)))
+            results = tuple(reader.value_type() for _ in range(self._read_count(reader)))
             self.types.append((parameters, results))
         elif kind == _IMPORT:
-            module, name, what = reader.name(), reader.name(), reader.octet()
-            offered = (module == NAMESPACE and name in FUNCTIONS) or (module, name) == ABORT
-            if what != 0 or not offered:
+            module, name, external_kind = reader.name(), reader.name(), reader.octet()
+            allowed = (module == NAMESPACE and name in FUNCTIONS) or (module, name) == ABORT
+            if external_kind != 0 or not allowed:
                 raise BadModule(
                     f"import {module}.{name} is not offered; functions of WASI preview 1 and env.abort are",
                     fix="build it for WASI preview 1 (wasm32-wasi, wasip1), or without host functions",
@@ -225,10 +225,10 @@ class _Outline:
         elif kind == _MEMORY:
             self.memories.append(reader.limits("memory"))
         else:
-            name, what, index = reader.name(), reader.octet(), reader.u32()
-            if what >= len(_KINDS) or name in self.exports:
+            name, external_kind, index = reader.name(), reader.octet(), reader.u32()
+            if external_kind >= len(_EXTERNAL_KINDS) or name in self.exports:
                 raise BadModule("an export of the module is duplicated or of an unknown kind")
-            self.exports[name] = (_KINDS[what], index)
+            self.exports[name] = (_EXTERNAL_KINDS[external_kind], index)
 
     def signature(self, name: str) -> _Signature | None:
         """Type of an exported function; None if there is no such export."""
@@ -240,14 +240,14 @@ class _Outline:
 
 def stripped(wasm: bytes) -> bytes:
     """Return the module without its custom sections, which hold debug data that no run needs. Raises BadModule."""
-    kept = bytearray(_MAGIC)
+    output = bytearray(_MAGIC)
     reader = _Reader(wasm, len(_MAGIC), len(wasm))
     while reader.at < reader.end:
         start, kind = reader.at, reader.octet()
         reader.take(reader.u32())
         if kind != _CUSTOM:
-            kept += wasm[start : reader.at]
-    return bytes(kept)
+            output += wasm[start : reader.at]
+    return bytes(output)
 
 
 def inspect(wasm: bytes) -> ModuleInfo:
@@ -266,7 +266,7 @@ def inspect(wasm: bytes) -> ModuleInfo:
         raise BadModule(f"at most {MAX_TABLES} tables of {MAX_TABLE_ELEMENTS} elements are allowed")
     return ModuleInfo(
         digest=module_digest(wasm),
-        form=_form(outline),
+        form=_detect_form(outline),
         octets=len(wasm),
         memory_pages=outline.memories[0],
         has_start=outline.has_start,
@@ -275,18 +275,18 @@ def inspect(wasm: bytes) -> ModuleInfo:
     )
 
 
-def _form(outline: _Outline) -> Form:
+def _detect_form(outline: _Outline) -> Form:
     if "_start" in outline.exports:
         if outline.signature("_start") != ((), ()):
             raise BadModule("_start must be a function without parameters and results")
         return Form.WASI
-    foreign = [name for name in outline.imports if name != ".".join(ABORT)]
-    if foreign:
+    forbidden = [name for name in outline.imports if name != ".".join(ABORT)]
+    if forbidden:
         raise BadModule(
-            f"a module without _start imports nothing but env.abort; this one imports {foreign[0]}",
+            f"a module without _start imports nothing but env.abort; this one imports {forbidden[0]}",
             fix="build a command, with a main function, not a library",
         )
-    for name, signature in _BARE.items():
+    for name, signature in _BARE_EXPORTS.items():
         if outline.signature(name) != signature:
             parameters, results = signature
             raise BadModule(f"a bare module exports {name}({', '.join(parameters)}) -> {results[0]}; this one does not")

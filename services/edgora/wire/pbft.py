@@ -412,8 +412,8 @@ WalRecord = (
 
 # ---- encoding --------------------------------------------------------------------------------------------------------
 
-_messages: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
-_records: msgspec.msgpack.Decoder[WalRecord] = msgspec.msgpack.Decoder(WalRecord)
+_message_decoder: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
+_record_decoder: msgspec.msgpack.Decoder[WalRecord] = msgspec.msgpack.Decoder(WalRecord)
 encode_message = encode_record = encode
 
 
@@ -421,9 +421,9 @@ def decode_message(data: bytes) -> Message:
     """Decode a message. Raises WireError unless `data` is the canonical encoding of a known message within limits."""
     if len(data) > MAX_FRAME:
         raise WireError(f"message of {len(data)} octets; at most {MAX_FRAME} are read")
-    return decode_with(_messages, data, "message")
+    return decode_with(_message_decoder, data, "message")
 
 
 def decode_record(data: bytes) -> WalRecord:
     """Decode a log record. Raises WireError if `data` is not a valid record."""
-    return decode_with(_records, data, "log record")
+    return decode_with(_record_decoder, data, "log record")

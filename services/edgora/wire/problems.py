@@ -22,7 +22,7 @@ from edgora.wire.rest import Problem
 
 __all__ = ["error_in", "error_of", "problem_of"]
 
-_KINDS: dict[str, type[EdgoraError]] = {
+_ERROR_CLASSES: dict[str, type[EdgoraError]] = {
     kind.code: kind for kind in (WireError, BadSignature, Forbidden, TooLarge, NotFound, Conflict, Unknown)
 }
 """Error classes by code. `error_of` handles the remaining codes itself."""
@@ -49,7 +49,9 @@ def error_of(problem: Problem) -> EdgoraError:
         return RuleRefused(detail, rule=problem.rule, field=field, fix=fix)
     if problem.code == TooMany.code:
         return TooMany(detail, retry_after_s=problem.retry_after_s or 1, field=field, fix=fix)
-    return _KINDS.get(problem.code, Refused if problem.status < 500 else Unavailable)(detail, field=field, fix=fix)
+    return _ERROR_CLASSES.get(problem.code, Refused if problem.status < 500 else Unavailable)(
+        detail, field=field, fix=fix
+    )
 
 
 def error_in(status: int, body: bytes, what: str) -> EdgoraError:

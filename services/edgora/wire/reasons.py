@@ -163,9 +163,9 @@ def sentence(reason: Reason) -> str:
     code, numbers = reason.code, reason.numbers
     template = SENTENCES.get(code) if numbers else STANDING.get(code) or SENTENCES.get(code)
     if template is not None:
-        return _filled(template, reason)
+        return _fill(template, reason)
     refusal = Code.__members__.get(code) or LedgerCode.__members__.get(code)
-    return _unknown(reason) if refusal is None else refusal_sentence(refusal, numbers)
+    return _raw_text(reason) if refusal is None else refusal_sentence(refusal, numbers)
 
 
 def skipped_sentence(reason: Reason) -> str:
@@ -173,8 +173,8 @@ def skipped_sentence(reason: Reason) -> str:
     template = SKIPPED.get(reason.code)
     if template is None:
         return sentence(reason)
-    words = _filled(template, reason)
-    return f"{words}: {reason.subject}" if reason.code in {"FAILED", "NOT_SENT"} else words
+    text = _fill(template, reason)
+    return f"{text}: {reason.subject}" if reason.code in {"FAILED", "NOT_SENT"} else text
 
 
 class _Number(int):
@@ -184,19 +184,19 @@ class _Number(int):
         if form not in {"unix_ms", "unix_s"}:
             return super().__format__(form)
         try:
-            since = timedelta(seconds=self) if form == "unix_s" else timedelta(milliseconds=self)
-            return f"{datetime(1970, 1, 1, tzinfo=UTC) + since:%Y-%m-%d %H:%M:%S} UTC"
+            since_epoch = timedelta(seconds=self) if form == "unix_s" else timedelta(milliseconds=self)
+            return f"{datetime(1970, 1, 1, tzinfo=UTC) + since_epoch:%Y-%m-%d %H:%M:%S} UTC"
         except OverflowError:  # a deadline after the year 9999
             return f"{self:d}"
 
 
-def _filled(template: str, reason: Reason) -> str:
+def _fill(template: str, reason: Reason) -> str:
     try:
         return template.format(*map(_Number, reason.numbers), rest=", ".join(map(str, reason.numbers[1:])))
     except IndexError:
-        return _unknown(reason)
+        return _raw_text(reason)
 
 
-def _unknown(reason: Reason) -> str:
+def _raw_text(reason: Reason) -> str:
     """Return the raw code and numbers of a reason that this release cannot word, e.g. one from another release."""
     return f"{reason.code} {reason.numbers}"

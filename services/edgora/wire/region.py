@@ -45,9 +45,9 @@ class Parameters(NamedTuple):
 def region_code(shared: bytes, parameters: Parameters) -> bytes:
     """Runtime code of a region of the shared contract."""
     validators, consortium_id, genesis_id, *numbers = parameters
-    ledger = Domain.ledger(consortium_id, genesis_id).separator
+    ledger_separator = Domain.ledger(consortium_id, genesis_id).separator
     words = consortium_id.to_bytes(32, "big") + genesis_id + b"".join(number.to_bytes(32, "big") for number in numbers)
-    return _PROXY_PREFIX + shared + _PROXY_SUFFIX + words + ledger + keccak(b"".join(validators))
+    return _PROXY_PREFIX + shared + _PROXY_SUFFIX + words + ledger_separator + keccak(b"".join(validators))
 
 
 def region_address(shared: bytes, parameters: Parameters) -> Address:
@@ -60,5 +60,5 @@ def region_address(shared: bytes, parameters: Parameters) -> Address:
 def shared_code(code: bytes) -> Address | None:
     """Return the address of the shared contract that a clone delegates to, or None if `code` is not a clone."""
     end = len(_PROXY_PREFIX) + 20
-    clones = code.startswith(_PROXY_PREFIX) and code[end:].startswith(_PROXY_SUFFIX)
-    return Address(code[len(_PROXY_PREFIX) : end]) if clones else None
+    is_clone = code.startswith(_PROXY_PREFIX) and code[end:].startswith(_PROXY_SUFFIX)
+    return Address(code[len(_PROXY_PREFIX) : end]) if is_clone else None

@@ -233,34 +233,34 @@ _SERVER = (2, 4, 4)  # id, desired_ms, actual_ms
 _LINE = (1, 1, 6, 4)  # receiver, executor, fuel, price
 _PENALTY = (2, 1, 12)  # server, beneficiary, wei
 _VOUCHER = (12, 5, 1)  # cap, valid_until, count of lines
-_SIGNATURE = 65
-_KEY = 32
-_SECTION = _SIGNATURE + sum(_VOUCHER)  # a section without its lines
+_SIGNATURE_OCTETS = 65
+_KEY_OCTETS = 32
+_SECTION_OCTETS = _SIGNATURE_OCTETS + sum(_VOUCHER)  # a section without its lines
 
 
-def _packed(numbers: Sequence[int], widths: Sequence[int]) -> bytes:
+def _pack(numbers: Sequence[int], widths: Sequence[int]) -> bytes:
     return b"".join(number.to_bytes(width, "big") for number, width in zip(numbers, widths, strict=True))
 
 
 def encode_payload(payload: Payload) -> bytes:
     """Pack a payload for the contract. Raises ValueError or OverflowError if a field does not fit."""
     servers, sections, locks, penalties = payload
-    named = [place for section in sections for line in section.lines for place in line[:2]]
-    named += [place for lock in locks for place in lock.line[:2]]
-    named += [penalty.beneficiary for penalty in penalties if penalty.beneficiary != BURN]
-    if max(named, default=-1) >= len(servers):
-        raise ValueError(f"place {max(named)} is beyond the table of {len(servers)} servers")
-    parts = [_packed([len(part) for part in payload], _HEAD), *(_packed(row, _SERVER) for row in servers)]
+    indexes = [index for section in sections for line in section.lines for index in line[:2]]
+    indexes += [index for lock in locks for index in lock.line[:2]]
+    indexes += [penalty.beneficiary for penalty in penalties if penalty.beneficiary != BURN]
+    if max(indexes, default=-1) >= len(servers):
+        raise ValueError(f"place {max(indexes)} is beyond the table of {len(servers)} servers")
+    parts = [_pack([len(part) for part in payload], _HEAD), *(_pack(row, _SERVER) for row in servers)]
     for signature, cap, valid_until, lines in sections:
-        if len(signature) != _SIGNATURE:
-            raise ValueError(f"a signature has {_SIGNATURE} octets, this one {len(signature)}")
-        parts += [signature, _packed((cap, valid_until, len(lines)), _VOUCHER)]
-        parts += [_packed(line, _LINE) for line in lines]
+        if len(signature) != _SIGNATURE_OCTETS:
+            raise ValueError(f"a signature has {_SIGNATURE_OCTETS} octets, this one {len(signature)}")
+        parts += [signature, _pack((cap, valid_until, len(lines)), _VOUCHER)]
+        parts += [_pack(line, _LINE) for line in lines]
     for key, line in locks:
-        if len(key) != _KEY:
-            raise ValueError(f"a lock key has {_KEY} octets, this one {len(key)}")
-        parts += [key, _packed(line, _LINE)]
-    parts += [_packed(penalty, _PENALTY) for penalty in penalties]
+        if len(key) != _KEY_OCTETS:
+            raise ValueError(f"a lock key has {_KEY_OCTETS} octets, this one {len(key)}")
+        parts += [key, _pack(line, _LINE)]
+    parts += [_pack(penalty, _PENALTY) for penalty in penalties]
     return b"".join(parts)
 
 
@@ -273,9 +273,9 @@ class _Reader:
 
     def due(self, octets: int) -> int:
         """Return the current offset. Raises BadPayload if fewer than `octets` bytes remain."""
-        left = len(self.data) - self.at
-        if octets > left:
-            raise BadPayload(self.at, f"cut off: {octets} octets are due, {left} are there")
+        remaining = len(self.data) - self.at
+        if octets > remaining:
+            raise BadPayload(self.at, f"cut off: {octets} octets are due, {remaining} are there")
         return self.at
 
     def octets(self, count: int) -> bytes:
@@ -285,30 +285,30 @@ class _Reader:
     def numbers(self, widths: Sequence[int]) -> Iterator[int]:
         return (int.from_bytes(self.octets(width), "big") for width in widths)
 
-    def line(self, places: int) -> Line:
-        at, line = self.at, Line(*self.numbers(_LINE))
-        if max(line[:2]) >= places:
-            raise BadPayload(at, f"place {max(line[:2])} of {places} servers")
+    def line(self, rows: int) -> Line:
+        start, line = self.at, Line(*self.numbers(_LINE))
+        if max(line[:2]) >= rows:
+            raise BadPayload(start, f"place {max(line[:2])} of {rows} servers")
         return line
 
-    def section(self, places: int) -> Section:
-        at = self.due(_SECTION)
-        signature, (cap, valid_until, count) = self.octets(_SIGNATURE), self.numbers(_VOUCHER)
+    def section(self, rows: int) -> Section:
+        start = self.due(_SECTION_OCTETS)
+        signature, (cap, valid_until, count) = self.octets(_SIGNATURE_OCTETS), self.numbers(_VOUCHER)
         if count * sum(_LINE) > len(self.data) - self.at:
-            raise BadPayload(at, f"cut off within the section's {count} lines")
-        return Section(signature, cap, valid_until, tuple(self.line(places) for _ in range(count)))
+            raise BadPayload(start, f"cut off within the section's {count} lines")
+        return Section(signature, cap, valid_until, tuple(self.line(rows) for _ in range(count)))
 
-    def lock(self, places: int) -> LockLine:
-        self.due(_KEY + sum(_LINE))
-        return LockLine(self.octets(_KEY), self.line(places))
+    def lock(self, rows: int) -> LockLine:
+        self.due(_KEY_OCTETS + sum(_LINE))
+        return LockLine(self.octets(_KEY_OCTETS), self.line(rows))
 
-    def penalty(self, places: int, server_count: int) -> Penalty:
-        at = self.due(sum(_PENALTY))
+    def penalty(self, rows: int, server_count: int) -> Penalty:
+        start = self.due(sum(_PENALTY))
         penalty = Penalty(*self.numbers(_PENALTY))
-        if penalty.beneficiary >= places and penalty.beneficiary != BURN:
-            raise BadPayload(at, f"place {penalty.beneficiary} of {places} servers")
+        if penalty.beneficiary >= rows and penalty.beneficiary != BURN:
+            raise BadPayload(start, f"place {penalty.beneficiary} of {rows} servers")
         if penalty.server >= server_count:
-            raise BadPayload(at, f"server {penalty.server} of {server_count} registered")
+            raise BadPayload(start, f"server {penalty.server} of {server_count} registered")
         return penalty
 
 
@@ -320,19 +320,19 @@ def decode_payload(data: bytes, server_count: int) -> Payload:
     """
     reader = _Reader(data)
     reader.due(sum(_HEAD))
-    places, sections, locks, penalties = reader.numbers(_HEAD)
-    table = reader.due(places * sum(_SERVER))
+    rows, section_count, lock_count, penalty_count = reader.numbers(_HEAD)
+    table_start = reader.due(rows * sum(_SERVER))
     payload = Payload(
-        tuple(ServerRow(*reader.numbers(_SERVER)) for _ in range(places)),
-        tuple(reader.section(places) for _ in range(sections)),
-        tuple(reader.lock(places) for _ in range(locks)),
-        tuple(reader.penalty(places, server_count) for _ in range(penalties)),
+        tuple(ServerRow(*reader.numbers(_SERVER)) for _ in range(rows)),
+        tuple(reader.section(rows) for _ in range(section_count)),
+        tuple(reader.lock(rows) for _ in range(lock_count)),
+        tuple(reader.penalty(rows, server_count) for _ in range(penalty_count)),
     )
     if reader.at != len(data):
         raise BadPayload(reader.at, f"{len(data) - reader.at} trailing octets")
-    for place, server in enumerate(payload.servers):
+    for index, server in enumerate(payload.servers):
         if server.id >= server_count:
-            raise BadPayload(table + place * sum(_SERVER), f"server {server.id} of {server_count} registered")
+            raise BadPayload(table_start + index * sum(_SERVER), f"server {server.id} of {server_count} registered")
     return payload
 
 
@@ -384,5 +384,5 @@ def fits(payload: Payload, validators: int = 4, links: int = 0) -> bool:
     """Return whether a transaction with this payload stays within MAX_PAYLOAD and MAX_GAS."""
     lines = len(payload.locks) + sum(len(section.lines) for section in payload.sections)
     octets = sum(_HEAD) + sum(_SERVER) * len(payload.servers) + sum(_PENALTY) * len(payload.penalties)
-    octets += _SECTION * len(payload.sections) + _KEY * len(payload.locks) + sum(_LINE) * lines
+    octets += _SECTION_OCTETS * len(payload.sections) + _KEY_OCTETS * len(payload.locks) + sum(_LINE) * lines
     return octets <= MAX_PAYLOAD and payload_gas(payload, validators, links) <= MAX_GAS

@@ -60,8 +60,8 @@ class StateProof(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fi
     def included(self) -> bool:
         """Whether bucket and path lead to the first header's state root; `crypto.proof` checks the rest."""
         keys, first = [key for key, _ in self.pairs], self.headers[0]
-        sound = len(self.path) == DEPTH and keys == sorted(set(keys)) and first.exec_height == self.height
-        return sound and self.root() == first.state_root
+        well_formed = len(self.path) == DEPTH and keys == sorted(set(keys)) and first.exec_height == self.height
+        return well_formed and self.root() == first.state_root
 
 
 class StateProofs(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):

@@ -28,22 +28,22 @@ def text_of(data: bytes, what: str, field: str = "$") -> str:
 
     Raises Refused. In the error, `what` names the file and `field` names the argument that supplied it.
     """
-    mark, encoding = next((known for known in _BOMS if data.startswith(known[0])), (b"", "utf-8"))
-    if not mark and data[:1] == b"\0":  # in UTF-16, one of the two bytes of an ASCII character is zero
+    bom, encoding = next((entry for entry in _BOMS if data.startswith(entry[0])), (b"", "utf-8"))
+    if not bom and data[:1] == b"\0":  # in UTF-16, one of the two bytes of an ASCII character is zero
         encoding = "utf-16-be"
-    elif not mark and data[1:2] == b"\0":
+    elif not bom and data[1:2] == b"\0":
         encoding = "utf-16-le"
     try:
-        text = data[len(mark) :].decode(encoding)
+        text = data[len(bom) :].decode(encoding)
     except UnicodeDecodeError as error:
         if encoding != "utf-8" or b"\0" in data:
             raise Refused(f"{what} is not text: {error}", field=field, fix="save it as UTF-8") from None
         try:
-            text = data[len(mark) :].decode("cp1252")
-        except UnicodeDecodeError as unknown:
-            line = data.count(b"\n", 0, unknown.start) + 1
+            text = data[len(bom) :].decode("cp1252")
+        except UnicodeDecodeError as cp1252_error:
+            line = data.count(b"\n", 0, cp1252_error.start) + 1
             raise Refused(
-                f"{what}, line {line}: byte 0x{data[unknown.start]:02x} is neither UTF-8 nor of the code page 1252",
+                f"{what}, line {line}: byte 0x{data[cp1252_error.start]:02x} is neither UTF-8 nor of the code page 1252",
                 field=field,
                 fix="save it as UTF-8",
             ) from None
@@ -56,8 +56,8 @@ def toml_of(data: bytes, what: str, field: str = "$") -> dict[str, Any]:
     try:
         return tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
-        place = re.search(r"line (\d+)", str(error))
-        line = text.split("\n")[int(place[1]) - 1] if place else ""
+        match = re.search(r"line (\d+)", str(error))
+        line = text.split("\n")[int(match[1]) - 1] if match else ""
         fix = None
         if _CURLY_QUOTES.search(line):
             fix = 'use straight quotes: "'
@@ -68,8 +68,8 @@ def toml_of(data: bytes, what: str, field: str = "$") -> dict[str, Any]:
 
 def line_of(text: str, error: str) -> str:
     """Return a decoder's error message, with any byte offset replaced by the line number in `text`."""
-    place = re.search(r"\s*\(byte (\d+)\)", error)
-    if place is None:
+    match = re.search(r"\s*\(byte (\d+)\)", error)
+    if match is None:
         return error
-    line = text.encode()[: int(place[1])].count(b"\n") + 1
-    return f"line {line}: {error.replace(place[0], '')}"
+    line = text.encode()[: int(match[1])].count(b"\n") + 1
+    return f"line {line}: {error.replace(match[0], '')}"

@@ -28,7 +28,7 @@ __all__ = ["Argument", "Bound", "Kernel", "Manifest", "Term", "Value", "load", "
 
 Value = int | bytes
 
-_PAGE = 65_536
+_PAGE_OCTETS = 65_536
 _WIDTHS = {"u32": 4, "u64": 8, "bytes20": 20, "bytes32": 32}
 _NAMES = ("blur", "cachemiss", "hashpuzzle", "matmul", "nftcheck", "sobel", "spin")
 
@@ -51,9 +51,9 @@ class Argument(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             if not isinstance(value, bytes) or len(value) != width:
                 raise Refused(f"{self.name} must be {width} octets", field=self.name)
             return value
-        most = (1 << (8 * width)) - 1 if self.most is None else self.most
-        if isinstance(value, bytes) or not self.least <= value <= most:
-            raise Refused(f"{self.name} is {value!r}; {self.least} to {most} are allowed", field=self.name)
+        maximum = (1 << (8 * width)) - 1 if self.most is None else self.most
+        if isinstance(value, bytes) or not self.least <= value <= maximum:
+            raise Refused(f"{self.name} is {value!r}; {self.least} to {maximum} are allowed", field=self.name)
         return value.to_bytes(width, "little")
 
 
@@ -115,12 +115,12 @@ class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         if len(args) != self.arguments_octets:
             raise Refused(f"{len(args)} octets of arguments; {self.name} has {self.arguments_octets}", field="args")
         values: dict[str, Value] = {}
-        at = 0
+        offset = 0
         for argument in self.arguments:
             width = _WIDTHS[argument.type]
-            octets = args[at : at + width]
+            octets = args[offset : offset + width]
             values[argument.name] = octets if argument.type.startswith("bytes") else int.from_bytes(octets, "little")
-            at += width
+            offset += width
         return values
 
     @property
@@ -137,10 +137,10 @@ class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def memory_pages(self, data_octets: int, values: Mapping[str, Value]) -> int:
         """Return an upper bound on the memory, in pages of 64 KiB."""
-        return -(-self.memory.at(self.arguments_octets + data_octets, self._all(values)) // _PAGE)
+        return -(-self.memory.at(self.arguments_octets + data_octets, self._all(values)) // _PAGE_OCTETS)
 
     def _all(self, values: Mapping[str, Value]) -> dict[str, Value]:
-        defaults = {a.name: a.default for a in self.arguments if a.default is not None}
+        defaults = {argument.name: argument.default for argument in self.arguments if argument.default is not None}
         return {**defaults, **values}
 
 
@@ -163,6 +163,6 @@ def load(name: str) -> Kernel:
     """Load a bundled kernel. Raises NotFound, which lists the available names."""
     if name not in _NAMES:
         raise NotFound(f"no kernel {name!r}; there are {', '.join(_NAMES)}", field="kernel")
-    here = files(__name__)
-    manifest = msgspec.json.decode((here / f"{name}.json").read_bytes(), type=Manifest)
-    return Kernel(manifest, (here / f"{name}.wasm").read_bytes())
+    package = files(__name__)
+    manifest = msgspec.json.decode((package / f"{name}.json").read_bytes(), type=Manifest)
+    return Kernel(manifest, (package / f"{name}.wasm").read_bytes())

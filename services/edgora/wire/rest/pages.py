@@ -8,17 +8,17 @@ import re
 
 __all__ = ["open_to_pages", "written_by_ues"]
 
-_READ = re.compile("(/[A-Za-z0-9_-]+)+")
-_WRITTEN = re.compile(
+_READ_PATH = re.compile("(/[A-Za-z0-9_-]+)+")
+_WRITE_PATH = re.compile(
     "/(inputs/[^/]+|modules/[^/]+|tasks|tasks/[^/]+/(cancel|dispute)|accounts/[^/]+/(exit|move|withdraw)|dev/faucet)"
 )
 
 
 def written_by_ues(path: str) -> bool:
     """Return whether UEs write to `path`, which is relative to /v1."""
-    return _WRITTEN.fullmatch(path) is not None
+    return _WRITE_PATH.fullmatch(path) is not None
 
 
 def open_to_pages(method: str, path: str) -> bool:
     """Return whether a web page may send this request. `path` is relative to /v1."""
-    return _READ.fullmatch(path) is not None and (method in {"GET", "HEAD"} or written_by_ues(path))
+    return _READ_PATH.fullmatch(path) is not None and (method in {"GET", "HEAD"} or written_by_ues(path))

@@ -47,17 +47,17 @@ class Shape:
         return schema
 
 
-def _hex(octets: int) -> str:
+def _hex_pattern(octets: int) -> str:
     return f"^0x[0-9a-f]{{{2 * octets}}}$"
 
 
-_ANY = "^0x([0-9a-f]{2})*$"
-_WEI = "^(0|[1-9][0-9]{0,38})$"
-Hex = Annotated[str, msgspec.Meta(pattern=_ANY), Shape(pattern=_ANY)]
-Hex20 = Annotated[str, msgspec.Meta(pattern=_hex(20)), Shape(pattern=_hex(20))]
-Hex32 = Annotated[str, msgspec.Meta(pattern=_hex(32)), Shape(pattern=_hex(32))]
-Hex65 = Annotated[str, msgspec.Meta(pattern=_hex(65)), Shape(pattern=_hex(65))]
-Wei = Annotated[str, msgspec.Meta(pattern=_WEI), Shape(pattern=_WEI)]
+_HEX_PATTERN = "^0x([0-9a-f]{2})*$"
+_WEI_PATTERN = "^(0|[1-9][0-9]{0,38})$"
+Hex = Annotated[str, msgspec.Meta(pattern=_HEX_PATTERN), Shape(pattern=_HEX_PATTERN)]
+Hex20 = Annotated[str, msgspec.Meta(pattern=_hex_pattern(20)), Shape(pattern=_hex_pattern(20))]
+Hex32 = Annotated[str, msgspec.Meta(pattern=_hex_pattern(32)), Shape(pattern=_hex_pattern(32))]
+Hex65 = Annotated[str, msgspec.Meta(pattern=_hex_pattern(65)), Shape(pattern=_hex_pattern(65))]
+Wei = Annotated[str, msgspec.Meta(pattern=_WEI_PATTERN), Shape(pattern=_WEI_PATTERN)]
 Text = Annotated[str, Shape(max_length=4096)]
 U8 = Annotated[int, msgspec.Meta(ge=0, le=2**8 - 1), Shape(ge=0, le=2**8 - 1)]
 U16 = Annotated[int, msgspec.Meta(ge=0, le=2**16 - 1), Shape(ge=0, le=2**16 - 1)]
