@@ -82,7 +82,7 @@ def checked(name: str, values: ArrayLike, rule: Field, sizes: Mapping[str, int],
 
     `sizes` gives the length of each axis. With `fill`, a scalar is repeated to the full shape. Raises Refused.
     """
-    shape, what = tuple(sizes[axis] for axis in rule.shape), "integers" if rule.whole else "numbers"
+    shape, noun = tuple(sizes[axis] for axis in rule.shape), "integers" if rule.whole else "numbers"
     try:
         array = np.array(values, dtype=np.float64)
     except (OverflowError, TypeError, ValueError):  # integers of hundreds of digits, text, rows of unequal length
@@ -90,17 +90,17 @@ def checked(name: str, values: ArrayLike, rule: Field, sizes: Mapping[str, int],
     if fill and array.ndim == 0:
         array = np.full(shape, array)
     if array.shape != shape or np.asarray(values).dtype.kind == "b":
-        raise Refused(f"{name} must be {what} of the shape {shape}", field=name)
-    good = (array >= rule.low) & (array <= rule.high)
+        raise Refused(f"{name} must be {noun} of the shape {shape}", field=name)
+    valid = (array >= rule.low) & (array <= rule.high)
     if rule.whole:
-        good &= array == np.rint(array)
+        valid &= array == np.rint(array)
     if rule.zero:
-        good |= array == 0.0
-    if not good.all():
-        at = np.unravel_index(int(np.argmin(good)), array.shape)
-        place, also = name + "".join(f"[{i}]" for i in at), "0 or " if rule.zero else "whole and " * rule.whole
-        detail = f"{place} is {array[at].item()!r}: must be {also}within {rule.low:g}..{rule.high:g}"
-        raise Refused(detail, field=place)
+        valid |= array == 0.0
+    if not valid.all():
+        index = np.unravel_index(int(np.argmin(valid)), array.shape)
+        path, qualifier = name + "".join(f"[{i}]" for i in index), "0 or " if rule.zero else "whole and " * rule.whole
+        detail = f"{path} is {array[index].item()!r}: must be {qualifier}within {rule.low:g}..{rule.high:g}"
+        raise Refused(detail, field=path)
     array.flags.writeable = False
     return array
 
@@ -111,10 +111,10 @@ def decided(kind: type[T], source: object, users: int, servers: int) -> T:
     Each field is an array with one entry per user. `assoc` must hold valid server indices, and all other fields finite
     numbers. Raises Refused.
     """
-    taken, rules = {}, {"assoc": Field("N", 0, servers - 1, whole=True)}
+    arrays, rules = {}, {"assoc": Field("N", 0, servers - 1, whole=True)}
     for name in (field.name for field in fields(kind)):  # type: ignore[arg-type]  # kind is a dataclass
-        taken[name] = checked(name, part(source, name), rules.get(name, _FINITE), {"N": users})
-    return kind(**{**taken, "assoc": taken["assoc"].astype(np.int64)})
+        arrays[name] = checked(name, part(source, name), rules.get(name, _FINITE), {"N": users})
+    return kind(**{**arrays, "assoc": arrays["assoc"].astype(np.int64)})
 
 
 def part(source: object, name: str) -> Any:

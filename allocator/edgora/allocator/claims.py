@@ -91,12 +91,12 @@ def differences(claimed: Any, true: Any, tolerance: float, at: str = "") -> list
     `true` holds the recomputed values; keys that only `claimed` has are ignored. `at` is the path within the document.
     """
     if isinstance(true, dict) and isinstance(claimed, dict):
-        places = [(f"{at}.{name}".lstrip("."), claimed.get(name), value) for name, value in true.items()]
+        children = [(f"{at}.{name}".lstrip("."), claimed.get(name), value) for name, value in true.items()]
     elif isinstance(true, list) and isinstance(claimed, list) and len(true) == len(claimed):
-        places = [(f"{at}[{k}]", *pair) for k, pair in enumerate(zip(claimed, true, strict=True))]
+        children = [(f"{at}[{k}]", *pair) for k, pair in enumerate(zip(claimed, true, strict=True))]
     else:
         return wrong(at, claimed, true, tolerance, absolute=tolerance)
-    return [sentence for place, one, other in places for sentence in differences(one, other, tolerance, place)]
+    return [sentence for path, claim, actual in children for sentence in differences(claim, actual, tolerance, path)]
 
 
 def finite(value: float) -> float | None:

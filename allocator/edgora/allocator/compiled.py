@@ -38,23 +38,23 @@ def compiled(kernel: Callable[P, T]) -> Callable[P, T]:
     """Return the function wrapped so that its first call compiles it. Without numba, return it unchanged."""
     if _numba is None:
         return kernel
-    fast: Callable[P, T]
+    dispatcher: Callable[P, T]
     try:
-        fast = _numba.njit(cache=True)(kernel)
+        dispatcher = _numba.njit(cache=True)(kernel)
     except RuntimeError:  # no writable cache folder: compile again in each process
-        fast = _numba.njit(kernel)
-    _ignore_literal_values(fast)
-    return fast
+        dispatcher = _numba.njit(kernel)
+    _ignore_literal_values(dispatcher)
+    return dispatcher
 
 
-def _ignore_literal_values(fast: Any) -> None:
-    """Make numba compile `fast` once per combination of argument types.
+def _ignore_literal_values(dispatcher: Any) -> None:
+    """Make numba compile `dispatcher` once per combination of argument types.
 
     By default, numba compiles a separate version for each literal value that a compiled caller passes.
     """
-    of_types, plain = fast.get_call_template, _numba.types.unliteral
+    original, unliteral = dispatcher.get_call_template, _numba.types.unliteral
 
-    def template(arguments: Any, named: Any) -> Any:
-        return of_types(tuple(map(plain, arguments)), {name: plain(kind) for name, kind in named.items()})
+    def template(arguments: Any, keywords: Any) -> Any:
+        return original(tuple(map(unliteral, arguments)), {name: unliteral(kind) for name, kind in keywords.items()})
 
-    fast.get_call_template = template
+    dispatcher.get_call_template = template

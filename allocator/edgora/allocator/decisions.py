@@ -56,8 +56,8 @@ class DecisionProblem(PaperProblem):
 
         The answer may be a decision, a Solution, a mapping of arrays, or anything with `plan` and `bound`.
         """
-        own, (plan, bound) = self.own(instance), answered(answer)
-        plan = decided(self.decision, plan, own.N, own.M)
+        checked, (plan, bound) = self.own(instance), answered(answer)
+        plan = decided(self.decision, plan, checked.N, checked.M)
         return replace(answer, plan=plan) if isinstance(answer, Found) else Found(plan, bound)
 
 
@@ -75,16 +75,16 @@ def read_solution(data: bytes, kind: type[T], what: str, decision: type[Any], in
 def spread(gain: Floats) -> Ints:
     """Return GUCAA's association: in index order, each user joins the least loaded server; ties go to higher gain."""
     loads, assoc = np.zeros(gain.shape[1], dtype=np.int64), np.empty(len(gain), dtype=np.int64)
-    for n, own in enumerate(gain):
-        fewest = np.flatnonzero(loads == loads.min())
-        assoc[n] = fewest[np.argmax(own[fewest])]
+    for n, user_gains in enumerate(gain):
+        least_loaded = np.flatnonzero(loads == loads.min())
+        assoc[n] = least_loaded[np.argmax(user_gains[least_loaded])]
         loads[assoc[n]] += 1
     return assoc
 
 
-def capped(amount: Floats, most: Floats) -> Floats:
+def capped(amount: Floats, limit: Floats) -> Floats:
     """Return the slack `most - amount`, or -inf where the amount is not positive."""
-    return np.where(amount > 0.0, most - amount, -np.inf)
+    return np.where(amount > 0.0, limit - amount, -np.inf)
 
 
 def audited(*checks: tuple[str, str, Floats, Floats | float | None]) -> tuple[dict[str, Floats], tuple[str, ...]]:
@@ -94,9 +94,9 @@ def audited(*checks: tuple[str, str, Floats, Floats | float | None]) -> tuple[di
     -tolerance. If the tolerance is None, the slack must be strictly positive. A NaN slack counts as broken.
     """
     sentences = []
-    for name, what, slack, allowed in checks:
-        good = slack > 0.0 if allowed is None else slack >= -allowed
-        if not good.all():
-            at = int(np.argmin(good))
-            sentences.append(f"{name} is broken: {what} {at} is beyond its limit by {-slack[at]:.6g}")
+    for name, noun, slack, tolerance in checks:
+        satisfied = slack > 0.0 if tolerance is None else slack >= -tolerance
+        if not satisfied.all():
+            index = int(np.argmin(satisfied))
+            sentences.append(f"{name} is broken: {noun} {index} is beyond its limit by {-slack[index]:.6g}")
     return {name: slack for name, _, slack, _ in checks}, tuple(sentences)

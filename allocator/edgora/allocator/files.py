@@ -40,8 +40,8 @@ __all__ = [
 
 T = TypeVar("T")
 
-_PATH = re.compile(r"(?P<what>.*?)(?: - at `\$(?P<path>[^`]*)`)?$", re.DOTALL)
-_NAMED = re.compile(r"field `(?P<name>[^`]+)`")
+_ERROR_PATH = re.compile(r"(?P<what>.*?)(?: - at `\$(?P<path>[^`]*)`)?$", re.DOTALL)
+_ERROR_FIELD = re.compile(r"field `(?P<name>[^`]+)`")
 
 
 def read_json(data: bytes, kind: type[T], what: str) -> T:
@@ -50,7 +50,7 @@ def read_json(data: bytes, kind: type[T], what: str) -> T:
     try:
         return msgspec.json.decode(text, type=kind)
     except msgspec.ValidationError as error:
-        raise _refused(str(error), what) from None
+        raise _refusal(str(error), what) from None
     except (msgspec.DecodeError, RecursionError, UnicodeError) as error:
         detail = f"{what} is not a JSON document: {line_of(text, str(error))}"
         raise Refused(_line(detail), field="$") from None
@@ -65,12 +65,12 @@ def read_instance(data: bytes, kind: type[T], what: str, sizes: Mapping[str, str
     if text.lstrip()[:1] in {"{", "[", ""}:
         return read_json(data, kind, what)
     document = read_table(text, kind, what)
-    for name, counted in (sizes or {}).items():
-        document["params"].setdefault(name, len(document.get(counted, ())))
+    for name, list_name in (sizes or {}).items():
+        document["params"].setdefault(name, len(document.get(list_name, ())))
     try:
         return msgspec.convert(document, type=kind)
     except msgspec.ValidationError as error:
-        raise _refused(str(error), what) from None
+        raise _refusal(str(error), what) from None
 
 
 def read_settings(settings: Settings, kind: type[T], what: str) -> T:
@@ -78,8 +78,8 @@ def read_settings(settings: Settings, kind: type[T], what: str) -> T:
     try:
         return msgspec.convert(dict(settings), type=kind)
     except msgspec.ValidationError as error:
-        known = ", ".join(field.encode_name for field in msgspec.structs.fields(kind)) or "none"  # type: ignore[arg-type]  # kind is a Struct here
-        raise _refused(str(error), what, f"; keys it takes: {known}") from None
+        keys = ", ".join(field.encode_name for field in msgspec.structs.fields(kind)) or "none"  # type: ignore[arg-type]  # kind is a Struct here
+        raise _refusal(str(error), what, f"; keys it takes: {keys}") from None
 
 
 class Format:
@@ -89,13 +89,13 @@ class Format:
         """`sizes` is passed to `read_instance`."""
         self._problem, self._fields, self._sizes = problem, fields, sizes
         head = [("problem", Literal[problem]), ("version", Literal[1]), ("seed", Seed | None), ("params", params)]
-        body = [(name, _KINDS[rule.whole, len(rule.shape)]) for name, rule in fields.items()]
+        body = [(name, _JSON_TYPES[rule.whole, len(rule.shape)]) for name, rule in fields.items()]
         self._kind: Any = msgspec.defstruct("InstanceFile", [*head, *body], frozen=True, forbid_unknown_fields=True)
 
     def read(self, data: bytes) -> tuple[int | None, Any, dict[str, Any]]:
         """Decode an instance and return its seed, its params, and its fields by name. Raises Refused."""
-        found = read_instance(data, self._kind, f"{self._problem} instance", self._sizes)
-        return found.seed, found.params, {name: getattr(found, name) for name in self._fields}
+        document = read_instance(data, self._kind, f"{self._problem} instance", self._sizes)
+        return document.seed, document.params, {name: getattr(document, name) for name in self._fields}
 
     def write(self, instance: Any) -> bytes:
         """Encode the instance as JSON. `read` restores every float exactly."""
@@ -103,7 +103,7 @@ class Format:
         return write_json(self._kind(self._problem, 1, instance.seed, instance.params, **fields))
 
 
-_KINDS: Mapping[tuple[bool, int], Any] = {
+_JSON_TYPES: Mapping[tuple[bool, int], Any] = {
     (False, 0): float,
     (False, 1): list[float],
     (False, 2): list[list[float]],
@@ -178,13 +178,13 @@ def indices(name: str, values: Sequence[int], length: int, low: int, high: int) 
     return array
 
 
-def _refused(message: str, what: str, hint: str = "") -> Refused:
-    match = _PATH.match(message)
+def _refusal(message: str, what: str, hint: str = "") -> Refused:
+    match = _ERROR_PATH.match(message)
     detail, path = (match["what"], match["path"] or "") if match else (message, "")
-    named = _NAMED.search(detail)
+    field_match = _ERROR_FIELD.search(detail)
     field = path.lstrip(".")
-    if named:
-        field = f"{field}.{named['name']}" if field else named["name"]
+    if field_match:
+        field = f"{field}.{field_match['name']}" if field else field_match["name"]
     sentence = f"{what}: {field or 'document'}: {detail[:1].lower()}{detail[1:]}{hint}"
     return Refused(_line(sentence), field=_line(field) or "$")
 

@@ -29,17 +29,17 @@ class Associated(Options, frozen=True):
     def on_table(self, table: Table, search: Search) -> Found:  # noqa: ARG002  # ends at once and draws nothing
         if table.home is None:
             return Found(table.fill(table.rejected()))
-        sent = np.arange(table.n)[:, None] == table.home
-        return Found(table.fill(in_order(table, table.feasible & sent, lambda _task, able: able[0])))
+        is_source = np.arange(table.n)[:, None] == table.home
+        return Found(table.fill(in_order(table, table.feasible & is_source, lambda _task, servers: servers[0])))
 
 
 def in_order(table: Table, allowed: Bools, choose: Callable[[int, Ints], int]) -> Plan:
     """Assign tasks in order of arrival. `choose(task, servers)` picks among the allowed servers that have room."""
-    plan, left = table.rejected(), table.room.copy()
+    plan, room = table.rejected(), table.room.copy()
     allowed, weights = np.ascontiguousarray(allowed.T), table.weights().T
     for j in range(table.m):
-        able = np.flatnonzero(allowed[j] & (weights[j] <= left))
-        if len(able):
-            plan[j] = i = choose(j, able)
-            left[i] -= weights[j, i]
+        candidates = np.flatnonzero(allowed[j] & (weights[j] <= room))
+        if len(candidates):
+            plan[j] = i = choose(j, candidates)
+            room[i] -= weights[j, i]
     return plan

@@ -47,31 +47,33 @@ def measure_growth(problems: Sequence[str], note: Callable[[str], None]) -> list
         growth = papers.paper(problem).growth
         if growth is None:  # the times of learners are measured as goals instead
             continue
-        curves += [_curve(problem, growth, solver, note) for solver in registry.problem(problem).solvers]
+        curves += [_measure_curve(problem, growth, solver, note) for solver in registry.problem(problem).solvers]
         if growth.printed is not None:
-            name, printed = growth.printed
-            points = [Point(*row) for row in printed]
+            name, rows = growth.printed
+            points = [Point(*row) for row in rows]
             curves.append(Curve(problem=problem, solver=name, points=points, exponent=_exponent(points)))
     return curves
 
 
-def _curve(problem: str, growth: Growth, solver: str, note: Callable[[str], None]) -> Curve:
+def _measure_curve(problem: str, growth: Growth, solver: str, note: Callable[[str], None]) -> Curve:
     points: list[Point] = []
-    ended = ""
+    stop_reason = ""
     paper_problem, limit_s = registry.problem(problem), growth.limited.get(solver)
     for users, servers in growth.sizes:
         instance = paper_problem.draw(0, {growth.users: users, growth.servers: servers})
         try:
             solution = registry.solve(problem, solver, instance, time_limit_s=limit_s)
-        except Refused as refused:  # for example, an exhaustive solver refuses a large instance
-            ended = refused.detail
+        except Refused as error:  # for example, an exhaustive solver refuses a large instance
+            stop_reason = error.detail
             break
         points.append(Point(users, servers, solution.cpu_s))
         note(f"{problem} {solver} {users} x {servers}: {solution.cpu_s:.3g} s")
         if solution.cpu_s > CAP_S:
-            ended = f"{users} x {servers} took {solution.cpu_s:.1f} s, and larger sizes are skipped above {CAP_S:g} s"
+            stop_reason = (
+                f"{users} x {servers} took {solution.cpu_s:.1f} s, and larger sizes are skipped above {CAP_S:g} s"
+            )
             break
-    return Curve(problem=problem, solver=solver, points=points, exponent=_exponent(points), ended=ended)
+    return Curve(problem=problem, solver=solver, points=points, exponent=_exponent(points), ended=stop_reason)
 
 
 def _exponent(points: Sequence[Point]) -> float | None:

@@ -40,11 +40,11 @@ from edgora.wire.work import GrantsInstance, GrantsPayload
 __all__ = ["LivePolicy", "LiveRound", "propose", "propose_grants"]
 
 
-_BOUND_UP = Fraction(1_000_000_001, 1_000_000_000)
+_BOUND_MARGIN = Fraction(1_000_000_001, 1_000_000_000)
 """A safety factor applied to a float bound before it is rounded up to wei (market.md 4)."""
 _RESOLUTION = 10**9
 """A floating-point solver cannot distinguish plans whose values differ by less than one part in this many."""
-_OVERHEAD = 0.15
+_REPLY_SHARE = 0.15
 """The share of the time budget that is reserved for sending the answer."""
 
 
@@ -77,32 +77,34 @@ class LiveRound:
             np.array([[getattr(server, name)] for server in servers], dtype=np.int64).reshape(-1, 1)
             for name in ("speed", "slots", "used", "uplink", "ask", "capacity", "credit")
         )
-        held = np.minimum(capacity, credit)
-        self.weight: Ints = np.maximum(fuel, _ceil(held, slots))
+        limit = np.minimum(capacity, credit)
+        self.weight: Ints = np.maximum(fuel, _ceil_div(limit, slots))
         """The fuel that the task would take from the server's room (n,m)."""
-        self.room: Ints = (held - used)[:, 0]
+        self.room: Ints = (limit - used)[:, 0]
         """Fuel each server can still take on (n,); negative after a loss of credit."""
         self.home: Plan = np.array([index.get(task.source, REJECTED) for task in tasks], dtype=np.int64)
         """The server that holds each task's input (m,), or REJECTED if that server is not in the round."""
-        known, own = self.home != REJECTED, np.arange(len(servers))[:, None] == self.home
-        forward = np.zeros(len(tasks), dtype=np.int64)
-        forward[known] = _ceil(1000 * inputs[known], uplink[self.home[known], 0])
-        self.time_ms: Ints = _ceil(1000 * fuel, speed) + np.where(own, 0, forward) + _ceil(1000 * outputs, uplink)
+        source_live, is_source = self.home != REJECTED, np.arange(len(servers))[:, None] == self.home
+        forward_ms = np.zeros(len(tasks), dtype=np.int64)
+        forward_ms[source_live] = _ceil_div(1000 * inputs[source_live], uplink[self.home[source_live], 0])
+        self.time_ms: Ints = (
+            _ceil_div(1000 * fuel, speed) + np.where(is_source, 0, forward_ms) + _ceil_div(1000 * outputs, uplink)
+        )
         """T_ij (n,m). It omits the forwarding time if the task's source is not live."""
         in_time = instance.now_ms + self.time_ms + instance.slack_ms <= deadline
         fits = self.weight <= self.room[:, None]
-        self.ok: Bools = (price >= ask) & fits & in_time & (own | known)
+        self.ok: Bools = (price >= ask) & fits & in_time & (is_source | source_live)
         """Whether the market accepts the pair (n,m)."""
         for j, task in enumerate(tasks):
             self.ok[[index[i] for i in task.excluded if i in index], j] = False
-        cost = [
+        forward_cost = [
             0 if o == REJECTED else servers[o].forward * -(-task.input_octets // 1024)
             for task, o in zip(tasks, self.home.tolist(), strict=True)
         ]
-        most = 1000 * max(fuel.tolist(), default=0) * max([*price.tolist(), *ask[:, 0].tolist(), 0])
-        kind: type[Any] = np.int64 if most + max(cost, default=0) < 2**63 else np.object_
-        margin = 1000 * fuel.astype(kind) * (price.astype(kind) - ask.astype(kind))
-        self.worth: Ints | NDArray[np.object_] = margin - np.where(own, 0, np.array(cost, dtype=kind))
+        max_margin = 1000 * max(fuel.tolist(), default=0) * max([*price.tolist(), *ask[:, 0].tolist(), 0])
+        dtype: type[Any] = np.int64 if max_margin + max(forward_cost, default=0) < 2**63 else np.object_
+        margin = 1000 * fuel.astype(dtype) * (price.astype(dtype) - ask.astype(dtype))
+        self.worth: Ints | NDArray[np.object_] = margin - np.where(is_source, 0, np.array(forward_cost, dtype=dtype))
         """The exact W_ij in wei (n,m). The array holds Python integers if int64 could overflow."""
 
     @cached_property
@@ -144,7 +146,7 @@ class LiveRound:
 
     def bound(self, found: float, value: int) -> int:
         """Convert a solver's float bound to wei, rounding up. The result is never below the achieved `value`."""
-        return max(value, -int(-Fraction(found) * self.scale * _BOUND_UP // 1))
+        return max(value, -int(-Fraction(found) * self.scale * _BOUND_MARGIN // 1))
 
 
 def propose(
@@ -162,10 +164,10 @@ def propose(
         live = LiveRound(instance)
         if not live.wanted.any():
             return Reason("EMPTY", policy.name, (instance.round, len(instance.tasks), len(instance.servers)))
-        begun = time.monotonic()
+        greedy_started = time.monotonic()
         floor = live.value(live.greedy)
         # Completing the policy's plan is one more pass over the pairs, so it takes about as long as greedy did.
-        reserve_s = budget_s * _OVERHEAD + (time.monotonic() - begun)
+        reserve_s = budget_s * _REPLY_SHARE + (time.monotonic() - greedy_started)
         left_s = started + budget_s - reserve_s - time.monotonic()
         found = policy.propose(live, max(left_s, 0.0))
     except EdgoraError as error:
@@ -194,7 +196,7 @@ def _in_range(plan: Plan, live: LiveRound) -> bool:
     return plan.shape == (tasks,) and bool(((plan >= REJECTED) & (plan < servers)).all())
 
 
-def _ceil(a: Ints, b: Ints) -> Ints:
+def _ceil_div(a: Ints, b: Ints) -> Ints:
     """ceil(a / b) of integers."""
     return -(-a // b)
 
@@ -204,12 +206,12 @@ def propose_grants(instance: GrantsInstance, policy: LivePolicy, budget_s: float
 
     Raises Refused if the policy does not produce grants, or if the ledger would refuse them.
     """
-    found = policy.propose(instance, budget_s).plan
-    if not isinstance(found, tuple):
+    wanted = policy.propose(instance, budget_s).plan
+    if not isinstance(wanted, tuple):
         raise Refused(f"{policy.name} grants no hash power")
     miners = instance.trusted
-    most = [grants.limit(instance.params, trust) for _, trust in miners]
-    powers = [min(power, limit) for power, limit in zip(found, most, strict=True)]  # rounding can add 1
+    limits = [grants.limit(instance.params, trust) for _, trust in miners]
+    powers = [min(power, limit) for power, limit in zip(wanted, limits, strict=True)]  # rounding can add 1
     proposal = GrantsPayload(
         instance.round, tuple((server, power) for (server, _), power in zip(miners, powers, strict=True)), policy.name
     )

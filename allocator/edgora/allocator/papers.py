@@ -107,8 +107,8 @@ class Paper:
 @cache
 def _registered() -> Mapping[str, str]:
     """Map each paper's name to the import path of its `Paper`. Among duplicates, the first on `sys.path` wins."""
-    found = reversed(importlib.metadata.entry_points(group=GROUP))
-    return {entry.name: entry.value.partition("[")[0].strip() for entry in found}
+    entries = reversed(importlib.metadata.entry_points(group=GROUP))
+    return {entry.name: entry.value.partition("[")[0].strip() for entry in entries}
 
 
 def names() -> tuple[str, ...]:
@@ -118,8 +118,8 @@ def names() -> tuple[str, ...]:
 
 def split(name: str, unprefixed: str) -> tuple[str, str]:
     """Split `PAPER:POLICY` into (paper, policy). If the prefix is not a registered paper, return (unprefixed, name)."""
-    found, _, policy = name.partition(":")
-    return (found, policy) if policy and found in names() else (unprefixed, name)
+    prefix, _, policy = name.partition(":")
+    return (prefix, policy) if policy and prefix in names() else (unprefixed, name)
 
 
 def paper(name: str, field: str = "problem") -> Paper:
@@ -127,51 +127,54 @@ def paper(name: str, field: str = "problem") -> Paper:
 
     `field` is the option or field that the name came from, for error messages.
     """
-    place = _registered().get(name)
-    if place is None:
-        known = f"use one of {', '.join(names())}" if names() else "no paper is registered; install edgora again"
-        raise NotFound(f"no problem {name!r}: {known}", field=field)
-    found = _imported(name, place, field)
-    if not isinstance(found, Paper):
-        raise Unusable(f"problem {name} cannot be used: {place} is not a Paper", field=field)
-    return found
+    path = _registered().get(name)
+    if path is None:
+        hint = f"use one of {', '.join(names())}" if names() else "no paper is registered; install edgora again"
+        raise NotFound(f"no problem {name!r}: {hint}", field=field)
+    loaded = _import(name, path, field)
+    if not isinstance(loaded, Paper):
+        raise Unusable(f"problem {name} cannot be used: {path} is not a Paper", field=field)
+    return loaded
 
 
 def part(name: str, kind: Part, field: str = "problem") -> Any:
     """Import and return one part of a paper. Raises NotFound, Unusable, or Refused if the paper lacks that part."""
-    place = getattr(paper(name, field), kind)
-    if not place:
+    path = getattr(paper(name, field), kind)
+    if not path:
         raise Refused(f"{name} has no {kind}: use {' or '.join(offering(kind)) or 'another paper'}", field=field)
-    return _imported(name, place, field)
+    return _import(name, path, field)
 
 
 def offering(kind: Part | Literal["items", "growth", "environments"]) -> tuple[str, ...]:
     """Return the names of the papers that offer `kind`. Papers that cannot be imported are skipped with a warning."""
-    found = []
+    matches = []
     for name in names():
         try:
             if getattr(paper(name), kind):
-                found.append(name)
+                matches.append(name)
         except Unusable as error:
             _log.warning("passed over: %s", error.detail)
-    return tuple(found)
+    return tuple(matches)
 
 
-def _imported(name: str, place: str, field: str) -> Any:
-    """Import `place`, a module or `module:object`, for the paper `name`. Raises Unusable."""
-    module, _, attribute = place.partition(":")
-    own = module.partition(".")[0]
+def _import(name: str, path: str, field: str) -> Any:
+    """Import `path`, a module or `module:object`, for the paper `name`. Raises Unusable."""
+    module, _, attribute = path.partition(":")
+    package = module.partition(".")[0]
     try:
-        found = importlib.import_module(module)
-        return getattr(found, attribute) if attribute else found
+        loaded = importlib.import_module(module)
+        return getattr(loaded, attribute) if attribute else loaded
     except ModuleNotFoundError as error:
         missing = error.name or ""
         library = missing.partition(".")[0]
-        if library == own:
-            detail, fix = f"the code of {name} is not installed: there is no module {missing}", f"install {own} again"
+        if library == package:
+            detail, fix = (
+                f"the code of {name} is not installed: there is no module {missing}",
+                f"install {package} again",
+            )
         else:
             detail = f"problem {name} needs the library {library}"
-            fix = extras.install("solve") if own == "edgora" else f"install what {own} needs"
+            fix = extras.install("solve") if package == "edgora" else f"install what {package} needs"
         raise Unusable(detail, field=field, fix=fix) from error
     except Exception as error:  # a package may raise anything while it is imported
         detail = f"problem {name} cannot be imported: {type(error).__name__}: {error}"

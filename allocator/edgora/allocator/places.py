@@ -17,7 +17,7 @@ from edgora.wire.errors import Refused
 
 __all__ = ["Places", "places_of"]
 
-_EARTH_M = 6_371_008.8
+_EARTH_RADIUS_M = 6_371_008.8
 """The Earth's mean radius in metres."""
 
 
@@ -34,20 +34,20 @@ class Places:
 
     def choose(self, rng: np.random.Generator, stations: int, users: int, side_m: float) -> tuple[Floats, Floats]:
         """Sample station and user positions, in metres, from one neighbourhood. Raises Refused if there are too few."""
-        _expect("stations", stations, self.stations)
+        _require_enough("stations", stations, self.stations)
         if self.users is not None:
-            _expect("users", users, self.users)
+            _require_enough("users", users, self.users)
         centre = self.stations[rng.integers(len(self.stations))]
-        all_stations = _metres(self.stations, centre)
-        all_users = None if self.users is None else _metres(self.users, centre)
+        all_stations = _to_metres(self.stations, centre)
+        all_users = None if self.users is None else _to_metres(self.users, centre)
         while len(_inside(all_stations, side_m)) < stations or (
             all_users is not None and len(_inside(all_users, side_m)) < users
         ):
             side_m *= 2.0
-        chosen = _drawn(rng, all_stations, stations, side_m)
+        chosen_stations = _sample(rng, all_stations, stations, side_m)
         if all_users is None:
-            return chosen, uniform_square(rng, users, side_m) - side_m / 2.0
-        return chosen, _drawn(rng, all_users, users, side_m)
+            return chosen_stations, uniform_square(rng, users, side_m) - side_m / 2.0
+        return chosen_stations, _sample(rng, all_users, users, side_m)
 
 
 def places_of(traces: Sequence[Trace]) -> Places:
@@ -55,31 +55,33 @@ def places_of(traces: Sequence[Trace]) -> Places:
 
     Raises Refused for a trace of arrivals, for two traces of the same kind, and if there are no stations.
     """
-    found: dict[Kind, Floats] = {}
+    by_kind: dict[Kind, Floats] = {}
     for source, values in traces:
         if source.kind == "arrivals":
             fix = "give it to a scenario, as edgora experiment demo --data FILE"
             raise Refused(f"{source.file} has arrivals, and no places", field="--data", fix=fix)
-        if source.kind in found:
+        if source.kind in by_kind:
             raise Refused(f"{source.file} is the second file with {source.kind}", field="--data", fix="name one")
-        found[source.kind] = values
-    if "stations" not in found:
+        by_kind[source.kind] = values
+    if "stations" not in by_kind:
         detail = "there are users, and no stations"
         raise Refused(detail, field="--data", fix="name a file with stations too: --data may be repeated")
-    stations = np.unique(found["stations"], axis=0)  # cells on one mast are one station
-    return Places(stations, found.get("users"), tuple(trace.source for trace in traces))
+    stations = np.unique(by_kind["stations"], axis=0)  # cells on one mast are one station
+    return Places(stations, by_kind.get("users"), tuple(trace.source for trace in traces))
 
 
-def _expect(what: Kind, asked: int, known: Floats) -> None:
-    if asked > len(known):
-        raise Refused(f"{asked} {what} are asked for: the trace has {len(known)}", field="--data", fix="ask for fewer")
+def _require_enough(kind: Kind, count: int, available: Floats) -> None:
+    if count > len(available):
+        raise Refused(
+            f"{count} {kind} are asked for: the trace has {len(available)}", field="--data", fix="ask for fewer"
+        )
 
 
-def _metres(degrees: Floats, centre: Floats) -> Floats:
+def _to_metres(degrees: Floats, centre: Floats) -> Floats:
     """Convert (latitude, longitude) to metres east and north of the centre."""
     north, east = np.deg2rad(degrees - centre).T
     east = (east + np.pi) % (2.0 * np.pi) - np.pi  # the shorter way around
-    return _EARTH_M * np.stack((east * np.cos(np.deg2rad(centre[0])), north), axis=1)
+    return _EARTH_RADIUS_M * np.stack((east * np.cos(np.deg2rad(centre[0])), north), axis=1)
 
 
 def _inside(places: Floats, side_m: float) -> Ints:
@@ -87,6 +89,6 @@ def _inside(places: Floats, side_m: float) -> Ints:
     return np.flatnonzero(np.abs(places).max(axis=1) <= side_m / 2.0)
 
 
-def _drawn(rng: np.random.Generator, places: Floats, count: int, side_m: float) -> Floats:
+def _sample(rng: np.random.Generator, places: Floats, count: int, side_m: float) -> Floats:
     chosen: Floats = places[rng.choice(_inside(places, side_m), count, replace=False)]
     return chosen

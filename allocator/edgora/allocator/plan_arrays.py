@@ -53,10 +53,10 @@ def chain_s(wire: Floats, block_bits: float, verify_s: Floats) -> Floats:
     """
     if len(verify_s) == 1:
         return np.zeros(1)
-    alone = np.eye(len(verify_s), dtype=bool)
-    slowest: Floats = np.where(alone, np.inf, wire).min(axis=1)
-    others: Floats = np.where(alone, -np.inf, verify_s).max(axis=1)
-    return block_bits / slowest + others
+    diagonal = np.eye(len(verify_s), dtype=bool)
+    slowest_link: Floats = np.where(diagonal, np.inf, wire).min(axis=1)
+    slowest_verify_s: Floats = np.where(diagonal, -np.inf, verify_s).max(axis=1)
+    return block_bits / slowest_link + slowest_verify_s
 
 
 def _column(rows: Sequence[object], name: str) -> Floats:

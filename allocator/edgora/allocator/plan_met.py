@@ -46,5 +46,5 @@ def reached(request: PlanRequest, ran: Sequence[Ran]) -> float | None:
         plans = papers.part(request.policy.partition(":")[0], "plans", "policy")
     except EdgoraError:  # the plan was then a fallback, which already reports the error
         return None
-    value = getattr(plans, "reached", None)
-    return None if value is None or not ran else float(value(request, ran))
+    objective = getattr(plans, "reached", None)
+    return None if objective is None or not ran else float(objective(request, ran))

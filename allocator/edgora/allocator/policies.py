@@ -23,7 +23,7 @@ from edgora.wire.errors import Refused
 
 __all__ = ["live_policy"]
 
-_UNPREFIXED = "mta"
+_DEFAULT_PAPER = "mta"
 """The paper whose solvers need no `PAPER:` prefix."""
 _BUILT_IN: Mapping[str, type[Any]] = {"greedy-global": GreedyGlobal, "associated": Associated}
 
@@ -45,23 +45,23 @@ class _BuiltInSolvers:
 class _UnavailablePolicy:
     """A placeholder for a solver whose paper cannot be used. It refuses every round with the reason."""
 
-    def __init__(self, name: str, why: str) -> None:
-        self.name, self._why = name, why
+    def __init__(self, name: str, reason: str) -> None:
+        self.name, self._reason = name, reason
 
     def propose(self, instance: object, budget_s: float) -> Found:  # noqa: ARG002  # it answers nobody
-        raise Refused(self._why)
+        raise Refused(self._reason)
 
 
 def live_policy(name: str, *, seed: int = 0) -> LivePolicy:
     """Return the named policy. Raises NotFound or Refused if the name is invalid."""
     if name in _BUILT_IN:
         return Chosen(_BuiltInSolvers(), name, seed, {}, None)
-    paper, inner = papers.split(name, _UNPREFIXED)
-    if ":" in name and inner == name:
+    paper, unprefixed = papers.split(name, _DEFAULT_PAPER)
+    if ":" in name and unprefixed == name:
         return Chosen(_BuiltInSolvers(), name, seed, {}, user_policy(name))
     if paper not in papers.names():
         return _UnavailablePolicy(name, f"{paper} is not installed")
     try:
-        return policy(_UNPREFIXED, name, seed=seed)
+        return policy(_DEFAULT_PAPER, name, seed=seed)
     except papers.Unusable as error:
         return _UnavailablePolicy(name, error.detail)

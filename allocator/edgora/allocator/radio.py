@@ -46,8 +46,8 @@ def octets_per_s(bits_per_s: ArrayLike) -> Ints:
 def distances(a: ArrayLike, b: ArrayLike) -> Floats:
     """Metres between every point of a (k,2) and every point of b (l,2): shape (k,l)."""
     first, second = np.asarray(a, dtype=np.float64), np.asarray(b, dtype=np.float64)
-    apart: Floats = np.hypot(*np.moveaxis(first[:, None, :] - second[None, :, :], -1, 0))
-    return apart
+    metres: Floats = np.hypot(*np.moveaxis(first[:, None, :] - second[None, :, :], -1, 0))
+    return metres
 
 
 def uniform_square(rng: np.random.Generator, count: int, side_m: float) -> Floats:
@@ -78,8 +78,8 @@ class LogDistance:
     """Shorter distances are raised to this one, because the formula is not valid near the antenna."""
 
     def gain(self, distance_m: ArrayLike) -> Floats:
-        far = np.maximum(np.asarray(distance_m, dtype=np.float64), self.nearest_m)
-        return 10.0 ** (-(self.pl0_db + self.pl1_db * np.log10(far / 1000.0)) / 10.0)
+        distance = np.maximum(np.asarray(distance_m, dtype=np.float64), self.nearest_m)
+        return 10.0 ** (-(self.pl0_db + self.pl1_db * np.log10(distance / 1000.0)) / 10.0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,8 +92,8 @@ class PowerLaw:
     nearest_m: float = 10.0
 
     def gain(self, distance_m: ArrayLike) -> Floats:
-        far = np.maximum(np.asarray(distance_m, dtype=np.float64), self.nearest_m)
-        return self.reference_gain * (far / self.reference_m) ** -self.exponent
+        distance = np.maximum(np.asarray(distance_m, dtype=np.float64), self.nearest_m)
+        return self.reference_gain * (distance / self.reference_m) ** -self.exponent
 
 
 class Fading(Protocol):

@@ -45,8 +45,8 @@ def instance_of(request: PlanRequest) -> Any:
 
 
 def _plans(request: PlanRequest) -> Plans:
-    found: Plans = papers.part(request.policy.partition(":")[0], "plans", "policy")
-    return found
+    plans: Plans = papers.part(request.policy.partition(":")[0], "plans", "policy")
+    return plans
 
 
 def solve_plan(request: PlanRequest) -> RadioPlan:
@@ -56,7 +56,7 @@ def solve_plan(request: PlanRequest) -> RadioPlan:
     outside the paper's model.
     """
     problem, _, solver = request.policy.partition(":")
-    begun = time.monotonic()
+    started = time.monotonic()
     try:
         plans = _plans(request)
     except papers.Unusable as error:
@@ -70,10 +70,10 @@ def solve_plan(request: PlanRequest) -> RadioPlan:
         score = registry.problem(problem).score(instance, solution)
     except (EdgoraError, ArithmeticError, ValueError, RuntimeError) as error:
         detail = error.detail if isinstance(error, EdgoraError) else f"{type(error).__name__}: {error}"
-        return nearest_equal(request, f"{request.policy} failed: {detail}"[:300], time.monotonic() - begun)
+        return nearest_equal(request, f"{request.policy} failed: {detail}"[:300], time.monotonic() - started)
     if not score.holds:
-        sentence = f"{request.policy} broke the rules of {problem}: {'; '.join(score.problems)}"
-        return nearest_equal(request, sentence[:300], time.monotonic() - begun)
+        reason = f"{request.policy} broke the rules of {problem}: {'; '.join(score.problems)}"
+        return nearest_equal(request, reason[:300], time.monotonic() - started)
     info = solution.info or {}
     return RadioPlan(
         policy=request.policy,
@@ -90,18 +90,18 @@ def nearest_equal(request: PlanRequest, reason: str, wall_s: float = 0.0) -> Rad
     arrays, costs = PlanArrays(request), request.costs
     by_id = np.argsort([s.id for s in request.servers], kind="stable")
     assoc = by_id[np.argmin(arrays.distance[:, by_id], axis=1)].astype(np.int64)
-    users, there = len(assoc), np.bincount(assoc, minlength=len(request.servers))[assoc]
+    users, load = len(assoc), np.bincount(assoc, minlength=len(request.servers))[assoc]
     # This split of a server's clock between data and blocks minimises the sum of the two times.
     gamma = 1.0 / (1.0 + np.sqrt(costs.omega_b * costs.eta_b / arrays.eta))
     shares = Resources(
         assoc=assoc,
         phi=np.full(users, min(max(0.5, request.phi_min), request.phi_max)),
         gamma=np.full(users, gamma),
-        b=arrays.bandwidth[assoc] / there,
+        b=arrays.bandwidth[assoc] / load,
         pu=arrays.user_power,
-        ps=arrays.power[assoc] / there,
+        ps=arrays.power[assoc] / load,
         fu=arrays.user_clock,
-        fs=arrays.clock[assoc] / there,
+        fs=arrays.clock[assoc] / load,
     )
     return RadioPlan(
         policy=request.policy,
@@ -117,24 +117,26 @@ def nearest_equal(request: PlanRequest, reason: str, wall_s: float = 0.0) -> Rad
 # ---- from arrays to integers -----------------------------------------------------------------------------------------
 
 
-def _shares(request: PlanRequest, arrays: PlanArrays, given: Resources) -> tuple[UeShare, ...]:
-    return tuple(_share(request, arrays, given, n) for n in range(len(request.users)))
+def _shares(request: PlanRequest, arrays: PlanArrays, resources: Resources) -> tuple[UeShare, ...]:
+    return tuple(_share(request, arrays, resources, n) for n in range(len(request.users)))
 
 
-def _share(request: PlanRequest, arrays: PlanArrays, given: Resources, n: int) -> UeShare:
-    user, m = request.users[n], int(given.assoc[n])
+def _share(request: PlanRequest, arrays: PlanArrays, resources: Resources, n: int) -> UeShare:
+    user, m = request.users[n], int(resources.assoc[n])
     server, gain = request.servers[m], float(arrays.gain[n, m])
     reasons: list[str] = []
-    phi_ppm = min(max(round(float(given.phi[n]) * PPM), 0), PPM)
+    phi_ppm = min(max(round(float(resources.phi[n]) * PPM), 0), PPM)
     if not user.splittable and phi_ppm < PPM:
-        reasons.append(f"phi {given.phi[n]:.3f} becomes 1: its tasks cannot be split")
+        reasons.append(f"phi {resources.phi[n]:.3f} becomes 1: its tasks cannot be split")
         phi_ppm = PPM
-    data, block = given.gamma[n] * given.fs[n], (1.0 - given.gamma[n]) * given.fs[n]
-    speed = max(1, int(data))
+    data_speed, block_speed = resources.gamma[n] * resources.fs[n], (1.0 - resources.gamma[n]) * resources.fs[n]
+    speed = max(1, int(data_speed))
     if speed > server.speed:
         reasons.append(f"its share of {speed:,} fuel/s is more than a slot of server {server.id} gives")
         speed = server.speed
-    band, up, down = (max(1, int(x)) for x in (given.b[n], _MICRO * given.pu[n], _MICRO * given.ps[n]))
+    band, up_uw, down_uw = (
+        max(1, int(x)) for x in (resources.b[n], _MICRO * resources.pu[n], _MICRO * resources.ps[n])
+    )
     noise = request.radio.noise_w_per_hz * band
     costs = request.costs
     bits = phi_ppm / PPM * user.bits
@@ -143,14 +145,14 @@ def _share(request: PlanRequest, arrays: PlanArrays, given: Resources, n: int) -
         server=server.id,
         phi_ppm=phi_ppm,
         bandwidth_hz=band,
-        power_up_uw=up,
-        power_down_uw=down,
-        rate_up=_rate(band, gain * up / _MICRO / noise),
-        rate_down=_rate(band, gain * down / _MICRO / noise),
+        power_up_uw=up_uw,
+        power_down_uw=down_uw,
+        rate_up=_rate(band, gain * up_uw / _MICRO / noise),
+        rate_down=_rate(band, gain * down_uw / _MICRO / noise),
         speed=speed,
-        local_speed=max(1, int(given.fu[n])),
-        clock=int(given.fs[n]),
-        chain_us=round(_MICRO * (float(arrays.chain_s[m]) + bits * costs.omega_b * costs.eta_b / float(block))),
+        local_speed=max(1, int(resources.fu[n])),
+        clock=int(resources.fs[n]),
+        chain_us=round(_MICRO * (float(arrays.chain_s[m]) + bits * costs.omega_b * costs.eta_b / float(block_speed))),
         reasons=tuple(reasons),
         expected_ms=Delays(0.0, 0.0, 0.0, 0.0, 0.0),
     )

@@ -134,14 +134,14 @@ class Chosen:
             return self._solvers.search(self._solver, instance, search)
         budget_s = search.left_s()
         try:
-            answer = self._asked(self._user, instance, budget_s if math.isfinite(budget_s) else FOREIGN_BUDGET_S)
+            answer = self._call_user(self._user, instance, budget_s if math.isfinite(budget_s) else FOREIGN_BUDGET_S)
             return self._solvers.foreign(answer, instance)
         except Refused as error:
             raise PolicyError(f"policy {self.name}: {error.detail}", field=error.field) from error
         except Exception as error:  # a user's code may raise anything
             raise PolicyError(f"policy {self.name} raised {type(error).__name__}: {error}") from error
 
-    def _asked(self, user: Policy, instance: Instance, budget_s: float) -> object:
+    def _call_user(self, user: Policy, instance: Instance, budget_s: float) -> object:
         """Call the user's policy, through the problem's `ask` method if it has one."""
         ask: Callable[[Policy, Instance, float], object] | None = getattr(self._solvers, "ask", None)
         return user.propose(instance, budget_s) if ask is None else ask(user, instance, budget_s)
@@ -153,8 +153,8 @@ class Chosen:
 
 def problem(name: str) -> Problem:
     """Return the named problem. Raises NotFound, or Refused if it cannot be imported."""
-    found: Problem = papers.part(name, "problem")
-    return found
+    paper_problem: Problem = papers.part(name, "problem")
+    return paper_problem
 
 
 def policy(problem_name: str, name: str, *, seed: int = 0, settings: Settings | None = None) -> Chosen:
@@ -162,9 +162,9 @@ def policy(problem_name: str, name: str, *, seed: int = 0, settings: Settings | 
 
     With a `PAPER:` prefix, as in `baas:exact`, the name refers to that paper's policies for live rounds.
     """
-    paper, inner = papers.split(name, problem_name)
-    solvers: Solvers = problem(problem_name) if inner == name else papers.part(paper, "rounds")
-    return Chosen(solvers, name, seed, settings or {}, user_policy(inner) if ":" in inner else None)
+    paper, unprefixed = papers.split(name, problem_name)
+    solvers: Solvers = problem(problem_name) if unprefixed == name else papers.part(paper, "rounds")
+    return Chosen(solvers, name, seed, settings or {}, user_policy(unprefixed) if ":" in unprefixed else None)
 
 
 def solve(
@@ -215,15 +215,15 @@ def draw(paper_problem: Problem, seed: int, settings: Settings, places: Places |
     if places is None:
         return paper_problem.draw(seed, settings)
     if not getattr(paper_problem, "mapped", False):
-        able = " or ".join(name for name in papers.names() if getattr(problem(name), "mapped", False))
-        raise Refused(f"{paper_problem.name} has no places", field="--data", fix=f"use {able}")
+        names = " or ".join(name for name in papers.names() if getattr(problem(name), "mapped", False))
+        raise Refused(f"{paper_problem.name} has no places", field="--data", fix=f"use {names}")
     return paper_problem.draw(seed, settings, places)  # type: ignore[call-arg]  # mapped problems only
 
 
 def learning(problem_name: str) -> Learning:
     """Return the learners of a problem. Raises NotFound, or Refused if the problem has none."""
-    found: Learning = papers.part(problem_name, "learners")
-    return found
+    learners: Learning = papers.part(problem_name, "learners")
+    return learners
 
 
 def shipped() -> dict[str, Path]:
@@ -263,13 +263,13 @@ def user_policy(name: str) -> Policy:
     """Load the policy `module:object`. Raises NotFound if that fails, and Refused if it has no `propose` method."""
     module, _, attribute = name.partition(":")
     try:
-        found: Any = importlib.import_module(module)
+        target: Any = importlib.import_module(module)
         for part in attribute.split("."):
-            found = getattr(found, part)
-        made = found() if isinstance(found, type) else found
+            target = getattr(target, part)
+        candidate = target() if isinstance(target, type) else target
     except Exception as error:  # importing a user's module may raise anything
         raise NotFound(f"no policy {name!r}: {type(error).__name__}: {error}", field="solver") from error
-    if not callable(getattr(made, "propose", None)):
+    if not callable(getattr(candidate, "propose", None)):
         raise Refused(f"policy {name} has no method propose(instance, budget_s)", field="solver")
-    user: Policy = made
+    user: Policy = candidate
     return user

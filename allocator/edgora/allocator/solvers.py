@@ -52,7 +52,7 @@ class Found:
     """Further details, such as iteration counts and curves. The values must be JSON-serialisable."""
 
 
-def _silently(worth: float, bound: float | None) -> None:
+def _no_report(objective: float, bound: float | None) -> None:
     """Report nothing."""
 
 
@@ -65,7 +65,7 @@ class Search:
     """The time on `clock` at which the search must end. With None, only the solver's own stopping rule applies."""
     stopped: Callable[[], bool] = bool
     """Returns True once the caller wants the search to stop. The default, `bool`, always returns False."""
-    report: Callable[[float, float | None], None] = _silently
+    report: Callable[[float, float | None], None] = _no_report
     """Called with the objective and the bound of each improvement, for progress displays."""
     best: Found | None = None
     """The last result that the solver passed to `keep`."""
@@ -183,14 +183,14 @@ def solver_of(problem: str, solvers: Mapping[str, str | type[Any]], name: str, s
     `module:object` path of such a class. A path is imported on demand, so that one solver does not load the libraries
     of another. Raises NotFound for an unknown name, and Refused for an invalid option.
     """
-    place = solvers.get(name)
-    if place is None:
-        known = ", ".join(sorted(solvers))
-        raise NotFound(f"{problem} has no solver {name!r}: use one of {known}, or module:object", field="solver")
-    if isinstance(place, str):
-        module, _, attribute = place.partition(":")
-        place = getattr(importlib.import_module(module), attribute)
-    return read_settings(settings, place, f"{problem} solver {name}")
+    target = solvers.get(name)
+    if target is None:
+        names = ", ".join(sorted(solvers))
+        raise NotFound(f"{problem} has no solver {name!r}: use one of {names}, or module:object", field="solver")
+    if isinstance(target, str):
+        module, _, attribute = target.partition(":")
+        target = getattr(importlib.import_module(module), attribute)
+    return read_settings(settings, target, f"{problem} solver {name}")
 
 
 def traced_of(problem: str, solvers: Mapping[str, str | type[Any]], name: str, settings: Settings) -> Traced:

@@ -111,16 +111,16 @@ class Table:
 
     def without_overload(self, plan: Plan) -> Plan:
         """Return a feasible plan: drop infeasible pairs, then the least valuable tasks of each overloaded server."""
-        kept = plan.copy()
-        tasks = np.flatnonzero(kept != REJECTED)
-        kept[tasks[~self.feasible[kept[tasks], tasks]]] = REJECTED
-        for i in np.flatnonzero(self.left(kept) < 0).tolist():
-            held = np.flatnonzero(kept == i)
-            for j in held[np.argsort(self.value[i, held], kind="stable")].tolist():
-                if self.left(kept)[i] >= 0:
+        repaired = plan.copy()
+        tasks = np.flatnonzero(repaired != REJECTED)
+        repaired[tasks[~self.feasible[repaired[tasks], tasks]]] = REJECTED
+        for i in np.flatnonzero(self.left(repaired) < 0).tolist():
+            assigned = np.flatnonzero(repaired == i)
+            for j in assigned[np.argsort(self.value[i, assigned], kind="stable")].tolist():
+                if self.left(repaired)[i] >= 0:
                     break
-                kept[j] = REJECTED
-        return kept
+                repaired[j] = REJECTED
+        return repaired
 
 
 def completed(plan: Plan, value: NDArray[Any], weight: Weights, left: Weights, candidates: Bools) -> Plan:
@@ -132,14 +132,16 @@ def completed(plan: Plan, value: NDArray[Any], weight: Weights, left: Weights, c
     """
     filled, fits = plan.copy(), candidates & (plan == REJECTED) & (weight <= left[:, None])
     open_tasks = np.flatnonzero(fits.any(axis=0))  # few, if the plan is nearly full
-    places, servers = np.nonzero(fits.T[open_tasks])  # by task, then by server: the stable sort keeps this for ties
-    tasks = open_tasks[places]
+    positions, servers = np.nonzero(fits.T[open_tasks])  # by task, then by server: the stable sort keeps this for ties
+    tasks = open_tasks[positions]
     order = np.argsort(-value[servers, tasks], kind="stable")
     for start in range(0, len(order), _CHUNK):
         pairs = order[start : start + _CHUNK]
         weights = weight[servers[pairs], tasks[pairs]]
-        still = (filled[tasks[pairs]] == REJECTED) & (weights <= left[servers[pairs]])
-        for j, i, w in zip(tasks[pairs[still]].tolist(), servers[pairs[still]].tolist(), weights[still], strict=True):
+        still_fits = (filled[tasks[pairs]] == REJECTED) & (weights <= left[servers[pairs]])
+        for j, i, w in zip(
+            tasks[pairs[still_fits]].tolist(), servers[pairs[still_fits]].tolist(), weights[still_fits], strict=True
+        ):
             if filled[j] == REJECTED and w <= left[i]:
                 filled[j] = i
                 left[i] -= w

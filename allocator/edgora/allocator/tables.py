@@ -37,9 +37,9 @@ def write_table(document: Mapping[str, Any]) -> str:
         if name in _IMPLIED_FIELDS or value is None:
             continue
         if isinstance(value, Mapping):
-            columns |= {f"{name}.{key}": [inner] for key, inner in value.items()}
+            columns |= {f"{name}.{key}": [entry] for key, entry in value.items()}
         elif isinstance(value, list) and value and isinstance(value[0], list):
-            columns |= {f"{name}[{at}]": column for at, column in enumerate(zip(*value, strict=True))}
+            columns |= {f"{name}[{index}]": column for index, column in enumerate(zip(*value, strict=True))}
         elif isinstance(value, list) and value and isinstance(value[0], Mapping):
             raise Refused(f"{name} has several slots: a table holds one", field="--out", fix="write JSON")
         else:
@@ -53,52 +53,52 @@ def write_table(document: Mapping[str, Any]) -> str:
 
 def read_table(text: str, kind: type[Any], what: str) -> dict[str, Any]:
     """Convert CSV text to a JSON-like document for the Struct `kind`. Raises Refused naming line, column and fix."""
-    separator, rows = _rows(text, what)
+    separator, rows = _read_rows(text, what)
     kinds = {field.encode_name: msgspec.inspect.type_info(field.type) for field in msgspec.structs.fields(kind)}
-    head = next((at for at, (_, cells) in enumerate(rows) if _is_heading(cells, kinds)), None)
-    if head is None:
+    heading_row = next((index for index, (_, cells) in enumerate(rows) if _is_heading(cells, kinds)), None)
+    if heading_row is None:
         detail = f"{what} is neither a JSON document nor a table: no line names its columns"
         raise Refused(detail, field="$", fix=f"name them as the fields: {', '.join(kinds)}")
     document: dict[str, Any] = {"seed": None, "params": {}}
-    document |= {name: of.values[0] for name, of in kinds.items() if isinstance(of, msgspec.inspect.LiteralType)}
-    line_of_names, taken = f"{what}, line {rows[head][0]}", set()
-    for place, heading in sorted(enumerate(rows[head][1]), key=lambda column: _number(column[1]) or 0):
-        column = [(line, cells[place] if place < len(cells) else "") for line, cells in rows[head + 1 :]]
+    document |= {name: info.values[0] for name, info in kinds.items() if isinstance(info, msgspec.inspect.LiteralType)}
+    where, seen = f"{what}, line {rows[heading_row][0]}", set()
+    for position, heading in sorted(enumerate(rows[heading_row][1]), key=lambda column: _matrix_column(column[1]) or 0):
+        column = [(line, cells[position] if position < len(cells) else "") for line, cells in rows[heading_row + 1 :]]
         while column and not column[-1][1]:
             column.pop()
         if not column:
             continue
         if not heading:
-            raise Refused(f"{line_of_names}: column {place + 1} has values and no name", field="$", fix="name it")
-        target = name, inner, number = _target(heading, kinds, line_of_names)
-        if target in taken:
-            raise Refused(f"{line_of_names}: there are two columns {heading}", field=heading, fix="leave one out")
-        taken.add(target)
-        values = [_value(cell, separator, f"{what}, line {line}: {heading}", heading) for line, cell in column]
-        if number is not None:
+            raise Refused(f"{where}: column {position + 1} has values and no name", field="$", fix="name it")
+        target = name, param, matrix_column = _parse_heading(heading, kinds, where)
+        if target in seen:
+            raise Refused(f"{where}: there are two columns {heading}", field=heading, fix="leave one out")
+        seen.add(target)
+        values = [_parse_cell(cell, separator, f"{what}, line {line}: {heading}", heading) for line, cell in column]
+        if matrix_column is not None:
             matrix = document.setdefault(name, [[] for _ in values])
             for row, value in zip(matrix, values, strict=False):
                 row.append(value)
-        elif inner:
-            document[name][inner] = values[0]
+        elif param:
+            document[name][param] = values[0]
         else:
             document[name] = values if _axes(kinds[name]) else values[0]
     return document
 
 
-def _target(heading: str, kinds: Mapping[str, msgspec.inspect.Type], where: str) -> tuple[str, str, int | None]:
+def _parse_heading(heading: str, kinds: Mapping[str, msgspec.inspect.Type], where: str) -> tuple[str, str, int | None]:
     """Parse a heading into (field, name within `params` or "", matrix column index or None). Raises Refused."""
-    top, inner, number = _name(heading), heading.partition(".")[2], _number(heading)
-    name = _known(top, kinds)
+    prefix, param, matrix_column = _field_name(heading), heading.partition(".")[2], _matrix_column(heading)
+    name = _match_name(prefix, kinds)
     if name is not None:
         kind = kinds[name]
         if isinstance(kind, msgspec.inspect.StructType):
-            if inner:
-                return name, _known(inner, [field.encode_name for field in kind.fields]) or inner, None
-        elif not inner and (number is None or _axes(kind) == 2):
-            return name, "", number
-    near = difflib.get_close_matches(top.casefold(), set(kinds) - {heading}, 1)
-    fix = f"perhaps {near[0]}" if near else f"fields are {', '.join(kinds)}"
+            if param:
+                return name, _match_name(param, [field.encode_name for field in kind.fields]) or param, None
+        elif not param and (matrix_column is None or _axes(kind) == 2):
+            return name, "", matrix_column
+    similar = difflib.get_close_matches(prefix.casefold(), set(kinds) - {heading}, 1)
+    fix = f"perhaps {similar[0]}" if similar else f"fields are {', '.join(kinds)}"
     raise Refused(f"{where}: {heading} is not a field", field=heading, fix=fix)
 
 
@@ -123,9 +123,9 @@ def parquet_rows(data: bytes, what: str) -> str:
 
 def separator_of(text: str) -> str:
     """Detect the cell separator of CSV text. A first line such as Excel's `sep=;` takes precedence."""
-    told = re.match(r"sep=(.)\r?\n", text)
-    if told:
-        return told[1]
+    declared = re.match(r"sep=(.)\r?\n", text)
+    if declared:
+        return declared[1]
     sample = text[:20_000]
     separator = max("\t;,", key=sample.count)
     if separator == "," and sample.count(";") * 3 > sample.count(","):
@@ -133,7 +133,7 @@ def separator_of(text: str) -> str:
     return separator
 
 
-def _rows(text: str, what: str) -> tuple[str, list[tuple[int, list[str]]]]:
+def _read_rows(text: str, what: str) -> tuple[str, list[tuple[int, list[str]]]]:
     """Return the separator, and the non-empty rows as (line number, cells)."""
     separator = separator_of(text)
     reader = csv.reader(io.StringIO(text), delimiter=separator)
@@ -145,30 +145,30 @@ def _rows(text: str, what: str) -> tuple[str, list[tuple[int, list[str]]]]:
     return separator, [(line, cells) for line, cells in rows if any(cells)]
 
 
-def _known(heading: str, names: Collection[str]) -> str | None:
+def _match_name(heading: str, names: Collection[str]) -> str | None:
     """Return the name that matches the heading exactly, else the only case-insensitive match, else None."""
     if heading in names:
         return heading
-    alike = [name for name in names if name.casefold() == heading.casefold()]
-    return alike[0] if len(alike) == 1 else None
+    matches = [name for name in names if name.casefold() == heading.casefold()]
+    return matches[0] if len(matches) == 1 else None
 
 
 def _is_heading(cells: Sequence[str], names: Collection[str]) -> bool:
-    named = [cell for cell in cells if cell]
-    return 2 * sum(_known(_name(cell), names) is not None for cell in named) > len(named)
+    filled = [cell for cell in cells if cell]
+    return 2 * sum(_match_name(_field_name(cell), names) is not None for cell in filled) > len(filled)
 
 
-def _name(heading: str) -> str:
+def _field_name(heading: str) -> str:
     return re.split(r"[.\[]", heading)[0]
 
 
-def _number(heading: str) -> int | None:
+def _matrix_column(heading: str) -> int | None:
     """Return the index in a matrix heading such as `gain[2]`, or None."""
-    found = re.search(r"\[(\d+)\]$", heading)
-    return None if found is None else int(found[1])
+    match = re.search(r"\[(\d+)\]$", heading)
+    return None if match is None else int(match[1])
 
 
-def _value(cell: str, separator: str, where: str, heading: str) -> int | float | str:
+def _parse_cell(cell: str, separator: str, where: str, heading: str) -> int | float | str:
     if not cell:
         raise Refused(f"{where} has an empty cell between values", field=heading)
     text = with_point(cell, separator)
@@ -196,5 +196,6 @@ def _axes(kind: msgspec.inspect.Type) -> int:
     """Return the number of axes: 0 for a scalar, 1 for a list, 2 for a matrix."""
     kinds = kind.types if isinstance(kind, msgspec.inspect.UnionType) else (kind,)
     return max(
-        (1 + _axes(one.item_type) for one in kinds if isinstance(one, msgspec.inspect.CollectionType)), default=0
+        (1 + _axes(member.item_type) for member in kinds if isinstance(member, msgspec.inspect.CollectionType)),
+        default=0,
     )

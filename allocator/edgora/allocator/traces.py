@@ -37,7 +37,7 @@ _MAX_LINE_LENGTH = 65_536
 """The most characters read as one line, so that a file without line breaks cannot exhaust memory."""
 
 
-def _time(text: str) -> float:
+def _parse_time(text: str) -> float:
     """Parse a number of seconds or an ISO 8601 date into seconds. A date without a time zone is taken as UTC."""
     try:
         return float(text)
@@ -67,16 +67,16 @@ class Layout(NamedTuple):
     """A further column that must be present, to distinguish this layout from others."""
 
 
-_CELLS = ["radio", "mcc", "net", "area", "cell", "unit", "lon", "lat", "range", "samples"]
-_CELLS += ["changeable", "created", "updated", "averagesignal"]
+_OPENCELLID_COLUMNS = ["radio", "mcc", "net", "area", "cell", "unit", "lon", "lat", "range", "samples"]
+_OPENCELLID_COLUMNS += ["changeable", "created", "updated", "averagesignal"]
 """The column names of OpenCelliD. Its per-country files have the same columns, but no heading line."""
 _RADIOS = {"GSM", "UMTS", "LTE", "NR", "CDMA"}
 LAYOUTS = (
     Layout("stations", _place("latitude", "longitude"), "site_id"),
     Layout("stations", _place("lat", "lon"), "radio"),
     Layout("users", _place("latitude", "longitude")),
-    Layout("arrivals", (_Column("timestamp", _time),), "contexttokens"),
-    Layout("arrivals", (_Column("end_timestamp", _time), _Column("duration", float))),
+    Layout("arrivals", (_Column("timestamp", _parse_time),), "contexttokens"),
+    Layout("arrivals", (_Column("end_timestamp", _parse_time), _Column("duration", float))),
 )
 
 
@@ -102,7 +102,7 @@ def read_trace(path: Path, field: str = "--data") -> Trace:
         with path.open("rb") as file:
             digest = hashlib.file_digest(file, "sha256").hexdigest()
             file.seek(0)
-            layout, values = _values(file, str(path), field)
+            layout, values = _read_values(file, str(path), field)
     except (OSError, ValueError, EOFError, zlib.error, csv.Error) as error:
         raise Refused(f"{path} cannot be read: {error}", field=field, fix="name a CSV file, or one in .gz") from None
     if layout.kind == "arrivals":
@@ -111,64 +111,64 @@ def read_trace(path: Path, field: str = "--data") -> Trace:
     return Trace(Source(file=str(path), sha256=digest, kind=layout.kind, rows=len(values)), values)
 
 
-def _values(file: BinaryIO, what: str, field: str) -> tuple[Layout, Floats]:
+def _read_values(file: BinaryIO, what: str, field: str) -> tuple[Layout, Floats]:
     """Return the file's layout and the values of the layout's columns, with shape (rows, columns)."""
-    packed = file.read(2) == b"\x1f\x8b"
+    gzipped = file.read(2) == b"\x1f\x8b"
     file.seek(0)
-    plain = cast("BinaryIO", gzip.GzipFile(fileobj=file)) if packed else file
-    marked = io.BufferedReader(cast("io.RawIOBase", plain))
-    encoding = "utf-16" if marked.peek(2)[:2] in {b"\xff\xfe", b"\xfe\xff"} else "utf-8-sig"
+    plain = cast("BinaryIO", gzip.GzipFile(fileobj=file)) if gzipped else file
+    buffered = io.BufferedReader(cast("io.RawIOBase", plain))
+    encoding = "utf-16" if buffered.peek(2)[:2] in {b"\xff\xfe", b"\xfe\xff"} else "utf-8-sig"
     # Text columns are ignored, so decoding errors in them do no harm.
-    text = io.TextIOWrapper(marked, encoding, errors="replace", newline="")
+    text = io.TextIOWrapper(buffered, encoding, errors="replace", newline="")
     lines = iter(partial(text.readline, _MAX_LINE_LENGTH), "")
     head = list(islice(lines, _HEAD_LINES))
     separator = separator_of("".join(head))
     rows = csv.reader(chain(head, lines), delimiter=separator)
-    layout, places = _layout(head, separator, rows, what, field)
-    kept, count = array("d"), 0
+    layout, indices = _detect_layout(head, separator, rows, what, field)
+    values, count = array("d"), 0
     for cells in rows:
-        told = [cells[place].strip() if place < len(cells) else "" for place in places]
-        if not any(told):
+        selected = [cells[index].strip() if index < len(cells) else "" for index in indices]
+        if not any(selected):
             continue
         if count == MOST_ROWS:
             detail = f"{what} has more than {MOST_ROWS:,} rows"
             raise Refused(detail, field=field, fix=f"cut it: head -n {MOST_ROWS} FILE")
-        for column, cell in zip(layout.columns, told, strict=True):
-            kept.append(_number(column, cell, separator, f"{what}, line {rows.line_num}", field))
+        for column, cell in zip(layout.columns, selected, strict=True):
+            values.append(_parse_cell(column, cell, separator, f"{what}, line {rows.line_num}", field))
         count += 1
     if not count:
         raise Refused(f"{what} has names of columns and no row", field=field, fix="download it again")
-    return layout, np.frombuffer(kept, dtype=np.float64).reshape(count, len(layout.columns))
+    return layout, np.frombuffer(values, dtype=np.float64).reshape(count, len(layout.columns))
 
 
-def _layout(
+def _detect_layout(
     head: Sequence[str], separator: str, rows: Iterator[list[str]], what: str, field: str
 ) -> tuple[Layout, list[int]]:
     """Detect the layout and return it with its column indices. Advances `rows` past any title and heading lines."""
-    for at, cells in enumerate(csv.reader(head, delimiter=separator)):
-        unnamed = len(cells) == len(_CELLS) and cells[0] in _RADIOS
-        names = _CELLS if unnamed else [cell.strip().casefold() for cell in cells]
+    for index, cells in enumerate(csv.reader(head, delimiter=separator)):
+        headless = len(cells) == len(_OPENCELLID_COLUMNS) and cells[0] in _RADIOS
+        names = _OPENCELLID_COLUMNS if headless else [cell.strip().casefold() for cell in cells]
         for layout in LAYOUTS:
             needed = [column.name for column in layout.columns]
             if {*needed, layout.beside or needed[0]} <= {*names}:
-                for _ in range(at if unnamed else at + 1):
+                for _ in range(index if headless else index + 1):
                     next(rows)
                 return layout, [names.index(name) for name in needed]
-    known = "; ".join(
+    layouts = "; ".join(
         ", ".join(filter(None, (layout.beside, *(column.name for column in layout.columns)))) for layout in LAYOUTS
     )
-    fix = f"name them in one of the first {_HEAD_LINES} lines, as published: {known}"
+    fix = f"name them in one of the first {_HEAD_LINES} lines, as published: {layouts}"
     raise Refused(f"{what} matches no known trace layout", field=field, fix=fix)
 
 
-def _number(column: _Column, cell: str, separator: str, where: str, field: str) -> float:
+def _parse_cell(column: _Column, cell: str, separator: str, where: str, field: str) -> float:
     try:
         value = column.read(with_point(cell, separator))
     except ValueError:
         value = math.nan
     if abs(value) <= column.most and math.isfinite(value):
         return value
-    expected = "a time" if column.read is _time else "a number"
+    expected = "a time" if column.read is _parse_time else "a number"
     expected += "" if math.isinf(column.most) else f" within -{column.most:g}..{column.most:g}"
     detail = f"{where}: {column.name} is {cell[:40]!r}, which is not {expected}"
     raise Refused(detail, field=field, fix="fix or remove this line")

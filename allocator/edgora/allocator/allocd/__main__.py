@@ -34,7 +34,7 @@ LEAST_MEMORY_MB = 256
 """Lowest allowed --jobs-memory-mb. A job's libraries alone need this much."""
 
 
-def _arguments(arguments: list[str]) -> argparse.Namespace:
+def _parse_arguments(arguments: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="python -m edgora.allocator.allocd",
         description="Run an allocation policy for one node, accept long-running jobs, or both.",
@@ -67,8 +67,8 @@ def _arguments(arguments: list[str]) -> argparse.Namespace:
         "--jobs-memory-mb", type=int, default=limits.memory_mb, metavar="N", help="memory limit of each job, in MiB"
     )
     settings = parser.parse_args(arguments)
-    serving = [settings.redis is not None, settings.node is not None, settings.policy is not None]
-    if not (all(serving) or (settings.jobs is not None and not any(serving))):
+    node_options = [settings.redis is not None, settings.node is not None, settings.policy is not None]
+    if not (all(node_options) or (settings.jobs is not None and not any(node_options))):
         parser.error("give --redis, --node and --policy to serve a node, or --jobs alone to take jobs")
     if settings.jobs_running < 1 or settings.jobs_memory_mb < LEAST_MEMORY_MB:
         parser.error(f"--jobs-running must be at least 1, --jobs-memory-mb at least {LEAST_MEMORY_MB}")
@@ -82,13 +82,13 @@ async def serve(settings: argparse.Namespace) -> None:
         jobs = Jobs(settings.jobs, Limits(running=settings.jobs_running, memory_mb=settings.jobs_memory_mb))
         await jobs.open()
         if settings.redis is None:
-            await _until_signal(settings, create_jobs_app(jobs), jobs)
+            await _serve_until_signal(settings, create_jobs_app(jobs), jobs)
             return
     from edgora.adapters.redis_bus import RedisBus  # slow to import, and not needed for jobs alone
 
     bus = RedisBus(settings.redis, prefix=settings.prefix)
     metrics = Metrics(settings.policy, settings.node)
-    spans = open_tracing("allocator", str(settings.node), from_environment(os.environ))
+    tracing = open_tracing("allocator", str(settings.node), from_environment(os.environ))
     worker = AllocatorWorker(
         bus,
         settings.node,
@@ -96,23 +96,23 @@ async def serve(settings: argparse.Namespace) -> None:
         solve_ms=settings.solve_ms,
         consumer=f"{socket.gethostname()}-{os.getpid()}",
         observe=metrics.observe,
-        tracing=spans,
+        tracing=tracing,
     )
     app = create_app(lambda: worker.status, metrics, Planner(bus, solve_in_child, own=settings.allocation), jobs)
     try:
-        await _until_signal(settings, app, jobs, worker.run())
+        await _serve_until_signal(settings, app, jobs, worker.run())
     finally:
         await bus.close()
-        spans.close()
+        tracing.close()
 
 
-async def _until_signal(
+async def _serve_until_signal(
     settings: argparse.Namespace, app: FastAPI, jobs: Jobs | None, *work: Coroutine[Any, Any, object]
 ) -> None:
     """Serve `app` and run the `work` coroutines until a signal arrives or one of them ends. Re-raises its exception."""
     server = uvicorn.Server(uvicorn.Config(app, host=settings.host, port=settings.port, log_level="warning"))
     serving = asyncio.create_task(_listen(server))
-    others = [asyncio.create_task(each) for each in (end_signal().wait(), *work)]
+    others = [asyncio.create_task(coroutine) for coroutine in (end_signal().wait(), *work)]
     done, _ = await asyncio.wait((serving, *others), return_when=asyncio.FIRST_COMPLETED)
     for task in others:
         task.cancel()
@@ -132,7 +132,7 @@ async def _listen(server: uvicorn.Server) -> None:
 
 
 def main(arguments: list[str]) -> int:
-    settings = _arguments(arguments)
+    settings = _parse_arguments(arguments)
     logs.configure()
     try:
         asyncio.run(serve(settings))

@@ -77,16 +77,16 @@ def create_app(
 
     @app.get("/readyz")
     async def readyz(response: Response) -> dict[str, object]:
-        now = status()
-        response.status_code = 200 if now.ready else 503
-        return {"ready": now.ready, "engine": now.engine_ready, "bus": now.bus_problem or "reached"}
+        current = status()
+        response.status_code = 200 if current.ready else 503
+        return {"ready": current.ready, "engine": current.engine_ready, "bus": current.bus_problem or "reached"}
 
     @app.get("/status")
     async def state() -> dict[str, object]:
-        now = status()
+        current = status()
         return {
-            **msgspec.to_builtins(now),
-            "ready": now.ready,
+            **msgspec.to_builtins(current),
+            "ready": current.ready,
             "plans": planner.plans,
             "plan_fallbacks": planner.fallbacks,
             "last_plan": None if planner.last is None else planner.last.fallback or planner.last.status,
@@ -100,7 +100,7 @@ def create_app(
     async def plan(request: Request) -> Response:
         if "origin" in request.headers:  # otherwise any web page open on this machine could change the shares
             raise Refused("a page of a browser cannot ask for plans", field="header.Origin")
-        made = await planner.plan(read_request(await bounded(request, MAX_REQUEST_OCTETS, "a plan request")))
-        return Response(msgspec.json.encode(made), media_type="application/json")
+        radio_plan = await planner.plan(read_request(await bounded(request, MAX_REQUEST_OCTETS, "a plan request")))
+        return Response(msgspec.json.encode(radio_plan), media_type="application/json")
 
     return app

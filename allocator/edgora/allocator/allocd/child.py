@@ -35,7 +35,7 @@ class Child:
     def __init__(self, process: Process) -> None:
         assert process.stdin is not None
         assert process.stdout is not None
-        self._process, self._calls, self._answers = process, process.stdin, process.stdout
+        self._process, self._calls, self._replies = process, process.stdin, process.stdout
 
     @classmethod
     async def start(cls, name: str, **options: Any) -> Self:
@@ -56,14 +56,14 @@ class Child:
         self._calls.write(pickle.dumps((function, arguments)))
         while True:
             try:
-                (length,) = _LENGTH.unpack(await self._answers.readexactly(_LENGTH.size))
-                what, value = pickle.loads(await self._answers.readexactly(length))  # noqa: S301 - our own process
+                (length,) = _LENGTH.unpack(await self._replies.readexactly(_LENGTH.size))
+                kind, value = pickle.loads(await self._replies.readexactly(length))  # noqa: S301 - our own process
             except asyncio.IncompleteReadError:
                 status = await self._process.wait()
                 raise Lost(f"signal {-status}" if status < 0 else f"status {status}") from None
-            if what == "raised":
+            if kind == "raised":
                 raise value
-            if what == "returned":
+            if kind == "returned":
                 result: T = value
                 return result
             if hear is not None:
@@ -92,9 +92,9 @@ def _stdout() -> BinaryIO:
     return stream
 
 
-def tell(value: object, what: str = "told") -> None:
+def tell(value: object, kind: str = "told") -> None:
     """Send a value to the parent. By default it is an interim message for the `hear` callback of `Child.call`."""
-    data = pickle.dumps((what, value))
+    data = pickle.dumps((kind, value))
     with contextlib.suppress(BrokenPipeError):  # the parent is gone, so stdin is closed too and `serve` will return
         _stdout().write(_LENGTH.pack(len(data)) + data)
         _stdout().flush()

@@ -67,11 +67,11 @@ def _answer(policy: LivePolicy, instance: Round, budget_ms: int, floor_bps: int)
             return propose_grants(instance, policy, budget_ms / 1000.0)
         return propose(instance, policy, budget_ms / 1000.0, floor_bps=floor_bps)
     except EdgoraError as error:
-        why = error.detail
+        detail = error.detail
     except Exception as error:
-        why = repr(error)
-        warnings.warn(f"policy {policy.name} failed in round {instance.round}: {why}", stacklevel=1)
-    return Reason("FAILED", f"{policy.name}: {why}"[:300], (instance.round,))
+        detail = repr(error)
+        warnings.warn(f"policy {policy.name} failed in round {instance.round}: {detail}", stacklevel=1)
+    return Reason("FAILED", f"{policy.name}: {detail}"[:300], (instance.round,))
 
 
 class ThreadEngine:
@@ -80,13 +80,13 @@ class ThreadEngine:
     def __init__(self, policy: LivePolicy, *, floor_bps: int = 10_000) -> None:
         self.policy = policy.name
         self._policy, self._floor_bps = policy, floor_bps
-        self._since: float | None = None
+        self._busy_since: float | None = None
 
     async def start(self) -> None:
         """Nothing to start."""
 
     def busy_ms(self) -> int | None:
-        since = self._since
+        since = self._busy_since
         return None if since is None else int((time.monotonic() - since) * 1000.0)
 
     async def solve(self, instance: Round, budget_ms: int) -> Proposed:
@@ -99,11 +99,11 @@ class ThreadEngine:
 
         def work() -> None:
             outcome = _answer(self._policy, instance, budget_ms, self._floor_bps)
-            self._since = None
+            self._busy_since = None
             with contextlib.suppress(RuntimeError):  # the loop is closed: nobody waits any more
                 loop.call_soon_threadsafe(deliver, outcome)
 
-        self._since = time.monotonic()
+        self._busy_since = time.monotonic()
         # A daemon: a policy that never ends must not hold the process at its exit.
         threading.Thread(target=work, name=f"policy-{self.policy}", daemon=True).start()
         return await answer
@@ -119,60 +119,60 @@ class ProcessEngine:
         self.policy = policy
         self._seed, self._floor_bps, self._grace_ms = seed, floor_bps, grace_ms
         self._child: Child | None = None
-        self._work: asyncio.Task[Proposed | None] | None = None
-        self._renewal: asyncio.Task[None] | None = None
-        self._since: float | None = time.monotonic()
+        self._solve_task: asyncio.Task[Proposed | None] | None = None
+        self._restart_task: asyncio.Task[None] | None = None
+        self._busy_since: float | None = time.monotonic()
         self.lost = 0
         """Number of child processes that died or timed out while the engine was open."""
 
     async def start(self) -> None:
         self._child = await Child.start(f"policy {self.policy}")
         try:
-            await self._child.call(_warm, self.policy, self._seed, self._floor_bps)
+            await self._child.call(_warm_up, self.policy, self._seed, self._floor_bps)
         except EdgoraError as error:
             await self._child.end()
-            how = f"its process ended with {error.detail}" if isinstance(error, Lost) else error.detail
-            raise Refused(f"policy {self.policy} cannot be served: {how}", field="policy") from None
-        self._since = None
+            cause = f"its process ended with {error.detail}" if isinstance(error, Lost) else error.detail
+            raise Refused(f"policy {self.policy} cannot be served: {cause}", field="policy") from None
+        self._busy_since = None
 
     def busy_ms(self) -> int | None:
-        return None if self._since is None else int((time.monotonic() - self._since) * 1000.0)
+        return None if self._busy_since is None else int((time.monotonic() - self._busy_since) * 1000.0)
 
     async def solve(self, instance: Round, budget_ms: int) -> Proposed:
-        if self._child is None or self._since is not None:
+        if self._child is None or self._busy_since is not None:
             raise Unavailable(f"the process of policy {self.policy} is not free")
-        self._since = time.monotonic()
-        self._work = asyncio.create_task(self._ask(self._child, instance, budget_ms))
+        self._busy_since = time.monotonic()
+        self._solve_task = asyncio.create_task(self._solve_in_child(self._child, instance, budget_ms))
         # Shielded: if the caller stops waiting, the engine stays busy until the computation ends or is killed.
-        outcome = await asyncio.shield(self._work)
+        outcome = await asyncio.shield(self._solve_task)
         if outcome is None:
             raise Unavailable(f"the process of policy {self.policy} ended")
         return outcome
 
     async def close(self) -> None:
-        tasks = [task for task in (self._work, self._renewal) if task is not None]
+        tasks = [task for task in (self._solve_task, self._restart_task) if task is not None]
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
         if self._child is not None:
             await self._child.end()
 
-    async def _ask(self, child: Child, instance: Round, budget_ms: int) -> Proposed | None:
+    async def _solve_in_child(self, child: Child, instance: Round, budget_ms: int) -> Proposed | None:
         """Return the policy's answer. If the child dies or times out, start replacing it and return None."""
         try:
             async with asyncio.timeout((budget_ms + self._grace_ms) / 1000.0):
                 outcome = await child.call(_propose, self.policy, self._seed, self._floor_bps, instance, budget_ms)
         except (TimeoutError, Lost):
             self.lost += 1
-            self._renewal = asyncio.create_task(self._renew(child))
+            self._restart_task = asyncio.create_task(self._restart(child))
             return None
-        self._since = None
+        self._busy_since = None
         return outcome
 
-    async def _renew(self, child: Child) -> None:
+    async def _restart(self, child: Child) -> None:
         """Kill the child and start a new one, retrying until that succeeds. The engine stays busy meanwhile."""
         await child.end()
-        while self._since is not None:
+        while self._busy_since is not None:
             try:
                 await self.start()
             except (Refused, OSError):  # the policy started before, so the cause may be temporary, like low memory
@@ -187,7 +187,7 @@ def _policy(name: str, seed: int) -> LivePolicy:
     return live_policy(name, seed=seed)
 
 
-def _warm(name: str, seed: int, floor_bps: int) -> None:
+def _warm_up(name: str, seed: int, floor_bps: int) -> None:
     """Solve a small round, so that imports do not use up the budget of the first real round."""
     propose(WARM_UP, _policy(name, seed), 1.0, floor_bps=floor_bps)
 

@@ -33,18 +33,18 @@ async def solve_in_thread(request: PlanRequest) -> RadioPlan:
 
 async def solve_in_child(request: PlanRequest) -> RadioPlan:
     """Compute the plan in a child process. Return the fallback plan if the child dies or times out. Raises Refused."""
-    begun = time.monotonic()
+    started = time.monotonic()
     child = await Child.start("plan")
     try:
         async with asyncio.timeout(request.budget_s + GRACE_S):
             return await child.call(solve_plan, request)
     except TimeoutError:
-        why = f"{request.policy} had no answer after {request.budget_s + GRACE_S:.0f} s and was ended"
+        reason = f"{request.policy} had no answer after {request.budget_s + GRACE_S:.0f} s and was ended"
     except Lost as error:
-        why = f"{request.policy} ended with {error.detail} and no plan"
+        reason = f"{request.policy} ended with {error.detail} and no plan"
     finally:
         await child.end()
-    return nearest_equal(request, why, time.monotonic() - begun)
+    return nearest_equal(request, reason, time.monotonic() - started)
 
 
 class Planner:
@@ -58,7 +58,7 @@ class Planner:
         The format is that of `fleet.allocation`, such as `tcr:module:object`. Running such a policy imports its module,
         so a service must take the allowed names from its operator, not from a request.
         """
-        self._bus, self._solve, self._own = bus, solve, own
+        self._bus, self._solve, self._allowed_policies = bus, solve, own
         self._now_ms = now_ms or (lambda: time.time_ns() // 1_000_000)
         self._busy = asyncio.Lock()
         self.plans = 0
@@ -71,8 +71,12 @@ class Planner:
         Raises Refused for an invalid request, and TooMany while another plan is being computed. If the bus is
         unavailable, the servers not yet reached keep their old shares, and the plan's `untold` field gives the error.
         """
-        foreign = ":" in request.policy.partition(":")[2]
-        if foreign and self._own is not None and request.policy not in policies_of(self._own):
+        user_defined = ":" in request.policy.partition(":")[2]
+        if (
+            user_defined
+            and self._allowed_policies is not None
+            and request.policy not in policies_of(self._allowed_policies)
+        ):
             raise Refused(
                 f"{request.policy} is a user's policy that this allocator was not started for",
                 field="policy",
@@ -81,20 +85,20 @@ class Planner:
         if self._busy.locked():
             raise TooMany("another plan is being made", retry_after_s=1, field="plan")
         async with self._busy:
-            made = await self._solve(request)
+            plan = await self._solve(request)
             self.plans += 1
-            self.fallbacks += bool(made.fallback)
+            self.fallbacks += bool(plan.fallback)
             try:
-                await self._publish_shares(request, made)
+                await self._publish_shares(request, plan)
             except Unavailable as error:
-                made = msgspec.structs.replace(made, untold=error.detail)
-            self.last = made
-        return made
+                plan = msgspec.structs.replace(plan, untold=error.detail)
+            self.last = plan
+        return plan
 
-    async def _publish_shares(self, request: PlanRequest, made: RadioPlan) -> None:
+    async def _publish_shares(self, request: PlanRequest, plan: RadioPlan) -> None:
         now = self._now_ms()
         until = now + int(1000 * request.valid_s)
         for server in request.servers:
-            shares = tuple(Share(bytes.fromhex(share.ue[2:]), share.speed) for share in made.at(server.id))
+            shares = tuple(Share(bytes.fromhex(share.ue[2:]), share.speed) for share in plan.at(server.id))
             message = Shares(server.id, now, until, shares)
             await self._bus.publish(shares_topic(server.id), encode(message))

@@ -46,7 +46,7 @@ from edgora.wire.work import GrantsPayload
 __all__ = ["AllocatorWorker", "WorkerStatus"]
 
 _log = logging.getLogger(__name__)
-_requests: msgspec.msgpack.Decoder[RoundRequest | GrantsRequest] = msgspec.msgpack.Decoder(RoundRequest | GrantsRequest)
+_decoder: msgspec.msgpack.Decoder[RoundRequest | GrantsRequest] = msgspec.msgpack.Decoder(RoundRequest | GrantsRequest)
 
 _BATCH_SIZE = 16
 """Maximum number of bus entries read at once. All rounds in a batch except the newest are superseded."""
@@ -115,10 +115,10 @@ class AllocatorWorker:
         try:
             while True:
                 try:
-                    taken = await self._bus.take(
+                    deliveries = await self._bus.take(
                         topic, self._engine.policy, self._consumer, limit=_BATCH_SIZE, wait_ms=_WAIT_MS
                     )
-                    await self._serve(taken)
+                    await self._serve(deliveries)
                     self.status.bus_problem = None
                 except Unavailable as error:
                     self.status.bus_problem = error.detail
@@ -129,52 +129,52 @@ class AllocatorWorker:
             await self._engine.close()
 
     async def _serve(self, deliveries: Sequence[Delivery]) -> None:
-        requests = [(delivery, self._read(delivery)) for delivery in deliveries]
+        requests = [(delivery, self._decode(delivery)) for delivery in deliveries]
         rounds = [request for _, request in requests if isinstance(request, RoundRequest)]
         work_rounds = [request for _, request in requests if isinstance(request, GrantsRequest)]
         for delivery, request in requests:
             if isinstance(request, RoundRequest):
-                began = self._now_ms()
-                newest = max(rounds, key=lambda opened: opened.sent_ms)
-                newer = newest.instance.round if request.sent_ms < newest.sent_ms else None
-                answer = await self._answer(request, newer)
+                began_ms = self._now_ms()
+                newest = max(rounds, key=lambda candidate: candidate.sent_ms)
+                newer_round = newest.instance.round if request.sent_ms < newest.sent_ms else None
+                answer = await self._answer(request, newer_round)
                 await self._publish(request.instance.round, answer)
-                self._trace(request, answer, began)
+                self._trace(request, answer, began_ms)
             await self._bus.ack(rounds_topic(self._node), self._engine.policy, [delivery.id])
         if work_rounds:
             await self._grant(work_rounds[-1])
 
-    async def _grant(self, asked: GrantsRequest) -> None:
+    async def _grant(self, request: GrantsRequest) -> None:
         """Publish the policy's hash power grants for a work round. Does nothing if the engine is busy."""
         if self._engine.busy_ms() is not None:
             return
         try:
-            found = await asyncio.wait_for(
-                self._engine.solve(asked.instance, asked.budget_ms), asked.budget_ms / 1000.0
+            result = await asyncio.wait_for(
+                self._engine.solve(request.instance, request.budget_ms), request.budget_ms / 1000.0
             )
         except (TimeoutError, EdgoraError) as error:
-            found = Reason("FAILED", f"{self._engine.policy}: {error!r}"[:300], (asked.instance.round,))
-        if isinstance(found, GrantsPayload):
-            await self._bus.publish(grants_topic(self._node), encode(GrantsAnswer(found)))
-        elif isinstance(found, Reason):
-            _log.info("work round %d: no grants: %s", asked.instance.round, found.subject)
+            result = Reason("FAILED", f"{self._engine.policy}: {error!r}"[:300], (request.instance.round,))
+        if isinstance(result, GrantsPayload):
+            await self._bus.publish(grants_topic(self._node), encode(GrantsAnswer(result)))
+        elif isinstance(result, Reason):
+            _log.info("work round %d: no grants: %s", request.instance.round, result.subject)
 
-    def _read(self, delivery: Delivery) -> RoundRequest | GrantsRequest | None:
+    def _decode(self, delivery: Delivery) -> RoundRequest | GrantsRequest | None:
         try:
-            return decode_with(_requests, delivery.data, "request")
+            return decode_with(_decoder, delivery.data, "request")
         except WireError as error:
             self.status.unreadable += 1
             _log.warning("policy %s passes over an unreadable entry: %s", self._engine.policy, error.detail)
             return None
 
-    async def _answer(self, opened: RoundRequest, newer: int | None) -> Allocation | Reason:
-        name, number = self._engine.policy, opened.instance.round
+    async def _answer(self, request: RoundRequest, newer_round: int | None) -> Allocation | Reason:
+        name, number = self._engine.policy, request.instance.round
         self.status.rounds += 1
         self.status.last_round = number
-        budget_ms = opened.budget_ms if self._solve_ms is None else min(opened.budget_ms, self._solve_ms)
-        waited_ms = max(0, self._now_ms() - opened.sent_ms)
-        if newer is not None:
-            return Reason("SUPERSEDED", name, (number, newer))
+        budget_ms = request.budget_ms if self._solve_ms is None else min(request.budget_ms, self._solve_ms)
+        waited_ms = max(0, self._now_ms() - request.sent_ms)
+        if newer_round is not None:
+            return Reason("SUPERSEDED", name, (number, newer_round))
         if waited_ms >= budget_ms:
             return Reason("LATE_ARRIVAL", name, (number, waited_ms, budget_ms))
         busy_ms = self._engine.busy_ms()
@@ -182,28 +182,32 @@ class AllocatorWorker:
             return Reason("BUSY", name, (number, busy_ms))
         left_ms = budget_ms - waited_ms
         try:
-            found = await asyncio.wait_for(self._engine.solve(opened.instance, left_ms), left_ms / 1000.0)
+            result = await asyncio.wait_for(self._engine.solve(request.instance, left_ms), left_ms / 1000.0)
         except TimeoutError:
             return Reason("LATE", name, (number, budget_ms))
         except EdgoraError as error:
             return Reason("FAILED", f"{name}: {error.detail}"[:300], (number,))
-        assert not isinstance(found, GrantsPayload)
-        return found
+        assert not isinstance(result, GrantsPayload)
+        return result
 
-    def _trace(self, opened: RoundRequest, answer: Allocation | Reason, began_ms: int) -> None:
+    def _trace(self, request: RoundRequest, answer: Allocation | Reason, began_ms: int) -> None:
         """Record the policy's answer as a span in the trace of each task of the round."""
         if not self._tracing.on:
             return
-        now, number = self._now_ms(), opened.instance.round
-        placed = {}
+        now, number = self._now_ms(), request.instance.round
+        executors = {}
         if isinstance(answer, Allocation):
-            placed = {opened.instance.tasks[index].offer_id: server for index, server in answer.pairs}
-        for task in opened.instance.tasks:
-            what: dict[str, str | int | bool] = {"policy": self._engine.policy, "round": number, "node": self._node}
-            what["outcome"] = "proposed" if isinstance(answer, Allocation) else answer.code
-            if task.offer_id in placed:
-                what["executor"] = placed[task.offer_id]
-            self._tracing.span(Span(task.offer_id, Stage.SOLVE, began_ms, now, (number, self._node), what))
+            executors = {request.instance.tasks[index].offer_id: server for index, server in answer.pairs}
+        for task in request.instance.tasks:
+            attributes: dict[str, str | int | bool] = {
+                "policy": self._engine.policy,
+                "round": number,
+                "node": self._node,
+            }
+            attributes["outcome"] = "proposed" if isinstance(answer, Allocation) else answer.code
+            if task.offer_id in executors:
+                attributes["executor"] = executors[task.offer_id]
+            self._tracing.span(Span(task.offer_id, Stage.SOLVE, began_ms, now, (number, self._node), attributes))
 
     async def _publish(self, number: int, answer: Allocation | Reason) -> None:
         message: Answer

@@ -65,15 +65,17 @@ def run_goals(problems: Sequence[str], note: Note) -> GoalsResult:
     """Measure the goals of these papers. Raises NotFound for an unknown paper, and Refused for one without goals."""
     measures: list[Measure] = [papers.part(name, "goals", "--only") for name in problems]
     began = time.process_time()
-    figures = []
+    results = []
     for measure in measures:
-        for one in measure(note):
-            figures.append(one)
-            verdict = "reached" if one.holds else "NOT reached"
-            note(f"{one.problem} {one.goal}: {one.value:.4g} {one.unit} {one.sense} {one.limit:g}: {verdict}")
+        for result in measure(note):
+            results.append(result)
+            verdict = "reached" if result.holds else "NOT reached"
+            note(
+                f"{result.problem} {result.goal}: {result.value:.4g} {result.unit} {result.sense} {result.limit:g}: {verdict}"
+            )
     return GoalsResult(
         machine=f"{os.cpu_count()} cores {platform.machine()}, Python {platform.python_version()}",
-        figures=figures,
-        reached=sum(one.holds for one in figures),
+        figures=results,
+        reached=sum(result.holds for result in results),
         cpu_s=round(time.process_time() - began, 1),
     )

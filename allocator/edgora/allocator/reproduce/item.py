@@ -120,11 +120,11 @@ def items(asked: str) -> list[str]:
     paper = asked.partition(".")[0]
     if asked == "all":
         return every()
-    own = [f"{paper}.{name}" for name in papers.paper(paper, "item").items] if paper in papers.names() else []
-    chosen = [item for item in own if asked in {item, paper, f"{paper}.all"}]
+    paper_items = [f"{paper}.{name}" for name in papers.paper(paper, "item").items] if paper in papers.names() else []
+    chosen = [item for item in paper_items if asked in {item, paper, f"{paper}.all"}]
     if not chosen:
-        known = ", ".join((*every(), "all"))
-        raise NotFound(f"nothing to reproduce is called {asked!r}: use one of {known}", field="item")
+        names = ", ".join((*every(), "all"))
+        raise NotFound(f"nothing to reproduce is called {asked!r}: use one of {names}", field="item")
     return chosen
 
 
@@ -136,20 +136,20 @@ def reproduce(item: str, out: Path, setting: Setting, note: Note) -> Document:
     make_folder(out)
     make: Make = getattr(papers.part(paper, "reproduction", "item"), name)
     wall, cpu = time.perf_counter(), time.process_time()
-    made = make(setting, note)
+    result = make(setting, note)
     wall, cpu = time.perf_counter() - wall, time.process_time() - cpu
     document = Document(
         item=item,
-        title=made.title,
-        how=made.how,
+        title=result.title,
+        how=result.how,
         quick=setting.quick,
-        paragraph=made.paragraph,
-        printed=made.printed,
-        rows=len(made.rows),
+        paragraph=result.paragraph,
+        printed=result.printed,
+        rows=len(result.rows),
         cpu_s=round(cpu, 2),
         wall_s=round(wall, 2),
         machine=machine(),
-        files=[*written(out, item, made.columns, made.rows, made.figure), f"{item}.json"],
+        files=[*written(out, item, result.columns, result.rows, result.figure), f"{item}.json"],
     )
     (out / f"{item}.json").write_bytes(msgspec.json.format(msgspec.json.encode(document)) + b"\n")
     return document
@@ -163,14 +163,14 @@ def reproduce_all(
     `note` is called in the worker's process.
     """
     make_folder(out)
-    made = {}
-    for item, found in workers.run(partial(_reproduce_on_worker, setting, note), items):
-        if isinstance(found, Lost):
-            raise found
-        made[item], files = found
+    documents = {}
+    for item, result in workers.run(partial(_reproduce_on_worker, setting, note), items):
+        if isinstance(result, Lost):
+            raise result
+        documents[item], files = result
         for name, data in files.items():
             (out / name).write_bytes(data)
-    return [made[item] for item in items]
+    return [documents[item] for item in items]
 
 
 def _reproduce_on_worker(setting: Setting, note: Note, item: str) -> tuple[Document, Mapping[str, bytes]]:
@@ -208,10 +208,10 @@ def written(out: Path, name: str, columns: Sequence[str], rows: Sequence[Sequenc
 def drawn(out: Path, name: str, figure: Any) -> list[str]:
     """Write the plot as NAME.png and NAME.svg. Return the file names."""
     png, svg = f"{name}.png", f"{name}.svg"
-    plain = io.BytesIO()
-    figure.savefig(plain, dpi=_DPI, format="png")
+    buffer = io.BytesIO()
+    figure.savefig(buffer, dpi=_DPI, format="png")
     # With a palette of 256 colours, a plot with overlapping shaded intervals takes a third of the bytes.
-    Image.open(plain).convert("RGB").quantize(256, dither=Image.Dither.NONE).save(out / png, optimize=True)
+    Image.open(buffer).convert("RGB").quantize(256, dither=Image.Dither.NONE).save(out / png, optimize=True)
     figure.savefig(out / svg, metadata={"Date": None})
     return [png, svg]
 
@@ -261,10 +261,10 @@ def spread(values: Sequence[float], digits: tuple[str, str] = (".2f", ".2f")) ->
     """Summarise the values. `digits` holds the format specs of the mean and the half-width in `Spread.text`."""
     from edgora.allocator.learn.intervals import mean  # imported late, because it loads SciPy
 
-    found = mean(values)
-    half = 0.0 if found.high is None else found.high - found.mean
-    text = f"{found.mean:{digits[0]}} ± {half:{digits[1]}}"
-    return Spread(found.mean, half, min(values), max(values), text)
+    interval = mean(values)
+    half = 0.0 if interval.high is None else interval.high - interval.mean
+    text = f"{interval.mean:{digits[0]}} ± {half:{digits[1]}}"
+    return Spread(interval.mean, half, min(values), max(values), text)
 
 
 def settled(values: Sequence[float]) -> int:
@@ -298,10 +298,12 @@ def lines(points: Iterable[tuple[str, str, Sequence[Any]]], xlabel: str, ylabel:
     rows = 2 if len(panels) > 3 and len(panels) % 2 == 0 else 1
     columns = len(panels) // rows
     drawing, axes = figure(columns, 4.2, rows, min(5.2, 16.0 / columns))
-    for axis, (title, named) in zip(axes, panels.items(), strict=True):
-        for name, at in list(named.items())[:12]:
-            axis.errorbar(*zip(*at, strict=True), marker=".", capsize=2, lw=1, color=COLORS.get(name), label=name)
-            if isinstance(at[0][0], str):
+    for axis, (title, series) in zip(axes, panels.items(), strict=True):
+        for name, line_points in list(series.items())[:12]:
+            axis.errorbar(
+                *zip(*line_points, strict=True), marker=".", capsize=2, lw=1, color=COLORS.get(name), label=name
+            )
+            if isinstance(line_points[0][0], str):
                 axis.tick_params(axis="x", rotation=20)
         axis.set(title=title, xlabel=xlabel, ylabel=ylabel, **scales)
         axis.legend(fontsize=7, frameon=False)

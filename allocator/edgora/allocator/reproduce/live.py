@@ -60,16 +60,18 @@ class Live(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         means = self._means(-1)
         if not means:
             return self.none
-        told = f"{self.columns[-1]}: {_span(means)}"
+        summary = f"{self.columns[-1]}: {_span(means)}"
         if self.model:
-            told += f", by the model {_span(self._means(self.columns.index(self.model)))}"
+            summary += f", by the model {_span(self._means(self.columns.index(self.model)))}"
         if not self.simulated:
-            return told
+            return summary
         pairs = list(combinations(means, 2))
-        alike = sum(a < b if self.simulated == "rises" else a > b for a, b in pairs)
-        if alike == len(pairs):
-            return f"{told}; {self.simulated}, as simulated"
-        return f"{told}; in the simulation it {self.simulated}, and {alike} of {len(pairs)} pairs of live rows agree"
+        agreeing = sum(a < b if self.simulated == "rises" else a > b for a, b in pairs)
+        if agreeing == len(pairs):
+            return f"{summary}; {self.simulated}, as simulated"
+        return (
+            f"{summary}; in the simulation it {self.simulated}, and {agreeing} of {len(pairs)} pairs of live rows agree"
+        )
 
     def _means(self, column: int) -> list[float]:
         return [value.mean for row in self.rows if (value := row.values[column]) is not None]

@@ -36,59 +36,59 @@ paper's network would. Times are wall time, whatever else the machine did.
 
 def page(results: Path) -> str:
     """Return the page as Markdown. Items without a committed result are listed as missing at the end."""
-    index, parts, missing = [], [], []
+    index, sections, missing = [], [], []
     for item in every():
-        path, measured = results / f"{item}.json", results / f"{item}.live.json"
+        path, live_path = results / f"{item}.json", results / f"{item}.live.json"
         if not path.exists():
             missing.append(item)
             continue
-        made = msgspec.json.decode(path.read_bytes(), type=Document)
-        live = msgspec.json.decode(measured.read_bytes(), type=Live) if measured.exists() else None
+        document = msgspec.json.decode(path.read_bytes(), type=Document)
+        live = msgspec.json.decode(live_path.read_bytes(), type=Live) if live_path.exists() else None
         index.append(
-            f"| [{item}](#{_anchor(made)}) | {made.title} | {'not measured yet' if live is None else live.told()} |"
+            f"| [{item}](#{_anchor(document)}) | {document.title} | {'not measured yet' if live is None else live.told()} |"
         )
-        parts.append(_section(made, live))
+        sections.append(_section(document, live))
     if missing:
-        parts.append(f"Not among the committed results: {', '.join(missing)}.\n")
-    return _OPENING.format(results=RESULTS.as_posix()) + "\n".join([*index, "", *parts])
+        sections.append(f"Not among the committed results: {', '.join(missing)}.\n")
+    return _OPENING.format(results=RESULTS.as_posix()) + "\n".join([*index, "", *sections])
 
 
-def _heading(made: Document) -> str:
-    return f"{made.item}: {made.title}"
+def _heading(document: Document) -> str:
+    return f"{document.item}: {document.title}"
 
 
-def _anchor(made: Document) -> str:
+def _anchor(document: Document) -> str:
     """Return the anchor of the item's heading, as GitHub and the documentation site generate it."""
-    return re.sub(r"[^\w\s-]", "", _heading(made).lower()).strip().replace(" ", "-")
+    return re.sub(r"[^\w\s-]", "", _heading(document).lower()).strip().replace(" ", "-")
 
 
-def _section(made: Document, live: Live | None) -> str:
-    picture = f"../{RESULTS.as_posix()}/{made.item}"
+def _section(document: Document, live: Live | None) -> str:
+    stem = f"../{RESULTS.as_posix()}/{document.item}"
     lines = [
-        f"## {_heading(made)}",
+        f"## {_heading(document)}",
         "",
-        f"![{made.title}]({picture}.png)",
+        f"![{document.title}]({stem}.png)",
         "",
-        made.paragraph,
+        document.paragraph,
         "",
-        f"{made.how} {made.cpu_s:g} s CPU on {made.machine}. [Data]({picture}.csv), [drawing]({picture}.svg).",
+        f"{document.how} {document.cpu_s:g} s CPU on {document.machine}. [Data]({stem}.csv), [drawing]({stem}.svg).",
         "",
     ]
-    if made.printed:
+    if document.printed:
         lines += ["| | the paper | here |", "|---|---|---|"]
-        lines += [f"| {row.what} | {row.paper} | {row.ours} |" for row in made.printed]
+        lines += [f"| {row.what} | {row.paper} | {row.ours} |" for row in document.printed]
         lines.append("")
     if live is not None and live.rows:
-        lines += _live(live)
+        lines += _live_section(live)
     return "\n".join(lines)
 
 
-def _live(live: Live) -> list[str]:
+def _live_section(live: Live) -> list[str]:
     """Return the Markdown lines for an item's live measurements: a description of the runs, then the table."""
     runs = len(live.rows) * len(live.seeds)
-    how = f"Live: {runs} runs of `{live.scenario}` took {live.wall_s:,.0f} s on {live.machine}. {live.differs}"
+    description = f"Live: {runs} runs of `{live.scenario}` took {live.wall_s:,.0f} s on {live.machine}. {live.differs}"
     return [
-        how + "".join(f" Not as it must be: {problem}." for problem in live.problems),
+        description + "".join(f" Not as it must be: {problem}." for problem in live.problems),
         "",
         f"| {' | '.join([live.across, *live.columns])} |",
         "|---" * (1 + len(live.columns)) + "|",
@@ -104,13 +104,13 @@ def _cell(value: Statistic | None) -> str:
 
 
 def main(arguments: list[str]) -> int:
-    made = page(RESULTS)
+    text = page(RESULTS)
     if "--check" in arguments:
-        if PAGE.read_text(encoding="utf-8") != made:
+        if PAGE.read_text(encoding="utf-8") != text:
             print(f"{PAGE} is not what {RESULTS} gives: run python -m edgora.allocator.reproduce.page", file=sys.stderr)
             return 1
         return 0
-    PAGE.write_text(made, encoding="utf-8")
+    PAGE.write_text(text, encoding="utf-8")
     return 0
 
 

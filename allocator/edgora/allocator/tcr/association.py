@@ -35,7 +35,7 @@ cp: Any = cvxpy  # partly typed
 LEAST_PHI = 1e-3
 """The minimum phi. At 0 the transfers vanish from part 2, and the user could never offload again."""
 _GAMMA = 0.5
-_KEPT = 1.0 - 1e-6
+_KEPT_SHARE = 1.0 - 1e-6
 """The fraction of its resources that a connected pair keeps. It makes the current association strictly feasible."""
 
 
@@ -55,25 +55,25 @@ class Pairs:
     """The user's CPU frequency, which is the same for every server, cycle/s (N,)."""
 
     @classmethod
-    def nominal(cls, e: Instance) -> "Pairs":
+    def nominal(cls, inst: Instance) -> "Pairs":
         """Give every pair 1/L of its server's budgets, with L = ceil(N/M). pu and fu are at their caps."""
-        part, rows = 1.0 / crowd(e.N, e.M), np.ones((e.N, 1))
+        share, rows = 1.0 / crowd(inst.N, inst.M), np.ones((inst.N, 1))
         return cls(
-            rows * (e.B * part),
-            np.outer(e.pu_max, np.ones(e.M)),
-            rows * (e.ps_max * part),
-            rows * (e.fs_max * part),
-            e.fu_max.copy(),
+            rows * (inst.B * share),
+            np.outer(inst.pu_max, np.ones(inst.M)),
+            rows * (inst.ps_max * share),
+            rows * (inst.fs_max * share),
+            inst.fu_max.copy(),
         )
 
     def with_connected(self, decision: Decision) -> "Pairs":
         """Return a copy in which the pairs that `decision` connects have its resources, and each user has its fu."""
         users = np.arange(len(decision.assoc))
-        kept = {"fu": decision.fu * _KEPT}
+        arrays = {"fu": decision.fu * _KEPT_SHARE}
         for name in ("b", "pu", "ps", "fs"):
-            kept[name] = getattr(self, name).copy()
-            kept[name][users, decision.assoc] = getattr(decision, name) * _KEPT
-        return Pairs(**kept)
+            arrays[name] = getattr(self, name).copy()
+            arrays[name][users, decision.assoc] = getattr(decision, name) * _KEPT_SHARE
+        return Pairs(**arrays)
 
     def with_users(self, decision: Decision) -> "Pairs":
         """Return a copy in which each user has the pu and fu of `decision`, on every server."""
@@ -81,9 +81,9 @@ class Pairs:
 
     def chosen(self, assoc: Ints, phi: Floats) -> Decision:
         """Return the decision that uses the pairs in `assoc`. It may exceed the servers' budgets."""
-        at = np.arange(len(assoc)), assoc
+        index = np.arange(len(assoc)), assoc
         gamma = np.full(len(assoc), _GAMMA)
-        return Decision(assoc, phi, gamma, self.b[at], self.pu[at], self.ps[at], self.fu, self.fs[at])
+        return Decision(assoc, phi, gamma, self.b[index], self.pu[index], self.ps[index], self.fu, self.fs[index])
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,13 +117,13 @@ class Coefficients:
         data, block = _GAMMA * pairs.fs, (1.0 - _GAMMA) * pairs.fs
         block_cycles = p.omega_b * e.eta_b
         energy = pairs.pu * upload + pairs.ps * download + e.kappa_s * d * (e.eta_s * data**2 + block_cycles * block**2)
-        late = (1 - p.ut_on_user) * upload + p.fin_on_server * (p.omega_r * e.d * e.eta_r / fu)[:, None]
+        server_extra = (1 - p.ut_on_user) * upload + p.fin_on_server * (p.omega_r * e.d * e.eta_r / fu)[:, None]
         c0, c1 = e.d * e.eta_u / fu, e.d * (e.eta_u - p.omega_r * e.eta_r) / fu
         share = pairs.b / e.B + pairs.ps / e.ps_max + pairs.fs / e.fs_max + e.score
         return cls(
             e=energy,
             t_user=p.ut_on_user * upload,
-            t_server=d * (e.eta_s / data + block_cycles / block) + download + late,
+            t_server=d * (e.eta_s / data + block_cycles / block) + download + server_extra,
             c0=c0,
             c1=c1,
             e0=e.kappa_u * fu**3 * c0,
@@ -152,14 +152,14 @@ class Association:
         compilable(instance.N, instance.M)
         self.instance, p = instance, instance.params
         self.low = max(p.phi_min, min(LEAST_PHI, p.phi_max))
-        self.lift, self.program = _program(instance.N, instance.M, self.low, p.phi_max, lift, tight)
+        self.lift, self.program = _build_program(instance.N, instance.M, self.low, p.phi_max, lift, tight)
 
     def relax(self, y: float, k: Coefficients, pairs: Pairs, solver: Solver = "clarabel", **options: Any) -> Solved:
         """Solve the semidefinite relaxation. `options` go to `Program.solve`, whose errors propagate.
 
         The value omits the local energy at phi = 0, which is constant. Subtract y w_e sum(e0) to get V - y C.
         """
-        e, p = self.instance, self.instance.params
+        inst, p = self.instance, self.instance.params
         return self.program.solve(
             solver,
             delay=y * p.w_t,
@@ -170,10 +170,10 @@ class Association:
             t_server=k.t_server,
             c0=k.c0,
             c1=k.c1,
-            b=pairs.b / e.B,
-            ps=pairs.ps / e.ps_max,
-            fs=pairs.fs / e.fs_max,
-            t_chain=e.model.t_chain,
+            b=pairs.b / inst.B,
+            ps=pairs.ps / inst.ps_max,
+            fs=pairs.fs / inst.fs_max,
+            t_chain=inst.model.t_chain,
             **options,
         )
 
@@ -188,40 +188,41 @@ class Association:
 
 
 @functools.lru_cache(maxsize=8)
-def _program(users: int, servers: int, low: float, high: float, kind: Kind, tight: Tight) -> tuple[Lift, Program]:
+def _build_program(users: int, servers: int, low: float, high: float, kind: Kind, tight: Tight) -> tuple[Lift, Program]:
     """Build the relaxation for one size and one range of phi. It is compiled on its first solve."""
     lift, shape = Lift(users, servers, low, high, kind, tight), (users, servers)
     delay = cp.Variable(name="T")
-    per = {name: cp.Parameter(shape, name=name) for name in ("energy", "trust", "t_user", "t_server")}
-    own = {name: cp.Parameter(users, name=name) for name in ("saved", "c0", "c1")}
+    per_pair = {name: cp.Parameter(shape, name=name) for name in ("energy", "trust", "t_user", "t_server")}
+    per_user = {name: cp.Parameter(users, name=name) for name in ("saved", "c0", "c1")}
     shares = [cp.Parameter(shape, name=name) for name in ("b", "ps", "fs")]
     weight, t_chain = cp.Parameter(name="delay", nonneg=True), cp.Parameter(servers, name="t_chain")
     phi, x, product = lift.phi, lift.x, lift.product
-    worth = (
-        cp.sum(cp.multiply(per["trust"], x))
-        - cp.sum(cp.multiply(per["energy"], product))
-        + own["saved"] @ phi
+    objective = (
+        cp.sum(cp.multiply(per_pair["trust"], x))
+        - cp.sum(cp.multiply(per_pair["energy"], product))
+        + per_user["saved"] @ phi
         - weight * delay
     )
-    rows = [
+    constraints = [
         *lift.constraints,
         *(cp.sum(cp.multiply(share, x), axis=0) <= 1 for share in shares),
-        own["c0"] - cp.multiply(own["c1"], phi) + cp.sum(cp.multiply(per["t_user"], product), axis=1) <= delay,
-        cp.sum(cp.multiply(per["t_server"], product), axis=1) + x @ t_chain <= delay,
+        per_user["c0"] - cp.multiply(per_user["c1"], phi) + cp.sum(cp.multiply(per_pair["t_user"], product), axis=1)
+        <= delay,
+        cp.sum(cp.multiply(per_pair["t_server"], product), axis=1) + x @ t_chain <= delay,
     ]
-    return lift, Program(cp.Problem(cp.Maximize(worth), rows))
+    return lift, Program(cp.Problem(cp.Maximize(objective), constraints))
 
 
 def offload(e: Instance, y: float, k: Coefficients, assoc: Ints, low: float) -> Floats:
     """Return the optimal phi of every user for a fixed association, from a linear program in (phi, T)."""
-    p, at = e.params, (np.arange(e.N), assoc)
-    cost = np.append(y * p.w_e * (k.e[at] - k.e1), y * p.w_t)
-    user, server = k.t_user[at] - k.c1, k.t_server[at]
+    p, index = e.params, (np.arange(e.N), assoc)
+    cost = np.append(y * p.w_e * (k.e[index] - k.e1), y * p.w_t)
+    user, server = k.t_user[index] - k.c1, k.t_server[index]
     rows = np.zeros((2 * e.N, e.N + 1))
-    rows[at[0], at[0]], rows[e.N + at[0], at[0]], rows[:, -1] = user, server, -1.0
+    rows[index[0], index[0]], rows[e.N + index[0], index[0]], rows[:, -1] = user, server, -1.0
     limits = np.concatenate((-k.c0, -e.model.t_chain[assoc]))
     bounds = [(low, p.phi_max)] * e.N + [(0.0, None)]
-    found = linprog(cost, A_ub=rows, b_ub=limits, bounds=bounds, method="highs")
-    if found.x is None:  # a solver failure: T has no upper bound, so the program is always feasible
-        raise ProgramFailed(f"highs ended with: {found.message}", solver="highs", solver_status=str(found.status))
-    return np.clip(found.x[:-1], low, p.phi_max)
+    result = linprog(cost, A_ub=rows, b_ub=limits, bounds=bounds, method="highs")
+    if result.x is None:  # a solver failure: T has no upper bound, so the program is always feasible
+        raise ProgramFailed(f"highs ended with: {result.message}", solver="highs", solver_status=str(result.status))
+    return np.clip(result.x[:-1], low, p.phi_max)

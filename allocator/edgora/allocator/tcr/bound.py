@@ -33,7 +33,7 @@ __all__ = ["upper_bound"]
 
 _MAX_ITERATIONS = 8
 """The maximum number of evaluations in the search for multipliers."""
-_CERTIFICATES = 200
+_MAX_EXCLUSIONS = 200
 """The maximum number of evaluations for excluding intervals of T."""
 _TOLERANCE = 3e-4
 """The tolerance of a user's bound, relative to the mean trust per user."""
@@ -60,44 +60,48 @@ def upper_bound(instance: Instance, incumbent: Decision, search: Search) -> floa
 class _Proof:
     def __init__(self, instance: Instance, incumbent: Decision, search: Search) -> None:
         self.instance, self.search = instance, search
-        e = instance
-        self.terms = e.model.terms(incumbent)
-        self.prices = settle(e, incumbent.assoc[None], variables(e, incumbent), mu=7e-5).prices[0]
-        self.close = _TOLERANCE * self.terms.trust / e.N
-        step = max(1, _BATCH_PAIRS // e.M)
+        inst = instance
+        self.terms = inst.model.terms(incumbent)
+        self.prices = settle(inst, incumbent.assoc[None], variables(inst, incumbent), mu=7e-5).prices[0]
+        self.close = _TOLERANCE * self.terms.trust / inst.N
+        step = max(1, _BATCH_PAIRS // inst.M)
         self.pairs = [
-            Pairs(e, np.repeat(np.arange(n, min(n + step, e.N)), e.M), np.tile(np.arange(e.M), min(step, e.N - n)))
-            for n in range(0, e.N, step)
+            Pairs(
+                inst,
+                np.repeat(np.arange(n, min(n + step, inst.N)), inst.M),
+                np.tile(np.arange(inst.M), min(step, inst.N - n)),
+            )
+            for n in range(0, inst.N, step)
         ]
 
-    def _bounds(self, T: float, y: float, prices: Floats, rough: float, upto: float) -> tuple[Leaves, Places]:
-        """Bound the subproblems of all users, at `rough` times the usual tolerance."""
-        asked = {"tolerance": rough * self.close, "upto": upto}
-        leaves, places = zip(
-            *(pairs.bounds(T, y, prices, over=self.search.over, **asked) for pairs in self.pairs), strict=True
+    def _bounds(self, T: float, y: float, prices: Floats, looseness: float, upto: float) -> tuple[Leaves, Places]:
+        """Bound the subproblems of all users, at `looseness` times the usual tolerance."""
+        options = {"tolerance": looseness * self.close, "upto": upto}
+        leaves, points = zip(
+            *(pairs.bounds(T, y, prices, over=self.search.over, **options) for pairs in self.pairs), strict=True
         )
-        return joined(leaves), joined(places)
+        return joined(leaves), joined(points)
 
     def seek_prices(self) -> float:
         """Minimise D over the multipliers at the incumbent's T and TCR. Return the smallest D found, at least 0."""
-        e, y, T = self.instance, self.terms.tcr, self.terms.T
-        delay = y * e.params.w_t * T
+        inst, y, T = self.instance, self.terms.tcr, self.terms.T
+        delay = y * inst.params.w_t * T
         seen: list[Places] = []
-        prices, best, reach = self.prices, np.inf, 0.15  # reach: the relative trust-region radius
+        prices, best, radius = self.prices, np.inf, 0.15  # reach: the relative trust-region radius
         for _ in range(_MAX_ITERATIONS):
             if self.search.over():
                 break
-            leaves, places = self._bounds(T, y, prices, 2.0, T)
-            d = float(prices.sum() + leaves.most(e.N).sum() - delay)
-            seen.append(_best_points(places, prices, e.N))
-            if d < best:
-                best, self.prices, reach = d, prices, 1.5 * reach
+            leaves, points = self._bounds(T, y, prices, 2.0, T)
+            dual = float(prices.sum() + leaves.most(inst.N).sum() - delay)
+            seen.append(_best_points(points, prices, inst.N))
+            if dual < best:
+                best, self.prices, radius = dual, prices, 1.5 * radius
             else:
-                reach *= 0.4
+                radius *= 0.4
             if best < _TARGET_GAP * self.terms.trust:
                 break
-            prices, least = _best_prices(seen, self.prices, reach, e.N)
-            if best - (least - delay) < 0.05 * best:
+            prices, master_value = _best_prices(seen, self.prices, radius, inst.N)
+            if best - (master_value - delay) < 0.05 * best:
                 break
         return max(best, 0.0)
 
@@ -106,71 +110,76 @@ class _Proof:
 
         y starts at the incumbent's TCR plus gap / C, and rises only as far as needed.
         """
-        e, p, known = self.instance, self.instance.params, self.terms
-        y = known.tcr + max(gap, 0.5 * self.close) / known.C
+        inst, p, incumbent = self.instance, self.instance.params, self.terms
+        y = incumbent.tcr + max(gap, 0.5 * self.close) / incumbent.C
         # T is at least `shortest`, even if each user has the whole CPU of its fastest server. A decision with T above
         # `longest` cannot beat the incumbent.
-        work = p.phi_min * e.d[:, None] * (e.eta_s + p.omega_b * e.eta_b) / e.fs_max + e.model.t_chain
-        shortest = float(work.min(axis=1).max())
-        longest = e.N * p.v1 * float(np.log1p(p.v2 * (3.0 + e.score.max()))) / (known.tcr * p.w_t)
-        far, near = np.geomspace(shortest, max(longest, 2.0 * known.T), 150), known.T * np.linspace(0.8, 1.25, 181)
-        grid = np.unique(np.concatenate((far, near[near >= shortest])))
+        min_delays = (
+            p.phi_min * inst.d[:, None] * (inst.eta_s + p.omega_b * inst.eta_b) / inst.fs_max + inst.model.t_chain
+        )
+        shortest = float(min_delays.min(axis=1).max())
+        longest = inst.N * p.v1 * float(np.log1p(p.v2 * (3.0 + inst.score.max()))) / (incumbent.tcr * p.w_t)
+        coarse, fine = (
+            np.geomspace(shortest, max(longest, 2.0 * incumbent.T), 150),
+            incumbent.T * np.linspace(0.8, 1.25, 181),
+        )
+        grid = np.unique(np.concatenate((coarse, fine[fine >= shortest])))
         open_ = np.ones(len(grid) - 1, dtype=bool)
-        T, upto, last = known.T, 1.03 * known.T, None
-        for _ in range(_CERTIFICATES):
+        T, upto, target = incumbent.T, 1.03 * incumbent.T, None
+        for _ in range(_MAX_EXCLUSIONS):
             if self.search.over():
                 break
-            need = self._thresholds(T, upto, y, grid)
-            across = np.maximum(need[:-1], need[1:])
-            if last is not None and across[last] > y:  # raise y to close the interval that was targeted
-                y = float(across[last])
-            open_ &= across > y
+            thresholds = self._thresholds(T, upto, y, grid)
+            interval_y = np.maximum(thresholds[:-1], thresholds[1:])
+            if target is not None and interval_y[target] > y:  # raise y to close the interval that was targeted
+                y = float(interval_y[target])
+            open_ &= interval_y > y
             if not open_.any():
                 return y
-            last = int(np.flatnonzero(open_)[-1])
-            T = upto = float(grid[last + 1])
+            target = int(np.flatnonzero(open_)[-1])
+            T = upto = float(grid[target + 1])
         return None
 
     def _thresholds(self, T: float, upto: float, y: float, grid: Floats) -> Floats:
         """Evaluate at T. Return for each grid point the smallest y that excludes it; infinity above `upto`."""
-        e = self.instance
+        inst = self.instance
         leaves, _ = self._bounds(T, y, self.prices, 10.0 if abs(T / self.terms.T - 1.0) > 0.15 else 1.0, upto)
         order = np.argsort(leaves.user, kind="stable")
         user, bound, slope = picked(leaves, order)
-        at = grid <= upto
-        need = np.full(len(grid), np.inf)
-        if len(np.unique(user)) < e.N:  # some user cannot meet a delay of `upto` on any server
-            need[at] = -np.inf
-        elif at.any():
-            lines = bound + slope * (grid[at, None] - T)
-            most = np.maximum.reduceat(lines, np.searchsorted(user, np.arange(e.N)), axis=1).sum(axis=1)
-            need[at] = (self.prices.sum() + most) / (e.params.w_t * grid[at])
-        return need
+        in_range = grid <= upto
+        thresholds = np.full(len(grid), np.inf)
+        if len(np.unique(user)) < inst.N:  # some user cannot meet a delay of `upto` on any server
+            thresholds[in_range] = -np.inf
+        elif in_range.any():
+            lines = bound + slope * (grid[in_range, None] - T)
+            user_sum = np.maximum.reduceat(lines, np.searchsorted(user, np.arange(inst.N)), axis=1).sum(axis=1)
+            thresholds[in_range] = (self.prices.sum() + user_sum) / (inst.params.w_t * grid[in_range])
+        return thresholds
 
 
-def _best_points(places: Places, prices: Floats, users: int) -> Places:
+def _best_points(points: Places, prices: Floats, users: int) -> Places:
     """Return each user's best points, with the cost of the multipliers added back to their values."""
-    order = np.lexsort((-places.value, places.user))
-    first = np.searchsorted(places.user[order], np.arange(users))
-    best = order[np.arange(len(order)) - first[places.user[order]] < _POINTS_PER_USER]
-    kept = picked(places, best)
-    return kept._replace(value=kept.value + (prices[:, kept.server] * kept.shares).sum(axis=0))
+    order = np.lexsort((-points.value, points.user))
+    first = np.searchsorted(points.user[order], np.arange(users))
+    best = order[np.arange(len(order)) - first[points.user[order]] < _POINTS_PER_USER]
+    top = picked(points, best)
+    return top._replace(value=top.value + (prices[:, top.server] * top.shares).sum(axis=0))
 
 
-def _best_prices(seen: list[Places], centre: Floats, reach: float, users: int) -> tuple[Floats, float]:
+def _best_prices(seen: list[Places], centre: Floats, radius: float, users: int) -> tuple[Floats, float]:
     """Solve the restricted master problem in a trust region around `centre`. Return the multipliers and the optimum.
 
     The program minimises the sum of the multipliers plus each user's best value over the points in `seen`.
     """
-    user, server, earned, shares = joined(seen)
+    user, server, values, shares = joined(seen)
     M, L = centre.shape[1], len(user)
     columns = np.concatenate((server, M + server, 2 * M + server, 3 * M + user))
-    taken = csr_array((np.append(-shares, np.full(L, -1.0)), (np.tile(np.arange(L), 4), columns)), (L, 3 * M + users))
-    flat, free = centre.ravel(), np.full(users, np.inf)
-    low = np.append(np.maximum(0.0, flat * (1.0 - reach)), -free)
-    high = np.append(flat * (1.0 + reach) + 0.02 * reach * flat.max(), free)
+    matrix = csr_array((np.append(-shares, np.full(L, -1.0)), (np.tile(np.arange(L), 4), columns)), (L, 3 * M + users))
+    flat, unbounded = centre.ravel(), np.full(users, np.inf)
+    low = np.append(np.maximum(0.0, flat * (1.0 - radius)), -unbounded)
+    high = np.append(flat * (1.0 + radius) + 0.02 * radius * flat.max(), unbounded)
     limits = np.stack((low, high), axis=1)
-    solved = linprog(np.ones(3 * M + users), A_ub=taken, b_ub=-earned, bounds=limits, method="highs")  # type: ignore[call-overload]  # the stubs know no sparse A_ub
+    solved = linprog(np.ones(3 * M + users), A_ub=matrix, b_ub=-values, bounds=limits, method="highs")  # type: ignore[call-overload]  # the stubs know no sparse A_ub
     if solved.x is None:
         return centre, np.inf
     return solved.x[: 3 * M].reshape(3, M), float(solved.fun)

@@ -22,33 +22,33 @@ __all__ = ["local_only"]
 
 def local_only(instance: Instance) -> Decision | None:
     """Return the best decision with phi = 0 for all users, or None if phi_min forbids that."""
-    e, p = instance, instance.params
+    inst, p = instance, instance.params
     if p.phi_min > 0.0:
         return None
     best: tuple[float, Decision] | None = None
-    for limit in np.unique(e.model.t_chain).tolist():
-        servers = np.flatnonzero(e.model.t_chain <= limit)
-        chosen = _computed_locally(e, np.repeat(servers, _loads(e, servers)), limit)
-        value = e.model.terms(chosen).tcr
+    for limit in np.unique(inst.model.t_chain).tolist():
+        servers = np.flatnonzero(inst.model.t_chain <= limit)
+        decision = _local_decision(inst, np.repeat(servers, _best_loads(inst, servers)), limit)
+        value = inst.model.terms(decision).tcr
         if best is None or value > best[0]:
-            best = value, chosen
+            best = value, decision
     return None if best is None else best[1]
 
 
-def _loads(e: Instance, servers: Ints) -> Ints:
+def _best_loads(inst: Instance, servers: Ints) -> Ints:
     """Return the number of users on each of `servers` that maximises total trust."""
-    p, k = e.params, np.arange(1, e.N + 1)
-    worth = np.zeros((len(servers), e.N + 1))
-    worth[:, 1:] = k * p.v1 * np.log1p(p.v2 * (3.0 / k + e.score[servers, None]))
-    rise = np.diff(worth, axis=1).ravel()
-    taken = np.argsort(-rise, kind="stable")[: e.N]
-    return np.bincount(taken // e.N, minlength=len(servers))
+    p, k = inst.params, np.arange(1, inst.N + 1)
+    trust = np.zeros((len(servers), inst.N + 1))
+    trust[:, 1:] = k * p.v1 * np.log1p(p.v2 * (3.0 / k + inst.score[servers, None]))
+    increments = np.diff(trust, axis=1).ravel()
+    largest = np.argsort(-increments, kind="stable")[: inst.N]
+    return np.bincount(largest // inst.N, minlength=len(servers))
 
 
-def _computed_locally(e: Instance, assoc: Ints, chain: float) -> Decision:
-    """Return the decision with phi = 0 and the cheapest delay that is at least `chain` seconds."""
-    work = e.d * e.eta_u
-    w_t = delay_weight(e)
-    ideal = np.cbrt(2.0 * e.params.w_e * float((e.kappa_u * work**3).sum()) / w_t)
-    T = max(chain, float((work / e.fu_max).max()), float(ideal))
-    return replace(e.model.even(assoc, np.zeros(e.N)), fu=work / T)
+def _local_decision(inst: Instance, assoc: Ints, chain_s: float) -> Decision:
+    """Return the decision with phi = 0 and the cheapest delay that is at least `chain_s` seconds."""
+    work = inst.d * inst.eta_u
+    w_t = delay_weight(inst)
+    stationary = np.cbrt(2.0 * inst.params.w_e * float((inst.kappa_u * work**3).sum()) / w_t)
+    T = max(chain_s, float((work / inst.fu_max).max()), float(stationary))
+    return replace(inst.model.even(assoc, np.zeros(inst.N)), fu=work / T)

@@ -71,23 +71,23 @@ class _Loop(Strict, frozen=True, kw_only=True):
         return ("numpy", "scipy", "cvxpy", self.solver)
 
     def rounds(
-        self, best: Best, search: Search, one: Callable[[float], tuple[Decision, dict[str, Any]] | None]
+        self, best: Best, search: Search, iterate: Callable[[float], tuple[Decision, dict[str, Any]] | None]
     ) -> Found:
         """Iterate until y converges.
 
         `one(y)` runs one iteration. It returns a decision and its record for `info`, or None if time has run out.
         """
         y, converged = best.tcr, False
-        done: list[dict[str, Any]] = []
-        while len(done) < self.outer and not converged and not search.over():
-            made = one(y)
-            if made is None:
+        records: list[dict[str, Any]] = []
+        while len(records) < self.outer and not converged and not search.over():
+            result = iterate(y)
+            if result is None:
                 break
-            v = best.offer(made[0])
-            done.append({"y": y, "tcr": v, **made[1]})
+            v = best.offer(result[0])
+            records.append({"y": y, "tcr": v, **result[1]})
             converged = abs(v - y) <= self.tol * abs(v)
             y = self.next_y(y, v)
-        return best.found("done", {"converged": converged, "rounds": done})
+        return best.found("done", {"converged": converged, "rounds": records})
 
     def next_y(self, y: float, v: float) -> float:
         return max(y, v)
@@ -113,7 +113,7 @@ class Dashf(_Loop, frozen=True):
         association, powers = Association(instance, self.lift, self.tight), Powers(instance)
         nominal = pairs = Pairs.nominal(instance)
 
-        def one(y: float) -> tuple[Decision, dict[str, Any]] | None:
+        def iterate(y: float) -> tuple[Decision, dict[str, Any]] | None:
             nonlocal pairs
             placed = association.place(y, pairs, self.solver)
             if search.over():
@@ -124,7 +124,7 @@ class Dashf(_Loop, frozen=True):
             pairs = nominal.with_connected(climb.decision) if mixed else nominal.with_users(climb.decision)
             return climb.decision, {"part1": place_record(placed), "part2": climb_record(climb)}
 
-        return self.rounds(best, search, one)
+        return self.rounds(best, search, iterate)
 
 
 class Aauco(_Loop, frozen=True):
@@ -137,13 +137,13 @@ class Aauco(_Loop, frozen=True):
         model, nominal = instance.model, Pairs.nominal(instance)
         association = Association(instance, self.lift, self.tight)
 
-        def one(y: float) -> tuple[Decision, dict[str, Any]]:
+        def iterate(y: float) -> tuple[Decision, dict[str, Any]]:
             placed = association.place(y, nominal, self.solver)
-            k = Coefficients.of(instance, nominal.with_connected(model.even(placed.assoc)))
-            phi = offload(instance, y, k, placed.assoc, association.low)
+            coefficients = Coefficients.of(instance, nominal.with_connected(model.even(placed.assoc)))
+            phi = offload(instance, y, coefficients, placed.assoc, association.low)
             return model.even(placed.assoc, phi), {"part1": place_record(placed)}
 
-        return self.rounds(Best(instance, search, model.even(model.spread())), search, one)
+        return self.rounds(Best(instance, search, model.even(model.spread())), search, iterate)
 
     def next_y(self, y: float, v: float) -> float:  # noqa: ARG002 - use the last TCR even if it decreased
         return v
@@ -155,18 +155,18 @@ class Gucro(_Loop, frozen=True):
     def solve(self, instance: Instance, search: Search) -> Found:
         """Repeat part 2, each time from the previous result."""
         require(self.solver)
-        shared = instance.model.even(instance.model.spread())
-        best, powers, nominal = Best(instance, search, shared), Powers(instance), Pairs.nominal(instance)
-        pairs, phi = nominal, np.maximum(shared.phi, min(LEAST_PHI, instance.params.phi_max))
+        baseline = instance.model.even(instance.model.spread())
+        best, powers, nominal = Best(instance, search, baseline), Powers(instance), Pairs.nominal(instance)
+        pairs, phi = nominal, np.maximum(baseline.phi, min(LEAST_PHI, instance.params.phi_max))
 
-        def one(y: float) -> tuple[Decision, dict[str, Any]]:
+        def iterate(y: float) -> tuple[Decision, dict[str, Any]]:
             nonlocal pairs
-            start = pairs.chosen(shared.assoc, phi)
+            start = pairs.chosen(baseline.assoc, phi)
             climb = powers.climb(start, y, self.fp_iters, self.tol, self.solver, search.over)
             pairs = nominal.with_connected(climb.decision)
             return climb.decision, {"part2": climb_record(climb)}
 
-        return self.rounds(best, search, one)
+        return self.rounds(best, search, iterate)
 
 
 def place_record(placed: Placed) -> dict[str, object]:

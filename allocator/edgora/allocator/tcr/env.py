@@ -8,7 +8,7 @@ from edgora.allocator.tcr.resources import decision, settle
 
 __all__ = ["TcrEnv"]
 
-_FINAL = 1e-6
+_FINAL_MU = 1e-6
 """The final barrier weight. It gives the objective to about 1e-6, in half the time of the default."""
 
 
@@ -17,10 +17,10 @@ class TcrEnv(AssociationEnv):
         return draw(seed, settings)
 
     def radio(self, instance: Instance) -> Radio:
-        e = instance
-        snr = e.gain * e.pu_max[:, None] / (e.params.N0 * e.B)
-        return Radio(snr, e.d, e.B, e.fs_max, e.score / (1.0 + e.score))
+        inst = instance
+        snr = inst.gain * inst.pu_max[:, None] / (inst.params.N0 * inst.B)
+        return Radio(snr, inst.d, inst.B, inst.fs_max, inst.score / (1.0 + inst.score))
 
     def shared(self, instance: Instance, assoc: Ints) -> tuple[Decision, float]:
-        found = decision(instance, settle(instance, assoc[None], final=_FINAL), 0)
-        return found, instance.model.terms(found).tcr
+        optimised = decision(instance, settle(instance, assoc[None], final=_FINAL_MU), 0)
+        return optimised, instance.model.terms(optimised).tcr

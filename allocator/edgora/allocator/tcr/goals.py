@@ -27,7 +27,7 @@ from edgora.wire.errors import EdgoraError
 
 __all__ = ["measure"]
 
-_figure, _least = partial(figure, "tcr"), partial(figure, "tcr", least=True)
+_at_most, _at_least = partial(figure, "tcr"), partial(figure, "tcr", least=True)
 _solve = partial(registry.solve, "tcr")
 
 Size = tuple[int, int]
@@ -41,9 +41,9 @@ _OPTIMA = (
 )
 # fmt: on
 """The optimal TCR at 6x2, seeds 0..19."""
-_CHAIN = (1.140336, 1.132714, 1.144761)
+_CHAIN_OPTIMA = (1.140336, 1.132714, 1.144761)
 """The optimal TCR at 6x2 in the profile `chain`, seeds 0..2."""
-_BEST: Values = {
+_BEST_KNOWN: Values = {
     (10, 2): (1.798591, 1.717689, 1.883198, 1.805050, 1.460744),
     (20, 3): (2.479899, 2.311313, 2.904027, 2.511143, 2.453608),
     (30, 4): (3.271089, 3.442891, 3.077031, 3.505555, 3.654314),
@@ -57,7 +57,7 @@ _DASHF: Values = {
 """Reference values of DASHF by size, seeds 0..4."""
 _MEANS = {"aauco": (0.908, 1.224, 1.382), "gucro": (1.601, 2.088, 2.921)}
 """Reference values of the mean TCR, one for each of `_SIZES`."""
-_LOCAL = 4.877042704904
+_LOCAL_OPTIMUM = 4.877042704904
 """The optimal TCR at 6x2 in the profile `paper`, seed 0. That optimum offloads nothing."""
 
 
@@ -65,33 +65,35 @@ def measure(note: Note) -> Iterator[Measured]:
     """Yield every measurement, in the order of benchmarks.md."""
     _solve("gucaa", draw(0))
     _solve("priced", draw(0, {"N": 4, "M": 2}))
-    theirs: dict[str, dict[Size, list[float]]] = {}
-    yield from _model()
-    yield from _papers(note, theirs)
-    yield from _small()
-    yield from _priced(theirs)
-    yield from _scale()
-    yield from _warm()
-    yield from _profiles()
+    baselines: dict[str, dict[Size, list[float]]] = {}
+    yield from _model_goals()
+    yield from _baseline_goals(note, baselines)
+    yield from _small_goals()
+    yield from _priced_goals(baselines)
+    yield from _scale_goals()
+    yield from _warm_goals()
+    yield from _profile_goals()
 
 
 def _objective(solution: Solution) -> float:
     return -math.inf if solution.objective is None else solution.objective
 
 
-def _relative_error(value: float, known: float) -> float:
+def _relative_error(value: float, reference: float) -> float:
     """Relative error."""
-    return abs(value / known - 1.0)
+    return abs(value / reference - 1.0)
 
 
-def _drawn(size: Size, seeds: int = 5, **more: object) -> list[Instance]:
-    return [draw(seed, {"N": size[0], "M": size[1], **more}) for seed in range(seeds)]
+def _draw_instances(size: Size, seeds: int = 5, **settings: object) -> list[Instance]:
+    return [draw(seed, {"N": size[0], "M": size[1], **settings}) for seed in range(seeds)]
 
 
-def _with(instance: Instance, **arrays: object) -> Instance:
+def _with_arrays(instance: Instance, **arrays: object) -> Instance:
     """Return a copy of `instance` with some arrays replaced."""
-    kept = {f.name: getattr(instance, f.name) for f in dataclasses.fields(instance) if f.name not in {"seed", "params"}}
-    return make(None, instance.params, {**kept, **arrays})
+    current = {
+        f.name: getattr(instance, f.name) for f in dataclasses.fields(instance) if f.name not in {"seed", "params"}
+    }
+    return make(None, instance.params, {**current, **arrays})
 
 
 def _improvements(instance: Instance, limit_s: float) -> list[tuple[float, float]]:
@@ -99,19 +101,19 @@ def _improvements(instance: Instance, limit_s: float) -> list[tuple[float, float
 
     The limit is in CPU seconds too, so that other load on the machine does not affect the result.
     """
-    heard: list[tuple[float, float]] = []
+    history: list[tuple[float, float]] = []
     began = time.process_time()
     search = Search(deadline=began + limit_s, clock=time.process_time)
-    search.report = lambda worth, _: heard.append((time.process_time() - began, worth))
+    search.report = lambda value, _: history.append((time.process_time() - began, value))
     Priced().solve(instance, search)
-    return heard
+    return history
 
 
 def _worked_example() -> float:
     """Return the TCR of a fixed example decision with 3 users and 2 servers."""
     base = draw(0, {"N": 3, "M": 2, "N0": 4e-21, "wire": 1.6e7, "eta_u": 300, "eta_r": 300, "eta_s": 300, "eta_b": 700})
     gain = [[2.4e-13, 1e-14], [2e-13, 1.4e-12], [3e-14, 4e-14]]
-    instance = _with(base, d=[8e6, 12e6, 16e6], score=[0.1, 0.4], gain=gain)
+    instance = _with_arrays(base, d=[8e6, 12e6, 16e6], score=[0.1, 0.4], gain=gain)
     chosen = {
         "assoc": [0, 1, 1],
         "phi": [0.5, 0.75, 0.5],
@@ -125,34 +127,34 @@ def _worked_example() -> float:
     return instance.model.terms(decision(chosen, instance)).tcr
 
 
-def _model() -> Iterator[Measured]:
-    yield _figure(
+def _model_goals() -> Iterator[Measured]:
+    yield _at_most(
         "1", "relative error of the worked example", _relative_error(_worked_example(), 0.294767972861), "", 1e-9
     )
     small, paper = draw(0, {"N": 6, "M": 2}), draw(0, {"N": 6, "M": 2, "profile": "paper"})
-    yield _figure(
+    yield _at_most(
         "1", "relative error of a drawn gain", _relative_error(small.gain[0, 0], 2.240323204967e-12), "", 1e-12
     )
     local = local_only(paper)
     reached = paper.model.terms(local).tcr if local else 0.0
-    yield _figure("1", "relative error of the closed form, 6x2", _relative_error(reached, _LOCAL), "", 1e-6)
+    yield _at_most("1", "relative error of the closed form, 6x2", _relative_error(reached, _LOCAL_OPTIMUM), "", 1e-6)
     large = draw(0, {"N": 1000, "M": 20, "profile": "paper"})
-    took = median(timed(local_only, large)[1] for _ in range(5))
-    yield _figure("1", "median CPU time of the closed form, 1000x20", took, "s", 0.1)
+    cpu_s = median(timed(local_only, large)[1] for _ in range(5))
+    yield _at_most("1", "median CPU time of the closed form, 1000x20", cpu_s, "s", 0.1)
 
 
-def _papers(note: Note, theirs: dict[str, dict[Size, list[float]]]) -> Iterator[Measured]:
-    """Measure the paper's algorithms, and store their TCR values in `theirs`.
+def _baseline_goals(note: Note, baselines: dict[str, dict[Size, list[float]]]) -> Iterator[Measured]:
+    """Measure the paper's algorithms, and store their TCR values in `baselines`.
 
     If a convex solver fails on an instance, the value is 0 and the failure is reported through `note`.
     """
     from edgora.allocator.tcr.association import Association, Coefficients, Pairs  # import cvxpy only when needed
 
     for solver in ("dashf", "aauco", "gucro", "rucaa", "gucaa"):
-        theirs[solver] = {}
+        baselines[solver] = {}
         for size, limit in zip(_SIZES, (0.75, 1.4, 1.9), strict=True):
             values, times = [], []
-            for instance in _drawn(size):
+            for instance in _draw_instances(size):
                 try:
                     solution = _solve(solver, instance)
                     values.append(_objective(solution))
@@ -160,112 +162,118 @@ def _papers(note: Note, theirs: dict[str, dict[Size, list[float]]]) -> Iterator[
                 except EdgoraError as error:
                     note(f"tcr: {solver} fails at {size[0]} x {size[1]}, seed {instance.seed}: {error.detail}")
                     values.append(0.0)
-            theirs[solver][size] = values
+            baselines[solver][size] = values
             if solver == "dashf":
                 what = "median CPU time of dashf, 5 instances"
-                yield _figure(f"2 {size[0]}x{size[1]}", what, median(times), "s", limit)
-    ratio = min(_ratios(theirs["dashf"], _DASHF))
-    yield _least("2", "least value of dashf in parts of the known ones, 15 instances", ratio, "", 0.99)
-    apart = []
+                yield _at_most(f"2 {size[0]}x{size[1]}", what, median(times), "s", limit)
+    ratio = min(_ratios(baselines["dashf"], _DASHF))
+    yield _at_least("2", "least value of dashf in parts of the known ones, 15 instances", ratio, "", 0.99)
+    differences = []
     for instance in (draw(0, {"N": 6, "M": 2}), draw(0, {"N": 10, "M": 2})):
         pairs = Pairs.nominal(instance)
         known = Coefficients.of(instance, pairs)
         full, blocks = (Association(instance, lift, 1).relax(1.0, known, pairs).value for lift in ("full", "blocks"))
-        apart.append(abs(full - blocks) / max(abs(full), 1.0))
-    yield _figure("2", "greatest relative difference of the two lifts, 6x2 and 10x2", max(apart), "", 1e-5)
-    for solver, reached in (("rucaa", 0.5258831827611), ("gucaa", 0.5449099471532)):
-        apart_by = _relative_error(_objective(_solve(solver, draw(0, {"N": 6, "M": 2}))), reached)
-        yield _figure("3", f"relative error of {solver}, 6x2", apart_by, "", 1e-9)
+        differences.append(abs(full - blocks) / max(abs(full), 1.0))
+    yield _at_most("2", "greatest relative difference of the two lifts, 6x2 and 10x2", max(differences), "", 1e-5)
+    for solver, expected in (("rucaa", 0.5258831827611), ("gucaa", 0.5449099471532)):
+        error_ratio = _relative_error(_objective(_solve(solver, draw(0, {"N": 6, "M": 2}))), expected)
+        yield _at_most("3", f"relative error of {solver}, 6x2", error_ratio, "", 1e-9)
     for solver, means in _MEANS.items():
-        ratio = min(mean(values) / known for values, known in zip(theirs[solver].values(), means, strict=True))
-        yield _least("3", f"least mean of {solver} in parts of the known ones, 3 sizes", ratio, "", 0.99)
+        ratio = min(mean(values) / known for values, known in zip(baselines[solver].values(), means, strict=True))
+        yield _at_least("3", f"least mean of {solver} in parts of the known ones, 3 sizes", ratio, "", 0.99)
 
 
-def _ratios(values: Values, known: Values) -> list[float]:
-    return [one / other for size in _SIZES for one, other in zip(values[size], known[size], strict=True)]
+def _ratios(values: Values, references: Values) -> list[float]:
+    return [
+        value / reference for size in _SIZES for value, reference in zip(values[size], references[size], strict=True)
+    ]
 
 
-def _small() -> Iterator[Measured]:
-    instances = _drawn((6, 2), 20)
-    exact, priced = ([_solve(solver, e) for e in instances] for solver in ("exact", "priced"))
-    equal = sum(_relative_error(_objective(s), optimum) <= 1e-5 for s, optimum in zip(exact, _OPTIMA, strict=True))
-    yield _least("4", "optima that exact finds to 1e-5, 6x2", equal, "instances", 20)
-    yield _figure("4", "greatest CPU time of exact, 6x2", max(s.cpu_s for s in exact), "s", 1.0)
+def _small_goals() -> Iterator[Measured]:
+    instances = _draw_instances((6, 2), 20)
+    exact, priced = ([_solve(solver, instance) for instance in instances] for solver in ("exact", "priced"))
+    matches = sum(_relative_error(_objective(s), optimum) <= 1e-5 for s, optimum in zip(exact, _OPTIMA, strict=True))
+    yield _at_least("4", "optima that exact finds to 1e-5, 6x2", matches, "instances", 20)
+    yield _at_most("4", "greatest CPU time of exact, 6x2", max(s.cpu_s for s in exact), "s", 1.0)
     ratios = [_objective(s) / optimum for s, optimum in zip(priced, _OPTIMA, strict=True)]
-    yield _least("5", "least value of priced in parts of the optimum, 6x2", min(ratios), "", 0.999)
-    equal = sum(ratio >= 1.0 - 1e-5 for ratio in ratios)
-    yield _least("5", "optima that priced finds to 1e-5, 6x2", equal, "instances", 19)
-    yield _figure("5", "median CPU time of priced, 6x2", median(s.cpu_s for s in priced), "s", 0.4)
+    yield _at_least("5", "least value of priced in parts of the optimum, 6x2", min(ratios), "", 0.999)
+    matches = sum(ratio >= 1.0 - 1e-5 for ratio in ratios)
+    yield _at_least("5", "optima that priced finds to 1e-5, 6x2", matches, "instances", 19)
+    yield _at_most("5", "median CPU time of priced, 6x2", median(s.cpu_s for s in priced), "s", 0.4)
 
 
-def _priced(theirs: Mapping[str, Values]) -> Iterator[Measured]:
+def _priced_goals(baselines: Mapping[str, Values]) -> Iterator[Measured]:
     reached: dict[Size, list[float]] = {}
     gaps: list[float] = []
-    fast = wrong = 0
-    for size, limit, limited, extra in zip(_SIZES, (1.2, 2.5, 5.0), (0.15, 0.25, 0.5), (1.5, 3.0, 6.0), strict=True):
+    quick_wins = bad_bounds = 0
+    for size, solve_s, quick_s, bound_s in zip(
+        _SIZES, (1.2, 2.5, 5.0), (0.15, 0.25, 0.5), (1.5, 3.0, 6.0), strict=True
+    ):
         name = f"{size[0]}x{size[1]}"
-        instances = _drawn(size)
-        found = [_solve("priced", instance) for instance in instances]
-        reached[size] = [_objective(s) for s in found]
-        yield _figure(f"6 {name}", "median CPU time of priced, 5 instances", median(s.cpu_s for s in found), "s", limit)
-        quick = [_improvements(instance, limited)[-1][1] for instance in instances]
-        fast += sum(worth >= known for worth, known in zip(quick, _DASHF[size], strict=True))
+        instances = _draw_instances(size)
+        solutions = [_solve("priced", instance) for instance in instances]
+        reached[size] = [_objective(s) for s in solutions]
+        yield _at_most(
+            f"6 {name}", "median CPU time of priced, 5 instances", median(s.cpu_s for s in solutions), "s", solve_s
+        )
+        quick = [_improvements(instance, quick_s)[-1][1] for instance in instances]
+        quick_wins += sum(tcr >= reference for tcr, reference in zip(quick, _DASHF[size], strict=True))
         times = []
-        for instance, solution, best in zip(instances, found, _BEST[size], strict=True):
+        for instance, solution, best in zip(instances, solutions, _BEST_KNOWN[size], strict=True):
             bound, cpu_s = timed(upper_bound, instance, decision(solution, instance), Search())
             times.append(cpu_s)
             gaps.append(math.inf if bound is None else 100.0 * (bound / _objective(solution) - 1.0))
-            wrong += bound is not None and bound < max(_objective(solution), best * (1.0 - 1e-6))
-        yield _figure(f"7 {name}", "median CPU time of the bound, 5 instances", median(times), "s", extra)
-    ratios = _ratios(reached, _BEST)
-    above = [max(other[size][at] for other in theirs.values()) for size in _SIZES for at in range(5)]
+            bad_bounds += bound is not None and bound < max(_objective(solution), best * (1.0 - 1e-6))
+        yield _at_most(f"7 {name}", "median CPU time of the bound, 5 instances", median(times), "s", bound_s)
+    ratios = _ratios(reached, _BEST_KNOWN)
+    best_baselines = [max(other[size][seed] for other in baselines.values()) for size in _SIZES for seed in range(5)]
     ours = [value for values in reached.values() for value in values]
-    below = sum(value < other * (1.0 - 1e-9) for value, other in zip(ours, above, strict=True))
-    yield _least("6", "least value of priced in parts of the best known, 15 instances", min(ratios), "", 0.995)
-    yield _least("6", "mean value of priced in parts of the best known", mean(ratios), "", 0.999)
-    yield _figure("6", "instances where dashf, gucro or a baseline is above priced", below, "instances", 0)
-    yield _least("6", "instances at dashf's value within 0.15, 0.25, 0.5 s", fast, "instances", 12)
-    yield _figure("7", "greatest gap of the bound, 15 instances", max(gaps), "%", 0.5)
-    yield _figure("7", "median gap of the bound", median(gaps), "%", 0.2)
-    yield _figure("7", "bounds below a value reached", wrong, "instances", 0)
+    beaten = sum(value < other * (1.0 - 1e-9) for value, other in zip(ours, best_baselines, strict=True))
+    yield _at_least("6", "least value of priced in parts of the best known, 15 instances", min(ratios), "", 0.995)
+    yield _at_least("6", "mean value of priced in parts of the best known", mean(ratios), "", 0.999)
+    yield _at_most("6", "instances where dashf, gucro or a baseline is above priced", beaten, "instances", 0)
+    yield _at_least("6", "instances at dashf's value within 0.15, 0.25, 0.5 s", quick_wins, "instances", 12)
+    yield _at_most("7", "greatest gap of the bound, 15 instances", max(gaps), "%", 0.5)
+    yield _at_most("7", "median gap of the bound", median(gaps), "%", 0.2)
+    yield _at_most("7", "bounds below a value reached", bad_bounds, "instances", 0)
 
 
-def _scale() -> Iterator[Measured]:
+def _scale_goals() -> Iterator[Measured]:
     for size, goals in (
         ((100, 5), ((4.0, 6.45),)),
         ((300, 10), ((4.0, 15.0),)),
         ((1000, 20), ((10.0, 28.0), (30.0, 29.5))),
     ):
-        (instance,) = _drawn(size, 1)
-        heard = _improvements(instance, goals[-1][0])
+        (instance,) = _draw_instances(size, 1)
+        history = _improvements(instance, goals[-1][0])
         for limit, goal in goals:
-            worth = max((worth for cpu, worth in heard if cpu <= limit), default=0.0)
-            yield _least(f"8 {size[0]}x{size[1]}", f"value of priced after {limit:g} s", worth, "", goal)
+            value = max((value for cpu, value in history if cpu <= limit), default=0.0)
+            yield _at_least(f"8 {size[0]}x{size[1]}", f"value of priced after {limit:g} s", value, "", goal)
 
 
-def _warm() -> Iterator[Measured]:
+def _warm_goals() -> Iterator[Measured]:
     times: list[float] = []
     errors = []
-    for seed, instance in enumerate(_drawn((20, 3))):
+    for seed, instance in enumerate(_draw_instances((20, 3))):
         before = decision(_solve("priced", instance), instance)
         up = np.random.default_rng(seed).random(instance.gain.shape) < 0.5
-        changed = _with(instance, gain=instance.gain * np.where(up, 1.05, 0.95))
+        changed = _with_arrays(instance, gain=instance.gain * np.where(up, 1.05, 0.95))
         times += [timed(resettle, changed, before)[1] for _ in range(3)]
         cold = float(settle(changed, before.assoc[None]).value[0])
         errors.append(1.0 - changed.model.terms(resettle(changed, before)).tcr / cold)
-    yield _figure("9", "median CPU time of a warm solve", 1e3 * median(times), "ms", 20.0)
-    yield _figure("9", "greatest relative loss against a cold solve", max(errors), "", 1e-5)
+    yield _at_most("9", "median CPU time of a warm solve", 1e3 * median(times), "ms", 20.0)
+    yield _at_most("9", "greatest relative loss against a cold solve", max(errors), "", 1e-5)
 
 
-def _profiles() -> Iterator[Measured]:
+def _profile_goals() -> Iterator[Measured]:
     problem, failed = registry.problem("tcr"), 0
     for profile in ("paper", "chain"):
-        (instance,) = _drawn((6, 2), 1, profile=profile)
+        (instance,) = _draw_instances((6, 2), 1, profile=profile)
         failed += sum(not problem.score(instance, _solve(solver, instance)).holds for solver in problem.solvers)
-    yield _figure("10", "solvers whose solution of paper or chain does not hold", failed, "solvers", 0)
+    yield _at_most("10", "solvers whose solution of paper or chain does not hold", failed, "solvers", 0)
     errors = [
         _relative_error(_objective(_solve(solver, instance)), optimum)
-        for instance, optimum in zip(_drawn((6, 2), 3, profile="chain"), _CHAIN, strict=True)
+        for instance, optimum in zip(_draw_instances((6, 2), 3, profile="chain"), _CHAIN_OPTIMA, strict=True)
         for solver in ("exact", "priced")
     ]
-    yield _figure("10", "greatest relative error at chain 6x2, seeds 0-2", max(errors), "", 1e-5)
+    yield _at_most("10", "greatest relative error at chain 6x2, seeds 0-2", max(errors), "", 1e-5)

@@ -63,21 +63,21 @@ def make(seed: int | None, params: Params, arrays: Mapping[str, object]) -> Inst
         detail = f"params.phi_min is {params.phi_min!r}: must be at least 0 and below phi_max, {params.phi_max!r}"
         raise Refused(detail, field="params.phi_min")
     sizes = {"N": N, "M": M, "2": 2}
-    taken = {name: checked(name, arrays[name], rule, sizes) for name, rule in _FIELDS.items()}  # type: ignore[arg-type]  # `checked` finds out
-    alone = taken["wire"] == 0.0
-    if (alone != np.eye(M, dtype=bool)).any():
-        m, other = np.argwhere(alone != np.eye(M, dtype=bool))[0]
-        place = f"wire[{m}][{other}]"
+    valid = {name: checked(name, arrays[name], rule, sizes) for name, rule in _FIELDS.items()}  # type: ignore[arg-type]  # `checked` finds out
+    unwired = valid["wire"] == 0.0
+    if (unwired != np.eye(M, dtype=bool)).any():
+        m, other = np.argwhere(unwired != np.eye(M, dtype=bool))[0]
+        path = f"wire[{m}][{other}]"
         raise Refused(
-            f"{place} is {taken['wire'][m, other].item()!r}: must be 0 on the diagonal, and only there", field=place
+            f"{path} is {valid['wire'][m, other].item()!r}: must be 0 on the diagonal, and only there", field=path
         )
-    if params.omega_r * taken["eta_r"].max() > taken["eta_u"].min():
+    if params.omega_r * valid["eta_r"].max() > valid["eta_u"].min():
         detail = (
-            f"params.omega_r times the greatest eta_r is {params.omega_r * taken['eta_r'].max():g}: must be at most the "
-            f"least eta_u, {taken['eta_u'].min():g}, or returned results cost users more than computing"
+            f"params.omega_r times the greatest eta_r is {params.omega_r * valid['eta_r'].max():g}: must be at most the "
+            f"least eta_u, {valid['eta_u'].min():g}, or returned results cost users more than computing"
         )
         raise Refused(detail, field="params.omega_r")
-    return Instance(seed=seed, params=params, **taken)
+    return Instance(seed=seed, params=params, **valid)
 
 
 def load(data: bytes) -> Instance:
@@ -94,29 +94,29 @@ def draw(seed: int, settings: Settings | None = None, places: Places | None = No
     With `places`, positions come from real stations and users in a square of side `side`. The square grows if it holds
     too few of them.
     """
-    chosen = read_settings(settings or {}, DrawSettings, "tcr draw")
+    config = read_settings(settings or {}, DrawSettings, "tcr draw")
     number("seed", seed, 0, 2**63 - 1)
-    N, M = _sizes(chosen)
+    N, M = _sizes(config)
     rng = np.random.default_rng(seed)
     if places is None:
-        pos_s, pos_u = (uniform_square(rng, count, chosen.side) for count in (M, N))
+        pos_s, pos_u = (uniform_square(rng, count, config.side) for count in (M, N))
     else:
-        pos_s, pos_u = places.choose(rng, M, N, chosen.side)
+        pos_s, pos_u = places.choose(rng, M, N, config.side)
     fading = rng.exponential(size=(N, M))
     sizes, scores = rng.random(N), rng.random(M)
-    loss = LogDistance(chosen.pl0, chosen.pl1, nearest_m=chosen.d_min)
+    loss = LogDistance(config.pl0, config.pl1, nearest_m=config.d_min)
     arrays: dict[str, object] = {
         "gain": loss.gain(distances(pos_u, pos_s)) * fading,
-        "d": (chosen.d_lo + (chosen.d_hi - chosen.d_lo) * sizes) * chosen.kb_bits,
-        "score": chosen.score_hi * scores,
-        "wire": np.where(np.eye(M, dtype=bool), 0.0, chosen.wire),
+        "d": (config.d_lo + (config.d_hi - config.d_lo) * sizes) * config.kb_bits,
+        "score": config.score_hi * scores,
+        "wire": np.where(np.eye(M, dtype=bool), 0.0, config.wire),
         "pos_u": pos_u,
         "pos_s": pos_s,
     }
     for name, rule in _FIELDS.items():
         if name not in arrays:
-            arrays[name] = np.full(N if rule.shape == "N" else M, getattr(chosen, name))
-    return make(seed, _params(chosen), arrays)
+            arrays[name] = np.full(N if rule.shape == "N" else M, getattr(config, name))
+    return make(seed, _params(config), arrays)
 
 
 def _sizes(params: Params | DrawSettings) -> tuple[int, int]:
@@ -125,15 +125,15 @@ def _sizes(params: Params | DrawSettings) -> tuple[int, int]:
     return params.N, params.M
 
 
-def _params(chosen: DrawSettings) -> Params:
-    profile = PROFILES["delegate" if chosen.profile == "custom" else chosen.profile]
+def _params(config: DrawSettings) -> Params:
+    profile = PROFILES["delegate" if config.profile == "custom" else config.profile]
     switches = Profile(
-        profile.phi_min if chosen.phi_min is None else chosen.phi_min,
-        profile.ut_on_user if chosen.ut_on_user is None else chosen.ut_on_user,
-        profile.fin_on_server if chosen.fin_on_server is None else chosen.fin_on_server,
+        profile.phi_min if config.phi_min is None else config.phi_min,
+        profile.ut_on_user if config.ut_on_user is None else config.ut_on_user,
+        profile.fin_on_server if config.fin_on_server is None else config.fin_on_server,
     )
-    own = {name: getattr(chosen, name) for name in Params.__struct_fields__}
-    own |= {"phi_min": switches.phi_min, "ut_on_user": switches.ut_on_user, "fin_on_server": switches.fin_on_server}
-    if chosen.N0 is None:
-        own["N0"] = 10.0 ** ((chosen.n0_dbm_hz - 30.0) / 10.0)
-    return Params(**{**own, "profile": chosen.profile if switches == profile else "custom"})
+    values = {name: getattr(config, name) for name in Params.__struct_fields__}
+    values |= {"phi_min": switches.phi_min, "ut_on_user": switches.ut_on_user, "fin_on_server": switches.fin_on_server}
+    if config.N0 is None:
+        values["N0"] = 10.0 ** ((config.n0_dbm_hz - 30.0) / 10.0)
+    return Params(**{**values, "profile": config.profile if switches == profile else "custom"})

@@ -270,31 +270,31 @@ class Model:
 
         This is the transfer over the server's slowest link plus the slowest verification by another server.
         """
-        e = self.instance
-        return chain_s(e.wire, e.params.block_bits, e.verify / e.fs_max)
+        inst = self.instance
+        return chain_s(inst.wire, inst.params.block_bits, inst.verify / inst.fs_max)
 
     def terms(self, decision: Decision) -> Terms:
         """Delays, energies, trust and TCR of a decision whose resources are positive."""
-        e, p, a = self.instance, self.instance.params, decision.assoc
-        users = np.arange(e.N)
-        h, phi, gamma = e.gain[users, a], decision.phi, decision.gamma
+        inst, p, a = self.instance, self.instance.params, decision.assoc
+        users = np.arange(inst.N)
+        h, phi, gamma = inst.gain[users, a], decision.phi, decision.gamma
         b, pu, ps, fu, fs = decision.b, decision.pu, decision.ps, decision.fu, decision.fs
         with np.errstate(all="ignore"):  # the audit reports values that are out of range
-            D = phi * e.d
+            D = phi * inst.d
             R = p.omega_r * D
             Ru, Rd = shannon(b, h * pu / (p.N0 * b)), shannon(b, h * ps / (p.N0 * b))
             t_ut, t_st = _duration(D, Ru), _duration(R, Rd)
-            local, result = (1.0 - phi) * e.d * e.eta_u, R * e.eta_r
+            local, result = (1.0 - phi) * inst.d * inst.eta_u, R * inst.eta_r
             t_up, t_fin = _duration(local, fu), _duration(result, fu)
             g1, g2 = gamma * fs, (1.0 - gamma) * fs
-            data, block = D * e.eta_s[a], D * p.omega_b * e.eta_b[a]
+            data, block = D * inst.eta_s[a], D * p.omega_b * inst.eta_b[a]
             t_sp, t_sg = _duration(data, g1), _duration(block, g2)
             t_chain = self.t_chain[a]
             T_u = t_up + t_fin + p.ut_on_user * t_ut
             T_s = t_sp + t_sg + t_st + t_chain + (1 - p.ut_on_user) * t_ut + p.fin_on_server * t_fin
-            E_u = pu * t_ut + e.kappa_u * fu**2 * (local + result)
-            E_s = ps * t_st + e.kappa_s[a] * (data * g1**2 + block * g2**2)
-            V = p.v1 * np.log1p(p.v2 * (b / e.B[a] + ps / e.ps_max[a] + fs / e.fs_max[a] + e.score[a]))
+            E_u = pu * t_ut + inst.kappa_u * fu**2 * (local + result)
+            E_s = ps * t_st + inst.kappa_s[a] * (data * g1**2 + block * g2**2)
+            V = p.v1 * np.log1p(p.v2 * (b / inst.B[a] + ps / inst.ps_max[a] + fs / inst.fs_max[a] + inst.score[a]))
             T, E, trust = float(np.max(np.maximum(T_u, T_s))), float(np.sum(E_u + E_s)), float(V.sum())
             C = p.w_t * T + p.w_e * E
             tcr = float(np.float64(trust) / C)
@@ -302,16 +302,16 @@ class Model:
 
     def audit(self, decision: Decision) -> Audit:
         """Check C3-C11. C1 and C2 always hold, because `assoc` gives each user exactly one server."""
-        e, p, x, a = self.instance, self.instance.params, decision, decision.assoc
+        inst, p, x, a = self.instance, self.instance.params, decision, decision.assoc
         terms = self.terms(x)
         slack, violations = audited(
             ("C3", "phi of user", np.minimum(x.phi - p.phi_min, p.phi_max - x.phi), _PHI_TOLERANCE),
             ("C4", "gamma of user", np.minimum(x.gamma, 1.0 - x.gamma), None),
-            ("C5", "bandwidth of server", e.B - np.bincount(a, x.b, e.M), _SHARE_TOLERANCE * e.B),
-            ("C6", "pu of user", capped(x.pu, e.pu_max), _SHARE_TOLERANCE * e.pu_max),
-            ("C7", "power of server", e.ps_max - np.bincount(a, x.ps, e.M), _SHARE_TOLERANCE * e.ps_max),
-            ("C8", "fu of user", capped(x.fu, e.fu_max), _SHARE_TOLERANCE * e.fu_max),
-            ("C9", "clock of server", e.fs_max - np.bincount(a, x.fs, e.M), _SHARE_TOLERANCE * e.fs_max),
+            ("C5", "bandwidth of server", inst.B - np.bincount(a, x.b, inst.M), _SHARE_TOLERANCE * inst.B),
+            ("C6", "pu of user", capped(x.pu, inst.pu_max), _SHARE_TOLERANCE * inst.pu_max),
+            ("C7", "power of server", inst.ps_max - np.bincount(a, x.ps, inst.M), _SHARE_TOLERANCE * inst.ps_max),
+            ("C8", "fu of user", capped(x.fu, inst.fu_max), _SHARE_TOLERANCE * inst.fu_max),
+            ("C9", "clock of server", inst.fs_max - np.bincount(a, x.fs, inst.M), _SHARE_TOLERANCE * inst.fs_max),
             ("positive", "b, ps or fs of user", np.minimum(np.minimum(x.b, x.ps), x.fs), None),
         )
         with np.errstate(invalid="ignore"):  # an infinite delay gives inf - inf
@@ -326,18 +326,18 @@ class Model:
         Each server splits its budgets equally among its users, pu and fu are at their caps, and gamma is 1/2. phi
         defaults to 1/2, clipped to its range.
         """
-        e, p = self.instance, self.instance.params
-        users = np.bincount(assoc, minlength=e.M)[assoc].astype(np.float64)
-        everywhere = np.full(e.N, min(max(0.5, p.phi_min), p.phi_max))
+        inst, p = self.instance, self.instance.params
+        load = np.bincount(assoc, minlength=inst.M)[assoc].astype(np.float64)
+        default_phi = np.full(inst.N, min(max(0.5, p.phi_min), p.phi_max))
         return Decision(
             assoc=assoc,
-            phi=everywhere if phi is None else phi,
-            gamma=np.full(e.N, 0.5),
-            b=e.B[assoc] / users,
-            pu=e.pu_max.copy(),
-            ps=e.ps_max[assoc] / users,
-            fu=e.fu_max.copy(),
-            fs=e.fs_max[assoc] / users,
+            phi=default_phi if phi is None else phi,
+            gamma=np.full(inst.N, 0.5),
+            b=inst.B[assoc] / load,
+            pu=inst.pu_max.copy(),
+            ps=inst.ps_max[assoc] / load,
+            fu=inst.fu_max.copy(),
+            fs=inst.fs_max[assoc] / load,
         )
 
     def spread(self) -> Ints:

@@ -35,7 +35,7 @@ _INITIAL_SPLITS = (2, 3)
 """The number of initial intervals of log b and of log ps."""
 _FIT_ITERATIONS = (8, 4)
 """Iterations that fit zu, zs and s: for an initial box, and for a child box, which starts from its parent's values."""
-_IN_TIME = 1.0 + 3e-4
+_DELAY_TOLERANCE = 1.0 + 3e-4
 """A box's centre counts as feasible if its delays are at most this multiple of T."""
 _MAX_BOXES = 250
 """Branching stops once more than this many boxes per pair have been evaluated."""
@@ -77,12 +77,12 @@ class _Boxes(NamedTuple):
 
     def halves(self, at: Ints, side: Ints) -> "_Boxes":
         """Split the boxes `at` along the axes `side`. phi is split near its lower end, where the optimum usually is."""
-        some, here = picked(self, at), np.arange(len(at))
-        low, high = some.low[side, here], some.high[side, here]
+        parents, columns = picked(self, at), np.arange(len(at))
+        low, high = parents.low[side, columns], parents.high[side, columns]
         cut = low + np.where(side == 0, 0.25, 0.5) * (high - low)
-        upper, lower = some.low.copy(), some.high.copy()
-        upper[side, here], lower[side, here] = cut, cut
-        return joined((some._replace(high=lower), some._replace(low=upper, z=some.z.copy())))
+        upper, lower = parents.low.copy(), parents.high.copy()
+        upper[side, columns], lower[side, columns] = cut, cut
+        return joined((parents._replace(high=lower), parents._replace(low=upper, z=parents.z.copy())))
 
 
 class _BoxBounds(NamedTuple):
@@ -120,48 +120,50 @@ class Pairs:
         Points that cannot meet `upto` are pruned. If `over` returns True, branching stops and the bounds are valid but
         looser. phi_min, omega_r, w_t and w_e must be positive.
         """
-        rent, boxes, tunes = prices[:, self.servers], self._initial_boxes(upto, y), _FIT_ITERATIONS[0]
-        leaves, places = [], []
-        best, total = np.full(self.instance.N, -np.inf), 0
+        rent, boxes, iterations = prices[:, self.servers], self._initial_boxes(upto, y), _FIT_ITERATIONS[0]
+        leaves, points = [], []
+        best, evaluated = np.full(self.instance.N, -np.inf), 0
         while len(boxes.pair):
-            judged = self._bound_boxes(boxes, T, y, rent, tunes, upto)
-            total, tunes = total + len(boxes.pair), _FIT_ITERATIONS[1]
+            result = self._bound_boxes(boxes, T, y, rent, iterations, upto)
+            evaluated, iterations = evaluated + len(boxes.pair), _FIT_ITERATIONS[1]
             user = self.users[boxes.pair]
-            np.maximum.at(best, user, judged.value)
-            open_ = judged.bound > best[user] + tolerance  # branch only on boxes that may beat the user's best point
-            if total > _MAX_BOXES * len(self.users) or over():
+            np.maximum.at(best, user, result.value)
+            open_ = result.bound > best[user] + tolerance  # branch only on boxes that may beat the user's best point
+            if evaluated > _MAX_BOXES * len(self.users) or over():
                 open_[:] = False
-            leaves.append(Leaves(user[~open_], judged.bound[~open_], boxes.z[:2, ~open_].sum(axis=0)))
-            kept = np.isfinite(judged.value)
-            server = self.servers[boxes.pair[kept]]
-            places.append(Places(user[kept], server, judged.value[kept], judged.shares[:, kept]))
-            again = np.flatnonzero(open_)
-            boxes = boxes.halves(again, judged.cut[again])
-        return joined(leaves), joined(places)
+            leaves.append(Leaves(user[~open_], result.bound[~open_], boxes.z[:2, ~open_].sum(axis=0)))
+            feasible = np.isfinite(result.value)
+            server = self.servers[boxes.pair[feasible]]
+            points.append(Places(user[feasible], server, result.value[feasible], result.shares[:, feasible]))
+            to_split = np.flatnonzero(open_)
+            boxes = boxes.halves(to_split, result.cut[to_split])
+        return joined(leaves), joined(points)
 
     def _initial_boxes(self, upto: float, y: float) -> _Boxes:
         """Return initial boxes that cover all points at which download and block propagation end before `upto`."""
         p, k = self.instance.params, self.links
-        left = upto - k.chain
+        left_s = upto - k.chain
         with np.errstate(all="ignore"):
-            need = p.phi_min * k.air[1] / left  # the required nat/s/Hz over the whole band
-            least_power = np.expm1(need) / k.snr[1]
-        able = np.flatnonzero((left > 0.0) & (least_power < 1.0))
-        low, high = np.full(len(able), -80.0), np.zeros(len(able))  # log b, by bisection
+            min_nats = p.phi_min * k.air[1] / left_s  # the required nat/s/Hz over the whole band
+            min_power = np.expm1(min_nats) / k.snr[1]
+        viable = np.flatnonzero((left_s > 0.0) & (min_power < 1.0))
+        low, high = np.full(len(viable), -80.0), np.zeros(len(viable))  # log b, by bisection
         for _ in range(60):
             middle = 0.5 * (low + high)
-            enough = np.exp(middle) * np.log1p(k.snr[1, able] * np.exp(-middle)) >= need[able]
+            enough = np.exp(middle) * np.log1p(k.snr[1, viable] * np.exp(-middle)) >= min_nats[viable]
             low, high = np.where(enough, low, middle), np.where(enough, middle, high)
-        least, one = np.array((low, np.log(least_power[able]))), np.ones(len(able))
-        price = 0.1 * y * delay_weight(self.instance) * one
-        z = np.array((price, price, p.v1 * p.v2 / (k.credit[able] + 0.5 * p.v2)))
+        corner, ones = np.array((low, np.log(min_power[viable]))), np.ones(len(viable))
+        price = 0.1 * y * delay_weight(self.instance) * ones
+        z = np.array((price, price, p.v1 * p.v2 / (k.credit[viable] + 0.5 * p.v2)))
         parts = []
-        for place in np.ndindex(_INITIAL_SPLITS):
-            start, end = (least * (1.0 - (np.array(place) + side) / _INITIAL_SPLITS)[:, None] for side in (0, 1))
-            parts.append(_Boxes(able, np.vstack((p.phi_min * one, start)), np.vstack((p.phi_max * one, end)), z.copy()))
+        for cell in np.ndindex(_INITIAL_SPLITS):
+            start, end = (corner * (1.0 - (np.array(cell) + side) / _INITIAL_SPLITS)[:, None] for side in (0, 1))
+            parts.append(
+                _Boxes(viable, np.vstack((p.phi_min * ones, start)), np.vstack((p.phi_max * ones, end)), z.copy())
+            )
         return joined(parts)
 
-    def _bound_boxes(self, boxes: _Boxes, T: float, y: float, rent: Floats, tunes: int, upto: float) -> _BoxBounds:
+    def _bound_boxes(self, boxes: _Boxes, T: float, y: float, rent: Floats, iterations: int, upto: float) -> _BoxBounds:
         """Bound each box. Updates the boxes' zu, zs and s in place."""
         p, z = self.instance.params, boxes.z
         k, r = picked(self.links, boxes.pair), rent[:, boxes.pair]
@@ -172,74 +174,74 @@ class Pairs:
         b, ps = np.exp(middle[1:])
         snr = k.snr[1] * ps / b
         nats = np.log1p(snr)
-        lean = snr / ((1.0 + snr) * nats)  # elasticity of the download's rate in the power
+        elasticity = snr / ((1.0 + snr) * nats)  # elasticity of the download's rate in the power
         down = k.air[1] / (b * nats)  # seconds per phi
         left = T - k.chain
-        most_nats = np.log1p(k.snr[0] * np.exp(-boxes.low[1]))  # full power at the box's least bandwidth
+        max_nats = np.log1p(k.snr[0] * np.exp(-boxes.low[1]))  # full power at the box's least bandwidth
         upload_energy = y * k.power[0] / k.snr[0]
 
-        def best(phi: Floats, b: Floats) -> _Choice:
+        def optimum(phi: Floats, b: Floats) -> _Choice:
             """Return the optimal choice at the current zu, zs and s."""
             zu, zs, s = z
-            waits = on_user * zu + (1 - on_user) * zs
-            free = 1.0 + np.asarray(lambertw((waits / (upload_energy * b) - 1.0) / np.e)).real
+            z_upload = on_user * zu + (1 - on_user) * zs
+            unclipped = 1.0 + np.asarray(lambertw((z_upload / (upload_energy * b) - 1.0) / np.e)).real
             local = 1.0 - k.saved * phi
             fu = np.cbrt(
                 (zu * k.local * local + zs * on_server * phi * k.result) / (2.0 * y * k.local_energy * local + 1e-300)
             )
-            g = _clocks(s - r[2], zs * phi * k.work, y * phi * k.work_energy)
-            return _Choice(np.clip(free, 1e-9, most_nats), np.clip(fu, 1e-12, 1.0), g)
+            g = _best_cpu_shares(s - r[2], zs * phi * k.work, y * phi * k.work_energy)
+            return _Choice(np.clip(unclipped, 1e-9, max_nats), np.clip(fu, 1e-12, 1.0), g)
 
         # Fit zu, zs and s at the centre, or at the fastest corner if the centre cannot meet T.
-        first, least = boxes.low[0], k.work.sum(axis=0)
-        b_most, ps_most = np.exp(boxes.high[1:])
-        soonest = k.air[1] / (b_most * np.log1p(k.snr[1] * ps_most / b_most))
-        late = first * (least + down) > 0.98 * left
-        at_b, at_ps, at_down = np.where(late, b_most, b), np.where(late, ps_most, ps), np.where(late, soonest, down)
-        dearest = 1.5 * y * delay_weight(self.instance)  # at the best T, zu + zs of all users add up to y w_t
-        for _ in range(tunes):
-            nats, fu, g = best(first, at_b)
-            up = k.air[0] / (at_b * nats)
-            t_user = k.local * (1.0 - k.saved * first) / fu + on_user * first * up
-            t_server = first * ((k.work / g).sum(axis=0) + at_down + (1 - on_user) * up + on_server * k.result / fu)
-            z[0] = np.minimum(z[0] * np.clip(t_user / T, 0.2, 5.0) ** 2.5, dearest)
-            z[1] = np.minimum(z[1] * np.clip(t_server / np.maximum(left, 1e-3 * T), 0.2, 5.0) ** 2.0, dearest)
-            z[2] = p.v1 * p.v2 / (k.credit + p.v2 * (at_b + at_ps + g.sum(axis=0)))
-        in_time = ~late & (t_user <= T * _IN_TIME) & (t_server <= left * _IN_TIME)
-        never = first * (least + soonest) > upto - k.chain
+        phi_low, min_work = boxes.low[0], k.work.sum(axis=0)
+        b_max, ps_max = np.exp(boxes.high[1:])
+        min_down = k.air[1] / (b_max * np.log1p(k.snr[1] * ps_max / b_max))
+        late = phi_low * (min_work + down) > 0.98 * left
+        fit_b, fit_ps, fit_down = np.where(late, b_max, b), np.where(late, ps_max, ps), np.where(late, min_down, down)
+        max_z = 1.5 * y * delay_weight(self.instance)  # at the best T, zu + zs of all users add up to y w_t
+        for _ in range(iterations):
+            nats, fu, g = optimum(phi_low, fit_b)
+            up = k.air[0] / (fit_b * nats)
+            t_user = k.local * (1.0 - k.saved * phi_low) / fu + on_user * phi_low * up
+            t_server = phi_low * ((k.work / g).sum(axis=0) + fit_down + (1 - on_user) * up + on_server * k.result / fu)
+            z[0] = np.minimum(z[0] * np.clip(t_user / T, 0.2, 5.0) ** 2.5, max_z)
+            z[1] = np.minimum(z[1] * np.clip(t_server / np.maximum(left, 1e-3 * T), 0.2, 5.0) ** 2.0, max_z)
+            z[2] = p.v1 * p.v2 / (k.credit + p.v2 * (fit_b + fit_ps + g.sum(axis=0)))
+        in_time = ~late & (t_user <= T * _DELAY_TOLERANCE) & (t_server <= left * _DELAY_TOLERANCE)
+        infeasible = phi_low * (min_work + min_down) > upto - k.chain
 
         # With the delays dualised and V linearised, the bound of a box is attained at one end of phi's interval.
         zu, zs, s = z
-        waits = on_user * zu + (1 - on_user) * zs
+        z_upload = on_user * zu + (1 - on_user) * zs
         constant = p.v1 * np.log(p.v1 * p.v2 / s) - p.v1 + s * k.credit / p.v2 + zu * T + zs * left
-        worth = s - r[:2]  # net marginal value of b and of ps
-        lines = [_upper_line(w, boxes.low[i], boxes.high[i]) for i, w in enumerate(worth, 1)]
+        margin = s - r[:2]  # net marginal value of b and of ps
+        lines = [_upper_line(w, boxes.low[i], boxes.high[i]) for i, w in enumerate(margin, 1)]
         width = boxes.high - boxes.low
 
-        def at(phi: Floats) -> tuple[Floats, Floats, Floats, Floats]:
+        def evaluate(phi: Floats) -> tuple[Floats, Floats, Floats, Floats]:
             """Return the bound over b and ps, the value at the centre, the CPU share, and the transfer costs."""
-            nats, fu, g = best(phi, b)
+            nats, fu, g = optimum(phi, b)
             local = 1.0 - k.saved * phi
             clocks = (zu * k.local * local + zs * on_server * phi * k.result) / fu + y * k.local_energy * local * fu**2
             data = ((s - r[2]) * g - zs * phi * k.work / g - y * phi * k.work_energy * g * g).sum(axis=0)
-            upload = phi * k.air[0] * (upload_energy * np.expm1(nats) / nats + waits / (b * nats))
+            upload = phi * k.air[0] * (upload_energy * np.expm1(nats) / nats + z_upload / (b * nats))
             energy, time = y * phi * k.power[1] * ps * down, zs * phi * down
-            rest = constant - clocks + data - upload - energy - time
-            slope_b = phi * k.air[0] * waits / (b * nats) + (1.0 - lean) * (energy + time)
-            slope_ps = lean * time - (1.0 - lean) * energy
-            reach = 0.5 * (np.abs(slope_b + lines[0][1]) * width[1] + np.abs(slope_ps + lines[1][1]) * width[2])
-            bound = rest + lines[0][0] + lines[1][0] + reach
-            return bound, rest + worth[0] * b + worth[1] * ps, g.sum(axis=0), upload + energy + time
+            base = constant - clocks + data - upload - energy - time
+            slope_b = phi * k.air[0] * z_upload / (b * nats) + (1.0 - elasticity) * (energy + time)
+            slope_ps = elasticity * time - (1.0 - elasticity) * energy
+            rise = 0.5 * (np.abs(slope_b + lines[0][1]) * width[1] + np.abs(slope_ps + lines[1][1]) * width[2])
+            bound = base + lines[0][0] + lines[1][0] + rise
+            return bound, base + margin[0] * b + margin[1] * ps, g.sum(axis=0), upload + energy + time
 
-        low_bound, value, g_sum, costs = at(first)
-        high_bound = at(boxes.high[0])[0]
+        low_bound, value, g_sum, costs = evaluate(phi_low)
+        high_bound = evaluate(boxes.high[0])[0]
         errors = (  # the error of the bound that each axis causes
             np.where(width[0] > 1e-9, np.maximum(high_bound - low_bound, 0.0), 0.0),
-            (np.abs(worth[0]) * b + costs) * width[1] ** 2 / 8.0,
-            (np.abs(worth[1]) * ps + costs) * width[2] ** 2 / 8.0,
+            (np.abs(margin[0]) * b + costs) * width[1] ** 2 / 8.0,
+            (np.abs(margin[1]) * ps + costs) * width[2] ** 2 / 8.0,
         )
         value -= zu * (T - t_user) + zs * (left - t_server)  # remove the multiplier terms to get the primal value
-        bound = np.where(never, -np.inf, np.maximum(low_bound, high_bound))
+        bound = np.where(infeasible, -np.inf, np.maximum(low_bound, high_bound))
         shares = np.array((b, ps, g_sum))
         return _BoxBounds(bound, np.where(in_time, value, -np.inf), shares, np.argmax(errors, axis=0))
 
@@ -249,12 +251,12 @@ def _upper_line(k: Floats, low: Floats, high: Floats) -> tuple[Floats, Floats]:
 
     The line is the chord if k > 0, and the tangent at the midpoint otherwise.
     """
-    least, most, tangent = np.exp(low), np.exp(high), k * np.exp(0.5 * (low + high))
-    value = np.where(k > 0.0, k * 0.5 * (most + least), tangent)
-    return value, np.where(k > 0.0, k * (most - least) / (high - low), tangent)
+    exp_low, exp_high, tangent = np.exp(low), np.exp(high), k * np.exp(0.5 * (low + high))
+    value = np.where(k > 0.0, k * 0.5 * (exp_high + exp_low), tangent)
+    return value, np.where(k > 0.0, k * (exp_high - exp_low) / (high - low), tangent)
 
 
-def _clocks(k: Floats, time: Floats, energy: Floats) -> Floats:
+def _best_cpu_shares(k: Floats, time: Floats, energy: Floats) -> Floats:
     """Maximise k g - time / g - energy g^2 over the CPU share g in (0, 1], for data and block (2, L).
 
     The stationary point is the only positive root of 2 energy g^3 - k g^2 - time. Newton's method converges to it

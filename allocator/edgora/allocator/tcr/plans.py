@@ -74,8 +74,8 @@ class TcrPlans:
         for _, server, share, *_ in ran:
             radio = share.bandwidth_hz / server.bandwidth_hz + share.power_down_uw / 1e6 / server.power_w
             trust += costs.v1 * math.log1p(costs.v2 * (radio + share.clock / server.clock + server.score))
-        delay = max(one.seconds("total") for one in ran)
-        energy = sum(one.joules("upload", "run", "download", "local") for one in ran)
+        delay = max(means.seconds("total") for means in ran)
+        energy = sum(means.joules("upload", "run", "download", "local") for means in ran)
         return trust / (costs.w_t * delay + costs.w_e * energy)
 
 

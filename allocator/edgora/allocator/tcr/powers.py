@@ -44,7 +44,7 @@ _OBJECTIVE_SCALE = 10.0
 """Scale factor of the objective. Without it, the energy of a single user is below the solver's accuracy."""
 _ACCURACY = 1e-6
 """Clarabel's tolerance on the scaled objective. It is about 1e-8 relative to V and y C."""
-_LEAST = 1e-12
+_MIN_SHARE = 1e-12
 """The minimum amount of a resource, as a fraction of its cap or budget. Amounts must be positive."""
 _SLACK = 1e-5
 """A decrease up to this fraction of the trust counts as solver error; ten times as much for SCS or `almost solved`."""
@@ -67,7 +67,7 @@ class Powers:
     def __init__(self, instance: Instance) -> None:
         compilable(instance.N, instance.M)
         self.instance, p = instance, instance.params
-        self.program = _program(instance.N, instance.M, bool(p.ut_on_user), bool(p.fin_on_server))
+        self.program = _build_program(instance.N, instance.M, bool(p.ut_on_user), bool(p.fin_on_server))
 
     def climb(
         self,
@@ -83,49 +83,49 @@ class Powers:
         Stops when the relative change of the surrogate's value is at most `tol`, or when `over` returns True. Raises
         the errors of `Program.solve`.
         """
-        e, v1, accuracy = self.instance, self.instance.params.v1, _ACCURACY if solver == "clarabel" else None
+        inst, v1, accuracy = self.instance, self.instance.params.v1, _ACCURACY if solver == "clarabel" else None
         decision = replace(start, ps=start.ps * _START_POWER)
         surrogate: list[float] = []
-        worth: list[float] = []
-        done: list[Solved] = []
+        objectives: list[float] = []
+        results: list[Solved] = []
         for _ in range(solves):
             solved = self.program.solve(solver, tolerance=accuracy, **self._parameters_at(decision, y / v1))
             solved = replace(solved, value=solved.value * v1 / _OBJECTIVE_SCALE)
-            point = self._within(decision, solved)
-            terms = e.model.terms(point)
+            point = self._to_decision(decision, solved)
+            terms = inst.model.terms(point)
             value = terms.trust - y * terms.C
-            rough = solved.status == "almost solved" or solver == "scs"
-            slack = _SLACK * (10.0 if rough else 1.0) * (v1 + terms.trust)
-            last = (surrogate[-1], worth[-1]) if worth else (-np.inf, -np.inf)
-            for lower, higher, wrong in (
+            inexact = solved.status == "almost solved" or solver == "scs"
+            slack = _SLACK * (10.0 if inexact else 1.0) * (v1 + terms.trust)
+            last = (surrogate[-1], objectives[-1]) if objectives else (-np.inf, -np.inf)
+            for lower, higher, violation in (
                 (solved.value, value, "the surrogate is above V - yC"),
                 (last[0], solved.value, "the surrogate fell"),
                 (last[1], value, "V - yC fell"),
             ):
                 if not higher >= lower - slack:
-                    detail = f"{solver} ended with: {solved.status}, but {wrong}: {lower} against {higher}"
+                    detail = f"{solver} ended with: {solved.status}, but {violation}: {lower} against {higher}"
                     raise ProgramFailed(detail, solver=solver, solver_status=solved.status)
             decision = point
             surrogate.append(solved.value)
-            worth.append(value)
-            done.append(solved)
+            objectives.append(value)
+            results.append(solved)
             if len(surrogate) > 1 and abs(surrogate[-1] - surrogate[-2]) <= tol * abs(surrogate[-1]):
                 break
             if over():
                 break
-        return Climb(decision, surrogate, worth, done)
+        return Climb(decision, surrogate, objectives, results)
 
     def _parameters_at(self, at: Decision, y: float) -> dict[str, Any]:
         """Return the parameters of the surrogate at the iterate `at`. `y` is already divided by the trust factor v1."""
-        e, p, a, users = self.instance, self.instance.params, at.assoc, np.arange(self.instance.N)
-        terms = e.model.terms(at)
+        inst, p, a, users = self.instance, self.instance.params, at.assoc, np.arange(self.instance.N)
+        terms = inst.model.terms(at)
         unit = terms.T
-        snr_up, snr_down = (e.gain[users, a] * power / (p.N0 * at.b) for power in (at.pu, at.ps))
+        snr_up, snr_down = (inst.gain[users, a] * power / (p.N0 * at.b) for power in (at.pu, at.ps))
         data, block = at.gamma * at.fs, (1.0 - at.gamma) * at.fs
-        bits = at.phi * e.d
-        own = (e.d - bits) * e.eta_u + p.omega_r * bits * e.eta_r
-        computed = e.kappa_s[a] * bits * (e.eta_s[a] * data**2 + p.omega_b * e.eta_b[a] * block**2)
-        shares = {"b": at.b / e.B[a], "ps": at.ps / e.ps_max[a], "fs": at.fs / e.fs_max[a]}
+        bits = at.phi * inst.d
+        local_cycles = (inst.d - bits) * inst.eta_u + p.omega_r * bits * inst.eta_r
+        server_energy = inst.kappa_s[a] * bits * (inst.eta_s[a] * data**2 + p.omega_b * inst.eta_b[a] * block**2)
+        shares = {"b": at.b / inst.B[a], "ps": at.ps / inst.ps_max[a], "fs": at.fs / inst.fs_max[a]}
         values: dict[str, Any] = {
             "weight": y * p.w_t * unit,
             "noise_up": 1.0 / (1.0 + snr_up),
@@ -134,40 +134,40 @@ class Powers:
             "signal_down": snr_down / (1.0 + snr_down),
             "rho_up": np.log1p(snr_up),
             "rho_down": np.log1p(snr_down),
-            "t_local": own / at.fu / unit,
+            "t_local": local_cycles / at.fu / unit,
             "t_server": (terms.t_sp + terms.t_sg) / unit,
             "t_up": terms.t_ut / unit,
             "t_down": terms.t_st / unit,
             "t_chain": terms.t_chain / unit,
             "e_up": 0.5 * y * p.w_e * at.pu * terms.t_ut,
             "e_down": 0.5 * y * p.w_e * at.ps * terms.t_st,
-            "e_fu": y * p.w_e * e.kappa_u * own * at.fu**2,
-            "e_fs": y * p.w_e * computed,
-            "v": 1.0 + p.v2 * e.score[a],
-            "part_pu": at.pu / e.pu_max,
-            "part_fu": at.fu / e.fu_max,
+            "e_fu": y * p.w_e * inst.kappa_u * local_cycles * at.fu**2,
+            "e_fs": y * p.w_e * server_energy,
+            "v": 1.0 + p.v2 * inst.score[a],
+            "part_pu": at.pu / inst.pu_max,
+            "part_fu": at.fu / inst.fu_max,
         }
         if p.fin_on_server:
             values["t_fin"] = terms.t_fin / unit
         for name, share in shares.items():
             values[f"v_{name}"] = p.v2 * share
-            values[f"part_{name}"] = np.zeros((e.M, e.N))
+            values[f"part_{name}"] = np.zeros((inst.M, inst.N))
             values[f"part_{name}"][a, users] = share
         return values
 
-    def _within(self, at: Decision, solved: Solved) -> Decision:
+    def _to_decision(self, at: Decision, solved: Solved) -> Decision:
         """Convert a solution to SI units, and bring it within the caps and budgets.
 
         The raw solution may exceed them by the solver's tolerance.
         """
-        e, a = self.instance, at.assoc
+        inst, a = self.instance, at.assoc
         amounts = {}
-        for name, budget in (("b", e.B), ("ps", e.ps_max), ("fs", e.fs_max)):
-            own = np.maximum(solved.values[name] * getattr(at, name), budget[a] * _LEAST)
-            used = np.bincount(a, weights=own, minlength=e.M)
-            amounts[name] = own * np.minimum(1.0, budget / np.maximum(used, budget))[a]
-        for name, most in (("pu", e.pu_max), ("fu", e.fu_max)):
-            amounts[name] = np.clip(solved.values[name] * getattr(at, name), most * _LEAST, most)
+        for name, budget in (("b", inst.B), ("ps", inst.ps_max), ("fs", inst.fs_max)):
+            amount = np.maximum(solved.values[name] * getattr(at, name), budget[a] * _MIN_SHARE)
+            used = np.bincount(a, weights=amount, minlength=inst.M)
+            amounts[name] = amount * np.minimum(1.0, budget / np.maximum(used, budget))[a]
+        for name, cap in (("pu", inst.pu_max), ("fu", inst.fu_max)):
+            amounts[name] = np.clip(solved.values[name] * getattr(at, name), cap * _MIN_SHARE, cap)
         return replace(at, **amounts)
 
 
@@ -183,7 +183,7 @@ class _Parameters(dict[str, Any]):
 
 
 @functools.lru_cache(maxsize=8)
-def _program(users: int, servers: int, ut_on_user: bool, fin_on_server: bool) -> Program:
+def _build_program(users: int, servers: int, ut_on_user: bool, fin_on_server: bool) -> Program:
     """Build the surrogate for one size. All instance data are parameters, so it is compiled only on its first solve."""
     k = _Parameters(users)
     part = {name: cp.Parameter((servers, users), name=f"part_{name}", nonneg=True) for name in ("b", "ps", "fs")}
@@ -201,17 +201,17 @@ def _program(users: int, servers: int, ut_on_user: bool, fin_on_server: bool) ->
         server += upload
     if fin_on_server:
         server += cp.multiply(k["t_fin"], inverse["fu"])
-    rows = [
+    constraints = [
         *(part[name] @ v[name] <= 1 for name in part),
         *(cp.multiply(k[f"part_{name}"], v[name]) <= 1 for name in ("pu", "fu")),
         user <= delay,
         server <= delay,
         *(_inverse(v[name], inverse[name]) for name in inverse),
     ]
-    for power, way in (("pu", "up"), ("ps", "down")):
-        heard = cp.multiply(k[f"noise_{way}"], v["b"]) + cp.multiply(k[f"signal_{way}"], v[power])
+    for power, direction in (("pu", "up"), ("ps", "down")):
+        received = cp.multiply(k[f"noise_{direction}"], v["b"]) + cp.multiply(k[f"signal_{direction}"], v[power])
         # Writing the cone b exp(x / b) <= heard directly saves the variable that rel_entr would add.
-        rows.append(cp.ExpCone(cp.multiply(k[f"rho_{way}"], v[way] - v["b"]), v["b"], heard))
+        constraints.append(cp.ExpCone(cp.multiply(k[f"rho_{direction}"], v[direction] - v["b"]), v["b"], received))
     squares = (
         ("e_up", v["pu"]),
         ("e_up", inverse["up"]),
@@ -220,10 +220,10 @@ def _program(users: int, servers: int, ut_on_user: bool, fin_on_server: bool) ->
         ("e_fu", v["fu"]),
         ("e_fs", v["fs"]),
     )
-    energy = cp.sum([cp.sum(cp.multiply(k[name], cp.square(of))) for name, of in squares])
+    energy = cp.sum([cp.sum(cp.multiply(k[name], cp.square(variable))) for name, variable in squares])
     share = k["v"] + cp.sum([cp.multiply(k[f"v_{name}"], v[name]) for name in ("b", "ps", "fs")])
-    worth = cp.sum(cp.log(share)) - weight * delay - energy
-    return Program(cp.Problem(cp.Maximize(_OBJECTIVE_SCALE * worth), rows), careful=True)
+    objective = cp.sum(cp.log(share)) - weight * delay - energy
+    return Program(cp.Problem(cp.Maximize(_OBJECTIVE_SCALE * objective), constraints), careful=True)
 
 
 def _inverse(x: Any, u: Any) -> Any:

@@ -29,7 +29,7 @@ COLD = 0.03
 FINAL = 1e-8
 """The final mu. The objective is then within about 1e-8 of its limit."""
 
-_LEAST_PHI = 1e-4
+_MIN_PHI = 1e-4
 """Minimum offloaded share phi, as a fraction of phi_max. It keeps log phi usable; `closed` handles phi = 0."""
 _MAX_STEPS = 150
 """The maximum number of Newton steps."""
@@ -70,33 +70,33 @@ class Points(NamedTuple):
 
 def decision(instance: Instance, points: Points, at: int) -> Decision:
     """Convert point `at` into a decision in SI units."""
-    e, a = instance, points.assoc[at]
+    inst, a = instance, points.assoc[at]
     phi, fu, pu, g1, g2, b, ps = np.exp(points.x[at])
     return Decision(
         a.copy(),
         phi,
         g1 / (g1 + g2),
-        e.B[a] * b,
-        e.pu_max * pu,
-        e.ps_max[a] * ps,
-        e.fu_max * fu,
-        e.fs_max[a] * (g1 + g2),
+        inst.B[a] * b,
+        inst.pu_max * pu,
+        inst.ps_max[a] * ps,
+        inst.fu_max * fu,
+        inst.fs_max[a] * (g1 + g2),
     )
 
 
 def variables(instance: Instance, chosen: Decision) -> Floats:
     """Return a decision's variables (1, 7, N), moved strictly inside the constraints for a warm start."""
-    e, a, c = instance, chosen.assoc, chosen
-    clock = c.fs / e.fs_max[a]
+    inst, a, c = instance, chosen.assoc, chosen
+    clock = c.fs / inst.fs_max[a]
     parts = (
-        c.fu / e.fu_max,
-        c.pu / e.pu_max,
+        c.fu / inst.fu_max,
+        c.pu / inst.pu_max,
         c.gamma * clock,
         (1.0 - c.gamma) * clock,
-        c.b / e.B[a],
-        c.ps / e.ps_max[a],
+        c.b / inst.B[a],
+        c.ps / inst.ps_max[a],
     )
-    low, high = _phi_range(e)
+    low, high = _phi_range(inst)
     margin = 2e-3 * (high - low)
     x = np.log(np.array((np.maximum(c.phi, np.exp(low)), *parts)))
     x[PHI] = np.clip(x[PHI], low + margin, high - margin)
@@ -118,14 +118,14 @@ def start(instance: Instance, assoc: Ints) -> Floats:
     caps, and phi is near its minimum.
     """
     A, N = assoc.shape
-    seats = np.arange(A)[:, None] * instance.M + assoc
-    users = np.bincount(seats.ravel(), minlength=A * instance.M)[seats].astype(np.float64)
+    bins = np.arange(A)[:, None] * instance.M + assoc
+    load = np.bincount(bins.ravel(), minlength=A * instance.M)[bins].astype(np.float64)
     low, high = _phi_range(instance)
     x = np.empty((A, 7, N))
     x[:, PHI] = low + 0.05 * (high - low)
     x[:, FU : PU + 1] = -0.2
-    x[:, G1] = x[:, G2] = np.log(0.3 / users)
-    x[:, B], x[:, PS] = np.log(0.9 / users), np.log(0.8 / users)
+    x[:, G1] = x[:, G2] = np.log(0.3 / load)
+    x[:, B], x[:, PS] = np.log(0.9 / load), np.log(0.8 / load)
     return x
 
 
@@ -145,8 +145,8 @@ def settle(
     """
     assoc = np.ascontiguousarray(assoc, dtype=np.int64)
     terms = Terms.of(instance, np.broadcast_to(np.arange(instance.N), assoc.shape), assoc)
-    begin = np.moveaxis(start(instance, assoc) if x is None else x, 1, 0)
-    batch = _Batch(terms, assoc, instance.M, begin, mu, final)
+    x0 = np.moveaxis(start(instance, assoc) if x is None else x, 1, 0)
+    batch = _Batch(terms, assoc, instance.M, x0, mu, final)
     batch.run(over)
     point = batch.value.point
     T = point.delay.max(axis=(0, 2))
@@ -180,30 +180,34 @@ def alone(
     exp(tau). `rent` (3, K) holds the multipliers of the budgets of b, ps and fs. The value is -inf where the start `x`
     (7, K) is not strictly feasible.
     """
-    worth = np.full(len(users), -np.inf)
+    values = np.full(len(users), -np.inf)
     point = Terms.of(instance, users, servers).at(x)
-    able = np.flatnonzero((np.log(point.delay) < tau).all(axis=0) & (_used(point.shares) < 1.0).all(axis=0))
-    if len(able):
-        given = _Given(tau, y, rent[:, able, None])
-        terms = Terms.of(instance, users[able, None], servers[able, None])
-        batch = _Batch(terms, np.zeros((len(able), 1), dtype=np.int64), 1, x[:, able, None], mu, final, given)
+    feasible = np.flatnonzero(
+        (np.log(point.delay) < tau).all(axis=0) & (_budget_shares(point.shares) < 1.0).all(axis=0)
+    )
+    if len(feasible):
+        fixed = _Fixed(tau, y, rent[:, feasible, None])
+        terms = Terms.of(instance, users[feasible, None], servers[feasible, None])
+        batch = _Batch(terms, np.zeros((len(feasible), 1), dtype=np.int64), 1, x[:, feasible, None], mu, final, fixed)
         batch.run(bool, enough=_CONVERGED_FRACTION)
         point = batch.value.point
-        worth[able] = (point.trust - y * point.energy - (given.rent * _used(point.shares)).sum(axis=0))[:, 0]
-    return worth
+        values[feasible] = (point.trust - y * point.energy - (fixed.rent * _budget_shares(point.shares)).sum(axis=0))[
+            :, 0
+        ]
+    return values
 
 
 def _phi_range(instance: Instance) -> tuple[float, float]:
     p = instance.params
-    return float(np.log(max(p.phi_min, _LEAST_PHI * p.phi_max))), float(np.log(p.phi_max))
+    return float(np.log(max(p.phi_min, _MIN_PHI * p.phi_max))), float(np.log(p.phi_max))
 
 
-def _used(shares: Floats) -> Floats:
+def _budget_shares(shares: Floats) -> Floats:
     """Convert shares in the order G1, G2, B, PS into shares of the budgets of b, ps and fs."""
     return np.array((shares[2], shares[3], shares[0] + shares[1]))
 
 
-class _Given(NamedTuple):
+class _Fixed(NamedTuple):
     """The quantities that `alone` holds fixed: log T, y, and the multipliers of the budgets (3, A, 1)."""
 
     tau: float
@@ -245,18 +249,18 @@ class _Batch:
     """The state of the interior-point method for a batch of associations."""
 
     def __init__(
-        self, terms: Terms, seat: Ints, seats: int, x: Floats, mu: float, final: float, given: _Given | None = None
+        self, terms: Terms, assoc: Ints, servers: int, x: Floats, mu: float, final: float, fixed: _Fixed | None = None
     ) -> None:
-        """`seat` (A, N) holds the server of each user, and `seats` is the number of servers."""
-        e, p = terms.instance, terms.instance.params
-        self.terms, self.seat, self.seats, self.x, self.given = terms, seat, seats, np.ascontiguousarray(x), given
-        self.unit = p.v1 * float(np.log1p(p.v2 * (e.score.mean() + 3.0 * min(1.0, e.M / e.N))))
-        self.final, self.w_t, self.phi_range = final * self.unit, delay_weight(e), _phi_range(e)
-        if given is None:  # start T above the largest delay; a small mu needs a small slack
+        """`assoc` (A, N) holds the server of each user, and `servers` is the number of servers."""
+        inst, p = terms.instance, terms.instance.params
+        self.terms, self.seat, self.seats, self.x, self.given = terms, assoc, servers, np.ascontiguousarray(x), fixed
+        self.unit = p.v1 * float(np.log1p(p.v2 * (inst.score.mean() + 3.0 * min(1.0, inst.M / inst.N))))
+        self.final, self.w_t, self.phi_range = final * self.unit, delay_weight(inst), _phi_range(inst)
+        if fixed is None:  # start T above the largest delay; a small mu needs a small slack
             self.tau = np.log(terms.at(self.x).delay.max(axis=(0, 2)))[:, None] + min(0.2, 14.0 * mu)
         else:
-            self.tau = np.full((len(seat), 1), given.tau)
-        self.mu = np.full((len(seat), 1), mu * self.unit)
+            self.tau = np.full((len(assoc), 1), fixed.tau)
+        self.mu = np.full((len(assoc), 1), mu * self.unit)
         self.value = self._evaluate(self.x, self.tau)
         self.z, self.prices = self.mu / self.value.slack, self.mu / self.value.spare
 
@@ -270,8 +274,8 @@ class _Batch:
     def _by_server(self, rows: Floats) -> Floats:
         """Sums over the users of each server (.., A, M)."""
         A, N = self.seat.shape
-        place = (np.arange(A)[:, None] * self.seats + self.seat).ravel()
-        sums = [np.bincount(place, row, A * self.seats) for row in rows.reshape(-1, A * N)]
+        bins = (np.arange(A)[:, None] * self.seats + self.seat).ravel()
+        sums = [np.bincount(bins, row, A * self.seats) for row in rows.reshape(-1, A * N)]
         return np.array(sums, dtype=np.float64).reshape(*rows.shape[:-1], self.seats)
 
     def _at_users(self, rows: Floats) -> Floats:
@@ -282,7 +286,7 @@ class _Batch:
         point = self.terms.at(x)
         low, high = self.phi_range
         slack = np.array((*(tau - np.log(point.delay)), -x[FU], -x[PU], x[PHI] - low, high - x[PHI]))
-        used = _used(point.shares)
+        used = _budget_shares(point.shares)
         spare = 1.0 - self._by_server(used)
         trust = point.trust if self.given is None else point.trust - (self.given.rent * used).sum(axis=0)
         logs = np.log(slack).sum(axis=(0, 2)) + np.log(spare).sum(axis=(0, 2))
@@ -296,23 +300,23 @@ class _Batch:
         step = self._direction(y)
 
         # Limit the step lengths so that all slacks and multipliers stay positive.
-        closing = np.maximum(
-            _max_each(-step.slack[2:] / v.slack[2:]),
-            np.maximum(_max_each(-step.x[G1:]) / 0.95, _max_each(step.used / v.spare)),
+        slack_decay = np.maximum(
+            _max_per_assoc(-step.slack[2:] / v.slack[2:]),
+            np.maximum(_max_per_assoc(-step.x[G1:]) / 0.95, _max_per_assoc(step.used / v.spare)),
         )
         alpha = np.minimum(
-            _TO_BOUNDARY / np.maximum(closing, _TO_BOUNDARY),
-            _MAX_MOVE / np.maximum(_max_each(np.abs(step.x)), _MAX_MOVE),
+            _TO_BOUNDARY / np.maximum(slack_decay, _TO_BOUNDARY),
+            _MAX_MOVE / np.maximum(_max_per_assoc(np.abs(step.x)), _MAX_MOVE),
         )
-        falling = np.maximum(_max_each(-step.z / self.z), _max_each(-step.prices / self.prices))
+        dual_decay = np.maximum(_max_per_assoc(-step.z / self.z), _max_per_assoc(-step.prices / self.prices))
         self._line_search(step, alpha, y)
-        self.z = self.z + _TO_BOUNDARY / np.maximum(falling, _TO_BOUNDARY) * step.z
-        self.prices = self.prices + _TO_BOUNDARY / np.maximum(falling, _TO_BOUNDARY) * step.prices
+        self.z = self.z + _TO_BOUNDARY / np.maximum(dual_decay, _TO_BOUNDARY) * step.z
+        self.prices = self.prices + _TO_BOUNDARY / np.maximum(dual_decay, _TO_BOUNDARY) * step.prices
 
         # Reduce mu only after centring is complete: reducing it earlier leads to worse local optima.
         centred = -step.promised <= _CENTRED * mu * self.seat.shape[1]
-        lower = np.maximum(0.99 * self.final, mu * np.minimum(0.2, np.sqrt(mu / self.unit)))
-        self.mu = np.where(centred, lower, mu)
+        next_mu = np.maximum(0.99 * self.final, mu * np.minimum(0.2, np.sqrt(mu / self.unit)))
+        self.mu = np.where(centred, next_mu, mu)
         return float((centred & (mu <= self.final)).mean())
 
     def _direction(self, y: Floats | float) -> _Direction:
@@ -321,37 +325,37 @@ class _Batch:
         shares, v1, v2 = v.point.shares, self.terms.instance.params.v1, self.terms.instance.params.v2
         weights = np.array((*(z[:2] / v.point.delay), np.broadcast_to(y, shares.shape[1:])))
         gradients, hessian = self.terms.derivatives(v.point, weights)
-        slower = gradients[:2] / v.point.delay[:, None]  # derivatives of log T_u and log T_s
-        earned = v1 * v2 * shares / (self.terms.credit + v2 * shares.sum(axis=0))
+        log_delay_grad = gradients[:2] / v.point.delay[:, None]  # derivatives of log T_u and log T_s
+        trust_grad = v1 * v2 * shares / (self.terms.credit + v2 * shares.sum(axis=0))
         rent = 0.0 if self.given is None else self.given.rent[_BUDGET]
 
         def slope(z: Floats, paid: Floats | float) -> Floats:
             """Return the Lagrangian's gradient, with multipliers `z` of the slacks and `paid` of the budgets."""
-            found: Floats = y * gradients[2] + z[0] * slower[0] + z[1] * slower[1]
-            found[FU : PU + 1] += z[2:4]
-            found[PHI] += z[5] - z[4]
-            found[G1:] += (paid + rent) * shares - earned
-            return found
+            total: Floats = y * gradients[2] + z[0] * log_delay_grad[0] + z[1] * log_delay_grad[1]
+            total[FU : PU + 1] += z[2:4]
+            total[PHI] += z[5] - z[4]
+            total[G1:] += (paid + rent) * shares - trust_grad
+            return total
 
         # Solve each user's 7 x 7 block. Adding the magnitude of the Lagrangian's gradient to the diagonal keeps steps
         # below about one. This regularisation vanishes at the solution.
-        paid, tight = self._at_users(self.prices)[_BUDGET], z / v.slack
+        paid, curvature = self._at_users(self.prices)[_BUDGET], z / v.slack
         gradient = slope(mu / v.slack, 0.0)
         diagonal = np.abs(slope(z, paid))
-        diagonal[FU : PU + 1] += tight[2:4]
-        diagonal[PHI] += tight[4] + tight[5]
-        diagonal[G1:] += (paid + rent) * shares - earned
-        hessian += np.einsum("fi...,fj...->ij...", (tight[:2] - z[:2])[:, None] * slower, slower)
-        hessian[G1:, G1:] += earned[:, None] * earned / v1
+        diagonal[FU : PU + 1] += curvature[2:4]
+        diagonal[PHI] += curvature[4] + curvature[5]
+        diagonal[G1:] += (paid + rent) * shares - trust_grad
+        hessian += np.einsum("fi...,fj...->ij...", (curvature[:2] - z[:2])[:, None] * log_delay_grad, log_delay_grad)
+        hessian[G1:, G1:] += trust_grad[:, None] * trust_grad / v1
         hessian[range(7), range(7)] += diagonal
         sides = np.zeros((7, 5, *self.seat.shape))  # right-hand sides: gradient, log T, budgets of b, ps, fs
-        pull = -(tight[:2, None] * slower).sum(axis=0)
-        sides[:, 0], sides[:, 1] = gradient, pull
+        tau_coupling = -(curvature[:2, None] * log_delay_grad).sum(axis=0)
+        sides[:, 0], sides[:, 1] = gradient, tau_coupling
         sides[range(G1, 7), [2 + k for k in _BUDGET]] = shares
         moves = _solve_blocks(hessian, sides)
 
         # Solve for the multipliers of each server, then for the step of log T.
-        by_server = self._by_server(_used(shares[:, None] * moves[G1:])).transpose(2, 3, 0, 1)
+        by_server = self._by_server(_budget_shares(shares[:, None] * moves[G1:])).transpose(2, 3, 0, 1)
         prices, spare = self.prices.transpose(1, 2, 0), v.spare.transpose(1, 2, 0)
         block = by_server[..., 2:] + (spare / prices)[..., None] * np.eye(3)
         right = np.stack((mu[..., None] / prices - by_server[..., 0], by_server[..., 1]), axis=-1)
@@ -360,16 +364,16 @@ class _Batch:
         if self.given is None:
             delay = y * self.w_t * np.exp(self.tau)
             slope_tau = delay - (mu / v.slack[:2]).sum(axis=(0, 2))[:, None]
-            own = (pull[:, None] * moves[:, :2]).sum(axis=(0, 3))
-            side = (by_server[..., 1, None] * solved).sum(axis=(1, 2)).T
-            curve = delay + tight[:2].sum(axis=(0, 2))[:, None] + (side[1] - own[1])[:, None]
-            dtau = ((own[0] + side[0])[:, None] - slope_tau) / np.maximum(np.abs(curve), 1e-12)
+            user_part = (tau_coupling[:, None] * moves[:, :2]).sum(axis=(0, 3))
+            server_part = (by_server[..., 1, None] * solved).sum(axis=(1, 2)).T
+            tau_curvature = delay + curvature[:2].sum(axis=(0, 2))[:, None] + (server_part[1] - user_part[1])[:, None]
+            dtau = ((user_part[0] + server_part[0])[:, None] - slope_tau) / np.maximum(np.abs(tau_curvature), 1e-12)
         dprices = (solved[..., 0] - solved[..., 1] * dtau[..., None]).transpose(2, 0, 1) - self.prices
         dx = -moves[:, 0] - moves[:, 1] * dtau - (moves[:, 2:] * self._at_users(self.prices + dprices)).sum(axis=1)
 
-        dslack = np.array((*(dtau - (slower * dx).sum(axis=1)), -dx[FU], -dx[PU], dx[PHI], -dx[PHI]))
+        dslack = np.array((*(dtau - (log_delay_grad * dx).sum(axis=1)), -dx[FU], -dx[PU], dx[PHI], -dx[PHI]))
         dz = (mu - z * dslack) / v.slack - z
-        dused = self._by_server(_used(shares * dx[G1:]))
+        dused = self._by_server(_budget_shares(shares * dx[G1:]))
         promised = (gradient * dx).sum(axis=(0, 2))[:, None] + slope_tau * dtau
         promised += (mu / v.spare * dused).sum(axis=(0, 2))[:, None]
         return _Direction(dx, dtau, dslack, dused, dz, dprices, promised)
@@ -380,19 +384,19 @@ class _Batch:
         Shares move linearly, not in their logarithms, because the budget constraints are linear in the shares.
         """
         v, mu = self.value, self.mu
-        allowed = y * v.cost - v.trust - mu * v.logs + 1e-11 * np.abs(v.trust)
+        merit = y * v.cost - v.trust - mu * v.logs + 1e-11 * np.abs(v.trust)
         for halvings in range(21):
             x, tau = self.x + alpha * step.x, self.tau + alpha * step.tau
             x[G1:] = self.x[G1:] + np.log1p(alpha * step.x[G1:])
-            new = self._evaluate(x, tau)
-            bad = ~(y * new.cost - new.trust - mu * new.logs <= allowed + 1e-4 * alpha * step.promised)
-            if not bad.any():
+            trial = self._evaluate(x, tau)
+            rejected = ~(y * trial.cost - trial.trust - mu * trial.logs <= merit + 1e-4 * alpha * step.promised)
+            if not rejected.any():
                 break
-            alpha = np.where(bad, 0.5 * alpha if halvings < 19 else 0.0, alpha)
-        self.x, self.tau, self.value = x, tau, new
+            alpha = np.where(rejected, 0.5 * alpha if halvings < 19 else 0.0, alpha)
+        self.x, self.tau, self.value = x, tau, trial
 
 
-def _max_each(rows: Floats) -> Floats:
+def _max_per_assoc(rows: Floats) -> Floats:
     """Return the maximum within each association (A, 1)."""
     greatest: Floats = rows.max(axis=(0, 2))[:, None]
     return greatest

@@ -51,8 +51,8 @@ class Score(claims.Score, frozen=True, kw_only=True):
 
 def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: float, cpu_s: float) -> Solution:
     """Audit and evaluate a solver's decision, and return it as a solution."""
-    chosen: Decision = found.plan
-    audit = instance.model.audit(chosen)
+    plan: Decision = found.plan
+    audit = instance.model.audit(plan)
     terms = audit.terms
     objective = terms.tcr if audit.feasible else None
     bound, info = proven(found, objective, _CLAIM)
@@ -66,7 +66,7 @@ def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: floa
         objective=objective,
         bound=bound,
         info={"T": finite(terms.T), "E": finite(terms.E), "trust": finite(terms.trust), **info},
-        **{field.name: getattr(chosen, field.name).tolist() for field in fields(Decision)},
+        **{field.name: getattr(plan, field.name).tolist() for field in fields(Decision)},
     )
 
 

@@ -93,25 +93,25 @@ class Exact(Options, frozen=True):
             detail = f"exact enumerates M^N associations, at most {MOST}: N = {N}, M = {M} has more; use priced"
             raise Refused(detail, field="N")
         climb = _initial_climb(instance, search)
-        every = np.arange(M**N)[:, None] // M ** np.arange(N - 1, -1, -1) % M
-        values = np.full(len(every), -np.inf)
-        for first in range(0, len(every), _CHUNK):
+        assocs = np.arange(M**N)[:, None] // M ** np.arange(N - 1, -1, -1) % M
+        values = np.full(len(assocs), -np.inf)
+        for first in range(0, len(assocs), _CHUNK):
             if search.over():
                 break
-            values[first : first + _CHUNK] = climb.settled(every[first : first + _CHUNK]).value
-        for at in np.argsort(-values, kind="stable")[:_TOP_ASSOCIATIONS].tolist():
+            values[first : first + _CHUNK] = climb.settled(assocs[first : first + _CHUNK]).value
+        for index in np.argsort(-values, kind="stable")[:_TOP_ASSOCIATIONS].tolist():
             if search.over():
                 break
-            climb.finish(climb.modes(climb.settled(every[at : at + 1])))
+            climb.finish(climb.modes(climb.settled(assocs[index : index + 1])))
         return _found(climb, search)
 
 
 def _initial_climb(instance: Instance, search: Search) -> Climb:
     """Return a search that starts with GUCAA's decision, or with offloading nothing if that is allowed and better."""
     climb = Climb(instance, search)
-    for simple in (instance.model.even(instance.model.spread()), local_only(instance)):
-        if simple is not None:
-            climb.offer(simple)
+    for start in (instance.model.even(instance.model.spread()), local_only(instance)):
+        if start is not None:
+            climb.offer(start)
     return climb
 
 

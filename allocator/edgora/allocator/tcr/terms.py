@@ -75,15 +75,15 @@ _ENERGIES = slice(12, 14)
 def joined(parts: Sequence[T], axis: int = -1) -> T:
     """Concatenate named tuples of arrays, field by field, along `axis`."""
     kind: Any = type(parts[0])
-    found: T = kind(*(np.concatenate(arrays, axis) for arrays in zip(*parts, strict=True)))
-    return found
+    result: T = kind(*(np.concatenate(arrays, axis) for arrays in zip(*parts, strict=True)))
+    return result
 
 
 def picked(table: T, at: Any) -> T:
     """Index the last axis of every array in a named tuple with `at`."""
     kind: Any = type(table)
-    found: T = kind(*(array[..., at] for array in table))  # type: ignore[attr-defined]
-    return found
+    result: T = kind(*(array[..., at] for array in table))  # type: ignore[attr-defined]
+    return result
 
 
 def delay_weight(instance: Instance) -> float:
@@ -126,16 +126,16 @@ class Links(NamedTuple):
         bits = np.array((d, p.omega_r * d))
         powers = np.array((e.pu_max[users], e.ps_max[servers]))
         cycles = np.array((d * e.eta_s[servers], d * p.omega_b * e.eta_b[servers]))
-        own = d * e.eta_u[users]
+        local_cycles = d * e.eta_u[users]
         return cls(
             air=bits * np.log(2.0) / e.B[servers],
             snr=e.gain[users, servers] * powers / (p.N0 * e.B[servers]),
             power=p.w_e * powers,
             work=cycles / F,
             work_energy=p.w_e * e.kappa_s[servers] * F**2 * cycles,
-            local=own / e.fu_max[users],
+            local=local_cycles / e.fu_max[users],
             saved=1.0 - p.omega_r * e.eta_r[users] / e.eta_u[users],
-            local_energy=p.w_e * e.kappa_u[users] * e.fu_max[users] ** 2 * own,
+            local_energy=p.w_e * e.kappa_u[users] * e.fu_max[users] ** 2 * local_cycles,
             result=p.omega_r * d * e.eta_r[users] / e.fu_max[users],
             chain=e.model.t_chain[servers],
             credit=1.0 + p.v2 * e.score[servers],
@@ -169,14 +169,20 @@ class Terms:
 
     @classmethod
     def of(cls, instance: Instance, users: Ints, servers: Ints) -> "Terms":
-        k, p = Links.of(instance, users, servers), instance.params
-        local, local_energy = k.local, k.local_energy
-        times = (local, -k.saved * local, k.result, *k.work, k.chain)
-        energies = (local_energy, -k.saved * local_energy, *k.work_energy)
+        links, p = Links.of(instance, users, servers), instance.params
+        local, local_energy = links.local, links.local_energy
+        times = (local, -links.saved * local, links.result, *links.work, links.chain)
+        energies = (local_energy, -links.saved * local_energy, *links.work_energy)
         parts = np.zeros((3, len(_EXPONENTS)))
         parts[0, [0, 1]] = parts[1, [3, 4, 5, 11]] = parts[2, [6, 7, 8, 9, 12, 13]] = 1.0
         parts[0 if p.ut_on_user else 1, 10], parts[1, 2] = 1.0, p.fin_on_server
-        return cls(instance, np.array((*times, *energies, *k.air, *(k.air * k.power))), k.snr, k.credit, parts)
+        return cls(
+            instance,
+            np.array((*times, *energies, *links.air, *(links.air * links.power))),
+            links.snr,
+            links.credit,
+            parts,
+        )
 
     def at(self, x: Floats) -> Point:
         p = self.instance.params
@@ -192,18 +198,18 @@ class Terms:
 
     def derivatives(self, point: Point, weights: Floats) -> tuple[Floats, Floats]:
         """Gradients of T_u, T_s and w_e E (3, 7, ..), and the Hessian of their weighted sum (7, 7, ..)."""
-        above = 1.0 + point.snr
-        lean = point.snr / (above * np.log1p(point.snr))  # elasticity of ln(1 + SNR) in the SNR
-        exponents = np.empty((*_EXPONENTS.shape, *lean.shape[1:]))
-        exponents[:] = _EXPONENTS.reshape(*_EXPONENTS.shape, *(1,) * (lean.ndim - 1))
-        moved = np.einsum("ft,f...->t...", self.parts, weights) * point.terms
-        bend = lean * (1.0 / above - lean) * (moved[_TIMES] + moved[_ENERGIES])
-        for way, power in enumerate((PU, PS)):
-            exponents[10 + way :: 2, power] -= lean[way]
-            exponents[10 + way :: 2, B] += lean[way]
+        one_plus_snr = 1.0 + point.snr
+        elasticity = point.snr / (one_plus_snr * np.log1p(point.snr))  # elasticity of ln(1 + SNR) in the SNR
+        exponents = np.empty((*_EXPONENTS.shape, *elasticity.shape[1:]))
+        exponents[:] = _EXPONENTS.reshape(*_EXPONENTS.shape, *(1,) * (elasticity.ndim - 1))
+        weighted = np.einsum("ft,f...->t...", self.parts, weights) * point.terms
+        curvature = elasticity * (1.0 / one_plus_snr - elasticity) * (weighted[_TIMES] + weighted[_ENERGIES])
+        for direction, power in enumerate((PU, PS)):
+            exponents[10 + direction :: 2, power] -= elasticity[direction]
+            exponents[10 + direction :: 2, B] += elasticity[direction]
         gradients = np.einsum("ft,t...,ti...->fi...", self.parts, point.terms, exponents)
-        hessian = np.einsum("ti...,tj...->ij...", moved[:, None] * exponents, exponents)
-        for way, power in enumerate((PU, PS)):
-            hessian[[power, B], [power, B]] -= bend[way]
-            hessian[[power, B], [B, power]] += bend[way]
+        hessian = np.einsum("ti...,tj...->ij...", weighted[:, None] * exponents, exponents)
+        for direction, power in enumerate((PU, PS)):
+            hessian[[power, B], [power, B]] -= curvature[direction]
+            hessian[[power, B], [B, power]] += curvature[direction]
         return gradients, hessian

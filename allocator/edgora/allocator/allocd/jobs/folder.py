@@ -88,13 +88,13 @@ class Folder:
                 data = file.read()
         except FileNotFoundError:
             return [], 0
-        whole = data[: data.rfind(b"\n") + 1]
-        return [msgspec.json.decode(line, type=JobEvent) for line in whole.splitlines()], offset + len(whole)
+        complete = data[: data.rfind(b"\n") + 1]
+        return [msgspec.json.decode(line, type=JobEvent) for line in complete.splitlines()], offset + len(complete)
 
     def newest_state(self) -> str | None:
         """Return the state in the latest state event, or None if there is none."""
-        told = [event.state for event in self.events(0)[0] if event.type == "state"]
-        return told[-1] if told else None
+        states = [event.state for event in self.events(0)[0] if event.type == "state"]
+        return states[-1] if states else None
 
     def listing(self) -> tuple[File, ...]:
         """List the job's output so far: regular files, except hidden and temporary ones."""
@@ -102,12 +102,12 @@ class Folder:
             entries = sorted(os.scandir(self.files), key=lambda entry: entry.name)
         except FileNotFoundError:
             return ()
-        found = []
+        files = []
         for entry in entries:
             if entry.is_file(follow_symlinks=False) and not entry.name.startswith("."):
                 with contextlib.suppress(FileNotFoundError):  # the file was replaced during the scan
-                    found.append(File(entry.name, entry.stat(follow_symlinks=False).st_size))
-        return tuple(found)
+                    files.append(File(entry.name, entry.stat(follow_symlinks=False).st_size))
+        return tuple(files)
 
     def file(self, name: str) -> Path:
         """The path of a listed file. Raises NotFound."""

@@ -45,7 +45,7 @@ GRACE_S = 30.0
 """Seconds that a job gets to stop after it is asked to. Its process then exits by force."""
 _CHECK_TIMEOUT_S = 120.0
 """Timeout of a check, in seconds. A check has to start Python, import libraries and draw an instance."""
-_LARGEST_FILE = 2**31
+_MAX_FILE_OCTETS = 2**31
 """Maximum size, in bytes, of any file that a job writes."""
 _ONE_THREAD = {f"{library}_NUM_THREADS": "1" for library in ("OMP", "OPENBLAS", "MKL", "RAYON", "NUMBA")}
 """Limits a job to one thread, so that its results do not depend on the core count and other cores stay free."""
@@ -71,7 +71,7 @@ async def check(request: JobRequest, root: Path, memory_mb: int) -> None:
     child = await _start("check")
     try:
         async with asyncio.timeout(_CHECK_TIMEOUT_S):
-            await child.call(_limited, memory_mb, verify, request, root)
+            await child.call(_call_limited, memory_mb, verify, request, root)
     except TimeoutError:
         detail = f"checking the request took more than {_CHECK_TIMEOUT_S:.0f} s"
         raise Refused(detail, field="job", fix="ask for less") from None
@@ -84,19 +84,19 @@ async def check(request: JobRequest, root: Path, memory_mb: int) -> None:
 
 
 async def run(
-    folder: Folder, memory_mb: int, stop: asyncio.Event, progress: Callable[[Step], Awaitable[None]]
+    folder: Folder, memory_mb: int, stop: asyncio.Event, on_progress: Callable[[Step], Awaitable[None]]
 ) -> Ended:
     """Run a job until it ends or `stop` is set. Raises the job's own errors, and Lost if its process dies."""
     with folder.log.open("wb") as log:
         child = await _start(str(folder.path), log)
-    working = asyncio.create_task(child.call(_limited, memory_mb, _work, folder.path, hear=progress))
+    working = asyncio.create_task(child.call(_call_limited, memory_mb, _run_job, folder.path, hear=on_progress))
     stopping = asyncio.create_task(stop.wait())
     try:
         await asyncio.wait((working, stopping), return_when=asyncio.FIRST_COMPLETED)
         child.stop()
         async with asyncio.timeout(GRACE_S + 5.0):
-            ended: Ended = await working
-            return ended
+            outcome: Ended = await working
+            return outcome
     except TimeoutError:
         raise Lost("signal 9") from None
     finally:
@@ -112,12 +112,12 @@ async def _start(name: str, log: IO[bytes] | None = None) -> Child:
 # ---- in the child process --------------------------------------------------------------------------------------------
 
 
-def _limited(memory_mb: int, work: Callable[..., T], *arguments: object) -> T:
+def _call_limited(memory_mb: int, work: Callable[..., T], *arguments: object) -> T:
     """Apply a job's memory and file size limits to this process, then call `work`."""
     memory = memory_mb * 2**20
     with contextlib.suppress(ValueError, OSError):  # macOS refuses limits on memory
         resource.setrlimit(resource.RLIMIT_DATA, (memory, memory))
-    resource.setrlimit(resource.RLIMIT_FSIZE, (_LARGEST_FILE, _LARGEST_FILE))
+    resource.setrlimit(resource.RLIMIT_FSIZE, (_MAX_FILE_OCTETS, _MAX_FILE_OCTETS))
     try:
         return work(*arguments)
     except MemoryError:
@@ -127,7 +127,7 @@ def _limited(memory_mb: int, work: Callable[..., T], *arguments: object) -> T:
 
 def verify(request: JobRequest, root: Path) -> None:
     """Run a job's setup without starting the actual work. Raises EdgoraError if the request is invalid."""
-    settings = _resolved(request.settings, root)
+    settings = _resolve_settings(request.settings, root)
     match request:
         case TrainJob():
             # Training validates all its inputs before the first time slot, so start it and stop it at once.
@@ -153,22 +153,22 @@ def verify(request: JobRequest, root: Path) -> None:
 
 
 @contextlib.contextmanager
-def _field_prefix(part: str, given: Mapping[str, object] | None = None) -> Iterator[None]:
+def _field_prefix(prefix: str, keys: Mapping[str, object] | None = None) -> Iterator[None]:
     """Rewrite the field name of a Refused error to its path in the request: `U` becomes `settings.U`.
 
-    `part` is the prefix to add, and `given` holds the keys of that part of the request. A field that is not in `given`
-    is a top-level field and gets no prefix: `--algo` becomes `algo`. Without `given`, every field gets the prefix.
+    `prefix` is the prefix to add, and `keys` holds the keys of that part of the request. A field that is not in `keys`
+    is a top-level field and gets no prefix: `--algo` becomes `algo`. Without `keys`, every field gets the prefix.
     """
     try:
         yield
     except Refused as error:
         name = (error.field or "").removeprefix("--").removeprefix("$")
-        inside = given is None or name.partition("[")[0] in given
-        error.field = f"{part}.{name}" if name and inside else name or part
+        nested = keys is None or name.partition("[")[0] in keys
+        error.field = f"{prefix}.{name}" if name and nested else name or prefix
         raise
 
 
-def _work(folder: Path) -> Ended:
+def _run_job(folder: Path) -> Ended:
     """Run the job that is stored in `folder`."""
     os.nice(10)
     stop = threading.Event()
@@ -201,7 +201,7 @@ def _watch_stdin(stop: threading.Event) -> None:
 
 
 def _train(request: TrainJob, folder: Path, note: Note, stopped: Stopped) -> Ended:
-    learning, settings = registry.learning(request.problem), _resolved(request.settings, folder.parent)
+    learning, settings = registry.learning(request.problem), _resolve_settings(request.settings, folder.parent)
     trained, _ = train(learning, request.algo, folder / "files", request.seed, settings, note, stopped)
     policy = "policy.npz" if trained.finished else None
     return Ended(trained.finished, {**document(trained), "policy": policy})
@@ -213,14 +213,14 @@ def _evaluate(request: EvaluateJob, folder: Path, note: Note, stopped: Stopped) 
             raise _Stopped
         note(progress)
 
-    learning, settings = registry.learning(request.problem), _resolved(request.settings, folder.parent)
+    learning, settings = registry.learning(request.problem), _resolve_settings(request.settings, folder.parent)
     policy, files = str(_policy_path(request.policy, folder.parent, "policy")), folder / "files"
     trace = files / "trace.npz" if request.trace else None
     try:
-        found = learning.evaluate(policy, _seeds(request), settings, trace, note_or_stop)
+        evaluation = learning.evaluate(policy, _seeds(request), settings, trace, note_or_stop)
     except _Stopped:
         return Ended(finished=False)
-    result = {**document(found), "policy": request.policy, "trace": None if trace is None else trace.name}
+    result = {**document(evaluation), "policy": request.policy, "trace": None if trace is None else trace.name}
     write_whole(files / "evaluation.json", msgspec.json.encode(result) + b"\n")
     return Ended(finished=True, result=result)
 
@@ -230,13 +230,13 @@ def _solve(request: SolveJob, folder: Path, note: Note, stopped: Stopped) -> End
     instance_file, improvements = files / "instance.json", count(1)
     if request.instance is None:
         write_whole(instance_file, problem.dump_instance(problem.draw(request.draw_seed, dict(request.draw))))
-    settings = _resolved(request.settings, folder.parent)
+    settings = _resolve_settings(request.settings, folder.parent)
     if request.trace:
         settings["trace"] = str(files / "trace.npz")
 
-    def report(worth: float, bound: float | None) -> None:
-        figures = {"objective": worth} if bound is None else {"objective": worth, "bound": bound}
-        note(Progress(next(improvements), 0, figures))
+    def report(objective: float, bound: float | None) -> None:
+        metrics = {"objective": objective} if bound is None else {"objective": objective, "bound": bound}
+        note(Progress(next(improvements), 0, metrics))
 
     solution = registry.solve(
         request.problem,
@@ -254,17 +254,17 @@ def _solve(request: SolveJob, folder: Path, note: Note, stopped: Stopped) -> End
 
 def _summarize(solution: Mapping[str, Any]) -> dict[str, Any]:
     """Summarize a solution for the job's result: drop its arrays and the path of its trace."""
-    whole = {key: value for key, value in solution.items() if not isinstance(value, list) and key != "trace"}
-    if isinstance(whole.get("info"), Mapping):
-        whole["info"] = {k: v for k, v in whole["info"].items() if not isinstance(v, list | dict) and k != "trace"}
-    return whole
+    summary = {key: value for key, value in solution.items() if not isinstance(value, list) and key != "trace"}
+    if isinstance(summary.get("info"), Mapping):
+        summary["info"] = {k: v for k, v in summary["info"].items() if not isinstance(v, list | dict) and k != "trace"}
+    return summary
 
 
 def _seeds(request: EvaluateJob) -> range:
     return range(request.seeds[0], request.seeds[1] + 1)
 
 
-def _resolved(settings: Settings, root: Path) -> dict[str, object]:
+def _resolve_settings(settings: Settings, root: Path) -> dict[str, object]:
     return {key: _policy_path(value, root, f"settings.{key}") for key, value in settings.items()}
 
 

@@ -100,7 +100,7 @@ class Jobs:
         self._root, self.limits = root.resolve(), limits or Limits()
         self._now_ms = now_ms or (lambda: time.time_ns() // 1_000_000)
         self._held: dict[str, _JobEntry] = {}
-        self._checking, self._checks = asyncio.Lock(), 0
+        self._check_lock, self._pending_checks = asyncio.Lock(), 0
         self._lock = ExitStack()
         self._closing = False
         self._streams = 0
@@ -121,21 +121,21 @@ class Jobs:
             except Broken as error:
                 _log.warning("passed over: %s", error.detail)
                 continue
-            held = self._held[folder.id] = _JobEntry(folder, job)
+            entry = self._held[folder.id] = _JobEntry(folder, job)
             if job.state == "running":
-                await self._set_state(held, "interrupted", "the allocator ended while it ran: it can be resumed")
+                await self._set_state(entry, "interrupted", "the allocator ended while it ran: it can be resumed")
             elif folder.newest_state() != job.state:
-                await self._emit(held, state=job.state, why=job.why, error=job.error)
+                await self._emit(entry, state=job.state, why=job.why, error=job.error)
         self._start()
 
     async def close(self) -> None:
         """Stop the running jobs, letting them save a checkpoint, and mark them interrupted. Queued jobs stay queued."""
         self._closing = True
-        tasks = [held.task for held in self._held.values() if held.task is not None]
-        for held in self._held.values():
-            held.stop.set()
-            async with held.changed:
-                held.changed.notify_all()
+        tasks = [entry.task for entry in self._held.values() if entry.task is not None]
+        for entry in self._held.values():
+            entry.stop.set()
+            async with entry.changed:
+                entry.changed.notify_all()
         await asyncio.gather(*tasks, return_exceptions=True)
         self._lock.close()
 
@@ -144,14 +144,14 @@ class Jobs:
     async def submit(self, request: JobRequest) -> Job:
         """Validate a request and queue it. Raises Refused naming the field, TooMany, Conflict, Unavailable."""
         self._admit()
-        if self._checks >= _MAX_CHECKS:
-            raise TooMany(f"{self._checks} requests are being checked", retry_after_s=5, field="job")
-        self._checks += 1
+        if self._pending_checks >= _MAX_CHECKS:
+            raise TooMany(f"{self._pending_checks} requests are being checked", retry_after_s=5, field="job")
+        self._pending_checks += 1
         try:
-            async with self._checking:
+            async with self._check_lock:
                 await check(request, self._root, self.limits.memory_mb)
         finally:
-            self._checks -= 1
+            self._pending_checks -= 1
         self._admit()
         folder = Folder.make(self._root)
         try:
@@ -160,8 +160,8 @@ class Jobs:
                 request = msgspec.structs.replace(request, instance={"file": "instance.json"})
             now = self._now_ms()
             job = Job(id=folder.id, request=request, state="queued", why="", submitted_ms=now, queued_ms=now)
-            held = self._held[folder.id] = _JobEntry(folder, job)
-            return await self._enqueue(held)
+            entry = self._held[folder.id] = _JobEntry(folder, job)
+            return await self._enqueue(entry)
         except OSError as error:
             self._held.pop(folder.id, None)
             folder.remove()
@@ -169,44 +169,44 @@ class Jobs:
 
     def job(self, name: str) -> Job:
         """Return the current state of a job. Raises NotFound."""
-        return self._current(self._find(name))
+        return self._snapshot(self._find(name))
 
     def listing(self, state: JobState | None = None) -> JobList:
         """All jobs, or those in a state; newest first."""
-        jobs = [self._current(held) for held in self._held.values() if state in {None, held.job.state}]
+        jobs = [self._snapshot(entry) for entry in self._held.values() if state in {None, entry.job.state}]
         jobs.sort(key=lambda job: (job.submitted_ms, job.id), reverse=True)
         return JobList(tuple(jobs), self._running, len(self._queue), self.limits.running, self.limits.kept)
 
     async def cancel(self, name: str) -> Job:
         """Cancel a job, and wait until it has saved any checkpoint and stopped. Raises NotFound, Conflict."""
-        held = self._find(name)
-        if held in self._queue:
-            await self._set_state(held, "cancelled", "cancelled before it was started: it can be resumed")
-        elif held.task is not None:
-            held.end = "cancelled"
-            held.stop.set()
-            await asyncio.shield(held.task)
+        entry = self._find(name)
+        if entry in self._queue:
+            await self._set_state(entry, "cancelled", "cancelled before it was started: it can be resumed")
+        elif entry.task is not None:
+            entry.end = "cancelled"
+            entry.stop.set()
+            await asyncio.shield(entry.task)
         else:
-            raise Conflict(f"job {name} is {held.job.state}: nothing to cancel", field="path.id")
+            raise Conflict(f"job {name} is {entry.job.state}: nothing to cancel", field="path.id")
         return self.job(name)
 
     async def resume(self, name: str) -> Job:
         """Queue a failed, cancelled or interrupted job again. Raises NotFound, Conflict, TooMany."""
-        held = self._find(name)
-        if held.job.state not in ENDED or held.job.state == "finished":
-            fix = "watch it" if held.job.state != "finished" else "its files hold the result; submit a new job"
-            raise Conflict(f"job {name} is {held.job.state}: nothing to resume", field="path.id", fix=fix)
+        entry = self._find(name)
+        if entry.job.state not in ENDED or entry.job.state == "finished":
+            fix = "watch it" if entry.job.state != "finished" else "its files hold the result; submit a new job"
+            raise Conflict(f"job {name} is {entry.job.state}: nothing to resume", field="path.id", fix=fix)
         self._admit_to_queue()
-        held.update(queued_ms=self._now_ms(), ended_ms=None, error=None, result=None, progress=None)
-        return await self._enqueue(held)
+        entry.update(queued_ms=self._now_ms(), ended_ms=None, error=None, result=None, progress=None)
+        return await self._enqueue(entry)
 
     def remove(self, name: str) -> None:
         """Delete a job that has ended, and its files. Raises NotFound, Conflict."""
-        held = self._find(name)
-        if held.job.state not in ENDED:
-            raise Conflict(f"job {name} is {held.job.state}: cancel it first", field="path.id")
+        entry = self._find(name)
+        if entry.job.state not in ENDED:
+            raise Conflict(f"job {name} is {entry.job.state}: cancel it first", field="path.id")
         del self._held[name]
-        held.folder.remove()
+        entry.folder.remove()
 
     def file(self, name: str, file: str) -> Path:
         """Return the path of one of a job's output files. Raises NotFound."""
@@ -214,8 +214,8 @@ class Jobs:
 
     def over(self, name: str, after: int) -> bool:
         """Whether the job has ended and has no events after the id `after`. Raises NotFound."""
-        held = self._find(name)
-        return held.job.state in ENDED and held.job.event <= after
+        entry = self._find(name)
+        return entry.job.state in ENDED and entry.job.event <= after
 
     def admit_stream(self, name: str) -> None:
         """Check that another event stream may be opened. Raises NotFound, TooMany."""
@@ -228,24 +228,24 @@ class Jobs:
 
         None is the signal to send a keepalive while nothing happens. Raises NotFound.
         """
-        held = self._find(name)
+        entry = self._find(name)
         self._streams += 1
         try:
-            offset = read = 0
+            offset = last_id = 0
             while name in self._held:
-                told, offset = held.folder.events(offset)
-                for event in told:
-                    read = event.id
-                    if read > after:
+                events, offset = entry.folder.events(offset)
+                for event in events:
+                    last_id = event.id
+                    if last_id > after:
                         yield event
-                async with held.changed:
-                    if held.job.event > read:
+                async with entry.changed:
+                    if entry.job.event > last_id:
                         continue
-                    if held.job.state in ENDED or self._closing:
+                    if entry.job.state in ENDED or self._closing:
                         return
                     with contextlib.suppress(TimeoutError):
                         async with asyncio.timeout(_KEEPALIVE_S):
-                            await held.changed.wait()
+                            await entry.changed.wait()
                         continue
                 yield None
         finally:
@@ -255,109 +255,111 @@ class Jobs:
 
     @property
     def _running(self) -> int:
-        return sum(held.task is not None for held in self._held.values())
+        return sum(entry.task is not None for entry in self._held.values())
 
     @property
     def _queue(self) -> list[_JobEntry]:
         """The queued jobs, in the order in which they will start."""
-        waiting = (held for held in self._held.values() if held.job.state == "queued" and held.task is None)
-        return sorted(waiting, key=lambda held: held.job.queued_ms)
+        waiting = (entry for entry in self._held.values() if entry.job.state == "queued" and entry.task is None)
+        return sorted(waiting, key=lambda entry: entry.job.queued_ms)
 
     def _start(self) -> None:
         while self._queue and self._running < self.limits.running and not self._closing:
-            held = self._queue[0]
-            held.stop, held.end, held.noted = asyncio.Event(), "interrupted", -1
-            held.task = asyncio.create_task(self._run(held), name=f"job {held.folder.id}")
+            entry = self._queue[0]
+            entry.stop, entry.end, entry.noted = asyncio.Event(), "interrupted", -1
+            entry.task = asyncio.create_task(self._run(entry), name=f"job {entry.folder.id}")
 
-    async def _run(self, held: _JobEntry) -> None:
+    async def _run(self, entry: _JobEntry) -> None:
         try:
-            held.update(attempts=held.job.attempts + 1, started_ms=self._now_ms())
-            await self._set_state(held, "running", label(held.job.request))
-            await self._set_state(held, *await self._outcome(held))
+            entry.update(attempts=entry.job.attempts + 1, started_ms=self._now_ms())
+            await self._set_state(entry, "running", label(entry.job.request))
+            await self._set_state(entry, *await self._run_process(entry))
         except Exception as error:
-            _log.exception("job %s was lost", held.folder.id)
+            _log.exception("job %s was lost", entry.folder.id)
             with contextlib.suppress(OSError):
-                await self._set_state(held, "interrupted", f"internal error: {error}"[:300])
+                await self._set_state(entry, "interrupted", f"internal error: {error}"[:300])
         finally:
-            held.task = None
+            entry.task = None
             self._start()
 
-    async def _outcome(self, held: _JobEntry) -> tuple[JobState, str]:
+    async def _run_process(self, entry: _JobEntry) -> tuple[JobState, str]:
         """Run a job, and return its final state and the reason for that state."""
         try:
-            ended = await run(held.folder, self.limits.memory_mb, held.stop, lambda step: self._progress(held, step))
+            outcome = await run(
+                entry.folder, self.limits.memory_mb, entry.stop, lambda step: self._progress(entry, step)
+            )
         except Lost as error:
-            complaint = held.folder.complaint()
-            why = f"its process ended with {error.detail}" + (f": {complaint}" if complaint else "")
-            return held.end if held.stop.is_set() else "interrupted", f"{why}; it can be resumed"
+            last_line = entry.folder.complaint()
+            why = f"its process ended with {error.detail}" + (f": {last_line}" if last_line else "")
+            return entry.end if entry.stop.is_set() else "interrupted", f"{why}; it can be resumed"
         except EdgoraError as error:
-            held.update(error=problem_of(error))
+            entry.update(error=problem_of(error))
             return "failed", error.detail
-        held.update(result=ended.result)
-        if ended.finished:
-            return "finished", _summary(held.job)
-        how = "cancelled" if held.end == "cancelled" else "the allocator was stopped"
-        return held.end, f"{how}{_progress_text(held.job)}: it can be resumed"
+        entry.update(result=outcome.result)
+        if outcome.finished:
+            return "finished", _summary(entry.job)
+        cause = "cancelled" if entry.end == "cancelled" else "the allocator was stopped"
+        return entry.end, f"{cause}{_progress_text(entry.job)}: it can be resumed"
 
     # ---- records and events ----
 
     def _find(self, name: str) -> _JobEntry:
-        held = self._held.get(name)
-        if held is None:
+        entry = self._held.get(name)
+        if entry is None:
             raise NotFound(f"no job {name}", field="path.id", fix="see GET /jobs")
-        return held
+        return entry
 
-    def _current(self, held: _JobEntry) -> Job:
-        why, queue = held.job.why, self._queue
-        if held in queue:
-            why = f"waits for {self._running} running and {queue.index(held)} queued before it; "
+    def _snapshot(self, entry: _JobEntry) -> Job:
+        why, queue = entry.job.why, self._queue
+        if entry in queue:
+            why = f"waits for {self._running} running and {queue.index(entry)} queued before it; "
             why += f"{self.limits.running} run at a time"
-        return msgspec.structs.replace(held.job, why=why, files=held.folder.listing())
+        return msgspec.structs.replace(entry.job, why=why, files=entry.folder.listing())
 
     def _admit(self) -> None:
         """Check that another job may be submitted. Raises TooMany, Conflict, Unavailable."""
         if self._closing:
             raise Unavailable("the allocator is stopping")
         self._admit_to_queue()
-        remove = "DELETE /jobs/{id} of some that have ended"
+        fix = "DELETE /jobs/{id} of some that have ended"
         if len(self._held) >= self.limits.kept:
-            raise Conflict(f"{len(self._held)} jobs are kept already", field="job", fix=remove)
-        octets = sum(file.octets for held in self._held.values() for file in held.folder.listing())
+            raise Conflict(f"{len(self._held)} jobs are kept already", field="job", fix=fix)
+        octets = sum(file.octets for entry in self._held.values() for file in entry.folder.listing())
         if octets >= self.limits.kept_octets:
-            raise Conflict(f"the jobs' files have {octets} octets already", field="job", fix=remove)
+            raise Conflict(f"the jobs' files have {octets} octets already", field="job", fix=fix)
 
     def _admit_to_queue(self) -> None:
         if len(self._queue) >= self.limits.waiting:
             raise TooMany(f"{len(self._queue)} jobs are already queued", retry_after_s=30, field="job")
 
-    async def _enqueue(self, held: _JobEntry) -> Job:
-        await self._set_state(held, "queued", "waits to be started")
+    async def _enqueue(self, entry: _JobEntry) -> Job:
+        await self._set_state(entry, "queued", "waits to be started")
         self._start()
-        return self._current(held)
+        return self._snapshot(entry)
 
-    async def _set_state(self, held: _JobEntry, state: JobState, why: str) -> None:
+    async def _set_state(self, entry: _JobEntry, state: JobState, why: str) -> None:
         """Change a job's state: save the record first, then emit the event."""
-        ended = self._now_ms() if state in ENDED else None
-        held.update(state=state, why=why, ended_ms=ended)
-        held.folder.save(held.job)
-        await self._emit(held, state=state, why=why, error=held.job.error)
+        ended_ms = self._now_ms() if state in ENDED else None
+        entry.update(state=state, why=why, ended_ms=ended_ms)
+        entry.folder.save(entry.job)
+        await self._emit(entry, state=state, why=why, error=entry.job.error)
 
-    async def _progress(self, held: _JobEntry, step: Step) -> None:
-        held.update(progress=step)
+    async def _progress(self, entry: _JobEntry, step: Step) -> None:
+        entry.update(progress=step)
         # A solver run has no known length, so it emits an event each time its number of improvements doubles.
-        place = step.done * _PROGRESS_STEPS // step.total if step.total else step.done.bit_length()
-        if place > held.noted:
-            held.noted = place
-            await self._emit(held, progress=step)
+        milestone = step.done * _PROGRESS_STEPS // step.total if step.total else step.done.bit_length()
+        if milestone > entry.noted:
+            entry.noted = milestone
+            await self._emit(entry, progress=step)
 
-    async def _emit(self, held: _JobEntry, **what: Any) -> None:
+    async def _emit(self, entry: _JobEntry, **what: Any) -> None:
         """Append an event with the fields `what` to the job's event log, and wake the streams."""
         kind: Literal["state", "progress"] = "progress" if "progress" in what else "state"
-        event = JobEvent(held.job.event + 1, self._now_ms(), kind, **what)
-        held.folder.append(event)
-        async with held.changed:
-            held.update(event=event.id)
-            held.changed.notify_all()
+        event = JobEvent(entry.job.event + 1, self._now_ms(), kind, **what)
+        entry.folder.append(event)
+        async with entry.changed:
+            entry.update(event=event.id)
+            entry.changed.notify_all()
 
 
 def _summary(job: Job) -> str:

@@ -179,8 +179,10 @@ def read_job(data: bytes) -> JobRequest:
     try:
         request: JobRequest = read_json(data, cast("type[JobRequest]", JobRequest), "job")
     except Refused as error:
-        seeds = error.field == "$" and "seeds are" in error.detail
-        raise Refused(error.detail, field="seeds" if seeds else (error.field or "$").removesuffix("[...]")) from None
+        about_seeds = error.field == "$" and "seeds are" in error.detail
+        raise Refused(
+            error.detail, field="seeds" if about_seeds else (error.field or "$").removesuffix("[...]")
+        ) from None
     if request.problem not in papers.names():
         raise Refused(f"problem is {request.problem!r}: use one of {', '.join(papers.names())}", field="problem")
     for key in request.settings:
@@ -198,8 +200,8 @@ def read_job(data: bytes) -> JobRequest:
 
 def reference(text: object) -> str | None:
     """Return the id in a `job:ID` reference, or None if `text` is not such a reference."""
-    found = _REFERENCE.fullmatch(text) if isinstance(text, str) else None
-    return None if found is None else found[1]
+    match = _REFERENCE.fullmatch(text) if isinstance(text, str) else None
+    return None if match is None else match[1]
 
 
 def check_id(text: str) -> str:
@@ -222,5 +224,5 @@ def label(request: JobRequest) -> str:
 
 def document(value: object) -> dict[str, Any]:
     """Convert a Struct, dataclass or mapping to a JSON object."""
-    found: dict[str, Any] = msgspec.to_builtins(value, str_keys=True)
-    return found
+    fields: dict[str, Any] = msgspec.to_builtins(value, str_keys=True)
+    return fields

@@ -41,8 +41,8 @@ from edgora.wire.rest import Problem
 
 __all__ = ["bounded", "create_jobs_app", "install_problems", "jobs_router"]
 
-_FIX = "see /openapi.json for what the field may be"
-_LONGEST_VALUE = 100
+_DEFAULT_FIX = "see /openapi.json for what the field may be"
+_MAX_ECHO_OCTETS = 100
 """An error response echoes the invalid value only if its JSON has at most this many bytes."""
 
 _REF = "#/components/schemas/{name}"
@@ -55,7 +55,7 @@ def _content(media: str, schema: Mapping[str, Any]) -> dict[str, Any]:
     return {"content": {media: {"schema": dict(schema)}}}
 
 
-def _answers(status: int, schema: Mapping[str, Any], *refusals: int) -> dict[int | str, dict[str, Any]]:
+def _responses(status: int, schema: Mapping[str, Any], *refusals: int) -> dict[int | str, dict[str, Any]]:
     """Build the OpenAPI responses of a route: the success response and the given error statuses."""
     return {status: {"description": "ok", **_content("application/json", schema)}, **errors(*refusals)}
 
@@ -64,17 +64,17 @@ def _json(value: object, status: int = 200, headers: Mapping[str, str] | None = 
     return Response(msgspec.json.encode(value), status, dict(headers or {}), "application/json")
 
 
-async def bounded(request: Request, most: int, what: str) -> bytes:
-    """Read the request body. Raises TooLarge as soon as it exceeds `most` bytes."""
+async def bounded(request: Request, max_octets: int, what: str) -> bytes:
+    """Read the request body. Raises TooLarge as soon as it exceeds `max_octets` bytes."""
     body = bytearray()
     async for chunk in request.stream():
         body += chunk
-        if len(body) > most:
-            raise TooLarge(f"{what} has at most {most} octets", field="body")
+        if len(body) > max_octets:
+            raise TooLarge(f"{what} has at most {max_octets} octets", field="body")
     return bytes(body)
 
 
-async def _body(request: Request) -> bytes:
+async def _read_json_body(request: Request) -> bytes:
     """Read the body of a request that must be declared as JSON. Raises Refused, TooLarge."""
     if request.headers.get("content-type", "").partition(";")[0].strip().lower() != "application/json":
         raise Refused("the body must be JSON", field="header.Content-Type", fix="send Content-Type: application/json")
@@ -88,24 +88,24 @@ def jobs_router(jobs: Jobs) -> APIRouter:
     @router.post(
         "/jobs",
         status_code=201,
-        responses=_answers(201, _JOB, 400, 409, 413, 429, 503),
+        responses=_responses(201, _JOB, 400, 409, 413, 429, 503),
         openapi_extra={"requestBody": {"required": True, **_content("application/json", _REQUEST)}},
     )
     async def submit(request: Request) -> Response:
         """Submit a training, evaluation or solver job."""
-        body = await _body(request)
+        body = await _read_json_body(request)
         try:
             job = await jobs.submit(read_job(body))
         except Refused as error:
             return _refusal(error, body)
         return _json(job, 201, {"Location": f"/jobs/{job.id}"})
 
-    @router.get("/jobs", responses=_answers(200, _LIST, 400))
+    @router.get("/jobs", responses=_responses(200, _LIST, 400))
     async def listing(state: Annotated[JobState | None, Query()] = None) -> Response:
         """List the jobs, newest first."""
         return _json(jobs.listing(state))
 
-    @router.get("/jobs/{id}", responses=_answers(200, _JOB, *_JOB_ID_ERRORS))
+    @router.get("/jobs/{id}", responses=_responses(200, _JOB, *_JOB_ID_ERRORS))
     async def job(id: str) -> Response:
         """Get the current state of a job."""
         return _json(jobs.job(check_id(id)))
@@ -113,7 +113,7 @@ def jobs_router(jobs: Jobs) -> APIRouter:
     @router.get(
         "/jobs/{id}/events",
         responses={
-            **_answers(204, {}, *_JOB_ID_ERRORS, 429),
+            **_responses(204, {}, *_JOB_ID_ERRORS, 429),
             200: {"description": "id: event id; event: its type; data: a JobEvent", **_content(MEDIA, _EVENT)},
             204: {"description": "the job has ended, and everything was told"},
         },
@@ -131,12 +131,12 @@ def jobs_router(jobs: Jobs) -> APIRouter:
         headers = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}
         return StreamingResponse(_frames(jobs.events(name, start)), media_type=MEDIA, headers=headers)
 
-    @router.post("/jobs/{id}/cancel", responses=_answers(200, _JOB, *_JOB_ID_ERRORS, 409))
+    @router.post("/jobs/{id}/cancel", responses=_responses(200, _JOB, *_JOB_ID_ERRORS, 409))
     async def cancel(id: str) -> Response:
         """Cancel a queued or running job. A running training job saves a checkpoint first."""
         return _json(await jobs.cancel(check_id(id)))
 
-    @router.post("/jobs/{id}/resume", responses=_answers(200, _JOB, *_JOB_ID_ERRORS, 409, 429))
+    @router.post("/jobs/{id}/resume", responses=_responses(200, _JOB, *_JOB_ID_ERRORS, 409, 429))
     async def resume(id: str) -> Response:
         """Queue a failed, cancelled or interrupted job again."""
         return _json(await jobs.resume(check_id(id)))
@@ -144,7 +144,7 @@ def jobs_router(jobs: Jobs) -> APIRouter:
     @router.get(
         "/jobs/{id}/files/{name}",
         responses={
-            **_answers(200, {}, *_JOB_ID_ERRORS),
+            **_responses(200, {}, *_JOB_ID_ERRORS),
             200: {"description": "the file", **_content("application/octet-stream", {"type": "string"})},
         },
     )
@@ -156,7 +156,7 @@ def jobs_router(jobs: Jobs) -> APIRouter:
     @router.delete(
         "/jobs/{id}",
         status_code=204,
-        responses={**_answers(204, {}, *_JOB_ID_ERRORS, 409), 204: {"description": "forgotten"}},
+        responses={**_responses(204, {}, *_JOB_ID_ERRORS, 409), 204: {"description": "forgotten"}},
     )
     async def remove(id: str) -> Response:
         """Delete a job that has ended, and its files."""
@@ -185,9 +185,9 @@ def install_problems(app: FastAPI) -> None:
 
     def openapi() -> dict[str, Any]:
         if app.openapi_schema is None:
-            made = get_openapi(title=app.title, version=app.version, routes=app.routes)
-            made.setdefault("components", {}).setdefault("schemas", {}).update(_COMPONENTS)
-            app.openapi_schema = made
+            schema = get_openapi(title=app.title, version=app.version, routes=app.routes)
+            schema.setdefault("components", {}).setdefault("schemas", {}).update(_COMPONENTS)
+            app.openapi_schema = schema
         return app.openapi_schema
 
     app.openapi = openapi  # type: ignore[method-assign]  # FastAPI's way to extend it
@@ -204,21 +204,21 @@ async def _frames(events: AsyncIterator[JobEvent | None]) -> AsyncIterator[bytes
 def _refusal(error: Refused, body: bytes) -> Response:
     """Build the problem document for a refused request, including the invalid value if it can be shown."""
     content = msgspec.to_builtins(problem(error))
-    content["fix"] = content["fix"] or _FIX
-    value = _value(body, error.field)
+    content["fix"] = content["fix"] or _DEFAULT_FIX
+    value = _value_at(body, error.field)
     if value is not msgspec.UNSET:
         content["value"] = value
     return Response(msgspec.json.encode(content), error.status, media_type=PROBLEM_JSON)
 
 
-def _value(body: bytes, field: str | None) -> object:
+def _value_at(body: bytes, field: str | None) -> object:
     """Return the value at the dotted path `field` of the JSON body, or UNSET if it is missing or too long to show."""
     try:
-        found = msgspec.json.decode(body)
+        value = msgspec.json.decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         return msgspec.UNSET
     for part in (field or "").split("."):
-        if not isinstance(found, dict) or part not in found:
+        if not isinstance(value, dict) or part not in value:
             return msgspec.UNSET
-        found = found[part]
-    return found if len(msgspec.json.encode(found)) <= _LONGEST_VALUE else msgspec.UNSET
+        value = value[part]
+    return value if len(msgspec.json.encode(value)) <= _MAX_ECHO_OCTETS else msgspec.UNSET

@@ -37,20 +37,23 @@ __all__ = ["fig3", "fig6", "fig7", "fig8", "fig9"]
 
 def fig3(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - the map has no quick mode
     note("tcr.fig3: the map of seed 0")
-    e = instance(0, (("N", 20), ("M", 3)))
-    chosen = {name: run(name, e) for name in ("dashf", "priced")}
-    assocs = {name: made.plan.assoc for name, made in chosen.items()}
-    table: Rows = [("fig3", "server", m, *place, None, None) for m, place in enumerate(e.pos_s.tolist())]
+    inst = instance(0, (("N", 20), ("M", 3)))
+    runs = {name: run(name, inst) for name in ("dashf", "priced")}
+    assocs = {name: result.plan.assoc for name, result in runs.items()}
+    table: Rows = [("fig3", "server", m, *position, None, None) for m, position in enumerate(inst.pos_s.tolist())]
     served = np.column_stack(list(assocs.values())).tolist()
-    table += [("fig3", "user", n, *place, *served[n]) for n, place in enumerate(e.pos_u.tolist())]
+    table += [("fig3", "user", n, *position, *served[n]) for n, position in enumerate(inst.pos_u.tolist())]
     points: list[tuple[str, str, Sequence[float]]] = []
-    for name, made in chosen.items():
-        for user, m in zip(e.pos_u, assocs[name], strict=True):
-            links = (f"{LABELS[name]}: TCR {made.tcr:.3f}", f"server {m}")
-            points += [(*links, user), (*links, e.pos_s[m])]  # return to the server, so that one polyline draws a star
-    nearest = np.linalg.norm(e.pos_u[:, None] - e.pos_s, axis=2).argmin(axis=1)
-    agree = {name: int((assoc == nearest).sum()) for name, assoc in assocs.items()}
-    loads = {name: ", ".join(map(str, np.bincount(assoc, minlength=e.M))) for name, assoc in assocs.items()}
+    for name, result in runs.items():
+        for user, m in zip(inst.pos_u, assocs[name], strict=True):
+            links = (f"{LABELS[name]}: TCR {result.tcr:.3f}", f"server {m}")
+            points += [
+                (*links, user),
+                (*links, inst.pos_s[m]),
+            ]  # return to the server, so that one polyline draws a star
+    nearest = np.linalg.norm(inst.pos_u[:, None] - inst.pos_s, axis=2).argmin(axis=1)
+    at_nearest = {name: int((assoc == nearest).sum()) for name, assoc in assocs.items()}
+    loads = {name: ", ".join(map(str, np.bincount(assoc, minlength=inst.M))) for name, assoc in assocs.items()}
     return Reproduction(
         title="Users and servers of one network, and their links",
         how="Seed 0, 20 users, 3 servers, `delegate`; links by DASHF and by our solver.",
@@ -59,9 +62,9 @@ def fig3(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - the ma
         paragraph=(
             "The paper's map is one draw of 20 users and 3 servers on a square of 1000 m, without coordinates; ours is "
             "the draw of seed 0. Places enter through path loss only, and fading can favour a distant server: "
-            f"{agree['dashf']} of 20 users of DASHF and {agree['priced']} of ours are at their nearest server. DASHF "
+            f"{at_nearest['dashf']} of 20 users of DASHF and {at_nearest['priced']} of ours are at their nearest server. DASHF "
             f"spreads users {loads['dashf']}, since its rounding allows at most seven a server; the better decision "
-            f"has {loads['priced']} and TCR {chosen['priced'].tcr:.3f} instead of {chosen['dashf'].tcr:.3f}."
+            f"has {loads['priced']} and TCR {runs['priced'].tcr:.3f} instead of {runs['dashf'].tcr:.3f}."
         ),
         figure=lines(points, "metres", "metres"),
         printed=(Printed("network", "20 users, 3 servers, 1000 m square", "the same, seed 0 of the generator"),),
@@ -77,8 +80,8 @@ Means = Mapping[tuple[str, str], Mapping[str, Spread]]
 def fig6(setting: Setting, note: Note) -> Reproduction:
     warm()
     table: Rows = []
-    made: dict[str, list[dict[str, Run]]] = {profile: [] for profile in profiles(setting)}
-    for profile, runs in made.items():
+    by_profile: dict[str, list[dict[str, Run]]] = {profile: [] for profile in profiles(setting)}
+    for profile, runs in by_profile.items():
         for seed in seeds(setting):
             note(f"tcr.fig6: {profile}, seed {seed}")
             settings = (("N", 20), ("M", 3), ("profile", profile))
@@ -86,10 +89,10 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
             table += rows("fig6", profile, "20x3", seed, runs[-1])
     means = {
         (profile, field): {name: spread([getattr(one[name], field) for one in runs]) for name in METHODS}
-        for profile, runs in made.items()
+        for profile, runs in by_profile.items()
         for field in PANELS
     }
-    upper = [one["priced"].found.bound or np.inf for one in made["delegate"]]
+    upper = [one["priced"].found.bound or np.inf for one in by_profile["delegate"]]
     points = [
         (f"{profile}: {PANELS[field]}", "mean", (name, one.mean, one.half))
         for (profile, field), by_name in means.items()
@@ -98,15 +101,15 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
     printed = []
     for name in METHODS:
         tcr, T, E, trust = (means["delegate", field][name].text for field in ("tcr", "T", "E", "trust"))
-        theirs = "order only" if name in ORDER else "-"
-        printed.append(Printed(LABELS[name], theirs, f"TCR {tcr}; T {T} s, E {E} J, trust {trust}"))
+        paper_text = "order only" if name in ORDER else "-"
+        printed.append(Printed(LABELS[name], paper_text, f"TCR {tcr}; T {T} s, E {E} J, trust {trust}"))
     printed.append(Printed("upper bound of TCR", "-", spread(upper).text))
     return Reproduction(
         title="What the methods consume, and their trust-cost ratio",
-        how=f"20 x 3, {len(seeds(setting))} seeds, {' and '.join(made)}; means and 95 % intervals; weights 0.5, 0.5.",
+        how=f"20 x 3, {len(seeds(setting))} seeds, {' and '.join(by_profile)}; means and 95 % intervals; weights 0.5, 0.5.",
         columns=COLUMNS,
         rows=table,
-        paragraph=_paragraph(made["delegate"], means, upper),
+        paragraph=_paragraph(by_profile["delegate"], means, upper),
         figure=lines(points, "", ""),
         printed=printed,
     )
@@ -117,18 +120,18 @@ def _paragraph(runs: Sequence[Mapping[str, Run]], means: Means, upper: Sequence[
         {name: mean.mean for name, mean in means["delegate", field].items()} for field in ("tcr", "E", "T")
     )
     holds = all(value[a] > value[b] for a, b in pairwise(ORDER))
-    lost = [str(seed) for seed, one in enumerate(runs) if one["dashf"].tcr < one["gucro"].tcr]
-    singles = (
-        f"GUCRO beats DASHF at seed {', '.join(lost)}"
-        if lost
+    lost_seeds = [str(seed) for seed, results in enumerate(runs) if results["dashf"].tcr < results["gucro"].tcr]
+    exceptions = (
+        f"GUCRO beats DASHF at seed {', '.join(lost_seeds)}"
+        if lost_seeds
         else "here DASHF wins each, at 10 x 2 seed 4 GUCRO beats it"
     )
-    gain = 100 * np.mean([one["priced"].tcr / one["dashf"].tcr - 1 for one in runs])
-    gap = 100 * np.mean([top / one["priced"].tcr - 1 for one, top in zip(runs, upper, strict=True)])
+    gain = 100 * np.mean([results["priced"].tcr / results["dashf"].tcr - 1 for results in runs])
+    gap = 100 * np.mean([limit / results["priced"].tcr - 1 for results, limit in zip(runs, upper, strict=True)])
     text = (
         f"The order of TCR {'holds' if holds else 'does not hold'} on the means: "
         + ", ".join(f"{LABELS[name]} {value[name]:.3f}" for name in ORDER)
-        + f". It does not hold for every network: {singles}. Our solver is {gain:.1f} % above DASHF on average and within "
+        + f". It does not hold for every network: {exceptions}. Our solver is {gain:.1f} % above DASHF on average and within "
         f"{gap:.2f} % of a proven bound. What the methods gain is energy: {joules['gucaa']:.0f} J of GUCAA, which runs "
         f"every clock at its cap, become {joules['dashf']:.1f} J, at a delay of {delay['dashf']:.1f} s instead of "
         f"{delay['gucaa']:.1f} s. Consumption can therefore not be read off one bar: DASHF is the "
@@ -158,7 +161,7 @@ class Sweep(NamedTuple):
     table: Rows
 
     def mean(self, point: float, method: str, field: str = "tcr", profile: str = "delegate") -> float:
-        return float(np.mean([getattr(one[method], field) for one in self.runs[profile][point]]))
+        return float(np.mean([getattr(results[method], field) for results in self.runs[profile][point]]))
 
     def points(self) -> list[float]:
         return list(self.runs["delegate"])
@@ -175,7 +178,7 @@ class Sweep(NamedTuple):
     def proven(self) -> str:
         """A sentence on our solver's proven optimality gap on seed 0. A quick run has no bounds, so it is empty."""
         ours = [runs[0]["priced"] for runs in self.runs["delegate"].values()]
-        gaps = [one.found.bound / one.tcr - 1.0 for one in ours if one.found.bound is not None]
+        gaps = [result.found.bound / result.tcr - 1.0 for result in ours if result.found.bound is not None]
         return f" On seed 0 our values are proven to within {100 * max(gaps):.2f} % at every point." if gaps else ""
 
     def curves(
@@ -185,13 +188,13 @@ class Sweep(NamedTuple):
         points: list[tuple[str, str, Sequence[float]]] = []
         for x, runs in self.runs[profile].items():
             for name in methods:
-                one = spread([value(each[name]) for each in runs])
-                points.append((panel, name, (x, one.mean, one.half)))
+                summary = spread([value(results[name]) for results in runs])
+                points.append((panel, name, (x, summary.mean, summary.half)))
         return points
 
     def against(self, label: str) -> object:
         """Plot TCR against the swept setting, with one panel per profile."""
-        points = [at for profile in self.runs for at in self.curves(profile, attrgetter("tcr"), profile=profile)]
+        points = [point for profile in self.runs for point in self.curves(profile, attrgetter("tcr"), profile=profile)]
         return lines(points, label, "TCR", yscale="log")
 
     def listed(self, method: str) -> str:
@@ -216,80 +219,80 @@ class Sweep(NamedTuple):
 
 def sweep(item: str, points: Mapping[float, tuple[tuple[str, object], ...]], setting: Setting, note: Note) -> Sweep:
     warm()
-    made: dict[str, dict[float, list[Mapping[str, Run]]]] = {profile: {} for profile in profiles(setting)}
+    by_profile: dict[str, dict[float, list[Mapping[str, Run]]]] = {profile: {} for profile in profiles(setting)}
     table: Rows = []
-    for profile, by_point in made.items():
-        for x, changed in points.items():
+    for profile, by_point in by_profile.items():
+        for x, overrides in points.items():
             note(f"tcr.{item}: {profile}, {x:g}")
             by_point[x] = []
             for seed in seeds(setting):
-                settings = (("N", 20), ("M", 3), ("profile", profile), *changed)
+                settings = (("N", 20), ("M", 3), ("profile", profile), *overrides)
                 runs = compare(seed, settings)
                 if seed == 0 and profile == "delegate" and not setting.quick:
                     runs = {**runs, "priced": bound(seed, settings)}
                 table += rows(item, profile, x, seed, runs)
                 by_point[x].append(runs)
-    return Sweep(setting, made, table)
+    return Sweep(setting, by_profile, table)
 
 
 def fig7(setting: Setting, note: Note) -> Reproduction:
     values = (10, 40, 100) if setting.quick else range(10, 101, 10)
-    made = sweep("fig7", {float(x): (("B", x * 1e6),) for x in values}, setting, note)
-    first, second, *_, last = made.points()
-    ours = {x: made.mean(x, "priced") for x in (first, second, last)}
-    part = (ours[second] - ours[first]) / (ours[last] - ours[first])
-    rising = ", ".join(LABELS[name] for name in METHODS if made.rises(name)) or "none"
+    result = sweep("fig7", {float(x): (("B", x * 1e6),) for x in values}, setting, note)
+    first, second, *_, last = result.points()
+    ours = {x: result.mean(x, "priced") for x in (first, second, last)}
+    early_share = (ours[second] - ours[first]) / (ours[last] - ours[first])
+    rising = ", ".join(LABELS[name] for name in METHODS if result.rises(name)) or "none"
     text = (
-        f"Rises: {rising} at every step. The paper's order stands {made.ordered()}. The gain saturates: of what our "
-        f"solver gains from {first:g} to {last:g} MHz, {100 * part:.0f} % comes by {second:g} MHz, for bandwidth "
+        f"Rises: {rising} at every step. The paper's order stands {result.ordered()}. The gain saturates: of what our "
+        f"solver gains from {first:g} to {last:g} MHz, {100 * early_share:.0f} % comes by {second:g} MHz, for bandwidth "
         "shortens the transfers only, and the share of it that counts as trust is a share, whatever the total. Ours: "
-        f"{made.listed('priced')}; DASHF: {made.listed('dashf')}."
+        f"{result.listed('priced')}; DASHF: {result.listed('dashf')}."
     )
-    if "paper" in made.runs:
+    if "paper" in result.runs:
         text += (
             " In `paper` bandwidth hardly matters to DASHF and ours "
-            f"({made.mean(first, 'priced', profile='paper'):.2f} and "
-            f"{made.mean(last, 'priced', profile='paper'):.2f}): nothing is sent."
+            f"({result.mean(first, 'priced', profile='paper'):.2f} and "
+            f"{result.mean(last, 'priced', profile='paper'):.2f}): nothing is sent."
         )
     printed = [
         Printed("shape", "all rise with B", f"rise at every step: {rising}"),
-        Printed("order", "DASHF, GUCRO, AAUCO, GUCAA, RUCAA", made.ordered()),
+        Printed("order", "DASHF, GUCRO, AAUCO, GUCAA, RUCAA", result.ordered()),
     ]
-    return made.item("TCR against bandwidth", text, made.against("bandwidth of a server, MHz"), printed)
+    return result.item("TCR against bandwidth", text, result.against("bandwidth of a server, MHz"), printed)
 
 
 def fig8(setting: Setting, note: Note) -> Reproduction:
     values = (20, 80, 200) if setting.quick else range(20, 201, 20)
-    made = sweep("fig8", {float(x): (("fs_max", x * 1e9),) for x in values}, setting, note)
-    points = made.points()
+    result = sweep("fig8", {float(x): (("fs_max", x * 1e9),) for x in values}, setting, note)
+    points = result.points()
     first, last = points[0], points[-1]
-    change = {name: 100 * (made.mean(last, name) / made.mean(first, name) - 1.0) for name in METHODS}
+    change = {name: 100 * (result.mean(last, name) / result.mean(first, name) - 1.0) for name in METHODS}
     fixed = ("rucaa", "gucaa", "aauco")
     holds = max(change[name] for name in fixed) < -50.0 and abs(change["gucro"]) < 20.0
     text = (
         f"{'Holds' if holds else 'Does not hold'}: from {first:g} to {last:g} GHz "
-        + ", ".join(f"{LABELS[name]} changes by {by:+.0f} %" for name, by in change.items())
+        + ", ".join(f"{LABELS[name]} changes by {percent:+.0f} %" for name, percent in change.items())
         + ". Who shares clocks equally must run them, and energy grows with their square; who optimises leaves them "
         "idle and loses only trust, since the same cycles are a smaller share of a larger clock. Flat is relative: "
-        f"GUCRO has {made.listed('gucro')}, ours {made.listed('priced')}, GUCAA {made.listed('gucaa')}."
+        f"GUCRO has {result.listed('gucro')}, ours {result.listed('priced')}, GUCAA {result.listed('gucaa')}."
     )
-    above = sum(made.mean(x, "dashf") > made.mean(x, "gucro") for x in points)
+    above = sum(result.mean(x, "dashf") > result.mean(x, "gucro") for x in points)
     printed = [
         Printed("RUCAA, GUCAA, AAUCO", "fall", ", ".join(f"{change[name]:+.0f} %" for name in fixed)),
         Printed("GUCRO", "flat", f"{change['gucro']:+.1f} %"),
         Printed("DASHF", "best", f"{change['dashf']:+.1f} %, above GUCRO at {above} of {len(points)} points"),
     ]
-    return made.item("TCR against server clocks", text, made.against("clock of a server, GHz"), printed)
+    return result.item("TCR against server clocks", text, result.against("clock of a server, GHz"), printed)
 
 
-def repriced(one: Run) -> float:
+def repriced(result: Run) -> float:
     """TCR of a run's delay, energy and trust at the weights (0.5, 0.5)."""
-    return one.trust / (0.5 * one.T + 0.5 * one.E)
+    return result.trust / (0.5 * result.T + 0.5 * result.E)
 
 
 def fig9(setting: Setting, note: Note) -> Reproduction:
     values = (0.1, 0.5, 0.9) if setting.quick else WEIGHTS
-    made = sweep("fig9", {w: (("w_t", w), ("w_e", round(1.0 - w, 10))) for w in values}, setting, note)
+    result = sweep("fig9", {w: (("w_t", w), ("w_e", round(1.0 - w, 10))) for w in values}, setting, note)
     panels: dict[str, Callable[[Run], float]] = {
         "delay T, s": attrgetter("T"),
         "energy E, J": attrgetter("E"),
@@ -297,32 +300,39 @@ def fig9(setting: Setting, note: Note) -> Reproduction:
         "TCR at its own weights": attrgetter("tcr"),
         "TCR re-priced at (0.5, 0.5)": repriced,
     }
-    points = [at for label, value in panels.items() for at in made.curves(label, value, ("gucro", "dashf", "priced"))]
-    own = {w: made.mean(w, "priced") for w in values}
-    again = {w: float(np.mean([repriced(one["priced"]) for one in runs])) for w, runs in made.runs["delegate"].items()}
-    lowest = min(own, key=own.__getitem__)
-    best = max(again, key=again.__getitem__)
+    points = [
+        point for label, value in panels.items() for point in result.curves(label, value, ("gucro", "dashf", "priced"))
+    ]
+    own_tcr = {w: result.mean(w, "priced") for w in values}
+    repriced_tcr = {
+        w: float(np.mean([repriced(results["priced"]) for results in runs]))
+        for w, runs in result.runs["delegate"].items()
+    }
+    lowest = min(own_tcr, key=own_tcr.__getitem__)
+    best = max(repriced_tcr, key=repriced_tcr.__getitem__)
 
     def series(field: str) -> str:
-        return ", ".join(f"{made.mean(w, 'priced', field):.3g}" for w in values)
+        return ", ".join(f"{result.mean(w, 'priced', field):.3g}" for w in values)
 
-    def spent(w: float) -> str:
-        return f"T {made.mean(w, 'priced', 'T'):.1f} s, E {made.mean(w, 'priced', 'E'):.2f} J"
+    def consumption(w: float) -> str:
+        return f"T {result.mean(w, 'priced', 'T'):.1f} s, E {result.mean(w, 'priced', 'E'):.2f} J"
 
     text = (
         f"The first half holds: at w_t = {', '.join(f'{w:g}' for w in values)} our solver takes T = {series('T')} s "
         f"and E = {series('E')} J, so the energy-minded weights save energy and are slow. The second half, that "
         f"balanced weights have the higher TCR, does not: TCR at its own weights is {series('tcr')}, lowest at w_t = "
         f"{lowest:g}, because seconds and joules have different units and a weight near 0 on the larger one makes the "
-        f"cost small. Re-priced at (0.5, 0.5) it is {', '.join(f'{again[w]:.3g}' for w in values)}, highest at "
+        f"cost small. Re-priced at (0.5, 0.5) it is {', '.join(f'{repriced_tcr[w]:.3g}' for w in values)}, highest at "
         f"{best:g} for the trivial reason that this is what was optimised there."
     )
     printed = [
-        Printed("energy-minded (0.1, 0.9)", "saves energy, slow", spent(values[0])),
-        Printed("delay-minded (0.9, 0.1)", "fast", spent(values[-1])),
+        Printed("energy-minded (0.1, 0.9)", "saves energy, slow", consumption(values[0])),
+        Printed("delay-minded (0.9, 0.1)", "fast", consumption(values[-1])),
         Printed(
-            "balanced", "higher TCR", f"lowest at w_t = {lowest:g}: {own[lowest]:.2f}; re-priced highest at {best:g}"
+            "balanced",
+            "higher TCR",
+            f"lowest at w_t = {lowest:g}: {own_tcr[lowest]:.2f}; re-priced highest at {best:g}",
         ),
     ]
     title = "Delay, energy and TCR against the weights"
-    return made.item(title, text, lines(points, "w_t = 1 - w_e", ""), printed)
+    return result.item(title, text, lines(points, "w_t = 1 - w_e", ""), printed)

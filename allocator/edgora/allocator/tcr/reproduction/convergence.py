@@ -23,19 +23,19 @@ CAP = 9
 """The number of iterations within which the paper reports convergence."""
 
 
-def first_round(e: Instance) -> tuple[list[tuple[float, float]], Sequence[float]]:
+def first_round(inst: Instance) -> tuple[list[tuple[float, float]], Sequence[float]]:
     """Run the first outer iteration of DASHF.
 
     Return the relaxation's primal and dual V - y C at each solver iteration, and part 2's surrogate after each solve.
     """
-    model = e.model
+    model = inst.model
     y = model.terms(model.even(model.spread())).tcr
-    pairs = Pairs.nominal(e)
-    part1 = Association(e)
-    constant = y * e.params.w_e * float(Coefficients.of(e, pairs).e0.sum())
+    pairs = Pairs.nominal(inst)
+    part1 = Association(inst)
+    constant = y * inst.params.w_e * float(Coefficients.of(inst, pairs).e0.sum())
     placed = part1.place(y, pairs)
     steps = [(step.primal - constant, step.dual - constant) for step in part1.program.steps()]
-    climb = Powers(e).climb(pairs.chosen(placed.assoc, placed.phi), y, LONG, 1e-9)
+    climb = Powers(inst).climb(pairs.chosen(placed.assoc, placed.phi), y, LONG, 1e-9)
     return steps, climb.surrogate
 
 
@@ -48,17 +48,17 @@ def stops(surrogate: Sequence[float]) -> str:
 def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - it takes only seconds, so it has no quick mode
     table: Rows = []
     points: list[tuple[str, str, tuple[float, float]]] = []
-    iterations, near, ends, gains = {}, [], {}, []
+    iterations, settled_at, stop_counts, gains = {}, [], {}, []
     for n, m in SIZES:
         size = f"{n} x {m}"
         note(f"tcr.fig4: {size}")
         part1, part2 = first_round(instance(0, (("N", n), ("M", m))))
-        table += [("fig4a", f"{n}x{m}", k, *both) for k, both in enumerate(part1)]
+        table += [("fig4a", f"{n}x{m}", k, *primal_dual) for k, primal_dual in enumerate(part1)]
         table += [("fig4b", f"{n}x{m}", k, value, None) for k, value in enumerate(part2, 1)]
         points += [("part 1: V - yC of the relaxation, by iteration", size, (k, at)) for k, (at, _) in enumerate(part1)]
         points += [("part 2: surrogate of V - yC, by solve", size, at) for at in enumerate(part2, 1)]
-        iterations[size], ends[size] = len(part1) - 1, stops(part2)
-        near.append(str(settled([primal for primal, _ in part1])))
+        iterations[size], stop_counts[size] = len(part1) - 1, stops(part2)
+        settled_at.append(str(settled([primal for primal, _ in part1])))
         gains.append(f"{part2[-1] - part2[CAP - 1]:.2f}")
     return Reproduction(
         title="How the two parts of DASHF converge",
@@ -69,16 +69,16 @@ def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - it tak
         paragraph=(
             "Part 1 holds but for the last digits: the semidefinite program takes "
             f"{', '.join(map(str, iterations.values()))} interior-point iterations, and is within 1 % after "
-            f"{', '.join(near)}; the paper shows at most 15, with another solver. Part 2 rises in every solve, as "
+            f"{', '.join(settled_at)}; the paper shows at most 15, with another solver. Part 2 rises in every solve, as "
             "promised, but is not converged within the nine that the paper shows: the surrogate changes by less than "
-            f"1e-4 after {', '.join(f'{end} solves at {size}' for size, end in ends.items())}, and has "
+            f"1e-4 after {', '.join(f'{end} solves at {size}' for size, end in stop_counts.items())}, and has "
             f"{', '.join(gains)} to gain after the ninth. Each solve only moves to the next tangent point, so the "
             "steps shrink geometrically; nothing in the paper's update makes nine enough."
         ),
         figure=lines(points, "", ""),
         printed=(
             Printed("part 1, iterations", "within 15", ", ".join(f"{size}: {k}" for size, k in iterations.items())),
-            Printed("part 2, solves", "within nine", ", ".join(f"{size}: {end}" for size, end in ends.items())),
+            Printed("part 2, solves", "within nine", ", ".join(f"{size}: {end}" for size, end in stop_counts.items())),
         ),
     )
 
@@ -87,24 +87,26 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
     table: Rows = []
     points: list[tuple[str, str, tuple[float, float]]] = []
     counts: dict[str, list[int]] = {}
-    converged, near, fell = 0, [], []
+    converged, early_ratios, fell = 0, [], []
     for n, m in SIZES:
         size = f"{n} x {m}"
         counts[size] = []
         for seed in seeds(setting):
             note(f"tcr.fig5: {size}, seed {seed}")
             info: Any = run("dashf", instance(seed, (("N", n), ("M", m)))).found.info
-            values = [one["tcr"] for one in info["rounds"]]
+            values = [record["tcr"] for record in info["rounds"]]
             converged += info["converged"]
             counts[size].append(len(values))
-            near.append(values[:3][-1] / max(values))
+            early_ratios.append(values[:3][-1] / max(values))
             if any(b < a for a, b in itertools.pairwise(values)):
                 fell.append(f"{size} seed {seed}")
             table += [("fig5", f"{n}x{m}", seed, k, value) for k, value in enumerate(values, 1)]
-            points += [(size, f"seed {seed}", at) for at in enumerate(values, 1)]
-    rounds = [k for made in counts.values() for k in made]
+            points += [(size, f"seed {seed}", point) for point in enumerate(values, 1)]
+    rounds = [k for size_counts in counts.values() for k in size_counts]
     runs, within = len(rounds), sum(k <= CAP for k in rounds)
-    loses = f"it fell in {len(fell)} of {runs} runs ({'; '.join(fell)})" if fell else f"it fell in none of {runs} runs"
+    fell_text = (
+        f"it fell in {len(fell)} of {runs} runs ({'; '.join(fell)})" if fell else f"it fell in none of {runs} runs"
+    )
     return Reproduction(
         title="DASHF round by round",
         how=f"Three sizes, {len(seeds(setting))} seeds each, `delegate`, whatif=mixed; TCR of each outer round.",
@@ -113,9 +115,9 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
         paragraph=(
             f"Holds for most runs: {within} of {runs} end within the paper's nine rounds, {runs - converged} run into "
             "the cap of ten; rounds are "
-            + "; ".join(f"{size}: {', '.join(map(str, made))}" for size, made in counts.items())
-            + f". Three rounds reach {100 * np.mean(near):.2f} % of the final value on average. The rise from round to "
-            f"round is not a theorem, since rounding knows nothing of the objective: here {loses}; with "
+            + "; ".join(f"{size}: {', '.join(map(str, size_counts))}" for size, size_counts in counts.items())
+            + f". Three rounds reach {100 * np.mean(early_ratios):.2f} % of the final value on average. The rise from round to "
+            f"round is not a theorem, since rounding knows nothing of the objective: here {fell_text}; with "
             "`whatif=nominal` it falls at 30 x 4 seed 0 from 3.0335 to 3.0122. That the loop settles does not mean "
             "that it settles well: see fig6."
         ),

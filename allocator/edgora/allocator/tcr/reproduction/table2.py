@@ -28,33 +28,33 @@ def table2(setting: Setting, note: Note) -> Reproduction:
     cpu: dict[str, dict[tuple[int, int], float]] = {"dashf": {}, "priced": {}}
     full, gains = dict[str, str](), []
     for n, m in SIZES:
-        size, made = f"{n} x {m}", []
+        size, runs = f"{n} x {m}", []
         for seed in seeds(setting):
             note(f"tcr.table2: {size}, seed {seed}")
-            made.append({name: run(name, instance(seed, (("N", n), ("M", m)))) for name in cpu})
-            gains.append(made[-1]["priced"].tcr / made[-1]["dashf"].tcr - 1)
-            table += rows("table2", "delegate", f"{n}x{m}", seed, made[-1])
+            runs.append({name: run(name, instance(seed, (("N", n), ("M", m)))) for name in cpu})
+            gains.append(runs[-1]["priced"].tcr / runs[-1]["dashf"].tcr - 1)
+            table += rows("table2", "delegate", f"{n}x{m}", seed, runs[-1])
         full[size], full_s = "not run: quick", None
         if not setting.quick or n == 10:
             note(f"tcr.table2: full lift at {size}")
             full[size], full_s = full_lift((n, m))
             table.append(("table2 full", "delegate", f"{n}x{m}", "full", 0, *(None,) * 6, full_s, None))
-        told = []
+        timings = []
         for name, by_size in cpu.items():
-            by_size[n, m] = statistics.median(each[name].cpu_s for each in made)
-            wall_s = statistics.median(each[name].wall_s for each in made)
-            told.append(f"{name} {by_size[n, m]:.2f} s CPU ({wall_s:.2f} s wall)")
-        printed.append(Printed(size, f"{PAPER[n, m]:g} s", f"{', '.join(told)}; full lift: {full[size]}"))
+            by_size[n, m] = statistics.median(each[name].cpu_s for each in runs)
+            wall_s = statistics.median(each[name].wall_s for each in runs)
+            timings.append(f"{name} {by_size[n, m]:.2f} s CPU ({wall_s:.2f} s wall)")
+        printed.append(Printed(size, f"{PAPER[n, m]:g} s", f"{', '.join(timings)}; full lift: {full[size]}"))
         seconds = {
             "printed (MOSEK, their machine)": PAPER[n, m],
             "full lift (see table)": full_s,
             "DASHF, one block a user": cpu["dashf"][n, m],
             "priced (ours)": cpu["priced"][n, m],
         }
-        points += [("", name, (size, took)) for name, took in seconds.items() if took is not None]
-    times = {name: ", ".join(f"{took:.2f}" for took in by_size.values()) for name, by_size in cpu.items()}
+        points += [("", name, (size, time_s)) for name, time_s in seconds.items() if time_s is not None]
+    times = {name: ", ".join(f"{time_s:.2f}" for time_s in by_size.values()) for name, by_size in cpu.items()}
     growth = {
-        name: f"{slope([(n, took) for (n, _), took in by_size.items()]):.1f}"
+        name: f"{slope([(n, time_s) for (n, _), time_s in by_size.items()]):.1f}"
         for name, by_size in {**cpu, "paper": PAPER}.items()
     }
     here = f"dashf {growth['dashf']}, priced {growth['priced']}"
@@ -79,10 +79,10 @@ def table2(setting: Setting, note: Note) -> Reproduction:
 def full_lift(size: tuple[int, int]) -> tuple[str, float | None]:
     """Time the full lift, a single matrix over all users, on seed 0. Return a description and the CPU seconds."""
     n, m = size
-    e = instance(0, (("N", n), ("M", m)))
+    inst = instance(0, (("N", n), ("M", m)))
     if n == 10:
-        made = run("dashf", e, lift="full")
-        return f"whole run {made.cpu_s:.2f} s, TCR {made.tcr:.4f}", made.cpu_s
+        result = run("dashf", inst, lift="full")
+        return f"whole run {result.cpu_s:.2f} s, TCR {result.tcr:.4f}", result.cpu_s
     solver: Solver = "clarabel" if n == 20 else "scs"
     try:
         value, cpu_s = one_relaxation(size, "full", solver)
@@ -94,10 +94,10 @@ def full_lift(size: tuple[int, int]) -> tuple[str, float | None]:
 
 def one_relaxation(size: tuple[int, int], lift: Kind, solver: Solver) -> tuple[float, float]:
     """Return the value and the CPU seconds of DASHF's first relaxation on seed 0."""
-    e = instance(0, (("N", size[0]), ("M", size[1])))
-    y = e.model.terms(e.model.even(e.model.spread())).tcr
-    pairs = Pairs.nominal(e)
-    k = Coefficients.of(e, pairs)
+    inst = instance(0, (("N", size[0]), ("M", size[1])))
+    y = inst.model.terms(inst.model.even(inst.model.spread())).tcr
+    pairs = Pairs.nominal(inst)
+    coefficients = Coefficients.of(inst, pairs)
     limits = {"tolerance": SCS_TOLERANCE, "time_limit_s": SCS_S} if solver == "scs" else {}
-    solved = Association(e, lift).relax(y, k, pairs, solver, **limits)
+    solved = Association(inst, lift).relax(y, coefficients, pairs, solver, **limits)
     return solved.value, solved.cpu_s
