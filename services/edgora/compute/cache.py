@@ -32,8 +32,8 @@ __all__ = ["Artifact", "ArtifactCache"]
 _REFUSALS: Final = 1024
 """The number of bad modules whose error is cached."""
 _CHECKSUM_BYTES: Final = 32
-_UNFINISHED: Final = ".part"
-_WRITING_S: Final = 600
+_TEMP_SUFFIX: Final = ".part"
+_MAX_TEMP_AGE_S: Final = 600
 """A temporary file that is older than this many seconds is left over from a crash."""
 
 
@@ -57,8 +57,8 @@ class ArtifactCache:
         self._memory_limit, self._folder_limit = octets, folder_octets
         self._held: OrderedDict[bytes, Artifact] = OrderedDict()
         self._octets = 0
-        self._refused: OrderedDict[bytes, str] = OrderedDict()
-        self._pending: dict[bytes, threading.Lock] = {}
+        self._errors: OrderedDict[bytes, str] = OrderedDict()
+        self._build_locks: dict[bytes, threading.Lock] = {}
         self._lock = threading.Lock()
         self._folder = None if folder is None else folder / keccak(ENGINE.encode()).hex()[:16]
         if self._folder is not None:
@@ -67,53 +67,53 @@ class ArtifactCache:
     def get(self, digest: ModuleDigest) -> Artifact | None:
         """Return the artifact from memory or disk, or None. Raises BadModule if the module is known to be bad."""
         with self._lock:
-            if digest in self._refused:
-                raise BadModule(self._refused[digest])
+            if digest in self._errors:
+                raise BadModule(self._errors[digest])
             artifact = self._held.get(digest)
             if artifact is not None:
                 self._held.move_to_end(digest)
                 return artifact
         artifact = self._load(digest)
         if artifact is not None:
-            self._keep(digest, artifact)
+            self._store_in_memory(digest, artifact)
         return artifact
 
     def get_or_make(self, digest: ModuleDigest, make: Callable[[], Artifact]) -> Artifact:
         """Return the artifact, calling `make` on a miss while concurrent callers wait. A BadModule is cached too."""
         with self._lock:
-            turn = self._pending.setdefault(digest, threading.Lock())
+            build_lock = self._build_locks.setdefault(digest, threading.Lock())
         try:
-            with turn:
+            with build_lock:
                 artifact = self.get(digest)
                 if artifact is None:
-                    artifact = self._made(digest, make)
+                    artifact = self._build(digest, make)
                 return artifact
         finally:
             with self._lock:
-                self._pending.pop(digest, None)
+                self._build_locks.pop(digest, None)
 
-    def _made(self, digest: ModuleDigest, make: Callable[[], Artifact]) -> Artifact:
+    def _build(self, digest: ModuleDigest, make: Callable[[], Artifact]) -> Artifact:
         try:
             artifact = make()
         except BadModule as error:
             with self._lock:
-                self._refused[digest] = error.detail
-                while len(self._refused) > _REFUSALS:
-                    self._refused.popitem(last=False)
+                self._errors[digest] = error.detail
+                while len(self._errors) > _REFUSALS:
+                    self._errors.popitem(last=False)
             raise
-        self._keep(digest, artifact)
+        self._store_in_memory(digest, artifact)
         self._save(digest, artifact)
         return artifact
 
-    def _keep(self, digest: ModuleDigest, artifact: Artifact) -> None:
+    def _store_in_memory(self, digest: ModuleDigest, artifact: Artifact) -> None:
         with self._lock:
             if digest in self._held or len(artifact.code) > self._memory_limit:
                 return
             self._held[digest] = artifact
             self._octets += len(artifact.code)
             while self._octets > self._memory_limit:
-                _, gone = self._held.popitem(last=False)
-                self._octets -= len(gone.code)
+                _, evicted = self._held.popitem(last=False)
+                self._octets -= len(evicted.code)
 
     def _load(self, digest: ModuleDigest) -> Artifact | None:
         if self._folder is None:
@@ -137,14 +137,14 @@ class ArtifactCache:
         if self._folder is None:
             return
         try:
-            with tempfile.NamedTemporaryFile(dir=self._folder, suffix=_UNFINISHED, delete=False) as file:
+            with tempfile.NamedTemporaryFile(dir=self._folder, suffix=_TEMP_SUFFIX, delete=False) as file:
                 file.write(_with_checksum(encode(artifact)))
             Path(file.name).replace(self._folder / digest.hex())
-            self._evict(self._folder)
+            self._evict_files(self._folder)
         except OSError:
             return
 
-    def _evict(self, folder: Path) -> None:
+    def _evict_files(self, folder: Path) -> None:
         """Delete the least recently used files until the folder fits its limit.
 
         Other threads and processes use the folder too, so files may vanish meanwhile.
@@ -152,15 +152,15 @@ class ArtifactCache:
         files = []
         for file in folder.iterdir():
             with suppress(FileNotFoundError):
-                status = file.stat()
-                if file.suffix != _UNFINISHED or status.st_mtime < time.time() - _WRITING_S:
-                    files.append((file, status))
-        over = sum(status.st_size for _, status in files) - self._folder_limit
-        for file, status in sorted(files, key=lambda found: found[1].st_mtime_ns):
-            if over <= 0:
+                stat = file.stat()
+                if file.suffix != _TEMP_SUFFIX or stat.st_mtime < time.time() - _MAX_TEMP_AGE_S:
+                    files.append((file, stat))
+        excess = sum(stat.st_size for _, stat in files) - self._folder_limit
+        for file, stat in sorted(files, key=lambda entry: entry[1].st_mtime_ns):
+            if excess <= 0:
                 break
             file.unlink(missing_ok=True)
-            over -= status.st_size
+            excess -= stat.st_size
 
 
 def _with_checksum(octets: bytes) -> bytes:

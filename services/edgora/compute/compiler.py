@@ -21,11 +21,11 @@ from edgora.wire.units import Millis
 
 __all__ = ["compile_bounded"]
 
-_INVALID = 3
+_EXIT_INVALID = 3
 """The child's exit code for an invalid module."""
-_WALL_S = 120.0
+_TIMEOUT_S = 120.0
 """The wall time limit of a child process. It applies when the machine is too busy to give the child its CPU time."""
-_CHILDREN = threading.BoundedSemaphore(2)
+_CHILD_LIMIT = threading.BoundedSemaphore(2)
 
 
 def compile_bounded(wasm: bytes, cpu_ms: Millis = COMPILE_MS, memory: int = COMPILE_MEMORY) -> bytes:
@@ -35,24 +35,24 @@ def compile_bounded(wasm: bytes, cpu_ms: Millis = COMPILE_MS, memory: int = COMP
     """
     command = [sys.executable, "-P", "-m", "edgora.compute.compiler", str(memory), str(-(-cpu_ms // 1000))]
     try:
-        with _CHILDREN:
-            done = subprocess.run(command, input=wasm, capture_output=True, check=False, timeout=_WALL_S)
+        with _CHILD_LIMIT:
+            child = subprocess.run(command, input=wasm, capture_output=True, check=False, timeout=_TIMEOUT_S)
     except subprocess.TimeoutExpired:
         raise Unavailable("the module could not be compiled: this machine is too busy") from None
     except OSError as error:
         raise Unavailable(f"no compiler process can be started: {error.strerror}") from None
-    if done.returncode == 0:
-        return done.stdout
-    if done.returncode == _INVALID:
-        raise BadModule(done.stderr.decode(errors="replace").strip())
-    if done.returncode == -signal.SIGKILL:  # the OOM killer; the child's own memory limit does not cause SIGKILL
+    if child.returncode == 0:
+        return child.stdout
+    if child.returncode == _EXIT_INVALID:
+        raise BadModule(child.stderr.decode(errors="replace").strip())
+    if child.returncode == -signal.SIGKILL:  # the OOM killer; the child's own memory limit does not cause SIGKILL
         raise Unavailable("the module could not be compiled: this machine has too little free memory")
-    if done.returncode == -signal.SIGXCPU:
+    if child.returncode == -signal.SIGXCPU:
         raise BadModule(f"the module does not compile within {cpu_ms} ms")
     raise BadModule(f"the module does not compile within {memory // 2**20} MiB")
 
 
-def _child() -> int:
+def _child_main() -> int:
     """Compile stdin to stdout."""
     try:
         import resource
@@ -70,10 +70,10 @@ def _child() -> int:
         validate(wasm)
     except BadModule as error:
         sys.stderr.write(error.detail)
-        return _INVALID
+        return _EXIT_INVALID
     sys.stdout.buffer.write(compile_module(wasm))  # the module is valid, so a failure here means the memory limit
     return 0
 
 
 if __name__ == "__main__":
-    sys.exit(_child())
+    sys.exit(_child_main())

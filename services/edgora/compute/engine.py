@@ -60,19 +60,19 @@ _TARGETS: Final[dict[tuple[str, str], tuple[str, tuple[str, ...]]]] = {
     ),
     ("Linux", "aarch64"): ("aarch64-unknown-linux-gnu", ()),
 }
-_METERING: Final = 1
+_METERING_VERSION: Final = 1
 """The version of the fuel accounting. Increase it whenever the same run is charged a different amount of fuel."""
 
 _TARGET: Final = _TARGETS.get((platform.system(), platform.machine()))
 
 
-def _name() -> str:
+def _engine_id() -> str:
     target = f"{platform.system()}-{platform.machine()}-native" if _TARGET is None else _TARGET[0]
-    described = json.dumps([_SETTINGS, _TARGET, _METERING, HOST_CALL, HOST_VECTOR], sort_keys=True)
-    return f"wasmtime {version('wasmtime')} {target} {keccak(described.encode()).hex()[:16]}"
+    config_json = json.dumps([_SETTINGS, _TARGET, _METERING_VERSION, HOST_CALL, HOST_VECTOR], sort_keys=True)
+    return f"wasmtime {version('wasmtime')} {target} {keccak(config_json.encode()).hex()[:16]}"
 
 
-ENGINE: Final = _name()
+ENGINE: Final = _engine_id()
 """The wasmtime version, the compilation target and a digest of the configuration."""
 
 

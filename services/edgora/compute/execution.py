@@ -93,24 +93,24 @@ def execute(artifact: Artifact, digest: ModuleDigest, task: TaskInput, limits: L
         run = _Run(engine, artifact, limits)
     except wasmtime.WasmtimeError as error:
         return RunResult(ResultCode.UNAVAILABLE, reason=f"the engine cannot load it: {type(error).__name__}")
-    watching = watch(engine, limits.wall_ms / 1000)
+    timeout = watch(engine, limits.wall_ms / 1000)
     stop.watch(engine)
     try:
-        ended = run.run_wasi(digest, task) if artifact.wasi else run.run_bare(task)
+        result = run.run_wasi(digest, task) if artifact.wasi else run.run_bare(task)
     finally:
         stop.watch(None)
-        watching.end()
-    if ended.code is ResultCode.WALL and stop.asked:
+        timeout.end()
+    if result.code is ResultCode.WALL and stop.asked:
         raise Stopped
-    return replace(ended, memory_pages=run.pages(), log=run.log(ended.reason), trace=run.trace())
+    return replace(result, memory_pages=run.pages(), log=run.log(result.reason), trace=run.trace())
 
 
 class _RunEnded(Exception):
     """Ends a run early and carries its result."""
 
-    def __init__(self, ended: RunResult) -> None:
+    def __init__(self, result: RunResult) -> None:
         super().__init__()
-        self.ended = ended
+        self.ended = result
 
 
 class _Run:
@@ -132,12 +132,12 @@ class _Run:
             memories=1,
         )
         self._memory: wasmtime.Memory | None = None
-        self._halted_at: Fuel | None = None
+        self._fuel_at_halt: Fuel | None = None
         self._world: wasi.World | None = None
         self._exit_status: int | None = None
         self._abort_exports: _Exports | None = None
         if any((i.module, i.name) == ABORT for i in self._module.imports):
-            adapter = wasmtime.Module.deserialize(engine, _adapter(wasi.ABORT_ADAPTER))
+            adapter = wasmtime.Module.deserialize(engine, _compile_adapter(wasi.ABORT_ADAPTER))
             self._abort_exports = wasmtime.Instance(self._store, adapter, []).exports(self._store)
 
     # ---- the two module forms: bare and WASI
@@ -147,57 +147,57 @@ class _Run:
         buffer = task.args + task.data
         try:
             aborts = [] if self._abort_exports is None else [self._abort_exports["abort"]] * len(self._module.imports)
-            exports = self._begin(lambda: wasmtime.Instance(self._store, self._module, aborts))
-            at = self._call(exports, "alloc", len(buffer)) & _LOW
-            if (at == 0 and buffer) or not self.write(at, buffer):
-                return self._ended(ResultCode.MEMORY, "it has no room for its input")
-            result = self._call(exports, "run", at, len(buffer))
-            at, length = (result >> 32) & _LOW, result & _LOW
+            exports = self._instantiate(lambda: wasmtime.Instance(self._store, self._module, aborts))
+            address = self._call(exports, "alloc", len(buffer)) & _LOW
+            if (address == 0 and buffer) or not self.write(address, buffer):
+                return self._result(ResultCode.MEMORY, "it has no room for its input")
+            packed = self._call(exports, "run", address, len(buffer))
+            address, length = (packed >> 32) & _LOW, packed & _LOW
             if length > self._limits.output_octets:
-                return self._ended(ResultCode.OUTPUT, f"{length} octets of output")
-            output = self.read(at, length)
-        except _RunEnded as fault:
-            return fault.ended
+                return self._result(ResultCode.OUTPUT, f"{length} octets of output")
+            output = self.read(address, length)
+        except _RunEnded as early_end:
+            return early_end.ended
         if output is None:
-            return self._ended(ResultCode.TRAP, "its result lies outside its memory")
-        return self._ended(ResultCode.OK, "", output)
+            return self._result(ResultCode.TRAP, "its result lies outside its memory")
+        return self._result(ResultCode.OK, "", output)
 
     def run_wasi(self, digest: ModuleDigest, task: TaskInput) -> RunResult:
         """Call `_start` with the task's arguments, and with its data on stdin. The output is stdout."""
         seed = keccak(b"edgora random" + digest + keccak(task.args) + keccak(task.data))
         world = self._world = wasi.World(task.args, task.data, seed, self._limits.output_octets, self)
-        code = _adapter(wasi.ADAPTER)
+        code = _compile_adapter(wasi.ADAPTER)
         adapter = wasmtime.Instance(self._store, wasmtime.Module.deserialize(self._engine, code), [])
         try:
-            exports = self._begin(lambda: self._linked(world, adapter))
+            exports = self._instantiate(lambda: self._link_module(world, adapter))
             self._call(exports, "_start")
             status = 0
-        except _RunEnded as fault:
+        except _RunEnded as early_end:
             exit_code = adapter.exports(self._store)[wasi.EXIT_CODE]
             status = exit_code.value(self._store) if isinstance(exit_code, wasmtime.Global) else wasi.RUNNING
-            if status == wasi.RUNNING and self._halted_at is None:
-                return fault.ended
+            if status == wasi.RUNNING and self._fuel_at_halt is None:
+                return early_end.ended
         self._exit_status = None if status == wasi.RUNNING else status
         if world.overflow:
-            return self._ended(ResultCode.OUTPUT, f"more than {self._limits.output_octets} octets of output")
-        if self._halted_at is not None:
-            return self._ended(ResultCode.OUT_OF_FUEL, "out of fuel in a host call")
+            return self._result(ResultCode.OUTPUT, f"more than {self._limits.output_octets} octets of output")
+        if self._fuel_at_halt is not None:
+            return self._result(ResultCode.OUT_OF_FUEL, "out of fuel in a host call")
         if status != 0:
-            return self._ended(ResultCode.TRAP, f"exit status {status}")
-        return self._ended(ResultCode.OK, "", bytes(world.output))
+            return self._result(ResultCode.TRAP, f"exit status {status}")
+        return self._result(ResultCode.OK, "", bytes(world.output))
 
-    def _linked(self, world: wasi.World, adapter: wasmtime.Instance) -> wasmtime.Instance:
+    def _link_module(self, world: wasi.World, adapter: wasmtime.Instance) -> wasmtime.Instance:
         linker = wasmtime.Linker(self._engine)
         linker.define_instance(self._store, wasi.NAMESPACE, adapter)
         if self._abort_exports is not None:
             linker.define(self._store, *ABORT, self._abort_exports["abort"])
-        for name, (shape, function) in world.served().items():
-            words = [wasmtime.ValType.i32() if p == "i" else wasmtime.ValType.i64() for p in shape]
-            masks = [_LOW if p == "i" else (1 << 64) - 1 for p in shape]
+        for name, (signature, function) in world.served().items():
+            param_types = [wasmtime.ValType.i32() if p == "i" else wasmtime.ValType.i64() for p in signature]
+            masks = [_LOW if p == "i" else (1 << 64) - 1 for p in signature]
             linker.define_func(
                 wasi.NAMESPACE,
                 name,
-                wasmtime.FuncType(words, [wasmtime.ValType.i32()]),
+                wasmtime.FuncType(param_types, [wasmtime.ValType.i32()]),
                 partial(self._host_call, world, function, masks),
             )
         return linker.instantiate(self._store, self._module)
@@ -209,14 +209,14 @@ class _Run:
 
     # ---- steps that may end the run
 
-    def _begin(self, instantiate: Callable[[], wasmtime.Instance]) -> _Exports:
+    def _instantiate(self, instantiate: Callable[[], wasmtime.Instance]) -> _Exports:
         try:
             exports = instantiate().exports(self._store)
         except wasmtime.Trap as trap:
-            ended = self._trapped(trap)
-            if not self._artifact.has_start and ended.code is ResultCode.TRAP:
-                ended = RunResult(ResultCode.BAD_MODULE, reason="a segment does not fit its memory or table")
-            raise _RunEnded(ended) from None
+            result = self._trap_result(trap)
+            if not self._artifact.has_start and result.code is ResultCode.TRAP:
+                result = RunResult(ResultCode.BAD_MODULE, reason="a segment does not fit its memory or table")
+            raise _RunEnded(result) from None
         except wasmtime.WasmtimeError as error:
             reason = str(error).strip().splitlines()[0][:200]
             raise _RunEnded(RunResult(ResultCode.BAD_MODULE, reason=f"it does not link: {reason}")) from None
@@ -231,10 +231,10 @@ class _Run:
         try:
             value = function(self._store, *arguments)
         except wasmtime.Trap as trap:
-            raise _RunEnded(self._trapped(trap)) from None
+            raise _RunEnded(self._trap_result(trap)) from None
         return value if isinstance(value, int) else 0
 
-    def _trapped(self, trap: wasmtime.Trap) -> RunResult:
+    def _trap_result(self, trap: wasmtime.Trap) -> RunResult:
         code = trap.trap_code
         if code is wasmtime.TrapCode.INTERRUPT:
             return RunResult(ResultCode.WALL, reason=f"not done after {self._limits.wall_ms} ms")
@@ -244,14 +244,14 @@ class _Run:
             name = "fault" if code is None else code.name.lower().replace("_", " ")
             return RunResult(ResultCode.TRAP, fuel_used=self._limits.fuel, reason=name)
         if self._memory is not None and self._memory.size(self._store) >= self._limits.memory_pages:
-            return self._ended(ResultCode.MEMORY, f"unreachable, with all {self._limits.memory_pages} pages in use")
-        return self._ended(ResultCode.TRAP, "unreachable")
+            return self._result(ResultCode.MEMORY, f"unreachable, with all {self._limits.memory_pages} pages in use")
+        return self._result(ResultCode.TRAP, "unreachable")
 
-    def _ended(self, code: ResultCode, reason: str, output: bytes = b"") -> RunResult:
-        spent = self._spent() if self._halted_at is None else self._halted_at
-        return RunResult(code, output, spent, reason=reason)
+    def _result(self, code: ResultCode, reason: str, output: bytes = b"") -> RunResult:
+        fuel_used = self._fuel_used() if self._fuel_at_halt is None else self._fuel_at_halt
+        return RunResult(code, output, fuel_used, reason=reason)
 
-    def _spent(self) -> Fuel:
+    def _fuel_used(self) -> Fuel:
         return Fuel(self._limits.fuel - self._store.get_fuel())
 
     # ---- reporting after the run
@@ -262,12 +262,12 @@ class _Run:
 
     def trace(self) -> bytes:
         """Return a digest of the memory. To stay fast, hash only evenly spaced samples of a large memory."""
-        memory, found = self._memory, sha256()
+        memory, hasher = self._memory, sha256()
         if memory is not None and (size := memory.data_len(self._store) - _UNTRACED_TAIL) > 0:
             octets = memoryview(memory.get_buffer_ptr(self._store, size))
-            for at in range(0, size, max(_SAMPLE_BYTES, size // _SAMPLES)):
-                found.update(octets[at : at + _SAMPLE_BYTES])
-        return found.digest()
+            for offset in range(0, size, max(_SAMPLE_BYTES, size // _SAMPLES)):
+                hasher.update(octets[offset : offset + _SAMPLE_BYTES])
+        return hasher.digest()
 
     def log(self, reason: str) -> RunLog:
         """Return the log for the task's owner."""
@@ -278,33 +278,39 @@ class _Run:
         """Format the arguments of env.abort as a line of text. Return "" if the module did not call it."""
         if self._abort_exports is None:
             return ""
-        told = {name: g.value(self._store) for name, g in self._abort_exports.items() if isinstance(g, wasmtime.Global)}
-        if not any(told.values()):
+        arguments = {
+            name: g.value(self._store) for name, g in self._abort_exports.items() if isinstance(g, wasmtime.Global)
+        }
+        if not any(arguments.values()):
             return ""
-        message, file = (self._text(int(told[name]) & _LOW) for name in ("message", "file"))
-        return f"abort: {message} at {file}:{told['line']}:{told['column']}\n"
+        message, file = (self._read_string(int(arguments[name]) & _LOW) for name in ("message", "file"))
+        return f"abort: {message} at {file}:{arguments['line']}:{arguments['column']}\n"
 
-    def _text(self, at: int) -> str:
-        """Read an AssemblyScript string: UTF-16 at `at`, preceded by its length in bytes."""
-        head = self.read(at - 4, 4) if at >= 4 else None
-        octets = None if head is None else self.read(at, min(int.from_bytes(head, "little"), wasi.LOG_OCTETS))
+    def _read_string(self, address: int) -> str:
+        """Read an AssemblyScript string: UTF-16 at `address`, preceded by its length in bytes."""
+        length_prefix = self.read(address - 4, 4) if address >= 4 else None
+        octets = (
+            None
+            if length_prefix is None
+            else self.read(address, min(int.from_bytes(length_prefix, "little"), wasi.LOG_OCTETS))
+        )
         return "" if octets is None else octets.decode("utf-16-le", errors="replace")
 
     # ---- Meter
 
     def charge(self, fuel: int) -> bool:
-        left = self._store.get_fuel()
-        if fuel <= left:
-            self._store.set_fuel(left - fuel)
+        remaining = self._store.get_fuel()
+        if fuel <= remaining:
+            self._store.set_fuel(remaining - fuel)
             return True
-        if self._halted_at is None:
-            self._halted_at = self._limits.fuel
+        if self._fuel_at_halt is None:
+            self._fuel_at_halt = self._limits.fuel
             self._store.set_fuel(0)
         return False
 
     def halt(self) -> None:
-        if self._halted_at is None:
-            self._halted_at = self._spent()
+        if self._fuel_at_halt is None:
+            self._fuel_at_halt = self._fuel_used()
             self._store.set_fuel(0)
 
     # ---- GuestMemory
@@ -325,5 +331,5 @@ class _Run:
 
 
 @cache
-def _adapter(text: str) -> bytes:
+def _compile_adapter(text: str) -> bytes:
     return compile_module(assemble(text))

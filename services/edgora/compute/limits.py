@@ -48,16 +48,16 @@ class Limits:
     wall_ms: Millis
 
     def __post_init__(self) -> None:
-        for name, value, least, most in (
+        for name, value, minimum, maximum in (
             ("fuel", self.fuel, 1, MAX_FUEL),
             ("memory_pages", self.memory_pages, 0, MAX_MEMORY_PAGES),
             ("output_octets", self.output_octets, 0, MAX_OUTPUT),
             ("wall_ms", self.wall_ms, 1, MAX_WALL_MS),
         ):
-            if value < least:
-                raise Refused(f"{name} is {value}; at least {least} is needed", field=name)
-            if value > most:
-                raise TooLarge(f"{name} is {value}; at most {most} are allowed", field=name)
+            if value < minimum:
+                raise Refused(f"{name} is {value}; at least {minimum} is needed", field=name)
+            if value > maximum:
+                raise TooLarge(f"{name} is {value}; at most {maximum} are allowed", field=name)
 
 
 @dataclass(frozen=True, slots=True)

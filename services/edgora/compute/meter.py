@@ -27,7 +27,7 @@ SlotSpeed = int
 
 _MARGIN: Final = 4, 5
 """Only 4/5 of the measured speed is advertised, because other processes share the machine."""
-_MEASURING: Final = threading.Lock()
+_CALIBRATION_LOCK: Final = threading.Lock()
 _LIMITS: Final = Limits(Fuel(MAX_FUEL), MAX_MEMORY_PAGES, Octets(16), Millis(MAX_WALL_MS))
 
 
@@ -56,9 +56,9 @@ def calibrate(
 
     def run(wasm: bytes, rounds: int) -> tuple[int, float]:
         """Run a module, and return its fuel and CPU seconds. The fuel is 0 if the run failed."""
-        begin = clock()
-        ended = sandbox.run(wasm, TaskInput(b"", rounds.to_bytes(4, "little")).pack(), _LIMITS, digest=digests[wasm])
-        return ended.fuel_used if ended.code is ResultCode.OK else 0, clock() - begin
+        start = clock()
+        result = sandbox.run(wasm, TaskInput(b"", rounds.to_bytes(4, "little")).pack(), _LIMITS, digest=digests[wasm])
+        return result.fuel_used if result.code is ResultCode.OK else 0, clock() - start
 
     def measure() -> None:
         for wasm in digests:
@@ -69,27 +69,27 @@ def calibrate(
             if long_fuel > short_fuel > 0:
                 speeds.append((long_fuel - short_fuel) / max(long_s - min(first_s, last_s), 1e-9))
 
-    busy = min(slots, cores or _cores())
-    threads = [threading.Thread(target=measure) for _ in range(busy)]
+    thread_count = min(slots, cores or _usable_cores())
+    threads = [threading.Thread(target=measure) for _ in range(thread_count)]
     for thread in threads:
         thread.start()
     for thread in threads:
         thread.join()
-    if len(speeds) < busy * len(digests):
+    if len(speeds) < thread_count * len(digests):
         raise Unavailable("the calibration did not run to its end in every slot")
-    return int(min(speeds)) * busy * _MARGIN[0] // (slots * _MARGIN[1])
+    return int(min(speeds)) * thread_count * _MARGIN[0] // (slots * _MARGIN[1])
 
 
 def speed_here(slots: int) -> SlotSpeed:
     """Return this machine's calibrated speed. The first call for each `slots` takes about a second, and is cached."""
-    with _MEASURING:
-        return _speed_here(slots)
+    with _CALIBRATION_LOCK:
+        return _cached_speed(slots)
 
 
 @cache
-def _speed_here(slots: int) -> SlotSpeed:
+def _cached_speed(slots: int) -> SlotSpeed:
     return calibrate(Sandbox(compiler=compile_module), slots)
 
 
-def _cores() -> int:
+def _usable_cores() -> int:
     return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1

@@ -43,7 +43,7 @@ class Sandbox:
         self._cache = ArtifactCache(cache_octets, cache_folder, folder_octets)
         self._compiler = compiler
         self._clock = clock
-        self._shipped = frozenset(kernels.load(name).manifest.digest for name in kernels.names())
+        self._bundled_digests = frozenset(kernels.load(name).manifest.digest for name in kernels.names())
 
     def check(self, wasm: bytes) -> ModuleInfo:
         """Validate a module without compiling it, and return its properties. Raises BadModule."""
@@ -54,7 +54,7 @@ class Sandbox:
     def prepare(self, wasm: bytes) -> ModuleDigest:
         """Validate and compile a module ahead of its first run. Raises BadModule or Unavailable."""
         digest = module_digest(wasm)
-        self._artifact(digest, wasm)
+        self._get_or_compile(digest, wasm)
         return digest
 
     def knows(self, digest: ModuleDigest) -> bool:
@@ -79,21 +79,21 @@ class Sandbox:
         try:
             if wasm is not None and module_digest(wasm) != digest:
                 raise BadModule("the module is not the one that the offer names")
-            artifact = self._artifact(digest, wasm)
+            artifact = self._get_or_compile(digest, wasm)
         except BadModule as error:
             return RunResult(ResultCode.BAD_MODULE, reason=error.detail)
         except Unavailable as error:
             return RunResult(ResultCode.UNAVAILABLE, reason=error.detail)
-        ended = execute(artifact, digest, task, limits, stop or Stop())
-        return replace(ended, wall_ms=Millis(int((self._clock() - start) * 1000)))
+        result = execute(artifact, digest, task, limits, stop or Stop())
+        return replace(result, wall_ms=Millis(int((self._clock() - start) * 1000)))
 
-    def _artifact(self, digest: ModuleDigest, wasm: bytes | None) -> Artifact:
+    def _get_or_compile(self, digest: ModuleDigest, wasm: bytes | None) -> Artifact:
         def make() -> Artifact:
             if wasm is None:
                 raise Unavailable("the module is not on this server")
             info = self.check(wasm)
-            ours = digest.hex() in self._shipped
-            code = compile_module(wasm) if ours else self._compiler(wasm)
+            is_bundled = digest.hex() in self._bundled_digests
+            code = compile_module(wasm) if is_bundled else self._compiler(wasm)
             return Artifact(info.form is Form.WASI, info.has_start, info.memory_pages, code)
 
         return self._cache.get_or_make(digest, make)

@@ -10,8 +10,8 @@ from edgora.compute.engine import assemble
 
 __all__ = ["MIXES", "module"]
 
-_STEPS: Final = 64
-_CIRCLE: Final = """
+_STEPS_PER_ROUND: Final = 64
+_POINTER_CYCLE: Final = """
     ;; 2^19 lines of 64 octets. Each holds the address of another one, in one circle through all of them.
     ;; Each address lies across the border of two lines.
     (loop $next
@@ -22,16 +22,18 @@ _CIRCLE: Final = """
     (local.set $x (i32.const 126))"""
 
 
-def _chain(instruction: str, start: str) -> str:
-    """Return WAT that applies `instruction` _STEPS times to the local `start`, each time to the previous result."""
-    return f"(local.set {start} {f'({instruction} ' * _STEPS}(local.get {start}){')' * _STEPS})"
+def _chain(instruction: str, variable: str) -> str:
+    """Return WAT that applies `instruction` _STEPS_PER_ROUND times to the local `variable`, each time to the previous result."""
+    return (
+        f"(local.set {variable} {f'({instruction} ' * _STEPS_PER_ROUND}(local.get {variable}){')' * _STEPS_PER_ROUND})"
+    )
 
 
 MIXES: Final = {
-    "loads that miss the cache": (_CIRCLE, _chain("i32.load", "$x")),
-    "references to functions": ("", "(drop (ref.func $none))" * _STEPS),
-    "growing the memory too far": ("", "(drop (memory.grow (i32.const -1)))" * _STEPS),
-    "filling nothing": ("", "(memory.fill (i32.const 0) (i32.const 0) (local.get $x))" * _STEPS),
+    "loads that miss the cache": (_POINTER_CYCLE, _chain("i32.load", "$x")),
+    "references to functions": ("", "(drop (ref.func $none))" * _STEPS_PER_ROUND),
+    "growing the memory too far": ("", "(drop (memory.grow (i32.const -1)))" * _STEPS_PER_ROUND),
+    "filling nothing": ("", "(memory.fill (i32.const 0) (i32.const 0) (local.get $x))" * _STEPS_PER_ROUND),
     "products of tiny numbers": ("(local.set $tiny (f64.const 1e-310))", _chain("f64.mul (f64.const 0.999)", "$tiny")),
 }
 """For each mix of instructions, its setup code and its loop body, in WAT."""
@@ -39,7 +41,7 @@ MIXES: Final = {
 
 def module(mix: str) -> bytes:
     """Build the module for `mix`. The module's input is a u32: the number of loop iterations."""
-    before, round_ = MIXES[mix]
+    setup, loop_body = MIXES[mix]
     return assemble(f"""(module
   (memory (export "memory") 1000)
   (elem declare func $none)
@@ -48,9 +50,9 @@ def module(mix: str) -> bytes:
   (func (export "run") (param $in i32) (param i32) (result i64)
     (local $rounds i32) (local $x i32) (local $line i32) (local $tiny f64)
     (local.set $rounds (i32.load (local.get $in)))
-    {before}
+    {setup}
     (loop $round
-      {round_}
+      {loop_body}
       (br_if $round (local.tee $rounds (i32.sub (local.get $rounds) (i32.const 1)))))
     (i32.store (i32.const 8) (local.get $x))
     (f64.store (i32.const 16) (local.get $tiny))

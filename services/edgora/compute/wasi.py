@@ -41,12 +41,12 @@ EXIT_CODE: Final = "exit_code"
 """The name of the adapter's global that holds the exit status. Its value is RUNNING until proc_exit is called."""
 RUNNING: Final = -1
 
-_NAMES: Final = {"i": "i32", "l": "i64"}
+_VALUE_TYPES: Final = {"i": "i32", "l": "i64"}
 
 
-def _constant(name: str, parameters: str, errno: int) -> str:
-    words = " ".join(_NAMES[p] for p in parameters)
-    return f'  (func (export "{name}") (param {words}) (result i32) (i32.const {errno}))'
+def _constant_function(name: str, parameters: str, errno: int) -> str:
+    param_types = " ".join(_VALUE_TYPES[p] for p in parameters)
+    return f'  (func (export "{name}") (param {param_types}) (result i32) (i32.const {errno}))'
 
 
 ADAPTER: Final = "\n".join(
@@ -55,7 +55,7 @@ ADAPTER: Final = "\n".join(
         f'  (global $exit_code (export "{EXIT_CODE}") (mut i64) (i64.const {RUNNING}))',
         '  (func (export "proc_exit") (param i32)',
         "    (global.set $exit_code (i64.extend_i32_u (local.get 0))) (unreachable))",
-        *(_constant(name, *shape) for name, shape in CONSTANT.items()),
+        *(_constant_function(name, *shape) for name, shape in CONSTANT.items()),
         ")",
     )
 )
@@ -74,10 +74,10 @@ ABORT_ADAPTER: Final = """(module
 LOG_OCTETS: Final = 16_384
 """How many bytes are kept from the end of standard error."""
 
-_IOVECS: Final = 1024
+_MAX_IOVECS: Final = 1024
 """The maximum number of buffers in one call. A call with more returns INVAL, as in preview 1."""
 _STDIN, _STDOUT, _STDERR = 0, 1, 2
-_MONOTONIC = 1
+_MONOTONIC_CLOCK = 1
 
 
 class GuestMemory(Protocol):
@@ -106,12 +106,12 @@ class World:
     def __init__(self, args: bytes, stdin: bytes, seed: bytes, output_limit: int, meter: Meter) -> None:
         """`args` holds the program's arguments, separated by NUL bytes."""
         self._args = b"task\0" + (args + b"\0" if args else b"")
-        self._count = self._args.count(b"\0")  # cached: counting can be slow, and args_sizes_get costs little fuel
+        self._arg_count = self._args.count(b"\0")  # cached: counting can be slow, and args_sizes_get costs little fuel
         self._stdin = memoryview(stdin)
         self._at = 0
         self._seed = seed
-        self._draws = 0
-        self._limit = output_limit
+        self._random_calls = 0
+        self._output_limit = output_limit
         self._meter = meter
         self.output = bytearray()
         self.errors = bytearray()
@@ -128,97 +128,99 @@ class World:
 
     # ---- arguments and environment
 
-    def _args_sizes_get(self, memory: GuestMemory, count_at: int, octets_at: int) -> int:
+    def _args_sizes_get(self, memory: GuestMemory, count_ptr: int, size_ptr: int) -> int:
         return _write_errno(
-            memory.write(count_at, _u32(self._count)) and memory.write(octets_at, _u32(len(self._args)))
+            memory.write(count_ptr, _u32(self._arg_count)) and memory.write(size_ptr, _u32(len(self._args)))
         )
 
-    def _args_get(self, memory: GuestMemory, pointers_at: int, octets_at: int) -> int:
+    def _args_get(self, memory: GuestMemory, argv_ptr: int, buffer_ptr: int) -> int:
         if not self._meter.charge(len(self._args)):
             return _NOTSUP
-        pointers, at = bytearray(), octets_at
+        pointers, address = bytearray(), buffer_ptr
         for argument in self._args.split(b"\0")[:-1]:
-            pointers += _u32(at & 0xFFFFFFFF)
-            at += len(argument) + 1
-        return _write_errno(memory.write(pointers_at, bytes(pointers)) and memory.write(octets_at, self._args))
+            pointers += _u32(address & 0xFFFFFFFF)
+            address += len(argument) + 1
+        return _write_errno(memory.write(argv_ptr, bytes(pointers)) and memory.write(buffer_ptr, self._args))
 
-    def _environ_sizes_get(self, memory: GuestMemory, count_at: int, octets_at: int) -> int:
-        return _write_errno(memory.write(count_at, _u32(0)) and memory.write(octets_at, _u32(0)))
+    def _environ_sizes_get(self, memory: GuestMemory, count_ptr: int, size_ptr: int) -> int:
+        return _write_errno(memory.write(count_ptr, _u32(0)) and memory.write(size_ptr, _u32(0)))
 
-    def _environ_get(self, _memory: GuestMemory, _pointers_at: int, _octets_at: int) -> int:
+    def _environ_get(self, _memory: GuestMemory, _environ_ptr: int, _buffer_ptr: int) -> int:
         return _OK
 
     # ---- clock and random
 
-    def _clock_res_get(self, memory: GuestMemory, clock: int, at: int) -> int:
-        return _write_errno(memory.write(at, (1).to_bytes(8, "little"))) if clock < 4 else _INVAL
+    def _clock_res_get(self, memory: GuestMemory, clock: int, result_ptr: int) -> int:
+        return _write_errno(memory.write(result_ptr, (1).to_bytes(8, "little"))) if clock < 4 else _INVAL
 
-    def _clock_time_get(self, memory: GuestMemory, clock: int, precision: int, at: int) -> int:
+    def _clock_time_get(self, memory: GuestMemory, clock: int, precision: int, result_ptr: int) -> int:
         """Report time 0, but 1 for the monotonic clock with precision 0: Go's runtime uses it and fails on 0."""
-        now = 1 if clock == _MONOTONIC and precision == 0 else 0
-        return _write_errno(memory.write(at, now.to_bytes(8, "little"))) if clock < 4 else _INVAL
+        now = 1 if clock == _MONOTONIC_CLOCK and precision == 0 else 0
+        return _write_errno(memory.write(result_ptr, now.to_bytes(8, "little"))) if clock < 4 else _INVAL
 
-    def _random_get(self, memory: GuestMemory, at: int, count: int) -> int:
+    def _random_get(self, memory: GuestMemory, buffer_ptr: int, count: int) -> int:
         """Fill the buffer with SHAKE-256(seed || call number)."""
         if not self._meter.charge(count):
             return _NOTSUP
-        if memory.read(at, 0) is None or memory.read(at + count, 0) is None:
+        if memory.read(buffer_ptr, 0) is None or memory.read(buffer_ptr + count, 0) is None:
             return _FAULT
-        self._draws += 1
+        self._random_calls += 1
         return _write_errno(
-            memory.write(at, hashlib.shake_256(self._seed + self._draws.to_bytes(8, "big")).digest(count))
+            memory.write(
+                buffer_ptr, hashlib.shake_256(self._seed + self._random_calls.to_bytes(8, "big")).digest(count)
+            )
         )
 
     # ---- stdin, stdout, stderr
 
-    def _fd_fdstat_get(self, memory: GuestMemory, fd: int, at: int) -> int:
+    def _fd_fdstat_get(self, memory: GuestMemory, fd: int, result_ptr: int) -> int:
         """Report an unknown file type instead of a terminal, so that programs buffer their output."""
         if fd > _STDERR:
             return _BADF
         rights = 1 << 1 if fd == _STDIN else 1 << 6  # fd_read, fd_write
-        return _write_errno(memory.write(at, bytes(8) + rights.to_bytes(8, "little") + bytes(8)))
+        return _write_errno(memory.write(result_ptr, bytes(8) + rights.to_bytes(8, "little") + bytes(8)))
 
-    def _fd_read(self, memory: GuestMemory, fd: int, vectors_at: int, count: int, read_at: int) -> int:
+    def _fd_read(self, memory: GuestMemory, fd: int, iovecs_ptr: int, count: int, result_ptr: int) -> int:
         if fd != _STDIN:
             return _BADF
-        if count > _IOVECS:
+        if count > _MAX_IOVECS:
             return _INVAL
         if not self._meter.charge(HOST_VECTOR * count):
             return _NOTSUP
-        vectors = _vectors(memory, vectors_at, count)
-        if vectors is None:
+        iovecs = _read_iovecs(memory, iovecs_ptr, count)
+        if iovecs is None:
             return _FAULT
-        taken = 0
-        for at, room in vectors:
-            chunk = bytes(self._stdin[self._at : self._at + room])
+        total = 0
+        for address, length in iovecs:
+            chunk = bytes(self._stdin[self._at : self._at + length])
             if not self._meter.charge(len(chunk)):
                 return _NOTSUP
-            if not memory.write(at, chunk):
+            if not memory.write(address, chunk):
                 return _FAULT
             self._at += len(chunk)
-            taken += len(chunk)
-        return _write_errno(memory.write(read_at, _u32(taken)))
+            total += len(chunk)
+        return _write_errno(memory.write(result_ptr, _u32(total)))
 
-    def _fd_write(self, memory: GuestMemory, fd: int, vectors_at: int, count: int, written_at: int) -> int:
+    def _fd_write(self, memory: GuestMemory, fd: int, iovecs_ptr: int, count: int, result_ptr: int) -> int:
         if fd not in {_STDOUT, _STDERR}:
             return _BADF
-        if count > _IOVECS:
+        if count > _MAX_IOVECS:
             return _INVAL
         if not self._meter.charge(HOST_VECTOR * count):
             return _NOTSUP
-        vectors = _vectors(memory, vectors_at, count)
-        if vectors is None:
+        iovecs = _read_iovecs(memory, iovecs_ptr, count)
+        if iovecs is None:
             return _FAULT
-        total = sum(length for _, length in vectors)
-        if fd == _STDOUT and len(self.output) + total > self._limit:
+        total = sum(length for _, length in iovecs)
+        if fd == _STDOUT and len(self.output) + total > self._output_limit:
             self.overflow = True
             self._meter.halt()
             return _NOTSUP
         if not self._meter.charge(total):
             return _NOTSUP
-        for at, length in vectors:
-            kept = length if fd == _STDOUT else min(length, LOG_OCTETS)
-            chunk = memory.read(at + length - kept, kept)
+        for address, length in iovecs:
+            tail_length = length if fd == _STDOUT else min(length, LOG_OCTETS)
+            chunk = memory.read(address + length - tail_length, tail_length)
             if chunk is None:
                 return _FAULT
             if fd == _STDOUT:
@@ -226,20 +228,20 @@ class World:
             else:
                 self.errors += chunk
                 del self.errors[:-LOG_OCTETS]
-        return _write_errno(memory.write(written_at, _u32(total & 0xFFFFFFFF)))
+        return _write_errno(memory.write(result_ptr, _u32(total & 0xFFFFFFFF)))
 
 
 def _u32(value: int) -> bytes:
     return value.to_bytes(4, "little")
 
 
-def _write_errno(done: bool) -> int:
-    return _OK if done else _FAULT
+def _write_errno(written: bool) -> int:
+    return _OK if written else _FAULT
 
 
-def _vectors(memory: GuestMemory, at: int, count: int) -> list[tuple[int, int]] | None:
+def _read_iovecs(memory: GuestMemory, address: int, count: int) -> list[tuple[int, int]] | None:
     """Return the (pointer, length) pairs of an iovec array, or None if the array is out of bounds."""
-    table = memory.read(at, 8 * count)
+    table = memory.read(address, 8 * count)
     if table is None:
         return None
     words = [int.from_bytes(table[i : i + 4], "little") for i in range(0, len(table), 4)]

@@ -28,26 +28,26 @@ class Watch:
 class _Watchdog:
     def __init__(self) -> None:
         self._changed = threading.Condition()
-        self._due: list[tuple[float, int, Watch]] = []
-        self._numbers = itertools.count()
+        self._deadlines: list[tuple[float, int, Watch]] = []
+        self._sequence = itertools.count()
         self._thread: threading.Thread | None = None
 
     def add(self, watch: Watch, seconds: float) -> None:
-        entry = (time.monotonic() + seconds, next(self._numbers), watch)
+        entry = (time.monotonic() + seconds, next(self._sequence), watch)
         with self._changed:
-            heapq.heappush(self._due, entry)
+            heapq.heappush(self._deadlines, entry)
             if self._thread is None:
                 self._thread = threading.Thread(target=self._run, name="edgora-watchdog", daemon=True)
                 self._thread.start()
-            elif self._due[0] is entry:
+            elif self._deadlines[0] is entry:
                 self._changed.notify()
 
     def _run(self) -> None:
         while True:
             with self._changed:
-                while not self._due or self._due[0][0] > time.monotonic():
-                    self._changed.wait(self._due[0][0] - time.monotonic() if self._due else None)
-                engine = heapq.heappop(self._due)[2].engine
+                while not self._deadlines or self._deadlines[0][0] > time.monotonic():
+                    self._changed.wait(self._deadlines[0][0] - time.monotonic() if self._deadlines else None)
+                engine = heapq.heappop(self._deadlines)[2].engine
             if engine is not None:
                 engine.increment_epoch()
 
@@ -63,6 +63,6 @@ if hasattr(os, "register_at_fork"):
 
 def watch(engine: wasmtime.Engine, seconds: float) -> Watch:
     """Interrupt `engine` after `seconds`, unless `end` is called on the returned Watch first."""
-    found = Watch(engine)
-    _process_watchdog().add(found, seconds)
-    return found
+    handle = Watch(engine)
+    _process_watchdog().add(handle, seconds)
+    return handle

@@ -100,16 +100,20 @@ class SealingKey:
         try:
             key = serialization.load_pem_private_key(pem, passphrase)
         except (ValueError, TypeError, UnsupportedAlgorithm):
-            wanted = "an unencrypted PEM private key" if passphrase is None else "a PEM private key of this passphrase"
-            raise BadKey(f"not {wanted}") from None
+            expected = (
+                "an unencrypted PEM private key" if passphrase is None else "a PEM private key of this passphrase"
+            )
+            raise BadKey(f"not {expected}") from None
         if not isinstance(key, rsa.RSAPrivateKey):
             raise BadKey("the private key is not RSA")
         return cls(key)
 
     def to_pem(self, passphrase: bytes | None = None) -> bytes:
         """Return the private key as PKCS #8 PEM. Without a passphrase, store it in a file of mode 0600."""
-        how = serialization.NoEncryption() if passphrase is None else serialization.BestAvailableEncryption(passphrase)
-        return self._key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, how)
+        encryption = (
+            serialization.NoEncryption() if passphrase is None else serialization.BestAvailableEncryption(passphrase)
+        )
+        return self._key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, encryption)
 
     def unwrap(self, wrapped: bytes) -> bytes | None:
         """Decrypt a wrapped key. Return None on any failure, so that failures cannot be told apart."""

@@ -32,8 +32,8 @@ from edgora.wire.hashing import keccak
 
 __all__ = ["LinkKey", "LinkStatement", "SignedStatement", "anchor_pem", "certified_key", "check_statement"]
 
-_FROM = dt.datetime(2020, 1, 1, tzinfo=dt.UTC)
-_TO = dt.datetime(9999, 12, 31, tzinfo=dt.UTC)
+_VALID_FROM = dt.datetime(2020, 1, 1, tzinfo=dt.UTC)
+_VALID_UNTIL = dt.datetime(9999, 12, 31, tzinfo=dt.UTC)
 
 
 class LinkStatement(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -64,15 +64,17 @@ def check_statement(
     signed: SignedStatement, *, validator: bytes, link_key: bytes, epoch: int, now_ms: int, domain: Domain
 ) -> str | None:
     """Return None if the statement binds this link key to the validator now, or else a sentence that says why not."""
-    said = signed.statement
-    if said.validator != validator or recover(said.digest(domain), signed.signature) != validator:
+    statement = signed.statement
+    if statement.validator != validator or recover(statement.digest(domain), signed.signature) != validator:
         return f"the link statement is not signed by validator 0x{validator.hex()}"
-    if said.link_key != link_key:
+    if statement.link_key != link_key:
         return "the link statement is for another link key than the connection uses"
-    if said.epoch != epoch:
-        return f"the link statement is for epoch {said.epoch}, this is epoch {epoch}"
-    if said.expires_ms <= now_ms:
-        return f"the link statement expired {(now_ms - said.expires_ms) // 1000} s ago: set the clocks of both by NTP"
+    if statement.epoch != epoch:
+        return f"the link statement is for epoch {statement.epoch}, this is epoch {epoch}"
+    if statement.expires_ms <= now_ms:
+        return (
+            f"the link statement expired {(now_ms - statement.expires_ms) // 1000} s ago: set the clocks of both by NTP"
+        )
     return None
 
 
@@ -107,29 +109,29 @@ class LinkKey:
     def certificate_pem(self) -> bytes:
         """Return this node's TLS certificate. The link key signs it, with the key's trust anchor as the issuer."""
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "edgora link")])
-        return _certificate(subject, _anchor_name(self.spki), self._key.public_key(), self._key, authority=False)
+        return _build_certificate(subject, _anchor_name(self.spki), self._key.public_key(), self._key, authority=False)
 
 
 def anchor_pem(link_key: bytes) -> bytes:
     """Return a trust anchor for certificates signed by this link key. Raises WireError if the key is not Ed25519."""
     name = _anchor_name(link_key)
-    return _certificate(name, name, _ed25519(link_key), Ed25519PrivateKey.generate(), authority=True)
+    return _build_certificate(name, name, _parse_link_key(link_key), Ed25519PrivateKey.generate(), authority=True)
 
 
 def certified_key(certificate_der: bytes) -> bytes:
     """Return the public key, as SPKI DER, of a certificate that TLS has verified."""
-    public = x509.load_der_x509_certificate(certificate_der).public_key()
-    return public.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
+    public_key = x509.load_der_x509_certificate(certificate_der).public_key()
+    return public_key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
 
 
-def _ed25519(link_key: bytes) -> Ed25519PublicKey:
+def _parse_link_key(link_key: bytes) -> Ed25519PublicKey:
     try:
-        public = load_der_public_key(link_key)
+        public_key = load_der_public_key(link_key)
     except (ValueError, UnsupportedAlgorithm):
         raise WireError("a link key is the SPKI DER of an Ed25519 public key", field="link_key") from None
-    if not isinstance(public, Ed25519PublicKey):
+    if not isinstance(public_key, Ed25519PublicKey):
         raise WireError("a link key is an Ed25519 key", field="link_key")
-    return public
+    return public_key
 
 
 def _anchor_name(link_key: bytes) -> x509.Name:
@@ -137,10 +139,10 @@ def _anchor_name(link_key: bytes) -> x509.Name:
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, keccak(link_key)[:31].hex())])
 
 
-def _certificate(
-    subject: x509.Name, issuer: x509.Name, public: Ed25519PublicKey, signer: Ed25519PrivateKey, *, authority: bool
+def _build_certificate(
+    subject: x509.Name, issuer: x509.Name, public_key: Ed25519PublicKey, signer: Ed25519PrivateKey, *, authority: bool
 ) -> bytes:
-    builder = x509.CertificateBuilder().subject_name(subject).issuer_name(issuer).public_key(public)
-    builder = builder.serial_number(1 if authority else 2).not_valid_before(_FROM).not_valid_after(_TO)
+    builder = x509.CertificateBuilder().subject_name(subject).issuer_name(issuer).public_key(public_key)
+    builder = builder.serial_number(1 if authority else 2).not_valid_before(_VALID_FROM).not_valid_after(_VALID_UNTIL)
     builder = builder.add_extension(x509.BasicConstraints(ca=authority, path_length=None), critical=True)
     return builder.sign(signer, algorithm=None).public_bytes(Encoding.PEM)

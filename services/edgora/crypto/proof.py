@@ -69,12 +69,12 @@ def _check_chain(
     if not headers:
         return "the proof holds no header"
     first, last, vote = headers[0], headers[-1], certificate.vote
-    top = follow(headers[1:], first.hash, first.height)
-    if top is None:
+    top_hash = follow(headers[1:], first.hash, first.height)
+    if top_hash is None:
         return "the proof's headers do not form a chain"
     if vote.phase != Phase.COMMIT or vote.epoch != epoch or last.epoch != epoch:
         return f"the certificate is phase {vote.phase} of epoch {vote.epoch}; a commit of epoch {epoch} is needed"
-    if vote.height != last.height or vote.block_hash != top:
+    if vote.height != last.height or vote.block_hash != top_hash:
         return "the certificate signs a different block than the proof's last header"
     return check_certificate(certificate, validators, domain, recover)
 
@@ -83,27 +83,27 @@ def check_handover(
     handover: Handover, validators: Sequence[bytes], domain: Domain, epoch: int = 0, recover: Recover = recover
 ) -> str | None:
     """Check that a quorum of `epoch` certified its last header, and that this header names the next validators."""
-    wrong = _check_chain((handover.header,), handover.certificate, validators, domain, epoch, recover)
-    return wrong or (None if handover.consistent() else "the header names other validators for the next epoch")
+    error = _check_chain((handover.header,), handover.certificate, validators, domain, epoch, recover)
+    return error or (None if handover.consistent() else "the header names other validators for the next epoch")
 
 
 def check_receipt_proof(
     proof: ReceiptProof, validators: Sequence[bytes], domain: Domain, epoch: int = 0, recover: Recover = recover
 ) -> str | None:
     """Check that a quorum of `epoch` certified the receipt."""
-    wrong = _check_chain(proof.headers, proof.certificate, validators, domain, epoch, recover)
-    return wrong or (None if proof.included() else "the receipt is not under the first header's receipt root")
+    error = _check_chain(proof.headers, proof.certificate, validators, domain, epoch, recover)
+    return error or (None if proof.included() else "the receipt is not under the first header's receipt root")
 
 
 def check_tx_proof(
     proof: TxProof, validators: Sequence[bytes], domain: Domain, epoch: int = 0, recover: Recover = recover
 ) -> str | None:
     """Check that the transaction, with exactly this signature, is in a certified block."""
-    wrong = _check_chain(proof.headers, proof.certificate, validators, domain, epoch, recover)
-    if wrong:
-        return wrong
-    first, (leaf,) = proof.headers[0], tx_leaves([proof.tx], [proof.tx.tx.digest(domain)])
-    if not merkle_verify(leaf, proof.index, first.tx_count, proof.path, first.tx_root):
+    error = _check_chain(proof.headers, proof.certificate, validators, domain, epoch, recover)
+    if error:
+        return error
+    header, (leaf,) = proof.headers[0], tx_leaves([proof.tx], [proof.tx.tx.digest(domain)])
+    if not merkle_verify(leaf, proof.index, header.tx_count, proof.path, header.tx_root):
         return "the transaction is not under the first header's transaction root"
     return None
 
@@ -130,8 +130,8 @@ def _check_state(
     epoch: int,
     recover: Recover,
 ) -> str | None:
-    wrong = _check_chain(proof.headers, proof.certificate, validators, domain, epoch, recover)
-    if wrong:
-        return wrong
+    error = _check_chain(proof.headers, proof.certificate, validators, domain, epoch, recover)
+    if error:
+        return error
     proven = all(value.included() for value in values)
     return None if proven else "bucket and path do not lead to the first header's state root"

@@ -24,7 +24,7 @@ from edgora.wire.market import Computed, HeldPart
 
 __all__ = ["open_result", "proof_of_run", "result_secret", "run_key", "seal_result"]
 
-_KEY, _IV = 32, 12
+_KEY_OCTETS, _IV_OCTETS = 32, 12
 
 
 def result_secret(input_key: ContentKey) -> bytes:
@@ -45,29 +45,36 @@ def proof_of_run(key: SigningKey, offer_id: bytes, server: int, domain: Domain) 
     return HeldPart(server, 0, key.sign(Computed(offer_id, server).digest(domain)))
 
 
-def _key_and_iv(secret: bytes, offer_id: bytes, result_digest: bytes) -> bytes:
-    return HKDF(SHA256(), _KEY + _IV, salt=offer_id, info=b"edgora sealed result" + result_digest).derive(secret)
+def _derive_key_iv(secret: bytes, offer_id: bytes, result_digest: bytes) -> bytes:
+    return HKDF(SHA256(), _KEY_OCTETS + _IV_OCTETS, salt=offer_id, info=b"edgora sealed result" + result_digest).derive(
+        secret
+    )
 
 
 def seal_result(
     output: bytes, result_digest: bytes, secret: bytes, offer_id: bytes, owner: SealingPublicKey, context: Context
 ) -> Envelope:
     """Seal `output`, whose digest is `result_digest`. `owner` is the UE's public key, which the offer names."""
-    entropy = BytesIO(_key_and_iv(secret, offer_id, result_digest)).read  # `seal` takes the key from it, then the iv
+    entropy = BytesIO(_derive_key_iv(secret, offer_id, result_digest)).read  # `seal` takes the key from it, then the iv
     return seal(output, [owner], context, entropy)[0]
 
 
 def open_result(
-    envelope: Envelope, result_digest: bytes, secret: bytes | None, offer_id: bytes, own: SealingKey, context: Context
+    envelope: Envelope,
+    result_digest: bytes,
+    secret: bytes | None,
+    offer_id: bytes,
+    rsa_key: SealingKey,
+    context: Context,
 ) -> bytes:
-    """Decrypt a result with the derived key, or else with the RSA key `own`. Raises TooLarge or a SealError.
+    """Decrypt a result with the derived key, or else with the RSA key `rsa_key`. Raises TooLarge or a SealError.
 
     `secret` is None if the task was submitted by release 398c6e2, which did not keep the secret.
     """
     if secret is not None:
-        derived = _key_and_iv(secret, offer_id, result_digest)
-        if envelope.iv == derived[_KEY:]:
+        key_and_iv = _derive_key_iv(secret, offer_id, result_digest)
+        if envelope.iv == key_and_iv[_KEY_OCTETS:]:
             # Only iv, ciphertext and tag are certified. Ignore the other fields: the serving node could change them.
             certified = Envelope(context.aad(), envelope.iv, envelope.ciphertext, envelope.tag, ())
-            return open_with(certified, ContentKey(derived[:_KEY]), context).plaintext
-    return open_sealed(envelope, own, context, None).plaintext
+            return open_with(certified, ContentKey(key_and_iv[:_KEY_OCTETS]), context).plaintext
+    return open_sealed(envelope, rsa_key, context, None).plaintext

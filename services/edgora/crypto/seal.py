@@ -77,9 +77,9 @@ _ALG: Final = "RSA-OAEP-256"
 _KEY_OCTETS = 32
 _IV_OCTETS = 12
 _TAG_OCTETS = 16
-_SHARED_OCTETS: Final = _IV_OCTETS + _KEY_OCTETS + _TAG_OCTETS
+_SHARED_WRAP_OCTETS: Final = _IV_OCTETS + _KEY_OCTETS + _TAG_OCTETS
 """The length of a content key that is encrypted with a `SharedKey`, including iv and tag."""
-_WRAPPED_OCTETS: Final = 384
+_RSA_WRAP_OCTETS: Final = 384
 """The length of a key that is wrapped with RSA-3072, and thus the minimum length of `Recipient.wrapped`."""
 
 
@@ -163,7 +163,7 @@ class Recipient(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fie
 
     key: B32
     """The digest of the RSA key. In hex it is the JWE `kid`."""
-    wrapped: Annotated[bytes, msgspec.Meta(min_length=_WRAPPED_OCTETS, max_length=512)]
+    wrapped: Annotated[bytes, msgspec.Meta(min_length=_RSA_WRAP_OCTETS, max_length=512)]
 
 
 class Envelope(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -200,30 +200,32 @@ class Envelope(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fiel
             raise TooLarge(f"sealed content is over {MAX_SEALED_OCTETS} octets", field="ciphertext")
         if jwe.protected != _PROTECTED.decode():
             raise WireError('the protected header must be {"enc":"A256GCM"} and nothing else', field="protected")
-        aad = cls._part(jwe.aad, "aad", 160, 160)
-        iv = cls._part(jwe.iv, "iv", _IV_OCTETS, _IV_OCTETS)
-        ciphertext = cls._part(jwe.ciphertext, "ciphertext", 0, MAX_SEALED_OCTETS)
-        tag = cls._part(jwe.tag, "tag", _TAG_OCTETS, _TAG_OCTETS)
+        aad = cls._decode_field(jwe.aad, "aad", 160, 160)
+        iv = cls._decode_field(jwe.iv, "iv", _IV_OCTETS, _IV_OCTETS)
+        ciphertext = cls._decode_field(jwe.ciphertext, "ciphertext", 0, MAX_SEALED_OCTETS)
+        tag = cls._decode_field(jwe.tag, "tag", _TAG_OCTETS, _TAG_OCTETS)
         if not 1 <= len(jwe.recipients) <= MAX_RECIPIENTS:
             raise WireError(f"{len(jwe.recipients)} recipients; 1 to {MAX_RECIPIENTS} are allowed", field="recipients")
         recipients = []
-        for r in jwe.recipients:
-            digest = _kid_digest(r.header.kid)
+        for recipient in jwe.recipients:
+            digest = _kid_digest(recipient.header.kid)
             if digest is None:
                 raise WireError("a recipient's kid must be its key digest, 0x first", field="recipients.header.kid")
-            recipients.append(Recipient(digest, cls._part(r.encrypted_key, "recipients.encrypted_key", 384, 512)))
+            recipients.append(
+                Recipient(digest, cls._decode_field(recipient.encrypted_key, "recipients.encrypted_key", 384, 512))
+            )
         return cls(aad, iv, ciphertext, tag, tuple(recipients))
 
     @staticmethod
-    def _part(text: str, name: str, least: int, most: int) -> bytes:
+    def _decode_field(text: str, name: str, min_octets: int, max_octets: int) -> bytes:
         try:
             octets = base64.b64decode(text.encode("ascii") + b"=" * (-len(text) % 4), altchars=b"-_", validate=True)
         except (binascii.Error, ValueError):
             octets = None
         if octets is None or _b64(octets) != text:
             raise WireError(f"{name} is not base64url without padding", field=name)
-        if not least <= len(octets) <= most:
-            raise WireError(f"{name} has {len(octets)} octets; {least} to {most} are allowed", field=name)
+        if not min_octets <= len(octets) <= max_octets:
+            raise WireError(f"{name} has {len(octets)} octets; {min_octets} to {max_octets} are allowed", field=name)
         return octets
 
     def __repr__(self) -> str:
@@ -253,7 +255,7 @@ def seal(
     key, iv, aad = ContentKey(entropy(_KEY_OCTETS)), entropy(_IV_OCTETS), context.aad()
     if len(iv) != _IV_OCTETS:
         raise ValueError("the entropy source gave too few octets")
-    sealed = AESGCM(key.octets).encrypt(iv, plaintext, _associated(aad))
+    sealed = AESGCM(key.octets).encrypt(iv, plaintext, _gcm_aad(aad))
     wrapped = tuple(_wrap(key, r) for r in recipients)
     return Envelope(aad, iv, sealed[:-_TAG_OCTETS], sealed[-_TAG_OCTETS:], wrapped), key
 
@@ -265,26 +267,26 @@ def unwrap(envelope: Envelope, own: SealingKey, commit: bytes | None) -> Content
 
 def wrapped_for(envelope: Envelope, recipient: SealingPublicKey) -> bytes:
     """Return the key that was wrapped for this recipient. Raises NotRecipient."""
-    for found in envelope.recipients:
-        if found.key == recipient.digest:
-            return found.wrapped
+    for entry in envelope.recipients:
+        if entry.key == recipient.digest:
+            return entry.wrapped
     raise NotRecipient(f"the envelope is not sealed to {recipient.kid}")
 
 
-def content_key(envelope: Envelope, opened: bytes | None, commit: bytes | None) -> ContentKey:
+def content_key(envelope: Envelope, unwrapped: bytes | None, commit: bytes | None) -> ContentKey:
     """Return an envelope's content key, checked against `commit` if that is given. Raises KeyMismatch.
 
-    `opened` is what our RSA key unwrapped, or None if unwrapping failed. It is either the content key itself, or a
+    `unwrapped` is what our RSA key unwrapped, or None if unwrapping failed. It is either the content key itself, or a
     `SharedKey` that decrypts the content key in a second recipient entry.
     """
-    if opened is None or len(opened) != _KEY_OCTETS:
+    if unwrapped is None or len(unwrapped) != _KEY_OCTETS:
         raise KeyMismatch("the content key for us does not unwrap")
-    octets, shared_name = opened, _shared_name(opened)
+    octets, shared_id = unwrapped, _shared_key_id(unwrapped)
     for recipient in envelope.recipients:
-        if recipient.key == shared_name:
-            iv, encrypted = recipient.wrapped[:_IV_OCTETS], recipient.wrapped[_IV_OCTETS:_SHARED_OCTETS]
+        if recipient.key == shared_id:
+            iv, encrypted = recipient.wrapped[:_IV_OCTETS], recipient.wrapped[_IV_OCTETS:_SHARED_WRAP_OCTETS]
             try:
-                octets = AESGCM(opened).decrypt(iv, encrypted, None)
+                octets = AESGCM(unwrapped).decrypt(iv, encrypted, None)
             except InvalidTag:
                 raise KeyMismatch("the content key for us was changed under the shared key") from None
             break
@@ -309,9 +311,7 @@ def open_with(envelope: Envelope, key: ContentKey, context: Context) -> Opened:
     if envelope.aad != context.aad():
         raise WrongContext("the envelope was sealed for another task, UE, module, chain or consortium")
     try:
-        plaintext = AESGCM(key.octets).decrypt(
-            envelope.iv, envelope.ciphertext + envelope.tag, _associated(envelope.aad)
-        )
+        plaintext = AESGCM(key.octets).decrypt(envelope.iv, envelope.ciphertext + envelope.tag, _gcm_aad(envelope.aad))
     except InvalidTag:
         raise Tampered("the sealed content was changed: its tag does not match") from None
     return Opened(plaintext, key)
@@ -344,21 +344,21 @@ class SharedKey:
 
     __slots__ = ("_octets", "_recipient")
 
-    def __init__(self, other: SealingPublicKey, entropy: Entropy) -> None:
+    def __init__(self, peer_key: SealingPublicKey, entropy: Entropy) -> None:
         self._octets = entropy(_KEY_OCTETS)
-        self._recipient = Recipient(other.digest, other.wrap(self._octets))
+        self._recipient = Recipient(peer_key.digest, peer_key.wrap(self._octets))
 
     def reseal(self, envelope: Envelope, key: ContentKey, entropy: Entropy) -> Envelope:
         """Return an envelope with the same ciphertext that only the other server can open."""
         iv = entropy(_IV_OCTETS)
-        wrapped = (iv + AESGCM(self._octets).encrypt(iv, key.octets, None)).ljust(_WRAPPED_OCTETS, b"\0")
-        return replace(envelope, recipients=(self._recipient, Recipient(_shared_name(self._octets), wrapped)))
+        wrapped = (iv + AESGCM(self._octets).encrypt(iv, key.octets, None)).ljust(_RSA_WRAP_OCTETS, b"\0")
+        return replace(envelope, recipients=(self._recipient, Recipient(_shared_key_id(self._octets), wrapped)))
 
     def __repr__(self) -> str:
         return "SharedKey(hidden)"
 
 
-def _shared_name(octets: bytes) -> Digest:
+def _shared_key_id(octets: bytes) -> Digest:
     """Return the identifier of a shared key in a recipient entry. It reveals nothing about the key."""
     return keccak(b"edgora shared key" + octets)
 
@@ -372,7 +372,7 @@ def _wrap(key: ContentKey, recipient: SealingPublicKey) -> Recipient:
     return Recipient(recipient.digest, recipient.wrap(key.octets))
 
 
-def _associated(aad: bytes) -> bytes:
+def _gcm_aad(aad: bytes) -> bytes:
     return _PROTECTED + b"." + _b64(aad).encode()
 
 

@@ -49,7 +49,7 @@ def recover(digest: bytes, signature: bytes) -> Address:
         return NOBODY
     compact = signature[:64] + bytes((signature[64] - 27,))
     try:
-        public = coincurve.PublicKey.from_signature_and_message(compact, digest, hasher=None)
+        public_key = coincurve.PublicKey.from_signature_and_message(compact, digest, hasher=None)
     except Exception:  # coincurve raises bare Exception and ValueError alike
         return NOBODY
-    return address_of(public.format(compressed=False))
+    return address_of(public_key.format(compressed=False))

@@ -91,7 +91,7 @@ class ChainState:
 
     def end_epoch(self) -> None:
         """End the epoch at the head. Drop all blocks above the head, and all certificates outside `certificates`."""
-        for block_hash in [name for row in self.at_height.values() for name in row]:
+        for block_hash in [key for hashes in self.at_height.values() for key in hashes]:
             self.known.pop(block_hash, None)
         self.at_height.clear()
         self.headers.clear()

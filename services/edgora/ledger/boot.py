@@ -19,7 +19,7 @@ from edgora.wire.ledger import Phase
 __all__ = ["boot"]
 
 
-class _Log:
+class _LogReplay:
     """A replay of the log records of the current epoch.
 
     Blocks, certificates, checkpoints and evidence go straight into `core`. This object collects our own votes, our last
@@ -38,7 +38,7 @@ class _Log:
             match record:
                 case pbft.WalBlock(_, block):
                     if block.header.height > floor:
-                        self._body(core, record)
+                        self._replay_block(core, record)
                 case pbft.WalAccepted(_, view, height):
                     self.accepted[view, height] = record
                 case pbft.WalTip(_, certificate):
@@ -63,7 +63,7 @@ class _Log:
         del core.out.persist[written:]  # the replay must not log the same records again
 
     @staticmethod
-    def _body(core: ReplicaState, record: pbft.WalBlock) -> None:
+    def _replay_block(core: ReplicaState, record: pbft.WalBlock) -> None:
         block_hash = record.block.header.hash
         known = core.chain.known.get(block_hash) or chain.identify(core, record.block, block_hash)
         if known is None:
@@ -81,7 +81,7 @@ def boot(core: ReplicaState, state: DurableState) -> None:
     core.boot_nonce = state.boot_nonce
     core.view.entered_ms = core.timers.heartbeat_ms = core.timers.status_ms = core.timers.rearmed_ms = core.now
     if state.snapshot is not None:
-        _restore(core, state.snapshot)
+        _restore_snapshot(core, state.snapshot)
     core.chain.wake_at = core.application.wake_at()
     for record in state.records:
         if isinstance(record, pbft.WalHandover):
@@ -89,18 +89,18 @@ def boot(core: ReplicaState, state: DurableState) -> None:
     core.out.persist.clear()  # these handovers are in the log already
     epochs.advance_epoch(core)  # the snapshot may belong to a later epoch than the first
     while True:
-        log = _Log(core, state)
+        log = _LogReplay(core, state)
         chain.advance_commits(core)
         if not epochs.advance_epoch(core):
             break
-    _view(core, log)
+    _restore_view(core, log)
     if core.may_sign:
-        _votes(core, log)
+        _restore_votes(core, log)
         _resend_last_messages(core)
     core.send(ALL, own_status(core))
 
 
-def _restore(core: ReplicaState, image: SnapshotImage) -> None:
+def _restore_snapshot(core: ReplicaState, image: SnapshotImage) -> None:
     core.executor.restore(image.header, dict(image.state), image.state_root)
     core.meet_named()
     header, block_hash = image.header, image.block_hash
@@ -108,11 +108,11 @@ def _restore(core: ReplicaState, image: SnapshotImage) -> None:
     core.checkpoints.states[header.height] = (header, core.executor.freeze())
 
 
-def _view(core: ReplicaState, log: _Log) -> None:
+def _restore_view(core: ReplicaState, log: _LogReplay) -> None:
     """Return to the last view that we entered or asked for."""
-    change, entered = log.change, log.new_view
-    if entered is not None and (change is None or entered.view >= change.body.new_view):
-        views.enter(core, entered)
+    change, new_view = log.change, log.new_view
+    if new_view is not None and (change is None or new_view.view >= change.body.new_view):
+        views.enter(core, new_view)
     elif change is not None:
         view = core.view
         view.view, view.active, view.own_change = change.body.new_view, False, change
@@ -122,38 +122,38 @@ def _view(core: ReplicaState, log: _Log) -> None:
         core.view.last_height, core.view.last_hash = core.origin.height, core.origin.hash
 
 
-def _votes(core: ReplicaState, log: _Log) -> None:
+def _restore_votes(core: ReplicaState, log: _LogReplay) -> None:
     """Restore our votes of the current view from the log."""
     view, epoch = core.view, core.config.epoch
-    for (number, _), record in sorted(log.accepted.items()):
+    for (vote_view, _), record in sorted(log.accepted.items()):
         known = core.chain.known.get(record.block_hash)
         if known is not None:
-            known.accepted_view = number
+            known.accepted_view = vote_view
     if not view.active:
         return
     catch_up(core)
-    for (number, height), record in sorted(log.accepted.items()):
-        if number != view.view or height <= view.last_height:
+    for (vote_view, height), record in sorted(log.accepted.items()):
+        if vote_view != view.view or height <= view.last_height:
             continue
         view.last_height, view.last_hash, view.pending_base = height, record.block_hash, None
         if height <= core.chain.head.height:
             continue
         known = core.chain.known.get(record.block_hash)
         if known is None:
-            raise Broken(f"the log names block {height} as accepted in view {number} and does not hold it")
+            raise Broken(f"the log names block {height} as accepted in view {vote_view} and does not hold it")
         message: pbft.Prepare | pbft.PrePrepare = (
             pre_prepare(core, known, record.signature)
             if core.is_primary
-            else pbft.Prepare(epoch, number, height, record.block_hash, record.signature)
+            else pbft.Prepare(epoch, vote_view, height, record.block_hash, record.signature)
         )
         view.accepted[height] = Accepted(record.block_hash, record, message, core.now)
-        core.votes.cast(core.me, (Phase.PREPARE, number, height), record.block_hash, record.signature, verified=True)
-    for (number, height), tip in sorted(log.commits.items()):
-        if number != view.view or height <= core.chain.head.height or tip.signature is None:
+        core.votes.cast(core.me, (Phase.PREPARE, vote_view, height), record.block_hash, record.signature, verified=True)
+    for (vote_view, height), tip in sorted(log.commits.items()):
+        if vote_view != view.view or height <= core.chain.head.height or tip.signature is None:
             continue
-        commit = pbft.Commit(epoch, number, height, tip.certificate.vote.block_hash, tip.signature)
+        commit = pbft.Commit(epoch, vote_view, height, tip.certificate.vote.block_hash, tip.signature)
         view.commits[height] = (tip, commit, core.now)
-        core.votes.cast(core.me, (Phase.COMMIT, number, height), commit.block_hash, tip.signature, verified=True)
+        core.votes.cast(core.me, (Phase.COMMIT, vote_view, height), commit.block_hash, tip.signature, verified=True)
     for block_hash in chain.ancestry(core, view.last_hash):
         if block_hash in core.chain.known:
             view.in_flight.update(core.chain.known[block_hash].hashes)
@@ -167,7 +167,7 @@ def _resend_last_messages(core: ReplicaState) -> None:
         core.send(ALL, view.commits[height][1])
     if view.own_change is not None:
         core.send(ALL, view.own_change)
-    own = core.checkpoints.own
-    if own is not None and own.body.height > core.checkpoints.stable_height:
-        core.send(ALL, own)
-        checkpoints.count(core, core.me, own)
+    checkpoint_vote = core.checkpoints.own
+    if checkpoint_vote is not None and checkpoint_vote.body.height > core.checkpoints.stable_height:
+        core.send(ALL, checkpoint_vote)
+        checkpoints.count(core, core.me, checkpoint_vote)

@@ -53,9 +53,9 @@ def identify(core: ReplicaState, block: Block, block_hash: bytes) -> Known | Non
 def remember(core: ReplicaState, known: Known) -> Known:
     """Store a block and return it. If the block is already stored, return the stored object."""
     chain = core.chain
-    present = chain.known.get(known.hash)
-    if present is not None:
-        return present
+    existing = chain.known.get(known.hash)
+    if existing is not None:
+        return existing
     chain.keep(known)
     if len(chain.known) - len(chain.committed) > _MAX_UNCOMMITTED_BUFFERS * core.params.buffer:
         _evict(core, known)
@@ -68,9 +68,9 @@ def _evict(core: ReplicaState, newest: Known) -> None:
     if core.chain.tip is not None:
         needed.update(ancestry(core, core.chain.tip.vote.block_hash))
     head = core.chain.head.height
-    loose = [k for k in core.chain.known.values() if k.header.height > head and k.hash not in needed]
-    if loose:
-        oldest = min(loose, key=lambda k: (k.accepted_view, k.header.height, k.hash))
+    evictable = [k for k in core.chain.known.values() if k.header.height > head and k.hash not in needed]
+    if evictable:
+        oldest = min(evictable, key=lambda k: (k.accepted_view, k.header.height, k.hash))
         del core.chain.known[oldest.hash]
 
 
@@ -144,7 +144,7 @@ def learn_certificate(core: ReplicaState, certificate: Certificate) -> bool:
 
 def learn_valid(core: ReplicaState, certificate: Certificate) -> None:
     """Record a commit certificate that is known to be valid."""
-    chain, vote, news = core.chain, certificate.vote, False
+    chain, vote, is_new = core.chain, certificate.vote, False
     if chain.committed.get(vote.height) == vote.block_hash:
         chain.certificates.setdefault(vote.height, certificate)
     elif (
@@ -152,18 +152,18 @@ def learn_valid(core: ReplicaState, certificate: Certificate) -> None:
         and vote.block_hash not in chain.heard
     ):
         chain.heard[vote.block_hash] = certificate
-        news = True
-    news = chain.raise_tip(certificate) or news
+        is_new = True
+    is_new = chain.raise_tip(certificate) or is_new
     best = chain.best
     if best is None or (vote.height, vote.view) > (best.vote.height, best.vote.view):
         chain.best = certificate
-        news = True
-    if news:
+        is_new = True
+    if is_new:
         core.persist(pbft.WalCommit(vote.epoch, certificate))
-    _adopt(core, vote)
+    _adopt_proposal(core, vote)
 
 
-def _adopt(core: ReplicaState, vote: Vote) -> None:
+def _adopt_proposal(core: ReplicaState, vote: Vote) -> None:
     """Store the certified block if we hold it as a proposal that we could not vote for, e.g. because of clock skew."""
     proposal = core.view.proposals.get(vote.rank)
     if proposal is None or proposal.block_hash != vote.block_hash or vote.block_hash in core.chain.known:
@@ -183,8 +183,8 @@ def advance_commits(core: ReplicaState) -> bool:
     if best is None or best.vote.height <= chain.head.height or core.halted is not None:
         return False
     # The block of the highest certificate may still be missing. A lower certificate can then commit earlier blocks.
-    lower = sorted(chain.heard.values(), key=lambda c: c.vote.height, reverse=True)
-    for certificate in (best, *(c for c in lower if c != best)):
+    by_height = sorted(chain.heard.values(), key=lambda c: c.vote.height, reverse=True)
+    for certificate in (best, *(c for c in by_height if c != best)):
         path = _path_from_head(core, certificate.vote.block_hash)
         if path and path[0] in chain.known:
             return _commit_along(core, path, certificate)
@@ -204,18 +204,20 @@ def _path_from_head(core: ReplicaState, block_hash: bytes) -> list[bytes]:
 
 
 def _commit_along(core: ReplicaState, path: list[bytes], certificate: Certificate) -> bool:
-    chain, committed = core.chain, 0
+    chain, commit_count = core.chain, 0
     for block_hash in path:
         known = chain.known.get(block_hash)
         if known is None or core.halted is not None:
             break
         chain.proof = certificate
         _commit(core, known, certificate if block_hash == certificate.vote.block_hash else chain.heard.get(block_hash))
-        committed += 1
-    if committed < len(path) and core.halted is None:
+        commit_count += 1
+    if commit_count < len(path) and core.halted is None:
         # A block is missing below the certified one. A restart needs all headers between that and the head.
-        core.persist_links([header for name in path[committed:] if (header := chain.header(name)) is not None])
-    return committed > 0
+        core.persist_links(
+            [header for pending_hash in path[commit_count:] if (header := chain.header(pending_hash)) is not None]
+        )
+    return commit_count > 0
 
 
 def difference(core: ReplicaState, header: Header, parent: Header) -> str | None:
@@ -238,9 +240,9 @@ def difference(core: ReplicaState, header: Header, parent: Header) -> str | None
 def _commit(core: ReplicaState, known: Known, certificate: Certificate | None) -> None:
     """Commit the block that follows the head: execute it, publish it, and drop obsolete state."""
     chain, header, params = core.chain, known.header, core.params
-    wrong = difference(core, header, chain.head)
-    if wrong is not None:
-        core.halt(f"the certified header {header.height} gives {wrong}")
+    mismatch = difference(core, header, chain.head)
+    if mismatch is not None:
+        core.halt(f"the certified header {header.height} gives {mismatch}")
         return
     log_body(core, known)  # no fsync needed: a quorum logged the block and its prepare certificate before COMMIT
     result = core.executor.execute(header, known.hash, known.block.txs, known.hashes)
@@ -284,7 +286,7 @@ def _drop_siblings(core: ReplicaState, known: Known) -> None:
     for block_hash in chain.at_height.pop(height, ()):
         if block_hash != known.hash:
             chain.known.pop(block_hash, None)
-    for block_hash in [name for name, header in chain.headers.items() if header.height <= height]:
+    for block_hash in [key for key, header in chain.headers.items() if header.height <= height]:
         del chain.headers[block_hash]
-    for block_hash in [name for name, c in chain.heard.items() if c.vote.height <= height]:
+    for block_hash in [key for key, c in chain.heard.items() if c.vote.height <= height]:
         del chain.heard[block_hash]

@@ -16,7 +16,7 @@ from edgora.wire.ledger import CheckpointBody, Phase
 
 __all__ = ["compact", "count", "make_stable", "on_checkpoint", "release", "take"]
 
-_VOTES_PER_SIGNER = 4
+_MAX_VOTES_PER_SIGNER = 4
 """How many votes for checkpoints that are not yet stable are kept per signer. The highest ones are kept."""
 
 
@@ -27,7 +27,7 @@ def take(core: ReplicaState) -> None:
     core.checkpoints.states[header.height] = (header, frozen)
     core.out.snapshot = SnapshotImage(header, frozen.root, frozen.merged())
     if not core.may_sign:
-        _settle(core, header.height)
+        _stabilize_on_quorum(core, header.height)
         return
     body = CheckpointBody(core.config.epoch, header.height, core.chain.head_hash, frozen.root)
     vote = pbft.CheckpointVote(core.config.epoch, body, core.sign(body))
@@ -59,21 +59,21 @@ def count(core: ReplicaState, signer: int, vote: pbft.CheckpointVote) -> None:
     """Store a verified vote, and check whether its checkpoint is now stable."""
     state, height = core.checkpoints, vote.body.height
     state.votes.setdefault(height, {})[signer] = vote
-    mine = sorted(h for h, votes in state.votes.items() if signer in votes)
-    for surplus in mine[:-_VOTES_PER_SIGNER]:
-        del state.votes[surplus][signer]
-        if not state.votes[surplus]:
-            del state.votes[surplus]
-    _settle(core, height)
+    signer_heights = sorted(h for h, votes in state.votes.items() if signer in votes)
+    for old_height in signer_heights[:-_MAX_VOTES_PER_SIGNER]:
+        del state.votes[old_height][signer]
+        if not state.votes[old_height]:
+            del state.votes[old_height]
+    _stabilize_on_quorum(core, height)
 
 
-def _settle(core: ReplicaState, height: int) -> None:
+def _stabilize_on_quorum(core: ReplicaState, height: int) -> None:
     """Make the checkpoint of this height stable if a quorum votes for the same state."""
     votes = core.checkpoints.votes.get(height, {})
     for body in {vote.body: None for vote in votes.values()}:
-        equal = [(signer, vote.signature) for signer, vote in votes.items() if vote.body == body]
-        if len(equal) >= core.q:
-            certificate = certify_checkpoint(body, equal, core.q)
+        signatures = [(signer, vote.signature) for signer, vote in votes.items() if vote.body == body]
+        if len(signatures) >= core.q:
+            certificate = certify_checkpoint(body, signatures, core.q)
             core.check.trust(certificate)
             make_stable(core, certificate)
             return
@@ -84,10 +84,10 @@ def make_stable(core: ReplicaState, certificate: pbft.CheckpointCertificate) -> 
     state, body = core.checkpoints, certificate.body
     if body.height <= state.stable_height:
         return
-    kept = state.states.get(body.height)
-    if kept is None:
+    snapshot = state.states.get(body.height)
+    if snapshot is None:
         return  # the votes stay until we execute that height, or until a snapshot brings the certificate
-    header, frozen = kept
+    header, frozen = snapshot
     if (header.hash, frozen.root) != (body.block_hash, body.state_root):
         core.halt(f"a quorum certified another state at height {body.height} than ours")
         return
@@ -106,10 +106,10 @@ def release(core: ReplicaState) -> None:
     Blocks of the last checkpoint interval stay for lagging peers, as far as `Params.retained_octets` allows. The
     checkpoint's own block always stays, because a snapshot offer needs its certificate.
     """
-    chain, stable = core.chain, core.checkpoints.stable_height
-    floor = stable - core.params.checkpoint_interval
+    chain, stable_height = core.chain, core.checkpoints.stable_height
+    floor = stable_height - core.params.checkpoint_interval
     for height in sorted(chain.committed):
-        if height >= stable or (height > floor and chain.retained_octets <= core.params.retained_octets):
+        if height >= stable_height or (height > floor and chain.retained_octets <= core.params.retained_octets):
             break
         known = chain.known.pop(chain.committed.pop(height))
         chain.certificates.pop(height, None)
@@ -122,19 +122,19 @@ def compact(core: ReplicaState) -> None:
     stable = core.checkpoints.stable
     if stable is not None:
         core.persist(pbft.WalStable(epoch, stable))
-    own = core.checkpoints.own
-    if own is not None:
-        core.persist(pbft.WalCheckpoint(epoch, own.body, own.signature))
-    for number in sorted(core.handovers):
-        core.persist(pbft.WalHandover(epoch, core.handovers[number]))
+    checkpoint_vote = core.checkpoints.own
+    if checkpoint_vote is not None:
+        core.persist(pbft.WalCheckpoint(epoch, checkpoint_vote.body, checkpoint_vote.signature))
+    for ended_epoch in sorted(core.handovers):
+        core.persist(pbft.WalHandover(epoch, core.handovers[ended_epoch]))
     for item in core.evidence:
         core.persist(pbft.WalEvidence(epoch, item))
     if view.new_view is not None:
         core.persist(pbft.WalNewView(epoch, view.new_view))
     if view.own_change is not None:
         core.persist(pbft.WalView(epoch, view.own_change))
-    floor = core.checkpoints.stable_height
-    logged = [k for k in chain.known.values() if k.logged and k.header.height > floor]
+    stable_height = core.checkpoints.stable_height
+    logged = [k for k in chain.known.values() if k.logged and k.header.height > stable_height]
     for known in sorted(logged, key=lambda k: (k.header.height, k.hash)):
         core.persist(pbft.WalBlock(epoch, known.block))
     certificates = {c.vote.height: c for c in (*chain.heard.values(), chain.proof, chain.best) if c is not None}
@@ -144,8 +144,8 @@ def compact(core: ReplicaState) -> None:
     for height in sorted(view.accepted):
         core.persist(view.accepted[height].record)
     if chain.tip is not None and chain.tip.vote.phase == Phase.PREPARE and chain.tip.vote.height > chain.best_height:
-        kept = view.commits.get(chain.tip.vote.height)
-        if kept is None or kept[0].certificate != chain.tip:
+        own_commit = view.commits.get(chain.tip.vote.height)
+        if own_commit is None or own_commit[0].certificate != chain.tip:
             core.persist(pbft.WalTip(epoch, chain.tip, None))
     for height in sorted(view.commits):
         core.persist(view.commits[height][0])

@@ -73,20 +73,20 @@ class Params(msgspec.Struct, frozen=True, kw_only=True):
         return 3 * self.window
 
 
-def params_of(said: ConsensusParams) -> Params:
+def params_of(consensus: ConsensusParams) -> Params:
     """Convert the consensus parameters of the genesis document to `Params`."""
     return Params(
-        window=said.window,
-        block_txs=said.block_txs,
-        block_octets=said.block_octets,
-        block_gap_ms=said.block_gap_ms,
-        batch_delay_ms=said.first_tx_delay_ms,
-        seal_delay_ms=said.seal_delay_ms,
-        timeout_ms=said.timeout_ms,
-        timeout_cap_ms=said.timeout_cap_ms,
-        checkpoint_interval=said.checkpoint_every,
-        validity_window=said.valid_blocks,
-        clock_tolerance_ms=said.clock_skew_ms,
+        window=consensus.window,
+        block_txs=consensus.block_txs,
+        block_octets=consensus.block_octets,
+        block_gap_ms=consensus.block_gap_ms,
+        batch_delay_ms=consensus.first_tx_delay_ms,
+        seal_delay_ms=consensus.seal_delay_ms,
+        timeout_ms=consensus.timeout_ms,
+        timeout_cap_ms=consensus.timeout_cap_ms,
+        checkpoint_interval=consensus.checkpoint_every,
+        validity_window=consensus.valid_blocks,
+        clock_tolerance_ms=consensus.clock_skew_ms,
     )
 
 

@@ -16,13 +16,13 @@ __all__ = ["advance_epoch", "keep"]
 
 def advance_epoch(core: ReplicaState) -> bool:
     """Enter the epoch that execution has reached. Return False if we are in that epoch already."""
-    members, ended = core.executor.members, core.chain
+    members, chain = core.executor.members, core.chain
     if members.term is None or members.epoch == core.config.epoch:
         return False
-    certificate = ended.certificates.get(ended.head.height)
-    if certificate is not None and ended.head.height == members.term.first_height - 1:
-        keep(core, Handover(ended.head, certificate, members.term.members))
-    ended.end_epoch()
+    certificate = chain.certificates.get(chain.head.height)
+    if certificate is not None and chain.head.height == members.term.first_height - 1:
+        keep(core, Handover(chain.head, certificate, members.term.members))
+    chain.end_epoch()
     core.checkpoints.votes.clear()
     core.checkpoints.own = None
     core.pool.on_ready = None

@@ -47,14 +47,14 @@ def proven(core: ReplicaState, item: pbft.Evidence) -> bool:
     return guilty(item, core.config.domain, core.recover) == core.config.validators[item.accused]
 
 
-def _known(core: ReplicaState, accused: int, offence: int) -> bool:
-    about = core.config.epoch, accused, offence
-    return any((e.epoch, e.accused, e.offence) == about for e in core.evidence)
+def _has_evidence(core: ReplicaState, accused: int, offence: int) -> bool:
+    key = core.config.epoch, accused, offence
+    return any((e.epoch, e.accused, e.offence) == key for e in core.evidence)
 
 
-def _keep(core: ReplicaState, item: pbft.Evidence) -> bool:
+def _store(core: ReplicaState, item: pbft.Evidence) -> bool:
     """Store new evidence. Return False if it is already known, exceeds the limit, or proves nothing."""
-    if _known(core, item.accused, item.offence) or len(core.evidence) >= _MAX_EVIDENCE or not proven(core, item):
+    if _has_evidence(core, item.accused, item.offence) or len(core.evidence) >= _MAX_EVIDENCE or not proven(core, item):
         return False
     core.evidence.append(item)
     core.out.evidence.append(item)
@@ -62,21 +62,21 @@ def _keep(core: ReplicaState, item: pbft.Evidence) -> bool:
     return True
 
 
-def _found(
+def _report(
     core: ReplicaState, offence: pbft.Offence, accused: int, first: pbft.SignedItem, second: pbft.SignedItem
 ) -> None:
     item = pbft.Evidence(core.config.epoch, offence, accused, first, second)
-    if _keep(core, item):
+    if _store(core, item):
         core.send(ALL, item)
 
 
 def receive(core: ReplicaState, peer: int, item: pbft.Evidence) -> None:
     """Store evidence from a peer. It is not forwarded, because the finder broadcasts it."""
-    if not _known(core, item.accused, item.offence) and not _keep(core, item) and not proven(core, item):
+    if not _has_evidence(core, item.accused, item.offence) and not _store(core, item) and not proven(core, item):
         core.fault(peer, "evidence that proves nothing")
 
 
-def _vote(core: ReplicaState, slot: Slot, block_hash: bytes, signature: bytes) -> pbft.SignedVote:
+def _signed_vote(core: ReplicaState, slot: Slot, block_hash: bytes, signature: bytes) -> pbft.SignedVote:
     phase, view, height = slot
     return pbft.SignedVote(Vote(phase, core.config.epoch, view, height, block_hash), signature)
 
@@ -85,33 +85,38 @@ def double_vote(
     core: ReplicaState, signer: int, slot: Slot, earlier: Cast, block_hash: bytes, signature: bytes
 ) -> None:
     """Record and broadcast evidence that a validator voted for two blocks in one slot."""
-    first, second = _vote(core, slot, *earlier), _vote(core, slot, block_hash, signature)
-    _found(core, pbft.Offence.DOUBLE_VOTE, signer, first, second)
+    first, second = _signed_vote(core, slot, *earlier), _signed_vote(core, slot, block_hash, signature)
+    _report(core, pbft.Offence.DOUBLE_VOTE, signer, first, second)
 
 
 def show_primary_vote(core: ReplicaState, dest: int, view: int, height: int, block_hash: bytes) -> None:
     """Send `dest` the primary's vote if `dest` voted for a different block than the primary proposed to us."""
-    ours, peer = _primary_vote(core, view, height), core.peers.get(dest)
-    if ours is None or ours.block_hash == block_hash or peer is None or dest == core.config.primary(view):
+    primary_vote, peer = _primary_vote(core, view, height), core.peers.get(dest)
+    if (
+        primary_vote is None
+        or primary_vote.block_hash == block_hash
+        or peer is None
+        or dest == core.config.primary(view)
+    ):
         return
-    shown = pbft.PrimaryVote(core.config.epoch, view, height, *ours)
+    message = pbft.PrimaryVote(core.config.epoch, view, height, *primary_vote)
     if peer.contradicts is None or (view, height) < (peer.contradicts.view, peer.contradicts.height):
-        peer.contradicts = shown
-    _show(core, dest, shown)
+        peer.contradicts = message
+    _send_throttled(core, dest, message)
 
 
 def show_again(core: ReplicaState, dest: int) -> None:
     """Resend the PRIMARY_VOTE of our earliest conflict with this peer, in case it was lost."""
-    shown = core.peers[dest].contradicts if dest in core.peers else None
-    if shown is not None and _primary_vote(core, shown.view, shown.height) is not None:
-        _show(core, dest, shown)
+    message = core.peers[dest].contradicts if dest in core.peers else None
+    if message is not None and _primary_vote(core, message.view, message.height) is not None:
+        _send_throttled(core, dest, message)
 
 
-def _show(core: ReplicaState, dest: int, shown: pbft.PrimaryVote) -> None:
+def _send_throttled(core: ReplicaState, dest: int, message: pbft.PrimaryVote) -> None:
     peer = core.peers[dest]
     if core.now - peer.shown_ms >= _PRIMARY_VOTE_GAP_MS:
         peer.shown_ms = core.now
-        core.send(dest, shown)
+        core.send(dest, message)
 
 
 def _primary_vote(core: ReplicaState, view: int, height: int) -> Cast | None:
@@ -120,22 +125,24 @@ def _primary_vote(core: ReplicaState, view: int, height: int) -> Cast | None:
     Return None if we have no such vote, or already have evidence of a double vote by this primary.
     """
     primary = core.config.primary(view)
-    ours = core.votes.verified((Phase.PREPARE, view, height), primary)
-    if ours is None:  # the vote may have been pruned, but a PRIMARY_VOTE that we sent still holds a copy
-        shown = (peer.contradicts for peer in core.peers.values() if peer.contradicts is not None)
-        kept = (Cast(vote.block_hash, vote.signature) for vote in shown if (vote.view, vote.height) == (view, height))
-        ours = next(kept, None)
-    return None if ours is None or _known(core, primary, pbft.Offence.DOUBLE_VOTE) else ours
+    cast = core.votes.verified((Phase.PREPARE, view, height), primary)
+    if cast is None:  # the vote may have been pruned, but a PRIMARY_VOTE that we sent still holds a copy
+        sent_votes = (peer.contradicts for peer in core.peers.values() if peer.contradicts is not None)
+        copies = (
+            Cast(vote.block_hash, vote.signature) for vote in sent_votes if (vote.view, vote.height) == (view, height)
+        )
+        cast = next(copies, None)
+    return None if cast is None or _has_evidence(core, primary, pbft.Offence.DOUBLE_VOTE) else cast
 
 
 def on_primary_vote(core: ReplicaState, peer: int, message: pbft.PrimaryVote) -> None:
     """Compare what the primary proposed to a peer with what it proposed to us."""
     slot, primary = (Phase.PREPARE, message.view, message.height), core.config.primary(message.view)
-    ours = _primary_vote(core, message.view, message.height)
-    if ours is None or ours.block_hash == message.block_hash:
+    cast = _primary_vote(core, message.view, message.height)
+    if cast is None or cast.block_hash == message.block_hash:
         return
     if core.signed_by(primary, message.vote(), message.signature):
-        double_vote(core, primary, slot, ours, message.block_hash, message.signature)
+        double_vote(core, primary, slot, cast, message.block_hash, message.signature)
     else:
         core.fault(peer, "a vote of the primary with a bad signature")
 
@@ -144,9 +151,9 @@ def compare(core: ReplicaState, certificate: Certificate) -> None:
     """Find double votes: signers of this valid certificate that sent us a different vote for the same slot."""
     vote = certificate.vote
     slot: Slot = (Phase(vote.phase), *vote.rank)
-    held = core.votes.votes(slot)
-    for signer, signature in zip(certificate.signers(), certificate.signatures, strict=True) if held else ():
-        cast = held.get(signer)
+    received_votes = core.votes.votes(slot)
+    for signer, signature in zip(certificate.signers(), certificate.signatures, strict=True) if received_votes else ():
+        cast = received_votes.get(signer)
         if cast is not None and cast.block_hash != vote.block_hash:
             double_vote(core, signer, slot, cast, vote.block_hash, signature)
 
@@ -158,13 +165,13 @@ def fork(core: ReplicaState, ours: Certificate, theirs: Certificate) -> None:
     they left the earlier view with a VIEW_CHANGE that omitted the block of their COMMIT.
     """
     older, newer = sorted((ours, theirs), key=lambda certificate: certificate.vote.view)
-    slot, view = (Phase.COMMIT, *older.vote.rank), core.view.new_view
+    slot, new_view = (Phase.COMMIT, *older.vote.rank), core.view.new_view
     for signer, signature in zip(older.signers(), older.signatures, strict=True):
         cast = Cast(older.vote.block_hash, signature)
         if older.vote.view == newer.vote.view and signer in newer.signers():
-            again = newer.signatures[newer.signers().index(signer)]
-            double_vote(core, signer, slot, cast, newer.vote.block_hash, again)
-        for change in () if view is None else view.view_changes:
+            second_signature = newer.signatures[newer.signers().index(signer)]
+            double_vote(core, signer, slot, cast, newer.vote.block_hash, second_signature)
+        for change in () if new_view is None else new_view.view_changes:
             if change.signer == signer:
                 forgotten_tip(core, slot, cast, change)
     core.halt(f"two quorums committed different blocks at height {theirs.vote.height}")
@@ -173,9 +180,9 @@ def fork(core: ReplicaState, ours: Certificate, theirs: Certificate) -> None:
 def forgotten_tip(core: ReplicaState, slot: Slot, cast: Cast, change: pbft.ViewChange) -> None:
     """Record and broadcast evidence that a validator sent a COMMIT for a block, then left it out of its VIEW_CHANGE."""
     second = pbft.SignedViewChange(change.body, change.signature)
-    _found(core, pbft.Offence.FORGOTTEN_TIP, change.signer, _vote(core, slot, *cast), second)
+    _report(core, pbft.Offence.FORGOTTEN_TIP, change.signer, _signed_vote(core, slot, *cast), second)
 
 
 def double_checkpoint(core: ReplicaState, signer: int, first: pbft.CheckpointVote, second: pbft.CheckpointVote) -> None:
     items = pbft.SignedCheckpoint(first.body, first.signature), pbft.SignedCheckpoint(second.body, second.signature)
-    _found(core, pbft.Offence.DOUBLE_CHECKPOINT, signer, *items)
+    _report(core, pbft.Offence.DOUBLE_CHECKPOINT, signer, *items)

@@ -29,8 +29,8 @@ from edgora.wire.versions import check_version
 __all__ = ["PREFIX", "BlockResult", "Executor", "Lane"]
 
 PREFIX = LEDGER_KEYS  # released name
-_LANE = LEDGER_KEYS + b"lane/"
-_RESULT = LEDGER_KEYS + b"result/"
+_LANE_PREFIX = LEDGER_KEYS + b"lane/"
+_RESULT_PREFIX = LEDGER_KEYS + b"result/"
 
 Lane = tuple[bytes, int]
 """(sender, lane number)."""
@@ -69,7 +69,7 @@ class Executor:
         self._tree = StateTree(application.snapshot())
         self._lanes: dict[bytes, dict[int, int]] = {}
         self._outcomes: dict[int, _Results] = {0: _Results(self._tree.root, ())}
-        self._unnamed: dict[int, None] = {}  # heights whose results are in no header yet, ascending
+        self._uncertified: dict[int, None] = {}  # heights whose results are in no header yet, ascending
         self.height = 0
 
     @property
@@ -91,8 +91,8 @@ class Executor:
     def lane_open(self, lane: Lane) -> bool:
         """Whether the sender has this lane or may still open it."""
         lanes = self._lanes.get(lane[0])
-        few = lanes is None or lane[1] in lanes or len(lanes) < self._lanes_per_sender
-        return few or lane[0] in self.members.validators
+        within_limit = lanes is None or lane[1] in lanes or len(lanes) < self._lanes_per_sender
+        return within_limit or lane[0] in self.members.validators
 
     def value(self, key: bytes) -> bytes | None:
         """A state value as of the executed height."""
@@ -105,21 +105,21 @@ class Executor:
 
     def root_after(self, height: int) -> Digest | None:
         """Return the state root after this height; None if it is not executed yet, or was dropped."""
-        outcome = self._outcomes.get(height)
-        return None if outcome is None else outcome.root
+        results = self._outcomes.get(height)
+        return None if results is None else results.root
 
     def latest_receipts(self) -> int:
         """Return the highest height with receipts that are in no header yet; 0 if there is none."""
-        return max((h for h in self._unnamed if self._outcomes[h].leaves), default=0)
+        return max((h for h in self._uncertified if self._outcomes[h].leaves), default=0)
 
     def receipts_between(self, above: int, upto: int) -> tuple[Digest, int] | None:
         """Return the Merkle root and count of the receipts of blocks `above + 1` to `upto`; None if any is unknown."""
         leaves: list[bytes] = []
         for height in range(above + 1, upto + 1):
-            outcome = self._outcomes.get(height)
-            if outcome is None:
+            results = self._outcomes.get(height)
+            if results is None:
                 return None
-            leaves += outcome.leaves
+            leaves += results.leaves
         return merkle_root(leaves), len(leaves)
 
     # ---- running ----------------------------------------------------------------------------------------------------
@@ -133,25 +133,25 @@ class Executor:
         check_version(version, header.height)
         writes: dict[bytes, bytes | None] = {}
         context = self._context(header, block_hash, version)
-        outcomes = [self._admit(signed.tx, version, writes) for signed in txs]
+        ledger_outcomes = [self._admit(signed.tx, version, writes) for signed in txs]
         self.upgrades.decide(header.height, writes)
         if self.members.close(header.height, block_hash, writes):
             self.upgrades.elect(self.members.addresses)
-        to_run = [OrderedTx(hashes[i], txs[i].tx) for i, outcome in enumerate(outcomes) if outcome is None]
+        to_run = [OrderedTx(hashes[i], txs[i].tx) for i, outcome in enumerate(ledger_outcomes) if outcome is None]
         applied = self._apply(context, to_run)
-        answers = iter(applied.outcomes)
-        complete = [next(answers) if outcome is None else outcome for outcome in outcomes]
+        app_outcomes = iter(applied.outcomes)
+        all_outcomes = [next(app_outcomes) if outcome is None else outcome for outcome in ledger_outcomes]
         receipts = tuple(
             Receipt(hashes[i], header.height, i, outcome.code, txs[i].tx.kind.to_bytes(2, "big") + outcome.output)
-            for i, outcome in enumerate(complete)
+            for i, outcome in enumerate(all_outcomes)
         )
         leaves = tuple(receipt.struct_hash() for receipt in receipts)
         writes.update(applied.writes)
-        for height in [h for h in self._unnamed if h <= header.exec_height]:
-            del self._unnamed[height]
+        for height in [h for h in self._uncertified if h <= header.exec_height]:
+            del self._uncertified[height]
             writes[_result_key(height)] = None
         writes[_result_key(header.height)] = self._tree.root + b"".join(leaves)
-        self._unnamed[header.height] = None
+        self._uncertified[header.height] = None
         self._tree.write(writes)
         self.height = header.height
         root = self._tree.root
@@ -195,8 +195,8 @@ class Executor:
 
     def forget_below(self, height: int) -> None:
         """Drop the results below this height, which no future header can refer to."""
-        for old in [h for h in self._outcomes if h < height]:
-            del self._outcomes[old]
+        for old_height in [h for h in self._outcomes if h < height]:
+            del self._outcomes[old_height]
 
     # ---- snapshots --------------------------------------------------------------------------------------------------
 
@@ -209,15 +209,15 @@ class Executor:
         self._restore_rules(state)
         check_version(self.upgrades.version(header.height + 1), header.height + 1)
         self._application.restore({key: value for key, value in state.items() if not key.startswith(LEDGER_KEYS)})
-        self._lanes, self._unnamed = {}, {}
+        self._lanes, self._uncertified = {}, {}
         self._outcomes = {header.exec_height: _Results(Digest(header.state_root), ())}
         self.height = header.height
-        for key in sorted(key for key in state if key.startswith(_LANE)):
+        for key in sorted(key for key in state if key.startswith(_LANE_PREFIX)):
             self._take(key, state[key], root)
-        waiting = sorted(key for key in state if key.startswith(_RESULT))
-        roots = [state[key][:32] for key in waiting[1:]] + [root]
-        for key, after in zip(waiting, roots, strict=True):
-            self._take(key, state[key], after)
+        result_keys = sorted(key for key in state if key.startswith(_RESULT_PREFIX))
+        roots = [state[key][:32] for key in result_keys[1:]] + [root]
+        for key, root_after in zip(result_keys, roots, strict=True):
+            self._take(key, state[key], root_after)
 
     def _restore_rules(self, state: dict[bytes, bytes]) -> None:
         self.members.restore(state)
@@ -229,15 +229,15 @@ class Executor:
 
         `root` is the state root after that block. The stored value begins with the root before it.
         """
-        if key.startswith(_LANE) and value is not None:
-            sender, number = key[len(_LANE) : -4], int.from_bytes(key[-4:], "big")
+        if key.startswith(_LANE_PREFIX) and value is not None:
+            sender, number = key[len(_LANE_PREFIX) : -4], int.from_bytes(key[-4:], "big")
             self._lanes.setdefault(sender, {})[number] = int.from_bytes(value, "big")
-        elif key.startswith(_RESULT):
+        elif key.startswith(_RESULT_PREFIX):
             height = int.from_bytes(key[-8:], "big")
             if value is None:
-                self._unnamed.pop(height, None)
+                self._uncertified.pop(height, None)
             else:
-                self._unnamed[height] = None
+                self._uncertified[height] = None
                 leaves = tuple(value[i : i + 32] for i in range(32, len(value), 32))
                 self._outcomes[height] = _Results(Digest(root), leaves)
         else:
@@ -246,8 +246,8 @@ class Executor:
 
 
 def _lane_key(sender: bytes, lane: int) -> bytes:
-    return _LANE + sender + lane.to_bytes(4, "big")
+    return _LANE_PREFIX + sender + lane.to_bytes(4, "big")
 
 
 def _result_key(height: int) -> bytes:
-    return _RESULT + height.to_bytes(8, "big")
+    return _RESULT_PREFIX + height.to_bytes(8, "big")

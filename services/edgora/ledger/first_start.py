@@ -29,8 +29,8 @@ def advance_first_start(core: ReplicaState) -> bool:
     if core.voting_status is not VotingStatus.UNKNOWN:
         return False
     head = core.chain.head.height
-    level = sum(peer.status is not None and peer.status.height <= head for peer in core.peers.values())
-    if level < core.q - (core.me >= 0) or sync.behind_target(core) > head:
+    matched_peers = sum(peer.status is not None and peer.status.height <= head for peer in core.peers.values())
+    if matched_peers < core.q - (core.me >= 0) or sync.behind_target(core) > head:
         return False
     core.voting_status = VotingStatus.LOST_LOG if core.executor.lanes(core.address) else VotingStatus.VOTES
     core.out.voting_status = core.voting_status

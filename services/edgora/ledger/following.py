@@ -37,17 +37,17 @@ class Following(Executor):
         context = self._context(header, block_hash, version)
         self._pending_writes.append((header.height, writes))
         self.height = header.height
-        taken = [self._take(key, value, root) for key, value in writes.items() if key.startswith(LEDGER_KEYS)]
-        if not all(taken):  # an approval, an upgrade or a new epoch: all of them are rare
+        loaded = [self._take(key, value, root) for key, value in writes.items() if key.startswith(LEDGER_KEYS)]
+        if not all(loaded):  # an approval, an upgrade or a new epoch: all of them are rare
             self._restore_rules(self._full_state())
         return context
 
     def state_after(self, height: int) -> FrozenState:
         """Return the state after this height. Earlier states are no longer available after the call."""
-        late: dict[bytes, bytes | None] = {}
+        writes: dict[bytes, bytes | None] = {}
         while self._pending_writes and self._pending_writes[0][0] <= height:
-            late.update(self._pending_writes.popleft()[1])
-        self._tree.write(late)
+            writes.update(self._pending_writes.popleft()[1])
+        self._tree.write(writes)
         return self._tree.freeze()
 
     def _full_state(self) -> dict[bytes, bytes]:

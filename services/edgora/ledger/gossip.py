@@ -13,9 +13,9 @@ from edgora.wire.ledger import SignedTx, tx_hash
 
 __all__ = ["flush", "on_client_tx", "on_gossip", "on_gossip_verified", "repeat"]
 
-_GATHER_MS = 5
+_BROADCAST_GAP_MS = 5
 """The minimum time between two broadcasts. Transactions that arrive sooner are batched into the next one."""
-_MESSAGE_OCTETS = 2**20
+_MAX_MESSAGE_OCTETS = 2**20
 _MAX_PENDING_CHECKS = 256
 """Incoming gossip is dropped while this many signature checks are pending. Its senders resend it later."""
 _MAX_RESENT = 256
@@ -36,8 +36,8 @@ def on_client_tx(core: ReplicaState, event: ClientTx) -> None:
 
 def flush(core: ReplicaState) -> None:
     """Broadcast the queued transactions, or set the timer if the last broadcast was too recent."""
-    if core.gossip and core.now < core.gossiped_ms + _GATHER_MS and len(core.gossip) < pbft.MAX_BLOCK_TXS:
-        core.set_timer("gossip", core.gossiped_ms + _GATHER_MS)
+    if core.gossip and core.now < core.gossiped_ms + _BROADCAST_GAP_MS and len(core.gossip) < pbft.MAX_BLOCK_TXS:
+        core.set_timer("gossip", core.gossiped_ms + _BROADCAST_GAP_MS)
         return
     core.set_timer("gossip", None)
     if core.gossip:
@@ -50,28 +50,28 @@ def repeat(core: ReplicaState) -> None:
 
     If no other replica knew that oldest transaction, we alone would suspect the primary, forever.
     """
-    due, oldest = core.now - core.params.timeout_ms, core.pool.oldest_ready()
-    waiting: list[bytes] = []
+    cutoff_ms, oldest = core.now - core.params.timeout_ms, core.pool.oldest_ready()
+    hashes: list[bytes] = []
     for entry in core.pool.entries():
-        if (entry.own or (oldest is not None and entry is oldest[0])) and entry.gossiped_ms <= due:
+        if (entry.own or (oldest is not None and entry is oldest[0])) and entry.gossiped_ms <= cutoff_ms:
             entry.gossiped_ms = core.now
-            waiting.append(entry.hash)
-            if len(waiting) == _MAX_RESENT:
+            hashes.append(entry.hash)
+            if len(hashes) == _MAX_RESENT:
                 break
-    _broadcast(core, waiting)
+    _broadcast(core, hashes)
 
 
 def _broadcast(core: ReplicaState, hashes: list[bytes]) -> None:
-    part: list[SignedTx] = []
+    batch: list[SignedTx] = []
     octets = 0
     for entry in filter(None, map(core.pool.get, hashes)):
-        if part and (len(part) == pbft.MAX_BLOCK_TXS or octets + entry.octets > _MESSAGE_OCTETS):
-            core.send(ALL, pbft.TxGossip(core.config.epoch, tuple(part)))
-            part, octets = [], 0
-        part.append(entry.signed)
+        if batch and (len(batch) == pbft.MAX_BLOCK_TXS or octets + entry.octets > _MAX_MESSAGE_OCTETS):
+            core.send(ALL, pbft.TxGossip(core.config.epoch, tuple(batch)))
+            batch, octets = [], 0
+        batch.append(entry.signed)
         octets += entry.octets
-    if part:
-        core.send(ALL, pbft.TxGossip(core.config.epoch, tuple(part)))
+    if batch:
+        core.send(ALL, pbft.TxGossip(core.config.epoch, tuple(batch)))
 
 
 def on_gossip(core: ReplicaState, peer: int, message: pbft.TxGossip) -> None:
@@ -79,13 +79,13 @@ def on_gossip(core: ReplicaState, peer: int, message: pbft.TxGossip) -> None:
     if len(core.verifying) >= _MAX_PENDING_CHECKS:
         return
     height = core.chain.head.height + 1
-    fresh = tuple(
+    new_txs = tuple(
         (signed, tx_hash(signed.tx, core.config.domain))
         for signed in message.txs
         if core.pool.same(signed) is None and core.pool.refusal(signed, 0, height) is None
     )
-    if fresh:
-        core.verify(fresh, (peer, fresh))
+    if new_txs:
+        core.verify(new_txs, (peer, new_txs))
 
 
 def on_gossip_verified(
@@ -93,8 +93,8 @@ def on_gossip_verified(
 ) -> None:
     """Put the transactions with good signatures into the pool."""
     height = core.chain.head.height + 1
-    for (signed, name), good in zip(txs, ok, strict=True):
-        if good:
-            core.pool.add(signed, name, core.now, height)
+    for (signed, digest), is_valid in zip(txs, ok, strict=True):
+        if is_valid:
+            core.pool.add(signed, digest, core.now, height)
         else:
             core.fault(peer, "a gossiped transaction with a bad signature")

@@ -22,9 +22,9 @@ from edgora.wire.members import FEWEST, Member, NextMembers, Term
 
 __all__ = ["Electorate"]
 
-_TERM = LEDGER_KEYS + b"epoch/"
-_UPCOMING = LEDGER_KEYS + b"upcoming"
-_APPROVAL = LEDGER_KEYS + b"member-approval/"
+_TERM_PREFIX = LEDGER_KEYS + b"epoch/"
+_UPCOMING_KEY = LEDGER_KEYS + b"upcoming"
+_APPROVAL_PREFIX = LEDGER_KEYS + b"member-approval/"
 
 
 class Electorate:
@@ -80,39 +80,39 @@ class Electorate:
         if not self.can_change(version) or tx.sender not in self.validators:
             return None
         try:
-            wanted = decode(tx.payload, NextMembers)
+            proposal = decode(tx.payload, NextMembers)
         except WireError:
             return None
-        refusal = self._refusal(wanted)
+        refusal = self._refusal(proposal)
         if refusal is not None:
             return refusal
-        self.approvals[tx.sender] = wanted
-        writes[_APPROVAL + tx.sender] = encode(wanted)
+        self.approvals[tx.sender] = proposal
+        writes[_APPROVAL_PREFIX + tx.sender] = encode(proposal)
         return Outcome(LedgerCode.OK)
 
-    def _refusal(self, wanted: NextMembers) -> Outcome | None:
+    def _refusal(self, proposal: NextMembers) -> Outcome | None:
         if self.upcoming is not None:
             return Outcome(LedgerCode.EPOCH_DECIDED, encode((self.upcoming.first_height,)))
-        if wanted.epoch != self.epoch + 1:
-            return Outcome(LedgerCode.EPOCH_OTHER, encode((wanted.epoch, self.epoch + 1)))
-        now, then = self.validators, {member.address for member in wanted.members}
-        keys, servers = {m.link_key for m in wanted.members}, {m.server for m in wanted.members}
-        known = dict(zip(self.addresses, self.servers, strict=True))
-        renumbered = any(known.get(member.address, member.server) != member.server for member in wanted.members)
-        apart = len(wanted.members) == len(then) == len(keys) == len(servers)
-        if not apart or len(then) < FEWEST or bytes(20) in then or renumbered:
+        if proposal.epoch != self.epoch + 1:
+            return Outcome(LedgerCode.EPOCH_OTHER, encode((proposal.epoch, self.epoch + 1)))
+        old_set, new_set = self.validators, {member.address for member in proposal.members}
+        link_keys, servers = {m.link_key for m in proposal.members}, {m.server for m in proposal.members}
+        server_ids = dict(zip(self.addresses, self.servers, strict=True))
+        renumbered = any(server_ids.get(member.address, member.server) != member.server for member in proposal.members)
+        all_distinct = len(proposal.members) == len(new_set) == len(link_keys) == len(servers)
+        if not all_distinct or len(new_set) < FEWEST or bytes(20) in new_set or renumbered:
             return Outcome(LedgerCode.SET_INVALID)
-        join, leave, most = len(then - now), len(now - then), faulty(len(now))
-        if max(join, leave) > most:
-            return Outcome(LedgerCode.SET_TOO_DIFFERENT, encode((join, leave, most)))
-        for member in wanted.members:
+        joining, leaving, max_changes = len(new_set - old_set), len(old_set - new_set), faulty(len(old_set))
+        if max(joining, leaving) > max_changes:
+            return Outcome(LedgerCode.SET_TOO_DIFFERENT, encode((joining, leaving, max_changes)))
+        for member in proposal.members:
             if not self._may_validate(member.address, member.server):
                 return Outcome(LedgerCode.MEMBER_UNFIT, encode((member.server,)))
-            if not self._reachable(member):
+            if not self._is_reachable(member):
                 return Outcome(LedgerCode.ENDPOINT_UNKNOWN, encode((member.server,)))
         return None
 
-    def _reachable(self, member: Member) -> bool:
+    def _is_reachable(self, member: Member) -> bool:
         """Whether the member has a usable link endpoint. A founder needs none, because its endpoint is configured."""
         if not member.endpoint:
             return member.server < len(self._founders)
@@ -127,32 +127,32 @@ class Electorate:
         Return True if a new epoch began.
         """
         if self.upcoming is None:
-            self._count(height, writes)
+            self._count_approvals(height, writes)
             return False
         if self.upcoming.first_height != height + 1:
             return False
         term = replace(self.upcoming, parent=block_hash)
-        writes[_TERM + term.number.to_bytes(8, "big")] = encode(term)
-        writes[_UPCOMING] = None
-        self._begin(term)
+        writes[_TERM_PREFIX + term.number.to_bytes(8, "big")] = encode(term)
+        writes[_UPCOMING_KEY] = None
+        self._begin_term(term)
         return True
 
-    def _count(self, height: int, writes: dict[bytes, bytes | None]) -> None:
+    def _count_approvals(self, height: int, writes: dict[bytes, bytes | None]) -> None:
         counts = Counter(self.approvals.values())
-        approved = next((w for w, count in counts.items() if count >= quorum(len(self.addresses))), None)
+        approved = next((proposal for proposal, count in counts.items() if count >= quorum(len(self.addresses))), None)
         if approved is None:
             return
         interval = self._params.checkpoint_interval
         # Execution may lag W + 1 blocks behind a header. A replica must know of the change by the time that it checks
         # the epoch's last header.
-        first = (height + self._params.window + 1) // interval * interval + interval
-        self.upcoming = Term(approved.epoch, first, approved.members)
+        first_height = (height + self._params.window + 1) // interval * interval + interval
+        self.upcoming = Term(approved.epoch, first_height, approved.members)
         self.named.extend(approved.members)
-        writes[_UPCOMING] = encode(self.upcoming)
-        writes.update(dict.fromkeys((_APPROVAL + validator for validator in self.approvals), None))
+        writes[_UPCOMING_KEY] = encode(self.upcoming)
+        writes.update(dict.fromkeys((_APPROVAL_PREFIX + validator for validator in self.approvals), None))
         self.approvals = {}
 
-    def _begin(self, term: Term | None) -> None:
+    def _begin_term(self, term: Term | None) -> None:
         self.term, self.upcoming = term, None
         if term is not None:
             self.terms[term.number] = term
@@ -161,15 +161,15 @@ class Electorate:
         self.servers = tuple(range(len(self._founders))) if term is None else tuple(m.server for m in term.members)
 
     def restore(self, state: dict[bytes, bytes]) -> None:
-        terms = [decode(value, Term) for key, value in state.items() if key.startswith(_TERM)]
+        terms = [decode(value, Term) for key, value in state.items() if key.startswith(_TERM_PREFIX)]
         self.terms = {term.number: term for term in terms}
-        self._begin(self.terms[max(self.terms)] if terms else None)
-        if _UPCOMING in state:
-            self.upcoming = decode(state[_UPCOMING], Term)
+        self._begin_term(self.terms[max(self.terms)] if terms else None)
+        if _UPCOMING_KEY in state:
+            self.upcoming = decode(state[_UPCOMING_KEY], Term)
         self.approvals = {
-            key[len(_APPROVAL) :]: decode(value, NextMembers)
+            key[len(_APPROVAL_PREFIX) :]: decode(value, NextMembers)
             for key, value in state.items()
-            if key.startswith(_APPROVAL)
+            if key.startswith(_APPROVAL_PREFIX)
         }
-        for known in (self.term, self.upcoming):
-            self.named.extend(known.members if known is not None else ())
+        for active_term in (self.term, self.upcoming):
+            self.named.extend(active_term.members if active_term is not None else ())

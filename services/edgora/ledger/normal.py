@@ -36,18 +36,18 @@ __all__ = [
 _BLOCK_OVERHEAD = 1_024
 """The bytes allowed for a block in addition to its transactions."""
 
-_CHECKPOINT_LAG = 8
+_MAX_CHECKPOINT_LAG = 8
 """How many checkpoint intervals a replica may run ahead of its stable checkpoint."""
 
 
-class _Misproposed(Exception):
+class _InvalidProposal(Exception):
     """A proposal that no correct primary makes."""
 
 
 # ---- what comes in ---------------------------------------------------------------------------------------------------
 
 
-def _in_range(core: ReplicaState, view: int, height: int) -> bool:
+def _is_in_range(core: ReplicaState, view: int, height: int) -> bool:
     """Whether messages of this view and height are kept.
 
     Messages of the next view are buffered. COMMITs of the previous view can still commit blocks after we left it.
@@ -59,22 +59,22 @@ def _in_range(core: ReplicaState, view: int, height: int) -> bool:
 def on_pre_prepare(core: ReplicaState, peer: int, message: pbft.PrePrepare) -> None:
     """Store a proposal for the current view or the next one."""
     key = (message.view, message.header.height)
-    if not _in_range(core, *key) or message.view < core.view.view:
+    if not _is_in_range(core, *key) or message.view < core.view.view:
         return
     if core.config.primary(message.view) != peer:
         core.fault(peer, "PRE_PREPARE by a replica that is not the primary")
         return
     block_hash = message.header.hash
-    present = core.view.proposals.get(key)
-    if present is not None and present.block_hash == block_hash:
+    existing = core.view.proposals.get(key)
+    if existing is not None and existing.block_hash == block_hash:
         return
     if not core.signed_by(peer, message.vote(block_hash), message.signature):
         core.fault(peer, "PRE_PREPARE with a bad signature")
         return
     slot = (Phase.PREPARE, *key)
-    earlier = core.votes.cast(peer, slot, block_hash, message.signature, verified=True)
-    if earlier is not None:
-        evidence.double_vote(core, peer, slot, earlier, block_hash, message.signature)
+    earlier_vote = core.votes.cast(peer, slot, block_hash, message.signature, verified=True)
+    if earlier_vote is not None:
+        evidence.double_vote(core, peer, slot, earlier_vote, block_hash, message.signature)
         return
     for voter, cast in core.votes.votes(slot).items():
         evidence.show_primary_vote(core, voter, *key, cast.block_hash)
@@ -88,13 +88,13 @@ def on_pre_prepare(core: ReplicaState, peer: int, message: pbft.PrePrepare) -> N
 def on_vote(core: ReplicaState, peer: int, message: pbft.Prepare | pbft.Commit) -> None:
     """Count a peer's vote."""
     evidence.show_primary_vote(core, peer, message.view, message.height, message.block_hash)
-    old = message.PHASE == Phase.PREPARE and message.view < core.view.view
-    if old or not _in_range(core, message.view, message.height):
+    is_stale = message.PHASE == Phase.PREPARE and message.view < core.view.view
+    if is_stale or not _is_in_range(core, message.view, message.height):
         return
     slot = (message.PHASE, message.view, message.height)
-    earlier = core.votes.cast(peer, slot, message.block_hash, message.signature)
-    if earlier is not None:
-        evidence.double_vote(core, peer, slot, earlier, message.block_hash, message.signature)
+    earlier_vote = core.votes.cast(peer, slot, message.block_hash, message.signature)
+    if earlier_vote is not None:
+        evidence.double_vote(core, peer, slot, earlier_vote, message.block_hash, message.signature)
 
 
 def on_verified(core: ReplicaState, proposal: Proposal, ok: tuple[bool, ...]) -> None:
@@ -103,7 +103,7 @@ def on_verified(core: ReplicaState, proposal: Proposal, ok: tuple[bool, ...]) ->
     if all(ok):
         proposal.sound = True
     else:
-        _misproposed(core, proposal, "a transaction with a bad signature")
+        _reject_proposal(core, proposal, "a transaction with a bad signature")
 
 
 # ---- votes -----------------------------------------------------------------------------------------------------------
@@ -111,28 +111,28 @@ def on_verified(core: ReplicaState, proposal: Proposal, ok: tuple[bool, ...]) ->
 
 def advance_votes(core: ReplicaState) -> bool:
     """Build a certificate wherever a quorum has voted, and act on it. Return True if any was built."""
-    made = False
+    certified = False
     view = core.view
     for slot in sorted(core.votes.ripe):
-        phase, number, height = slot
+        phase, vote_view, height = slot
         if phase == Phase.PREPARE:
-            accepted = view.accepted.get(height) if view.active and number == view.view else None
+            accepted = view.accepted.get(height) if view.active and vote_view == view.view else None
             if accepted is None or accepted.block_hash != core.votes.ripe[slot]:
                 continue
-        certificate, bad = core.votes.ripen(slot)
-        for peer in bad:
+        certificate, bad_signers = core.votes.ripen(slot)
+        for peer in bad_signers:
             core.fault(peer, "a vote with a bad signature")
         if certificate is None:
             continue
-        made = True
+        certified = True
         if phase == Phase.PREPARE:
-            _prepared(core, slot, certificate)
+            _on_prepared(core, slot, certificate)
         else:
             chain.learn_valid(core, certificate)
-    return made
+    return certified
 
 
-def _prepared(core: ReplicaState, slot: Slot, certificate: Certificate) -> None:
+def _on_prepared(core: ReplicaState, slot: Slot, certificate: Certificate) -> None:
     """Make the prepare certificate our tip, then send COMMIT."""
     core.chain.raise_tip(certificate)
     _, view, height = slot
@@ -170,7 +170,7 @@ def catch_up(core: ReplicaState) -> None:
 
 def too_far_ahead(core: ReplicaState, height: int) -> bool:
     """Whether this height is too far above the stable checkpoint."""
-    return height > core.checkpoints.stable_height + _CHECKPOINT_LAG * core.params.checkpoint_interval
+    return height > core.checkpoints.stable_height + _MAX_CHECKPOINT_LAG * core.params.checkpoint_interval
 
 
 def ends_epoch(core: ReplicaState, header: Header) -> bool:
@@ -189,9 +189,9 @@ def advance_accept(core: ReplicaState) -> bool:
     if not head < height <= head + core.params.buffer or too_far_ahead(core, height):
         return False
     try:
-        known = _acceptable(core, proposal)
-    except _Misproposed as wrong:
-        _misproposed(core, proposal, str(wrong))
+        known = _check_proposal(core, proposal)
+    except _InvalidProposal as error:
+        _reject_proposal(core, proposal, str(error))
         return False
     if known is None:
         return False
@@ -218,35 +218,35 @@ def accept(core: ReplicaState, known: Known, message: pbft.Prepare | pbft.PrePre
     if view.pending_base is not None:
         view.pending_base = None
         for block_hash in chain.ancestry(core, header.parent):
-            below = core.chain.known[block_hash]
-            chain.log_body(core, below)
-            view.in_flight.update(below.hashes)
+            ancestor = core.chain.known[block_hash]
+            chain.log_body(core, ancestor)
+            view.in_flight.update(ancestor.hashes)
     slot = (Phase.PREPARE, view.view, header.height)
     core.votes.cast(core.me, slot, known.hash, signature, verified=True)
-    for signed, name in zip(known.block.txs, known.hashes, strict=True):
-        if core.pool.get(name) is None:  # pool it, so that it is not lost if the block is abandoned
-            core.pool.add(signed, name, core.now, header.height)
+    for signed, tx_hash in zip(known.block.txs, known.hashes, strict=True):
+        if core.pool.get(tx_hash) is None:  # pool it, so that it is not lost if the block is abandoned
+            core.pool.add(signed, tx_hash, core.now, header.height)
 
 
-def _misproposed(core: ReplicaState, proposal: Proposal, what: str) -> None:
+def _reject_proposal(core: ReplicaState, proposal: Proposal, reason: str) -> None:
     """Report the primary for an invalid proposal, and leave its view if we are still in it."""
     view, header = proposal.message.view, proposal.message.header
-    core.fault(core.config.primary(view), f"PRE_PREPARE of height {header.height}: {what}")
+    core.fault(core.config.primary(view), f"PRE_PREPARE of height {header.height}: {reason}")
     if view == core.view.view and core.view.active:
-        views.leave(core, view + 1, what)
+        views.leave(core, view + 1, reason)
 
 
-def _acceptable(core: ReplicaState, proposal: Proposal) -> Known | None:
-    """Return the proposed block if it can be accepted now, or None if it must wait. Raises _Misproposed if invalid."""
+def _check_proposal(core: ReplicaState, proposal: Proposal) -> Known | None:
+    """Return the proposed block if it can be accepted now, or None if it must wait. Raises _InvalidProposal if invalid."""
     view, message = core.view, proposal.message
     base = view.pending_base
     if base is not None and proposal.block_hash != base.hash:
-        raise _Misproposed(f"the view starts with a different block than its base at height {base.height}")
+        raise _InvalidProposal(f"the view starts with a different block than its base at height {base.height}")
     known = proposal.known or core.chain.known.get(proposal.block_hash)
     if known is None:
         known = chain.identify(core, Block(message.header, message.txs), proposal.block_hash)
     if known is None:
-        raise _Misproposed("a body that is not the header's")
+        raise _InvalidProposal("a body that is not the header's")
     proposal.known = known
     if base is not None:
         return known if base_ready(core, known) else None
@@ -257,13 +257,13 @@ def _acceptable(core: ReplicaState, proposal: Proposal) -> Known | None:
         _check_form(core, proposal, known, parent)
         _check_signatures(core, proposal, known)
     if not view.in_flight.isdisjoint(known.hashes):
-        raise _Misproposed("a transaction is already in an uncommitted ancestor")
+        raise _InvalidProposal("a transaction is already in an uncommitted ancestor")
     executed = core.executor.root_after(known.header.exec_height) is not None
-    if not executed or not proposal.sound or not _timely(core, proposal, parent):
+    if not executed or not proposal.sound or not _is_timely(core, proposal, parent):
         return None
-    wrong = chain.difference(core, known.header, parent)
-    if wrong is not None:
-        raise _Misproposed(wrong)
+    mismatch = chain.difference(core, known.header, parent)
+    if mismatch is not None:
+        raise _InvalidProposal(mismatch)
     return known
 
 
@@ -277,18 +277,18 @@ def base_ready(core: ReplicaState, known: Known) -> bool:
         return False
     if core.executor.root_after(known.header.exec_height) is None:
         return False
-    wrong = chain.difference(core, known.header, parent)
-    if wrong is not None:
-        core.halt(f"the prepared block {known.header.height} gives {wrong}")
-    return wrong is None
+    mismatch = chain.difference(core, known.header, parent)
+    if mismatch is not None:
+        core.halt(f"the prepared block {known.header.height} gives {mismatch}")
+    return mismatch is None
 
 
 def _check_form(core: ReplicaState, proposal: Proposal, known: Known, parent: Header) -> None:
-    """Run the checks that do not depend on the application's state. Raises _Misproposed."""
+    """Run the checks that do not depend on the application's state. Raises _InvalidProposal."""
     header, params, txs = known.header, core.params, known.block.txs
-    certifies = parent.exec_height <= header.exec_height < header.height <= header.exec_height + params.window + 1
+    exec_height_ok = parent.exec_height <= header.exec_height < header.height <= header.exec_height + params.window + 1
     linked = header.epoch == core.config.epoch and header.height == parent.height + 1
-    for holds, wrong in (
+    for holds, reason in (
         (linked and header.parent == core.view.last_hash, "a header that does not continue the chain"),
         (
             header.proposer == core.config.validators[core.config.primary(proposal.message.view)],
@@ -296,32 +296,32 @@ def _check_form(core: ReplicaState, proposal: Proposal, known: Known, parent: He
         ),
         (not ends_epoch(core, parent), "a block after the last one of its epoch"),
         (header.time_ms > parent.time_ms, "a time that does not increase"),
-        (certifies, "an impossible execution height"),
+        (exec_height_ok, "an impossible execution height"),
         (len(txs) <= params.block_txs, "more transactions than a block may hold"),
         (known.octets <= params.block_octets + _BLOCK_OVERHEAD, "more octets than a block may have"),
         (len(set(known.hashes)) == len(txs), "a transaction twice"),
     ):
         if not holds:
-            raise _Misproposed(wrong)
+            raise _InvalidProposal(reason)
     version = core.executor.upgrades.version(header.height)
     for signed in txs:
         octets = 0 if core.pool.same(signed) is not None else len(encode(signed))
-        bad = malformed(signed, octets, header.height, version, params)
-        if bad is not None:
-            raise _Misproposed(f"a transaction that is {bad.name}")
+        defect = malformed(signed, octets, header.height, version, params)
+        if defect is not None:
+            raise _InvalidProposal(f"a transaction that is {defect.name}")
 
 
 def _check_signatures(core: ReplicaState, proposal: Proposal, known: Known) -> None:
     """Request a signature check for the block's transactions that are not in the pool."""
     txs = zip(known.block.txs, known.hashes, strict=True)
-    unknown = [(signed, name) for signed, name in txs if core.pool.same(signed) is None]
-    if unknown:
-        proposal.token = core.verify(unknown, proposal)
+    unverified = [(signed, tx_hash) for signed, tx_hash in txs if core.pool.same(signed) is None]
+    if unverified:
+        proposal.token = core.verify(unverified, proposal)
     else:
         proposal.sound = True
 
 
-def _timely(core: ReplicaState, proposal: Proposal, parent: Header) -> bool:
+def _is_timely(core: ReplicaState, proposal: Proposal, parent: Header) -> bool:
     """Whether the header's timestamp is close enough to our clock (ledger.md 3)."""
     time_ms, tolerance = proposal.message.header.time_ms, core.params.clock_tolerance_ms
     earliest = proposal.received_ms - max(tolerance, 2 * core.timeout_ms)

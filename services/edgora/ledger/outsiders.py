@@ -16,12 +16,12 @@ __all__ = ["on_outsider", "on_put_handovers"]
 
 def on_outsider(core: ReplicaState, peer: int, message: pbft.Message) -> None:
     """Handle a message from another epoch, or from a node that is not a current validator. Votes are ignored."""
-    present = message.epoch == core.config.epoch
+    same_epoch = message.epoch == core.config.epoch
     match message:
         case pbft.TxGossip():
             gossip.on_gossip(core, peer, message)
         case pbft.Status():
-            if present:
+            if same_epoch:
                 sync.repair(core, peer, message)
             elif message.epoch < core.config.epoch:
                 _send_handovers(core, peer, message.epoch)
@@ -29,13 +29,13 @@ def on_outsider(core: ReplicaState, peer: int, message: pbft.Message) -> None:
             sync.on_get_blocks(core, peer, message)
         case pbft.GetChunk() if message.epoch <= core.config.epoch:
             transfer.on_get_chunk(core, peer, message)
-        case pbft.PutHandovers() if present:
+        case pbft.PutHandovers() if same_epoch:
             on_put_handovers(core, peer, message)
-        case pbft.PutBlocks() if present:
+        case pbft.PutBlocks() if same_epoch:
             sync.on_put_blocks(core, peer, message)
-        case pbft.SnapshotOffer() if present:
+        case pbft.SnapshotOffer() if same_epoch:
             transfer.on_snapshot_offer(core, peer, message)
-        case pbft.PutChunk() if present:
+        case pbft.PutChunk() if same_epoch:
             transfer.on_put_chunk(core, peer, message)
         case _:
             pass
@@ -43,11 +43,11 @@ def on_outsider(core: ReplicaState, peer: int, message: pbft.Message) -> None:
 
 def _send_handovers(core: ReplicaState, peer: int, epoch: int) -> None:
     """Send a peer the handovers of `epoch` and of later epochs, as many as fit in one message."""
-    known: list[Handover] = []
-    while epoch + len(known) in core.handovers and len(known) < pbft.MAX_HANDOVERS:
-        known.append(core.handovers[epoch + len(known)])
-    if known:
-        core.send(peer, pbft.PutHandovers(epoch, tuple(known)))
+    handovers: list[Handover] = []
+    while epoch + len(handovers) in core.handovers and len(handovers) < pbft.MAX_HANDOVERS:
+        handovers.append(core.handovers[epoch + len(handovers)])
+    if handovers:
+        core.send(peer, pbft.PutHandovers(epoch, tuple(handovers)))
 
 
 def on_put_handovers(core: ReplicaState, peer: int, message: pbft.PutHandovers) -> None:
@@ -56,11 +56,11 @@ def on_put_handovers(core: ReplicaState, peer: int, message: pbft.PutHandovers) 
         epoch = handover.header.epoch
         if epoch in core.handovers:
             continue
-        known = core.check.knows(epoch) and handover.certificate.vote.epoch == epoch
-        if not known or not handover.consistent() or not core.check.good(handover.certificate, Phase.COMMIT):
+        verifiable = core.check.knows(epoch) and handover.certificate.vote.epoch == epoch
+        if not verifiable or not handover.consistent() or not core.check.good(handover.certificate, Phase.COMMIT):
             core.fault(peer, f"a false proof of how epoch {epoch} ended")
             return
         epochs.keep(core, handover)
-    own = core.handovers.get(core.config.epoch)
-    if own is not None:
-        chain.learn_valid(core, own.certificate)
+    own_handover = core.handovers.get(core.config.epoch)
+    if own_handover is not None:
+        chain.learn_valid(core, own_handover.certificate)

@@ -41,7 +41,7 @@ class Admission(StrEnum):
     POOL_FULL = auto()
 
 
-_FIRST_KINDS = frozenset(range(Kind.ADVERT, Kind.CANCEL + 1))
+_V1_KINDS = frozenset(range(Kind.ADVERT, Kind.CANCEL + 1))
 """The kinds that version 1 of the rules allows. Nodes of release 398c6e2 vote for no block with any other kind."""
 _KINDS = frozenset(int(kind) for kind in Kind)
 
@@ -54,7 +54,7 @@ def malformed(signed: SignedTx, octets: int, height: int, version: int, params: 
     tx = signed.tx
     if octets > params.tx_octets:
         return Admission.TOO_LARGE
-    if tx.kind not in (_KINDS if version >= 2 else _FIRST_KINDS):
+    if tx.kind not in (_KINDS if version >= 2 else _V1_KINDS):
         return Admission.BAD_KIND
     if tx.valid_until < height:
         return Admission.EXPIRED
@@ -91,9 +91,9 @@ class Pool:
         self._by_hash: dict[bytes, Entry] = {}
         self._by_signature: dict[bytes, Entry] = {}
         self._lanes: dict[Lane, dict[int, Entry]] = {}
-        self._per_sender: dict[bytes, int] = {}
-        self._expiry: list[tuple[int, int, bytes]] = []
-        self._arrivals = 0
+        self._sender_counts: dict[bytes, int] = {}
+        self._expiry_heap: list[tuple[int, int, bytes]] = []
+        self._arrival_count = 0
         self.octets = 0
         self.ready: dict[Lane, int] = {}
         """The time at which each ready lane became ready, oldest first."""
@@ -130,23 +130,23 @@ class Pool:
         """Return why the transaction cannot enter the pool now, or None if it can. The signature is not checked."""
         tx = signed.tx
         version = self._executor.upgrades.version(next_height)
-        bad = malformed(signed, octets, next_height, version, self._params)
-        if bad is not None:
-            return bad
+        defect = malformed(signed, octets, next_height, version, self._params)
+        if defect is not None:
+            return defect
         if not self._executor.knows(tx.sender):
             return Admission.UNKNOWN_SENDER
         lane = (tx.sender, tx.lane)
         if not self._executor.lane_open(lane):
             return Admission.TOO_MANY_LANES
-        due = self._executor.next_seq(lane)
-        if tx.seq < due:
+        next_seq = self._executor.next_seq(lane)
+        if tx.seq < next_seq:
             return Admission.DUPLICATE
-        if tx.seq > due + self._params.lane_gap:
+        if tx.seq > next_seq + self._params.lane_gap:
             return Admission.GAP
-        other = self.at(lane, tx.seq)
-        if other is not None:
-            return Admission.KNOWN if other.tx == tx else Admission.CONFLICT
-        if self._per_sender.get(tx.sender, 0) >= self._params.pool_per_sender:
+        rival = self.at(lane, tx.seq)
+        if rival is not None:
+            return Admission.KNOWN if rival.tx == tx else Admission.CONFLICT
+        if self._sender_counts.get(tx.sender, 0) >= self._params.pool_per_sender:
             return Admission.SENDER_FULL
         if len(self._by_hash) >= self._params.pool_txs or self.octets + octets > self._params.pool_octets:
             return Admission.POOL_FULL
@@ -160,15 +160,15 @@ class Pool:
         refusal = self.refusal(signed, octets, next_height)
         if refusal is not None:
             return refusal
-        entry = Entry(signed, tx_hash, octets, self._arrivals, now, own)
-        self._arrivals += 1
+        entry = Entry(signed, tx_hash, octets, self._arrival_count, now, own)
+        self._arrival_count += 1
         tx, lane = signed.tx, entry.lane
         self._by_hash[tx_hash] = entry
         self._by_signature[signed.signature] = entry
         self._lanes.setdefault(lane, {})[tx.seq] = entry
-        self._per_sender[tx.sender] = self._per_sender.get(tx.sender, 0) + 1
+        self._sender_counts[tx.sender] = self._sender_counts.get(tx.sender, 0) + 1
         self.octets += octets
-        heapq.heappush(self._expiry, (tx.valid_until, entry.arrival, tx_hash))
+        heapq.heappush(self._expiry_heap, (tx.valid_until, entry.arrival, tx_hash))
         if tx.seq == self._executor.next_seq(lane):
             self.ready[lane] = now
         if self.on_ready is not None:
@@ -181,12 +181,12 @@ class Pool:
             del self._by_signature[entry.signed.signature]
         self.octets -= entry.octets
         sender, lane, seq = entry.tx.sender, entry.lane, entry.tx.seq
-        self._per_sender[sender] -= 1
-        if not self._per_sender[sender]:
-            del self._per_sender[sender]
-        waiting = self._lanes[lane]
-        del waiting[seq]
-        if not waiting:
+        self._sender_counts[sender] -= 1
+        if not self._sender_counts[sender]:
+            del self._sender_counts[sender]
+        lane_entries = self._lanes[lane]
+        del lane_entries[seq]
+        if not lane_entries:
             del self._lanes[lane]
 
     def executed(
@@ -197,26 +197,26 @@ class Pool:
         Return the entries that can no longer run, each with EXPIRED or DUPLICATE.
         """
         dropped: list[tuple[Entry, Admission]] = []
-        lanes: dict[Lane, None] = {}
+        touched_lanes: dict[Lane, None] = {}
         for signed, tx_hash in zip(txs, hashes, strict=True):
             entry = self._by_hash.get(tx_hash)
             if entry is not None:
                 self.last_executed_arrival = max(self.last_executed_arrival, entry.arrival)
                 self._remove(entry)
             lane = (signed.tx.sender, signed.tx.lane)
-            other = self.at(lane, signed.tx.seq)
-            if other is not None and signed.tx.seq < self._executor.next_seq(lane):
-                self._remove(other)
-                dropped.append((other, Admission.DUPLICATE))
-            lanes[lane] = None
-        while self._expiry and self._expiry[0][0] <= height:
-            _, _, tx_hash = heapq.heappop(self._expiry)
+            rival = self.at(lane, signed.tx.seq)
+            if rival is not None and signed.tx.seq < self._executor.next_seq(lane):
+                self._remove(rival)
+                dropped.append((rival, Admission.DUPLICATE))
+            touched_lanes[lane] = None
+        while self._expiry_heap and self._expiry_heap[0][0] <= height:
+            _, _, tx_hash = heapq.heappop(self._expiry_heap)
             entry = self._by_hash.get(tx_hash)
             if entry is not None and entry.tx.valid_until <= height:
                 self._remove(entry)
                 dropped.append((entry, Admission.EXPIRED))
-                lanes[entry.lane] = None
-        for lane in lanes:
+                touched_lanes[entry.lane] = None
+        for lane in touched_lanes:
             self.ready.pop(lane, None)
             if self.at(lane, self._executor.next_seq(lane)) is not None:
                 self.ready[lane] = now
@@ -232,8 +232,8 @@ class Pool:
             elif entry.tx.valid_until <= height:
                 self._remove(entry)
                 dropped.append((entry, Admission.EXPIRED))
-        ready = [lane for lane in self._lanes if self.at(lane, self._executor.next_seq(lane)) is not None]
-        self.ready = {lane: self.ready.get(lane, now) for lane in ready}
+        ready_lanes = [lane for lane in self._lanes if self.at(lane, self._executor.next_seq(lane)) is not None]
+        self.ready = {lane: self.ready.get(lane, now) for lane in ready_lanes}
         return dropped
 
 
@@ -251,24 +251,24 @@ class Selection:
         self._params = params
         self._frontier: dict[Lane, int] = {}
         """The next sequence number to propose in each lane that has transactions in flight or in the batch."""
-        self._taken: set[bytes] = set()
+        self._selected: set[bytes] = set()
         """The hashes of the transactions that are in flight or in the batch."""
         self._heap: list[tuple[int, bytes]] = []
         self.batch: list[Entry] = []
         self.octets = 0
         for tx_hash, signed in in_flight:
             lane = (signed.tx.sender, signed.tx.lane)
-            self._taken.add(tx_hash)
+            self._selected.add(tx_hash)
             self._frontier[lane] = max(self._frontier.get(lane, 0), signed.tx.seq + 1)
-        pool.on_ready = self._arrived
+        pool.on_ready = self._enqueue_if_next
         for entry in pool.entries():
-            self._arrived(entry)
+            self._enqueue_if_next(entry)
 
-    def _due(self, lane: Lane) -> int:
+    def _next_seq(self, lane: Lane) -> int:
         return max(self._frontier.get(lane, 0), self._executor.next_seq(lane))
 
-    def _arrived(self, entry: Entry) -> None:
-        if entry.tx.seq == self._due(entry.lane) and entry.hash not in self._taken:
+    def _enqueue_if_next(self, entry: Entry) -> None:
+        if entry.tx.seq == self._next_seq(entry.lane) and entry.hash not in self._selected:
             heapq.heappush(self._heap, (entry.arrival, entry.hash))
 
     @property
@@ -283,43 +283,43 @@ class Selection:
         while self._heap and not self.full:
             _, tx_hash = heapq.heappop(self._heap)
             entry = self._pool.get(tx_hash)
-            if entry is None or tx_hash in self._taken or entry.tx.valid_until < height:
+            if entry is None or tx_hash in self._selected or entry.tx.valid_until < height:
                 continue
             lane = entry.lane
-            if entry.tx.seq != self._due(lane):
+            if entry.tx.seq != self._next_seq(lane):
                 continue
-            self._taken.add(tx_hash)
+            self._selected.add(tx_hash)
             self._frontier[lane] = entry.tx.seq + 1
             self.batch.append(entry)
             self.octets += entry.octets
-            following = self._pool.at(lane, entry.tx.seq + 1)
-            if following is not None:
-                self._arrived(following)
+            successor = self._pool.at(lane, entry.tx.seq + 1)
+            if successor is not None:
+                self._enqueue_if_next(successor)
 
     def close(self, height: int) -> list[Entry]:
         """Return the batch and start a new one.
 
         A transaction that has expired or left the pool is omitted, and so are the later transactions of its lane.
         """
-        closed: list[Entry] = []
-        broken: set[Lane] = set()
+        entries: list[Entry] = []
+        broken_lanes: set[Lane] = set()
         for entry in self.batch:
-            live = self._pool.get(entry.hash) is entry and entry.tx.valid_until >= height
-            if live and entry.lane not in broken:
-                closed.append(entry)
+            is_valid = self._pool.get(entry.hash) is entry and entry.tx.valid_until >= height
+            if is_valid and entry.lane not in broken_lanes:
+                entries.append(entry)
                 continue
-            self._taken.discard(entry.hash)
-            if entry.lane not in broken:
-                broken.add(entry.lane)
+            self._selected.discard(entry.hash)
+            if entry.lane not in broken_lanes:
+                broken_lanes.add(entry.lane)
                 self._frontier[entry.lane] = entry.tx.seq
         self.batch, self.octets = [], 0
-        return closed
+        return entries
 
     def committed(self, hashes: Sequence[bytes], unconsumed: Iterable[Lane]) -> None:
         """Forget a committed block's transactions. Rewind the `unconsumed` lanes, whose transactions did not run."""
-        self._taken.difference_update(hashes)
+        self._selected.difference_update(hashes)
         for lane in unconsumed:
             self._frontier.pop(lane, None)
-            entry = self._pool.at(lane, self._due(lane))
+            entry = self._pool.at(lane, self._next_seq(lane))
             if entry is not None:
-                self._arrived(entry)
+                self._enqueue_if_next(entry)

@@ -33,19 +33,19 @@ def prove_receipt(
 
     `receipts` are all receipts under that root: those of blocks `parent.exec_height + 1` to `exec_height`.
     """
-    leaves = [_leaf(receipt) for receipt in receipts]
+    leaves = [_receipt_hash(receipt) for receipt in receipts]
     return ReceiptProof(receipts[place], place, tuple(merkle_path(leaves, place)), tuple(headers), certificate)
 
 
 @lru_cache(4_096)  # receipts are proven one by one, and each proof needs all receipt hashes of its header
-def _leaf(receipt: Receipt) -> bytes:
+def _receipt_hash(receipt: Receipt) -> bytes:
     return receipt.struct_hash()
 
 
 def prove_value(state: FrozenState, key: bytes, headers: Sequence[Header], certificate: Certificate) -> StateProof:
     """Prove the value of a key. `state` must be the state after block `headers[0].exec_height`."""
-    number = bucket_of(key)
-    return StateProof(key, headers[0].exec_height, state.pairs(number), state.path(number), tuple(headers), certificate)
+    bucket = bucket_of(key)
+    return StateProof(key, headers[0].exec_height, state.pairs(bucket), state.path(bucket), tuple(headers), certificate)
 
 
 def prove_values(

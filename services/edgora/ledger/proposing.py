@@ -20,7 +20,7 @@ from edgora.wire.ledger import Block, Header, Phase, SignedTx, Vote, tx_leaves
 
 __all__ = ["advance_propose", "pre_prepare", "seal_due"]
 
-_LONGEST_GAPS = 4
+_MAX_GAP_FACTOR = 4
 """The next block waits at most this many times `block_gap_ms`, even if validators far apart take long to commit."""
 
 
@@ -57,25 +57,25 @@ def advance_propose(core: ReplicaState) -> bool:
     if parent.exec_height > head.height:
         return False
     if view.selection is None:
-        view.selection = Selection(core.pool, core.executor, core.params, _uncommitted(core))
+        view.selection = Selection(core.pool, core.executor, core.params, _uncommitted_txs(core))
         view.batch_since = None
     view.selection.fill(height)
-    due = _due(core, view.selection, parent)
-    if due is None or due > core.now:
-        core.set_timer("propose", due)
+    due_ms = _next_block_due(core, view.selection, parent)
+    if due_ms is None or due_ms > core.now:
+        core.set_timer("propose", due_ms)
         return False
     core.set_timer("propose", None)
-    _propose(core, chain.remember(core, _next_block(core, view.selection, parent)))
+    _propose(core, chain.remember(core, _build_block(core, view.selection, parent)))
     return True
 
 
-def _uncommitted(core: ReplicaState) -> list[tuple[bytes, SignedTx]]:
+def _uncommitted_txs(core: ReplicaState) -> list[tuple[bytes, SignedTx]]:
     """Return (hash, transaction) for all transactions of the blocks above the head, up to the last accepted one."""
-    blocks = [core.chain.known[name] for name in chain.ancestry(core, core.view.last_hash)]
+    blocks = [core.chain.known[block_hash] for block_hash in chain.ancestry(core, core.view.last_hash)]
     return [pair for known in blocks for pair in zip(known.hashes, known.block.txs, strict=True)]
 
 
-def _due(core: ReplicaState, selection: Selection, parent: Header) -> int | None:
+def _next_block_due(core: ReplicaState, selection: Selection, parent: Header) -> int | None:
     """Return the time at which the next block is due; None while there is nothing to propose."""
     view, params = core.view, core.params
     if not selection.batch:
@@ -84,38 +84,38 @@ def _due(core: ReplicaState, selection: Selection, parent: Header) -> int | None
         view.batch_since = core.now
     if selection.full:
         return core.now
-    spaced = view.proposed_ms + _spacing(core)
+    earliest_ms = view.proposed_ms + _min_gap_ms(core)
     # Under light load, nothing is gained by a pause between blocks.
-    quiet = view.filled <= 1 and view.last_height == core.chain.head.height
-    instants: list[int] = []
+    light_load = view.filled <= 1 and view.last_height == core.chain.head.height
+    due_times: list[int] = []
     if view.batch_since is not None:
-        since = view.batch_since + params.batch_delay_ms
-        instants.append(since if quiet else max(since, view.filled_ms + _spacing(core)))
-    elif (seal := seal_due(core, parent)) is not None:
-        instants.append(core.chain.results_since + params.batch_delay_ms if quiet else max(seal, spaced))
-    wake = core.chain.wake_at
-    if wake is not None and parent.time_ms < wake:
-        instants.append(max(wake + core.shift, spaced))
-    return min(instants, default=None)
+        batch_due = view.batch_since + params.batch_delay_ms
+        due_times.append(batch_due if light_load else max(batch_due, view.filled_ms + _min_gap_ms(core)))
+    elif (seal_ms := seal_due(core, parent)) is not None:
+        due_times.append(core.chain.results_since + params.batch_delay_ms if light_load else max(seal_ms, earliest_ms))
+    wake_at = core.chain.wake_at
+    if wake_at is not None and parent.time_ms < wake_at:
+        due_times.append(max(wake_at + core.shift, earliest_ms))
+    return min(due_times, default=None)
 
 
-def _spacing(core: ReplicaState) -> int:
+def _min_gap_ms(core: ReplicaState) -> int:
     """Return the minimum gap in ms before the next block, unless that block is full.
 
     The gap is four times the last commit latency, within limits. A high latency means that the CPUs are busy, and then
     fewer, larger blocks give more throughput.
     """
     gap = core.params.block_gap_ms
-    return min(max(4 * core.chain.took_ms, gap), _LONGEST_GAPS * gap)
+    return min(max(4 * core.chain.took_ms, gap), _MAX_GAP_FACTOR * gap)
 
 
-def _next_block(core: ReplicaState, selection: Selection, parent: Header) -> Known:
-    view, height, executed = core.view, core.view.last_height + 1, core.executor.height
+def _build_block(core: ReplicaState, selection: Selection, parent: Header) -> Known:
+    view, height, exec_height = core.view, core.view.last_height + 1, core.executor.height
     batch = selection.close(height)
     view.batch_since = None
     txs, hashes = tuple(entry.signed for entry in batch), tuple(entry.hash for entry in batch)
-    receipts = core.executor.receipts_between(parent.exec_height, executed)
-    root = core.executor.root_after(executed)
+    receipts = core.executor.receipts_between(parent.exec_height, exec_height)
+    root = core.executor.root_after(exec_height)
     assert receipts is not None
     assert root is not None
     header = Header(
@@ -124,7 +124,7 @@ def _next_block(core: ReplicaState, selection: Selection, parent: Header) -> Kno
         parent=view.last_hash,
         tx_root=merkle_root(tx_leaves(txs, hashes)),
         tx_count=len(txs),
-        exec_height=executed,
+        exec_height=exec_height,
         state_root=root,
         receipt_root=receipts[0],
         receipt_count=receipts[1],
@@ -138,8 +138,8 @@ def _next_block(core: ReplicaState, selection: Selection, parent: Header) -> Kno
 
 def pre_prepare(core: ReplicaState, known: Known, signature: bytes) -> pbft.PrePrepare:
     """Build our PRE_PREPARE for a block. Its commit certificate lets backups execute up to `exec_height`."""
-    executed = core.chain.certificates.get(known.header.exec_height) or core.chain.best
-    return pbft.PrePrepare(core.config.epoch, core.view.view, known.header, known.block.txs, (), signature, executed)
+    certificate = core.chain.certificates.get(known.header.exec_height) or core.chain.best
+    return pbft.PrePrepare(core.config.epoch, core.view.view, known.header, known.block.txs, (), signature, certificate)
 
 
 def _propose(core: ReplicaState, known: Known) -> None:

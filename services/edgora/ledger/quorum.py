@@ -21,20 +21,20 @@ _CACHE_SIZE = 1_024
 """How many valid certificates are cached. The same certificate arrives in proposals, view changes and responses."""
 
 
-def _lowest(signatures: Sequence[tuple[int, bytes]], need: int) -> tuple[int, tuple[bytes, ...]]:
-    """Return the bitmap and the signatures of the `need` signers with the lowest indices."""
-    chosen = sorted(signatures)[:need]
+def _pack_signatures(signatures: Sequence[tuple[int, bytes]], count: int) -> tuple[int, tuple[bytes, ...]]:
+    """Return the bitmap and the signatures of the `count` signers with the lowest indices."""
+    chosen = sorted(signatures)[:count]
     return sum(1 << signer for signer, _ in chosen), tuple(signature for _, signature in chosen)
 
 
 def certify(vote: Vote, signatures: Sequence[tuple[int, bytes]], need: int) -> Certificate:
-    return Certificate(vote, *_lowest(signatures, need))
+    return Certificate(vote, *_pack_signatures(signatures, need))
 
 
 def certify_checkpoint(
     body: CheckpointBody, signatures: Sequence[tuple[int, bytes]], need: int
 ) -> pbft.CheckpointCertificate:
-    return pbft.CheckpointCertificate(body, *_lowest(signatures, need))
+    return pbft.CheckpointCertificate(body, *_pack_signatures(signatures, need))
 
 
 class CertificateCheck:
@@ -43,21 +43,21 @@ class CertificateCheck:
     def __init__(self, domain: Domain, epochs: dict[int, tuple[bytes, ...]], recover: Recover) -> None:
         self._domain = domain
         self._epochs = dict(epochs)
-        self._ends: dict[int, int] = {}
+        self._last_heights: dict[int, int] = {}
         self._recover = recover
         self._good: dict[Certificate | pbft.CheckpointCertificate, None] = {}
 
     def learn(self, handover: Handover) -> None:
         """Add the next epoch's validators from a handover. The old epoch can certify nothing above its last block."""
-        last = handover.header
-        self._ends[last.epoch] = last.height
-        self._epochs[last.epoch + 1] = tuple(member.address for member in handover.members)
+        last_header = handover.header
+        self._last_heights[last_header.epoch] = last_header.height
+        self._epochs[last_header.epoch + 1] = tuple(member.address for member in handover.members)
 
     def enter(self, epoch: int, validators: tuple[bytes, ...], last_height: int) -> None:
         """Add an epoch's validators from our own state. `last_height` is the last block of the previous epoch."""
-        for old in self._epochs:
-            if old < epoch:
-                self._ends.setdefault(old, last_height)
+        for old_epoch in self._epochs:
+            if old_epoch < epoch:
+                self._last_heights.setdefault(old_epoch, last_height)
         self._epochs[epoch] = validators
 
     def knows(self, epoch: int) -> bool:
@@ -77,16 +77,14 @@ class CertificateCheck:
     def good_checkpoint(self, certificate: pbft.CheckpointCertificate) -> bool:
         return self._signed(certificate, certificate.body)
 
-    def _signed(self, certificate: Certificate | pbft.CheckpointCertificate, signed: Vote | CheckpointBody) -> bool:
+    def _signed(self, certificate: Certificate | pbft.CheckpointCertificate, body: Vote | CheckpointBody) -> bool:
         if certificate in self._good:
             return True
-        if signed.height > self._ends.get(signed.epoch, signed.height):
+        if body.height > self._last_heights.get(body.epoch, body.height):
             return False
-        validators = self._epochs.get(signed.epoch, ())
+        validators = self._epochs.get(body.epoch, ())
         need = quorum(len(validators))
-        if not validators or check_signatures(
-            certificate, signed.digest(self._domain), validators, need, self._recover
-        ):
+        if not validators or check_signatures(certificate, body.digest(self._domain), validators, need, self._recover):
             return False
         self.trust(certificate)
         return True
@@ -130,8 +128,8 @@ class VoteBook:
         votes[signer] = Cast(block_hash, signature)
         if verified:
             self._verified.setdefault(slot, set()).add(signer)
-        equal = sum(cast.block_hash == block_hash for cast in votes.values())
-        if equal >= self._need and slot not in self._certified:
+        matching = sum(cast.block_hash == block_hash for cast in votes.values())
+        if matching >= self._need and slot not in self._certified:
             self.ripe[slot] = block_hash
         return None
 
@@ -144,27 +142,27 @@ class VoteBook:
         votes, verified = self._slots[slot], self._verified.setdefault(slot, set())
         phase, view, height = slot
         vote = Vote(phase, self._epoch, view, height, block_hash)
-        digest, good, bad = vote.digest(self._domain), list[tuple[int, bytes]](), list[int]()
+        digest, valid_votes, bad_signers = vote.digest(self._domain), list[tuple[int, bytes]](), list[int]()
         for signer in sorted(votes):
             cast = votes[signer]
             if cast.block_hash != block_hash:
                 continue
             if signer not in verified:
                 if self._recover(digest, cast.signature) != self._validators[signer]:
-                    bad.append(signer)
+                    bad_signers.append(signer)
                     continue
                 verified.add(signer)
-            good.append((signer, cast.signature))
-            if len(good) == self._need:
+            valid_votes.append((signer, cast.signature))
+            if len(valid_votes) == self._need:
                 break
-        for signer in bad:
+        for signer in bad_signers:
             del votes[signer]
-        if len(good) < self._need:
-            return None, bad
-        certificate = certify(vote, good, self._need)
+        if len(valid_votes) < self._need:
+            return None, bad_signers
+        certificate = certify(vote, valid_votes, self._need)
         self._check.trust(certificate)
         self._certified.add(slot)
-        return certificate, bad
+        return certificate, bad_signers
 
     def votes(self, slot: Slot) -> dict[int, Cast]:
         """Votes of a slot by signer."""

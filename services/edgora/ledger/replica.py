@@ -41,7 +41,7 @@ class Replica:
         if config.voting and config.index >= 0 and signer.address != config.validators[config.index]:
             raise ValueError(f"the key of {signer.address.hex()} is not that of validator {config.index}")
         self._core = ReplicaState(config, signer, application, recover)
-        self._noted = False
+        self._advance_deferred = False
         """Whether the last input was recorded without advancing the protocol."""
 
     def step(self, now_ms: int, event: Input, *, more: bool = False) -> Effects:
@@ -65,15 +65,19 @@ class Replica:
                 raise ValueError("the first input of a replica is Boot")
             case Recv(node, message):
                 self._receive(self._core.peer_of(node), message)
-                if isinstance(message, pbft.Prepare | pbft.Commit) and not core.votes.ripe and not self._noted:
+                if (
+                    isinstance(message, pbft.Prepare | pbft.Commit)
+                    and not core.votes.ripe
+                    and not self._advance_deferred
+                ):
                     return out  # shortcut: this vote completed no quorum, so nothing can advance
             case TimerFired(name):
                 timers.on_timer(core, name)
             case ClientTx():
                 first_start.on_client_tx(core, event)
             case Verified(token, ok):
-                self._verified(token, ok)
-        self._noted = more
+                self._on_verified(token, ok)
+        self._advance_deferred = more
         if not more:
             self._advance()
             timers.update(core)
@@ -131,7 +135,7 @@ class Replica:
             case pbft.PutHandovers():
                 outsiders.on_put_handovers(core, peer, message)
 
-    def _verified(self, token: int, ok: tuple[bool, ...]) -> None:
+    def _on_verified(self, token: int, ok: tuple[bool, ...]) -> None:
         work = self._core.verifying.pop(token, None)
         if isinstance(work, Proposal):
             normal.on_verified(self._core, work, ok)
@@ -143,14 +147,14 @@ class Replica:
     def _advance(self) -> None:
         """Advance until nothing changes. The order is fixed, so effects do not depend on how inputs were grouped."""
         core = self._core
-        moved = True
-        while moved:
-            moved = normal.advance_votes(core)
-            moved = chain.advance_commits(core) or moved
-            moved = epochs.advance_epoch(core) or moved
-            moved = first_start.advance_first_start(core) or moved
-            moved = views.advance_views(core) or moved
-            moved = normal.advance_accept(core) or moved
-            moved = proposing.advance_propose(core) or moved
+        progressed = True
+        while progressed:
+            progressed = normal.advance_votes(core)
+            progressed = chain.advance_commits(core) or progressed
+            progressed = epochs.advance_epoch(core) or progressed
+            progressed = first_start.advance_first_start(core) or progressed
+            progressed = views.advance_views(core) or progressed
+            progressed = normal.advance_accept(core) or progressed
+            progressed = proposing.advance_propose(core) or progressed
         sync.advance_sync(core)
         gossip.flush(core)

@@ -16,7 +16,7 @@ __all__ = ["decode_snapshot", "encode_snapshot"]
 _MAGIC = b"EDGORAS1"
 
 
-class _File(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+class _SnapshotFile(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     header: Header
     state_root: B32
     installed: bool
@@ -25,7 +25,7 @@ class _File(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=
 
 def encode_snapshot(image: SnapshotImage) -> bytes:
     """Return the file content for a snapshot."""
-    content = _File(image.header, image.state_root, image.installed, tuple(sorted(image.state.items())))
+    content = _SnapshotFile(image.header, image.state_root, image.installed, tuple(sorted(image.state.items())))
     data = _MAGIC + encode(content)
     return data + keccak(data)
 
@@ -34,5 +34,5 @@ def decode_snapshot(data: bytes) -> SnapshotImage:
     """Decode a snapshot file. Raises Broken if it is damaged; the caller may then try an older snapshot."""
     if data[:8] != _MAGIC or keccak(data[:-32]) != data[-32:]:
         raise Broken(f"snapshot of {len(data)} octets is damaged")
-    content = decode(data[8:-32], _File)
+    content = decode(data[8:-32], _SnapshotFile)
     return SnapshotImage(content.header, content.state_root, dict(content.pairs), content.installed)

@@ -238,9 +238,9 @@ class ReplicaState:
         """`now - wall`: the total time by which the driver's clock has been set back."""
         self.out = Effects()
         self._signer = signer
-        self._met = set(range(config.n))
+        self._known_nodes = set(range(config.n))
         """The server ids of all known past, current and future validators."""
-        self._tokens = 0
+        self._last_token = 0
         self.enter_epoch(config, Base(0, 0, config.genesis.hash, is_tip=False))
 
     def enter_epoch(self, config: LedgerConfig, origin: Base) -> None:
@@ -263,14 +263,14 @@ class ReplicaState:
 
     def peer_of(self, node: int) -> int:
         """Convert a server id to a peer number: the validator index, GUEST + id for another known node, or else -1."""
-        return self._indices.get(node, GUEST + node if node in self._met else -1)
+        return self._indices.get(node, GUEST + node if node in self._known_nodes else -1)
 
     def node_of(self, peer: int) -> int:
         return peer - GUEST if peer >= GUEST else self._nodes[peer]
 
     def meet(self, members: Sequence[Member]) -> None:
         """Record validators of any epoch as known nodes, and ask the driver for links to them."""
-        self._met.update(member.server for member in members)
+        self._known_nodes.update(member.server for member in members)
         self.out.members.extend(members)
 
     def meet_named(self) -> None:
@@ -317,11 +317,11 @@ class ReplicaState:
         self, txs: Iterable[tuple[SignedTx, bytes]], work: Proposal | tuple[int, tuple[tuple[SignedTx, bytes], ...]]
     ) -> int:
         """Request a signature check of these transactions. Return the token that the `Verified` input will carry."""
-        self._tokens += 1
-        self.verifying[self._tokens] = work
+        self._last_token += 1
+        self.verifying[self._last_token] = work
         items = tuple((signed.tx.sender, tx_hash, signed.signature) for signed, tx_hash in txs)
-        self.out.verify.append(Verify(self._tokens, items))
-        return self._tokens
+        self.out.verify.append(Verify(self._last_token, items))
+        return self._last_token
 
     def persist(self, record: pbft.WalRecord, *, sync: bool = False) -> None:
         """Append a record to the log. With `sync`, the record is durable before this step sends anything."""
@@ -329,8 +329,8 @@ class ReplicaState:
         self.out.sync = self.out.sync or sync
 
     def persist_links(self, headers: Sequence[Header]) -> None:
-        for first in range(0, len(headers), pbft.MAX_ANSWER):
-            self.persist(pbft.WalLinks(self.config.epoch, tuple(headers[first : first + pbft.MAX_ANSWER])))
+        for start in range(0, len(headers), pbft.MAX_ANSWER):
+            self.persist(pbft.WalLinks(self.config.epoch, tuple(headers[start : start + pbft.MAX_ANSWER])))
 
     def send(self, dest: int, message: pbft.Message) -> None:
         self.out.send.append(Send(dest if dest == ALL else self.node_of(dest), message))
@@ -340,7 +340,9 @@ class ReplicaState:
 
     def tell_dropped(self, dropped: Iterable[tuple[Entry, Admission]]) -> None:
         """Tell our API which of its transactions left the pool without running, and why."""
-        self.out.answers += [Answer(entry.hash, admitted=False, reason=why.name) for entry, why in dropped if entry.own]
+        self.out.answers += [
+            Answer(entry.hash, admitted=False, reason=admission.name) for entry, admission in dropped if entry.own
+        ]
 
     def halt(self, why: str) -> None:
         """Stop voting for good and raise an alarm, because we have diverged or the chain has forked."""
@@ -377,10 +379,10 @@ class ReplicaState:
     def forget_below(self, height: int) -> None:
         """Drop the view's proposals and own votes up to and including this height, and prune the vote book."""
         view = self.view
-        for old in [h for h in view.accepted if h <= height]:
-            del view.accepted[old]
-        for old in [h for h in view.commits if h <= height]:
-            del view.commits[old]
+        for old_height in [h for h in view.accepted if h <= height]:
+            del view.accepted[old_height]
+        for old_height in [h for h in view.commits if h <= height]:
+            del view.commits[old_height]
         for key in [k for k in view.proposals if k[1] <= height]:
             del view.proposals[key]
         self.votes.prune(height - self.params.window, view.view - 1)

@@ -18,9 +18,9 @@ class WaitReason(msgspec.Struct, frozen=True):
 
     def sentence(self) -> str:
         """Return the reason as a sentence, followed by the validators that we are waiting for."""
-        who = ", ".join(map(str, self.silent))
+        validators = ", ".join(map(str, self.silent))
         text = CONSENSUS[self.code].sentence.format(**self.numbers)
-        return f"{text}; silent: {who}" if who else text
+        return f"{text}; silent: {validators}" if validators else text
 
 
 class VoteStatus(msgspec.Struct, frozen=True):

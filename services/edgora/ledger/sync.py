@@ -34,14 +34,14 @@ _FETCH_DELAY_MS = 100
 
 
 def own_status(core: ReplicaState) -> pbft.Status:
-    chain_, view = core.chain, core.view
+    chain_state, view = core.chain, core.view
     return pbft.Status(
         core.config.epoch,
         view.view,
         view.active,
         view.last_height,
-        chain_.head.height,
-        chain_.head_hash,
+        chain_state.head.height,
+        chain_state.head_hash,
         core.checkpoints.stable_height,
         len(core.pool),
         core.boot_nonce,
@@ -51,62 +51,64 @@ def own_status(core: ReplicaState) -> pbft.Status:
 
 def on_status(core: ReplicaState, peer: int, status: pbft.Status) -> None:
     """Record a peer's STATUS, and send the peer what it lacks."""
-    state = core.peers[peer]
-    state.status, state.heard_ms = status, core.now
+    peer_state = core.peers[peer]
+    peer_state.status, peer_state.heard_ms = status, core.now
     if status.active or status.view <= core.view.view:
-        state.ahead_since = None
-    elif state.ahead_since is None:
-        state.ahead_since = core.now
-    claims = sorted((p.status.height for p in core.peers.values() if p.status is not None), reverse=True)
-    core.sync.claimed = claims[core.f] if len(claims) > core.f else 0
-    if core.now - state.repaired_ms >= core.params.status_interval_ms // 2 and repair(core, peer, status):
-        state.repaired_ms = core.now
+        peer_state.ahead_since = None
+    elif peer_state.ahead_since is None:
+        peer_state.ahead_since = core.now
+    claimed_heights = sorted((p.status.height for p in core.peers.values() if p.status is not None), reverse=True)
+    core.sync.claimed = claimed_heights[core.f] if len(claimed_heights) > core.f else 0
+    if core.now - peer_state.repaired_ms >= core.params.status_interval_ms // 2 and repair(core, peer, status):
+        peer_state.repaired_ms = core.now
 
 
 def repair(core: ReplicaState, peer: int, status: pbft.Status) -> bool:
     """Send a peer the certificates and votes that it should have received by now. Return True if any were sent."""
-    before, view = len(core.out.send), core.view
-    stale = core.now - core.params.status_interval_ms
+    sent_before, view = len(core.out.send), core.view
+    cutoff_ms = core.now - core.params.status_interval_ms
     head = core.chain.head.height
-    settled = core.chain.committed_ms <= stale or status.height + core.params.buffer < head
-    if status.height < head and settled and core.chain.best is not None:
+    peer_lags = core.chain.committed_ms <= cutoff_ms or status.height + core.params.buffer < head
+    if status.height < head and peer_lags and core.chain.best is not None:
         core.send(peer, pbft.PutCertificate(core.config.epoch, core.chain.best))
     if view.active and view.new_view is not None and (status.view, status.active) < (view.view, True):
         core.send(peer, view.new_view)
     if view.active and status.view == view.view and core.may_sign:
-        _resend_votes(core, peer, status, stale)
+        _resend_votes(core, peer, status, cutoff_ms)
     forked = core.chain.committed.get(status.height, status.block_hash) != status.block_hash
     if forked and status.height in core.chain.certificates:
         core.send(peer, pbft.PutCertificate(core.config.epoch, core.chain.certificates[status.height]))
     evidence.show_again(core, peer)
-    own = core.checkpoints.own
-    if own is not None and status.checkpoint < own.body.height <= status.height:
-        core.send(peer, own)
-    return len(core.out.send) > before
+    checkpoint_vote = core.checkpoints.own
+    if checkpoint_vote is not None and status.checkpoint < checkpoint_vote.body.height <= status.height:
+        core.send(peer, checkpoint_vote)
+    return len(core.out.send) > sent_before
 
 
-def _resend_votes(core: ReplicaState, peer: int, status: pbft.Status, stale: int) -> None:
+def _resend_votes(core: ReplicaState, peer: int, status: pbft.Status, cutoff_ms: int) -> None:
     """Send our votes for blocks that the peer has not committed, and the proposal if it has not accepted the block."""
     view = core.view
     for height in sorted(view.accepted):
         accepted = view.accepted[height]
-        if height <= status.height or accepted.at_ms > stale:
+        if height <= status.height or accepted.at_ms > cutoff_ms:
             continue
         if isinstance(accepted.message, pbft.Prepare) or height > status.accepted:
             core.send(peer, accepted.message)
-        if height in view.commits and view.commits[height][2] <= stale:
+        if height in view.commits and view.commits[height][2] <= cutoff_ms:
             core.send(peer, view.commits[height][1])
 
 
 def on_put_certificate(core: ReplicaState, peer: int, message: pbft.PutCertificate) -> None:
     """Handle a commit certificate that the peer thinks we lack, or that conflicts with ours."""
     vote = message.certificate.vote
-    ours = core.chain.certificates.get(vote.height)
-    if ours is not None and ours.vote.block_hash != vote.block_hash:
+    own_certificate = core.chain.certificates.get(vote.height)
+    if own_certificate is not None and own_certificate.vote.block_hash != vote.block_hash:
         if core.check.good(message.certificate, Phase.COMMIT):
             if core.halted is None:
-                core.send(peer, pbft.PutCertificate(core.config.epoch, ours))  # the peer must see the fork too
-            evidence.fork(core, ours, message.certificate)
+                core.send(
+                    peer, pbft.PutCertificate(core.config.epoch, own_certificate)
+                )  # the peer must see the fork too
+            evidence.fork(core, own_certificate, message.certificate)
         else:
             core.fault(peer, "an invalid commit certificate")
         return
@@ -124,7 +126,7 @@ def behind_target(core: ReplicaState) -> int:
     return max(core.chain.best_height, core.sync.claimed)
 
 
-def _wanted_body(core: ReplicaState) -> tuple[bytes, list[int]] | None:
+def _find_missing_body(core: ReplicaState) -> tuple[bytes, list[int]] | None:
     """Return the hash of the lowest missing block up to the view's base, and the peers that prepared the base.
 
     Those peers should have the block. Return None if no block is missing.
@@ -166,8 +168,8 @@ def _advance_blocks(core: ReplicaState) -> None:
         return  # votes in transit may still commit these blocks
     peer = _next_peer(core, head + 1)
     if sync.snapshot is not None:
-        first = transfer.next_bucket(sync.snapshot)
-        core.send(peer, pbft.GetChunk(core.config.epoch, sync.snapshot.offer.checkpoint.body.height, first))
+        first_bucket = transfer.next_bucket(sync.snapshot)
+        core.send(peer, pbft.GetChunk(core.config.epoch, sync.snapshot.offer.checkpoint.body.height, first_bucket))
     else:
         core.send(peer, pbft.GetBlocks(core.config.epoch, head + 1))
     sync.blocks = Fetch(peer, head + 1, core.fetch_deadline_ms)
@@ -175,20 +177,20 @@ def _advance_blocks(core: ReplicaState) -> None:
 
 def _advance_body(core: ReplicaState) -> None:
     sync = core.sync
-    found = _wanted_body(core)
-    if found is None:
+    missing = _find_missing_body(core)
+    if missing is None:
         sync.body = sync.wanted_since = None
         return
-    wanted, holders = found
-    if sync.body is not None and sync.body.what == wanted and core.now < sync.body.deadline_ms:
+    block_hash, holders = missing
+    if sync.body is not None and sync.body.what == block_hash and core.now < sync.body.deadline_ms:
         return
     if not holders or (sync.wanted_since is not None and core.now < sync.wanted_since + _FETCH_DELAY_MS):
         return
     sync.turn += 1
     peer = holders[sync.turn % len(holders)]
-    core.send(peer, pbft.GetBody(core.config.epoch, wanted))
+    core.send(peer, pbft.GetBody(core.config.epoch, block_hash))
     sync.wanted_since = core.now
-    sync.body = Fetch(peer, wanted, core.fetch_deadline_ms)
+    sync.body = Fetch(peer, block_hash, core.fetch_deadline_ms)
 
 
 def _next_peer(core: ReplicaState, height: int) -> int:
@@ -196,14 +198,14 @@ def _next_peer(core: ReplicaState, height: int) -> int:
 
     If our epoch has ended, choose among the validators of the newest known epoch, which have all blocks.
     """
-    others = sorted(core.peers)
-    able = [p for p in others if (s := core.peers[p].status) is not None and s.height >= height]
+    all_peers = sorted(core.peers)
+    candidates = [p for p in all_peers if (status := core.peers[p].status) is not None and status.height >= height]
     if core.config.epoch in core.handovers:
-        newest = core.handovers[max(core.handovers)].members
-        able = sorted(core.peer_of(member.server) for member in newest if member.address != core.address)
-    able = able or others
+        newest_members = core.handovers[max(core.handovers)].members
+        candidates = sorted(core.peer_of(member.server) for member in newest_members if member.address != core.address)
+    candidates = candidates or all_peers
     core.sync.turn += 1
-    return able[core.sync.turn % len(able)]
+    return candidates[core.sync.turn % len(candidates)]
 
 
 # ---- blocks ----------------------------------------------------------------------------------------------------------
@@ -211,19 +213,19 @@ def _next_peer(core: ReplicaState, height: int) -> int:
 
 def on_get_blocks(core: ReplicaState, peer: int, message: pbft.GetBlocks) -> None:
     """Answer with committed blocks, or offer the snapshot that has replaced them."""
-    chain_ = core.chain
-    if message.first > chain_.head.height:
+    chain_state = core.chain
+    if message.first > chain_state.head.height:
         core.send(peer, pbft.PutBlocks(message.epoch, (), (), None))
         return
-    if message.first not in chain_.committed:
+    if message.first not in chain_state.committed:
         offer = transfer.offer_of(core, message.epoch)
         if offer is not None:
             core.send(peer, offer)
         return
     blocks: list[Block] = []
     octets, height = 0, message.first
-    while height <= chain_.head.height and len(blocks) < pbft.MAX_ANSWER:
-        known = chain_.known[chain_.committed[height]]
+    while height <= chain_state.head.height and len(blocks) < pbft.MAX_ANSWER:
+        known = chain_state.known[chain_state.committed[height]]
         if blocks and octets + known.octets > core.params.sync_octets:
             break
         if known.header.epoch > message.epoch:
@@ -245,9 +247,9 @@ def on_put_blocks(core: ReplicaState, peer: int, message: pbft.PutBlocks) -> Non
         return  # the peer has none of the blocks: we ask the next peer after the timeout
     head = core.chain.head.height
     blocks = [b for b in message.blocks if b.header.height > head]
-    new = [header for header in (*(b.header for b in blocks), *message.links) if header.height > head]
-    top = follow(new, core.chain.head_hash, head)
-    if new and top != message.certificate.vote.block_hash:
+    new_headers = [header for header in (*(b.header for b in blocks), *message.links) if header.height > head]
+    top_hash = follow(new_headers, core.chain.head_hash, head)
+    if new_headers and top_hash != message.certificate.vote.block_hash:
         core.fault(peer, "blocks that do not lead from our head to their certificate")
         return
     if not chain.learn_certificate(core, message.certificate):

@@ -29,7 +29,7 @@ _MISSED_HEARTBEATS = 4
 
 The same number of heartbeats in an idle view resets the backoff of T.
 """
-_SUSPICIONS = {
+_SUSPICION_REASONS = {
     "progress": "no commit although something is due",
     "inclusion": "a transaction is left out",
     "heartbeat": "the primary is silent",
@@ -77,10 +77,10 @@ def _progress_deadline(core: ReplicaState) -> int | None:
     elif timers.progress_since is None:
         timers.progress_since = core.now
     since = timers.progress_since
-    wake = chain.wake_at
-    if wake is not None and chain.head.time_ms < wake:
-        overdue = max(wake + core.shift, view.entered_ms, timers.rearmed_ms)
-        since = overdue if since is None else min(since, overdue)
+    wake_at = chain.wake_at
+    if wake_at is not None and chain.head.time_ms < wake_at:
+        wake_since = max(wake_at + core.shift, view.entered_ms, timers.rearmed_ms)
+        since = wake_since if since is None else min(since, wake_since)
     return None if since is None else since + core.timeout_ms
 
 
@@ -108,7 +108,7 @@ def _heartbeat_deadline(core: ReplicaState) -> int | None:
     )
 
 
-def _followed_at(core: ReplicaState, peer: PeerState) -> int | None:
+def _follow_deadline(core: ReplicaState, peer: PeerState) -> int | None:
     """Return when to follow a peer into the later view that it waits for; None if it is not waiting or is silent."""
     silent = core.now - peer.heard_ms > _MISSED_HEARTBEATS * core.params.status_interval_ms
     if peer.ahead_since is None or peer.status is None or peer.status.view <= core.view.view or silent:
@@ -117,22 +117,22 @@ def _followed_at(core: ReplicaState, peer: PeerState) -> int | None:
 
 
 def _stranded_deadline(core: ReplicaState) -> int | None:
-    times = [_followed_at(core, peer) for peer in core.peers.values()]
+    times = [_follow_deadline(core, peer) for peer in core.peers.values()]
     return min((time for time in times if time is not None), default=None)
 
 
 def update(core: ReplicaState) -> None:
     """Recompute the deadlines. Broadcast a STATUS if we have started or stopped suspecting the primary."""
     timers, params = core.timers, core.params
-    votes, waits = core.may_sign and core.view.active, core.may_sign and not core.view.active
-    asked_since = timers.new_view_since
+    is_voting, awaits_view = core.may_sign and core.view.active, core.may_sign and not core.view.active
+    quorum_since = timers.new_view_since
     for name, deadline in (
-        ("progress", _progress_deadline(core) if votes else None),
-        ("inclusion", _inclusion_deadline(core) if votes else None),
-        ("heartbeat", _heartbeat_deadline(core) if votes else None),
-        ("stranded", _stranded_deadline(core) if votes else None),
-        ("view", asked_since + core.timeout_ms if waits and asked_since is not None else None),
-        ("resend", timers.resent_ms + params.resend_view_change_ms if waits else None),
+        ("progress", _progress_deadline(core) if is_voting else None),
+        ("inclusion", _inclusion_deadline(core) if is_voting else None),
+        ("heartbeat", _heartbeat_deadline(core) if is_voting else None),
+        ("stranded", _stranded_deadline(core) if is_voting else None),
+        ("view", quorum_since + core.timeout_ms if awaits_view and quorum_since is not None else None),
+        ("resend", timers.resent_ms + params.resend_view_change_ms if awaits_view else None),
         ("status", timers.status_ms + _status_interval(core) if core.peers else None),
     ):
         if name in timers.overdue:
@@ -140,8 +140,8 @@ def update(core: ReplicaState) -> None:
                 continue  # the timer is still overdue
             del timers.overdue[name]
         core.set_timer(name, deadline)
-    for why in timers.overdue.values():
-        timers.suspicion = core.now + _SUSPICION_INTERVALS * params.resend_view_change_ms, why
+    for reason in timers.overdue.values():
+        timers.suspicion = core.now + _SUSPICION_INTERVALS * params.resend_view_change_ms, reason
     if timers.told != bool(timers.overdue):
         timers.told = not timers.told
         _broadcast_status(core)
@@ -158,7 +158,7 @@ def on_timer(core: ReplicaState, name: str) -> None:
             _broadcast_status(core)
             _count_idle_heartbeat(core)
         case "progress" | "inclusion" | "heartbeat" | "view" | "stranded":
-            core.timers.overdue[name] = _SUSPICIONS[name]
+            core.timers.overdue[name] = _SUSPICION_REASONS[name]
         case "resend":
             core.timers.resent_ms = core.now
             if core.view.own_change is not None:

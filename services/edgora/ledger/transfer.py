@@ -26,10 +26,10 @@ def offer_of(core: ReplicaState, epoch: int) -> pbft.SnapshotOffer | None:
     stable = core.checkpoints.stable
     if stable is None:
         return None
-    kept = core.checkpoints.states.get(stable.body.height)
-    if kept is None:  # we restarted from a newer snapshot that is not stable yet
+    snapshot = core.checkpoints.states.get(stable.body.height)
+    if snapshot is None:  # we restarted from a newer snapshot that is not stable yet
         return None
-    header, frozen = kept
+    header, frozen = snapshot
     proof = chain.certified_links(core, header.height)
     if proof is None:
         return None
@@ -43,21 +43,21 @@ def on_snapshot_offer(core: ReplicaState, peer: int, offer: pbft.SnapshotOffer) 
         return
     if not core.check.knows(body.epoch):
         return  # we do not know the validators of that epoch yet
-    present = sync.snapshot
-    if present is not None and present.offer.checkpoint.body.height >= body.height:
+    current_fetch = sync.snapshot
+    if current_fetch is not None and current_fetch.offer.checkpoint.body.height >= body.height:
         return
-    failure = _offer_error(core, offer)
-    if failure is not None:
-        core.fault(peer, failure)
+    error = _offer_error(core, offer)
+    if error is not None:
+        core.fault(peer, error)
         return
     fetch = SnapshotFetch(offer)
-    if present is not None:
-        for number, pairs in present.buckets.items():
-            if _hash_at(present.offer, number) == _hash_at(offer, number):
-                fetch.buckets[number] = pairs
-    for number in range(pbft.BUCKETS):
-        if number not in fetch.buckets and _hash_at(offer, number) == _EMPTY_BUCKET:
-            fetch.buckets[number] = ()
+    if current_fetch is not None:
+        for bucket, pairs in current_fetch.buckets.items():
+            if _hash_at(current_fetch.offer, bucket) == _hash_at(offer, bucket):
+                fetch.buckets[bucket] = pairs
+    for bucket in range(pbft.BUCKETS):
+        if bucket not in fetch.buckets and _hash_at(offer, bucket) == _EMPTY_BUCKET:
+            fetch.buckets[bucket] = ()
     sync.snapshot = fetch
     _next_chunk_or_install(core, peer, fetch)
 
@@ -68,36 +68,36 @@ def _offer_error(core: ReplicaState, offer: pbft.SnapshotOffer) -> str | None:
         return "a snapshot without a quorum of checkpoints"
     if offer.header.hash != body.block_hash or offer.header.height != body.height:
         return "a snapshot with another header"
-    hashes = [_hash_at(offer, number) for number in range(pbft.BUCKETS)]
+    hashes = [_hash_at(offer, bucket) for bucket in range(pbft.BUCKETS)]
     if fold(hashes) != body.state_root:
         return "bucket hashes that do not give the state root"
-    top = follow(offer.links, body.block_hash, body.height)
-    if offer.certificate.vote.block_hash != top or not core.check.good(offer.certificate, Phase.COMMIT):
+    top_hash = follow(offer.links, body.block_hash, body.height)
+    if offer.certificate.vote.block_hash != top_hash or not core.check.good(offer.certificate, Phase.COMMIT):
         return "a snapshot without a commit certificate above it"
     return None
 
 
-def _hash_at(offer: pbft.SnapshotOffer, number: int) -> bytes:
-    return offer.bucket_hashes[32 * number : 32 * number + 32]
+def _hash_at(offer: pbft.SnapshotOffer, bucket: int) -> bytes:
+    return offer.bucket_hashes[32 * bucket : 32 * bucket + 32]
 
 
 def next_bucket(fetch: SnapshotFetch) -> int:
-    return next(number for number in range(pbft.BUCKETS) if number not in fetch.buckets)
+    return next(bucket for bucket in range(pbft.BUCKETS) if bucket not in fetch.buckets)
 
 
 def on_get_chunk(core: ReplicaState, peer: int, message: pbft.GetChunk) -> None:
     """Answer with buckets of the requested snapshot, or offer the newer snapshot that has replaced it."""
-    kept = core.checkpoints.states.get(message.height)
-    stable = core.checkpoints.stable_height
-    if kept is None or message.height > stable or message.first >= pbft.BUCKETS:
+    snapshot = core.checkpoints.states.get(message.height)
+    stable_height = core.checkpoints.stable_height
+    if snapshot is None or message.height > stable_height or message.first >= pbft.BUCKETS:
         offer = offer_of(core, message.epoch)
-        if offer is not None and message.height < stable:
+        if offer is not None and message.height < stable_height:
             core.send(peer, offer)
         return
     buckets: list[tuple[tuple[bytes, bytes], ...]] = []
     octets = 0
-    for number in range(message.first, pbft.BUCKETS):
-        pairs = kept[1].pairs(number)
+    for bucket in range(message.first, pbft.BUCKETS):
+        pairs = snapshot[1].pairs(bucket)
         size = len(encode(pairs))
         if buckets and octets + size > core.params.sync_octets:
             break
@@ -114,14 +114,14 @@ def on_put_chunk(core: ReplicaState, peer: int, message: pbft.PutChunk) -> None:
         return
     if message.height != fetch.offer.checkpoint.body.height:
         return
-    asked, honest = next_bucket(fetch), True
-    for number, pairs in enumerate(message.buckets, message.first):
-        if number >= pbft.BUCKETS or bucket_hash(pairs) != _hash_at(fetch.offer, number):
-            core.fault(peer, f"bucket {number} of the snapshot of height {message.height} is forged")
+    requested_bucket, honest = next_bucket(fetch), True
+    for bucket, pairs in enumerate(message.buckets, message.first):
+        if bucket >= pbft.BUCKETS or bucket_hash(pairs) != _hash_at(fetch.offer, bucket):
+            core.fault(peer, f"bucket {bucket} of the snapshot of height {message.height} is forged")
             honest = False
             break
-        fetch.buckets[number] = pairs
-    if (honest and asked in fetch.buckets) or len(fetch.buckets) == pbft.BUCKETS:
+        fetch.buckets[bucket] = pairs
+    if (honest and requested_bucket in fetch.buckets) or len(fetch.buckets) == pbft.BUCKETS:
         _next_chunk_or_install(core, peer, fetch)  # otherwise we ask the next peer at the deadline
 
 
@@ -138,28 +138,28 @@ def _install(core: ReplicaState, fetch: SnapshotFetch) -> None:
     """Install the fetched state. If the epoch stays the same, keep our view, our tip and our accepted blocks."""
     offer = fetch.offer
     header, body = offer.header, offer.checkpoint.body
-    state = {key: value for number in range(pbft.BUCKETS) for key, value in fetch.buckets[number]}
+    state = {key: value for bucket in range(pbft.BUCKETS) for key, value in fetch.buckets[bucket]}
     core.executor.restore(header, state, body.state_root)
     core.meet_named()
-    old = core.chain
+    old_chain = core.chain
     core.chain = ChainState(
         header,
         body.block_hash,
-        best=old.best,
-        tip=old.tip,
+        best=old_chain.best,
+        tip=old_chain.tip,
         wake_at=core.application.wake_at(),
         committed_ms=core.now,
         results_height=core.executor.latest_receipts(),
         results_since=core.now,
-        heard={name: c for name, c in old.heard.items() if c.vote.height > header.height},
+        heard={block_hash: c for block_hash, c in old_chain.heard.items() if c.vote.height > header.height},
     )
     if offer.certificate.vote.block_hash == body.block_hash:
         core.chain.certificates[header.height] = offer.certificate
     epochs.advance_epoch(core)
-    for known in old.known.values():
+    for known in old_chain.known.values():
         if known.header.height > header.height:
             core.chain.keep(known)
-    core.chain.keep_headers((*old.headers.values(), *offer.links))
+    core.chain.keep_headers((*old_chain.headers.values(), *offer.links))
     if offer.certificate.vote.epoch == core.config.epoch:
         chain.learn_valid(core, offer.certificate)
     core.tell_dropped(core.pool.resettle(core.now, header.height))

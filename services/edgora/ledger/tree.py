@@ -85,13 +85,13 @@ class StateTree:
     def write(self, writes: Mapping[bytes, bytes | None]) -> None:
         """Set keys, or delete those whose value is None."""
         for key, value in writes.items():
-            number = bucket_of(key)
-            bucket = self._buckets[number]
+            index = bucket_of(key)
+            bucket = self._buckets[index]
             if bucket.get(key) == value:
                 continue
-            if number not in self._dirty:
-                bucket = self._buckets[number] = dict(bucket)
-                self._dirty.add(number)
+            if index not in self._dirty:
+                bucket = self._buckets[index] = dict(bucket)
+                self._dirty.add(index)
             if value is None:
                 del bucket[key]
             else:
@@ -101,16 +101,16 @@ class StateTree:
     def root(self) -> Digest:
         """State root after all writes so far."""
         if self._dirty:
-            nodes = sorted(self._dirty)
+            changed = sorted(self._dirty)
             self._dirty.clear()
             row = self._levels[0]
-            for number in nodes:
-                row[number] = bucket_hash(sorted(self._buckets[number].items()))
+            for index in changed:
+                row[index] = bucket_hash(sorted(self._buckets[index].items()))
             for depth in range(1, DEPTH + 1):
-                below, row = row, self._levels[depth]
-                nodes = list(dict.fromkeys(number >> 1 for number in nodes))
-                for number in nodes:
-                    row[number] = keccak(b"\x01" + below[2 * number] + below[2 * number + 1])
+                children, row = row, self._levels[depth]
+                changed = list(dict.fromkeys(index >> 1 for index in changed))
+                for index in changed:
+                    row[index] = keccak(b"\x01" + children[2 * index] + children[2 * index + 1])
             self._root = Digest(row[0])
         return self._root
 

@@ -20,8 +20,8 @@ LEAD = 16
 
 No primary may have more blocks in flight, so a block's version is known before the block is proposed.
 """
-_DECIDED = LEDGER_KEYS + b"upgrades"
-_APPROVAL = LEDGER_KEYS + b"approval/"
+_DECIDED_KEY = LEDGER_KEYS + b"upgrades"
+_APPROVAL_PREFIX = LEDGER_KEYS + b"approval/"
 
 
 class Upgrades:
@@ -29,7 +29,7 @@ class Upgrades:
 
     def __init__(self, version: int, validators: Sequence[bytes]) -> None:
         """`version` is the version of the rules with which the consortium began."""
-        self._first, self._validators = version, frozenset(validators)
+        self._initial_version, self._validators = version, frozenset(validators)
         self.decided: tuple[Upgrade, ...] = ()
         """The decided upgrades, in order of height."""
         self.approvals: dict[bytes, Upgrade] = {}
@@ -44,12 +44,12 @@ class Upgrades:
         for upgrade in reversed(self.decided):
             if upgrade.height <= height:
                 return upgrade.version
-        return self._first
+        return self._initial_version
 
     @property
     def newest(self) -> int:
         """The newest decided version, even if it has not taken effect yet."""
-        return self.decided[-1].version if self.decided else self._first
+        return self.decided[-1].version if self.decided else self._initial_version
 
     def approve(self, sender: bytes, payload: bytes, writes: dict[bytes, bytes | None]) -> Outcome:
         """Execute the approval of an upgrade, and add its state changes to `writes`."""
@@ -62,7 +62,7 @@ class Upgrades:
         if upgrade.version <= self.newest:
             return Outcome(LedgerCode.UPGRADE_OLD, encode((upgrade.version, self.newest)))
         self.approvals[sender] = upgrade
-        writes[_APPROVAL + sender] = encode(upgrade)
+        writes[_APPROVAL_PREFIX + sender] = encode(upgrade)
         return Outcome(LedgerCode.OK)
 
     def decide(self, height: int, writes: dict[bytes, bytes | None]) -> None:
@@ -72,15 +72,19 @@ class Upgrades:
             for validator, upgrade in self.approvals.items()
             if upgrade.height <= height and validator in self._validators
         )
-        approved = max((v for v, count in counts.items() if count >= quorum(len(self._validators))), default=0)
-        if approved:
-            self.decided += (Upgrade(approved, height + LEAD),)
-            writes[_DECIDED] = encode(self.decided)
-            writes.update(dict.fromkeys((_APPROVAL + validator for validator in self.approvals), None))
+        new_version = max(
+            (version for version, count in counts.items() if count >= quorum(len(self._validators))), default=0
+        )
+        if new_version:
+            self.decided += (Upgrade(new_version, height + LEAD),)
+            writes[_DECIDED_KEY] = encode(self.decided)
+            writes.update(dict.fromkeys((_APPROVAL_PREFIX + validator for validator in self.approvals), None))
             self.approvals = {}
 
     def restore(self, state: dict[bytes, bytes]) -> None:
-        self.decided = decode(state[_DECIDED], tuple[Upgrade, ...]) if _DECIDED in state else ()
+        self.decided = decode(state[_DECIDED_KEY], tuple[Upgrade, ...]) if _DECIDED_KEY in state else ()
         self.approvals = {
-            key[len(_APPROVAL) :]: decode(value, Upgrade) for key, value in state.items() if key.startswith(_APPROVAL)
+            key[len(_APPROVAL_PREFIX) :]: decode(value, Upgrade)
+            for key, value in state.items()
+            if key.startswith(_APPROVAL_PREFIX)
         }

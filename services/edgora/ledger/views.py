@@ -45,8 +45,8 @@ def leave(core: ReplicaState, new_view: int, why: str) -> None:
         core.halt("our prepared tip does not extend our committed chain: more than f replicas are faulty")
         return
     tip = tip if headers else None
-    commit, top = _named(best, core.origin), _named(tip, None)
-    body = pbft.ViewChangeBody(core.config.epoch, new_view, *commit, *top)
+    commit_fields, tip_fields = _block_fields(best, core.origin), _block_fields(tip, None)
+    body = pbft.ViewChangeBody(core.config.epoch, new_view, *commit_fields, *tip_fields)
     change = pbft.ViewChange(core.config.epoch, core.me, body, best, tip, headers, core.sign(body))
     core.persist(pbft.WalView(core.config.epoch, change), sync=True)
     core.send(ALL, change)
@@ -66,12 +66,12 @@ def _tip_headers(core: ReplicaState) -> tuple[Header, ...] | None:
     Return () if the tip is not above that commit, and None if the headers do not link the two.
     """
     tip, best = core.chain.tip, core.chain.best
-    floor = core.origin.hash if best is None else best.vote.block_hash
+    commit_hash = core.origin.hash if best is None else best.vote.block_hash
     if tip is None or tip.vote.phase != Phase.PREPARE or tip.vote.height <= core.chain.best_height:
         return ()
     headers: list[Header] = []
     block_hash = tip.vote.block_hash
-    while block_hash != floor:
+    while block_hash != commit_hash:
         header = core.chain.header(block_hash)
         if header is None or header.height <= core.chain.best_height:
             return None
@@ -80,7 +80,7 @@ def _tip_headers(core: ReplicaState) -> tuple[Header, ...] | None:
     return tuple(reversed(headers))
 
 
-def _named(certificate: Certificate | None, origin: Base | None) -> tuple[int, int, bytes]:
+def _block_fields(certificate: Certificate | None, origin: Base | None) -> tuple[int, int, bytes]:
     """Return a certificate's (view, height, hash) for a VIEW_CHANGE. Without one, use `origin`, or else zeros."""
     if certificate is not None:
         return *certificate.vote.rank, certificate.vote.block_hash
@@ -115,14 +115,14 @@ def on_view_change(core: ReplicaState, peer: int, change: pbft.ViewChange) -> No
     if change.signer != peer:
         core.fault(peer, "VIEW_CHANGE under another's name")
         return
-    wanted = change.body.new_view
-    if wanted < view.view or (wanted == view.view and view.active):
+    new_view = change.body.new_view
+    if new_view < view.view or (new_view == view.view and view.active):
         _resend_new_view(core, peer)
         return
-    kept = view.changes.get(peer)
-    if kept is not None and kept.body.new_view >= wanted:
+    previous = view.changes.get(peer)
+    if previous is not None and previous.body.new_view >= new_view:
         return
-    if not valid_change(core, change, wanted):
+    if not valid_change(core, change, new_view):
         core.fault(peer, "an invalid VIEW_CHANGE")
         return
     view.changes[peer] = change
@@ -131,21 +131,25 @@ def on_view_change(core: ReplicaState, peer: int, change: pbft.ViewChange) -> No
 
 def _resend_new_view(core: ReplicaState, peer: int) -> None:
     """Send our NEW_VIEW to a peer that asks for this view or an older one."""
-    state, view = core.peers[peer], core.view
-    if view.active and view.new_view is not None and core.now - state.new_view_ms >= core.params.status_interval_ms:
-        state.new_view_ms = core.now
+    peer_state, view = core.peers[peer], core.view
+    if (
+        view.active
+        and view.new_view is not None
+        and core.now - peer_state.new_view_ms >= core.params.status_interval_ms
+    ):
+        peer_state.new_view_ms = core.now
         core.send(peer, view.new_view)
 
 
 def _compare_with_votes(core: ReplicaState, change: pbft.ViewChange) -> None:
     """Record evidence if the sender sent a COMMIT above every block that its VIEW_CHANGE names."""
     body = change.body
-    named = max((body.commit_view, body.commit_height), (body.tip_view, body.tip_height))
+    highest_rank = max((body.commit_view, body.commit_height), (body.tip_view, body.tip_height))
     view = body.new_view - 1
     for height in range(core.chain.head.height + 1, core.chain.head.height + core.params.buffer + 1):
         slot = (Phase.COMMIT, view, height)
         cast = core.votes.votes(slot).get(change.signer)
-        if cast is not None and named < (view, height):
+        if cast is not None and highest_rank < (view, height):
             evidence.forgotten_tip(core, slot, cast, change)
             return
 
@@ -164,19 +168,19 @@ def valid_change(core: ReplicaState, change: pbft.ViewChange, new_view: int) -> 
         return False
     if change.commit is not None and not chain.learn_certificate(core, change.commit):
         return False
-    named = (body.commit_view, body.commit_height, body.commit_hash)
-    if named != _named(change.commit, core.origin) or body.commit_view >= new_view:
+    commit_fields = (body.commit_view, body.commit_height, body.commit_hash)
+    if commit_fields != _block_fields(change.commit, core.origin) or body.commit_view >= new_view:
         return False
-    if (body.tip_view, body.tip_height, body.tip_hash) != _named(change.tip, None):
+    if (body.tip_view, body.tip_height, body.tip_hash) != _block_fields(change.tip, None):
         return False
-    return not change.headers if change.tip is None else _valid_tip(core, change, change.tip)
+    return not change.headers if change.tip is None else _is_valid_tip(core, change, change.tip)
 
 
-def _valid_tip(core: ReplicaState, change: pbft.ViewChange, tip: Certificate) -> bool:
-    body, above = change.body, change.body.tip_height - change.body.commit_height
-    if body.tip_view >= body.new_view or not 0 < above <= core.params.buffer:
+def _is_valid_tip(core: ReplicaState, change: pbft.ViewChange, tip: Certificate) -> bool:
+    body, distance = change.body, change.body.tip_height - change.body.commit_height
+    if body.tip_view >= body.new_view or not 0 < distance <= core.params.buffer:
         return False
-    if len(change.headers) != above or tip.vote.epoch != body.epoch or not core.check.good(tip, Phase.PREPARE):
+    if len(change.headers) != distance or tip.vote.epoch != body.epoch or not core.check.good(tip, Phase.PREPARE):
         return False
     evidence.compare(core, tip)
     return follow(change.headers, body.commit_hash, body.commit_height) == body.tip_hash
@@ -185,26 +189,26 @@ def _valid_tip(core: ReplicaState, change: pbft.ViewChange, tip: Certificate) ->
 # ---- deciding --------------------------------------------------------------------------------------------------------
 
 
-def _suspects(core: ReplicaState) -> str:
+def _suspicion_reason(core: ReplicaState) -> str:
     """Return why we suspect the primary, or "" if we do not. A recent suspicion still counts if a peer has left."""
     timers, view = core.timers, core.view
     if timers.overdue:
         return next(iter(timers.overdue.values()))
-    until, why = timers.suspicion
-    left = any(s != core.me and c.body.new_view > view.view for s, c in view.changes.items())
-    return why if left and core.now < until else ""
+    deadline, reason = timers.suspicion
+    peer_left = any(s != core.me and c.body.new_view > view.view for s, c in view.changes.items())
+    return reason if peer_left and core.now < deadline else ""
 
 
 def _suspecting(core: ReplicaState) -> int:
     """Return how many other replicas suspect this view's primary or have left the view."""
     view = core.view
-    left = {signer for signer, change in view.changes.items() if change.body.new_view > view.view}
-    said = {
+    leavers = {signer for signer, change in view.changes.items() if change.body.new_view > view.view}
+    suspecters = {
         i
         for i, peer in core.peers.items()
         if peer.status is not None and peer.status.view == view.view and peer.status.suspects
     }
-    return len((left | said) - {core.me})
+    return len((leavers | suspecters) - {core.me})
 
 
 def advance_views(core: ReplicaState) -> bool:
@@ -212,7 +216,7 @@ def advance_views(core: ReplicaState) -> bool:
     view, config = core.view, core.config
     if not core.may_sign:
         return False
-    why = _suspects(core)
+    why = _suspicion_reason(core)
     if why and _suspecting(core) >= core.f:
         leave(core, view.view + 1, why)
         return True
@@ -227,15 +231,15 @@ def advance_views(core: ReplicaState) -> bool:
     if view.active:
         return False
     if core.timers.new_view_since is None:
-        asking = sum(1 for c in view.changes.values() if c.body.new_view >= view.view)
-        if asking >= core.q:
+        request_count = sum(1 for c in view.changes.values() if c.body.new_view >= view.view)
+        if request_count >= core.q:
             core.timers.new_view_since = core.now
     if not core.is_primary:
         return False
-    exact = [view.changes[s] for s in sorted(view.changes) if view.changes[s].body.new_view == view.view]
-    if len(exact) < core.q:
+    matching = [view.changes[s] for s in sorted(view.changes) if view.changes[s].body.new_view == view.view]
+    if len(matching) < core.q:
         return False
-    chosen = tuple(exact[: core.q])
+    chosen = tuple(matching[: core.q])
     body = pbft.NewViewBody(config.epoch, view.view, pbft.view_changes_hash(chosen, config.domain))
     message = pbft.NewView(config.epoch, view.view, chosen, core.sign(body))
     core.persist(pbft.WalNewView(config.epoch, message), sync=True)
@@ -280,8 +284,8 @@ def enter(core: ReplicaState, message: pbft.NewView) -> None:
     _forget_view(core)
     view.active, view.new_view, view.own_change, view.left_because = True, message, None, ""
     view.entered_ms = core.now
-    asked = tuple(change.signer for change in message.view_changes)
-    core.out.views.append(ViewEntered(message.view, core.config.primary(message.view), asked))
+    signers = tuple(change.signer for change in message.view_changes)
+    core.out.views.append(ViewEntered(message.view, core.config.primary(message.view), signers))
     base = view.base = base_of(message.view_changes)
     view.last_height, view.last_hash = base.height, base.hash
     for change in message.view_changes:

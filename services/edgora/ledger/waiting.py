@@ -9,15 +9,19 @@ from edgora.wire.ledger import Phase
 
 __all__ = ["reason", "status"]
 
-_NO_VOTE = {VotingStatus.OBSERVES: "observing", VotingStatus.UNKNOWN: "first_start", VotingStatus.LOST_LOG: "lost_log"}
+_NON_VOTING_REASONS = {
+    VotingStatus.OBSERVES: "observing",
+    VotingStatus.UNKNOWN: "first_start",
+    VotingStatus.LOST_LOG: "lost_log",
+}
 
 
 def _voters(core: ReplicaState, phase: Phase, height: int) -> tuple[int, ...]:
     return tuple(sorted(core.votes.votes((phase, core.view.view, height))))
 
 
-def _others_than(core: ReplicaState, seen: tuple[int, ...]) -> tuple[int, ...]:
-    return tuple(i for i in range(core.n) if i not in seen)
+def _silent_validators(core: ReplicaState, voters: tuple[int, ...]) -> tuple[int, ...]:
+    return tuple(i for i in range(core.n) if i not in voters)
 
 
 def reason(core: ReplicaState) -> WaitReason:
@@ -35,16 +39,23 @@ def reason(core: ReplicaState) -> WaitReason:
             return WaitReason("snapshot", numbers)
         return WaitReason("syncing", {"behind": target - head, "target": target})
     if core.voting_status is not VotingStatus.VOTES or core.me < 0:
-        return WaitReason(_NO_VOTE.get(core.voting_status, "observing"), {"height": head})
+        return WaitReason(_NON_VOTING_REASONS.get(core.voting_status, "observing"), {"height": head})
     return _view_reason(core, head)
 
 
 def _view_reason(core: ReplicaState, head: int) -> WaitReason:
-    view, need = core.view, core.q
+    view, quorum = core.view, core.q
     if not view.active:
-        asking = tuple(sorted(s for s, c in view.changes.items() if c.body.new_view >= view.view))
-        numbers = {"view": view.view, "have": len(asking), "need": need, "primary": core.config.primary(view.view)}
-        return WaitReason("new_view" if len(asking) >= need else "view_change", numbers, _others_than(core, asking))
+        requesters = tuple(sorted(s for s, c in view.changes.items() if c.body.new_view >= view.view))
+        numbers = {
+            "view": view.view,
+            "have": len(requesters),
+            "need": quorum,
+            "primary": core.config.primary(view.view),
+        }
+        return WaitReason(
+            "new_view" if len(requesters) >= quorum else "view_change", numbers, _silent_validators(core, requesters)
+        )
     if view.pending_base is not None:
         return _vote_reason(core, "base", Phase.PREPARE, view.pending_base.height)
     height = head + 1
@@ -73,9 +84,9 @@ def _view_reason(core: ReplicaState, head: int) -> WaitReason:
 
 
 def _vote_reason(core: ReplicaState, code: str, phase: Phase, height: int) -> WaitReason:
-    seen = _voters(core, phase, height)
-    numbers = {"view": core.view.view, "height": height, "have": len(seen), "need": core.q}
-    return WaitReason(code, numbers, _others_than(core, seen))
+    voters = _voters(core, phase, height)
+    numbers = {"view": core.view.view, "height": height, "have": len(voters), "need": core.q}
+    return WaitReason(code, numbers, _silent_validators(core, voters))
 
 
 def status(core: ReplicaState, now: int) -> ReplicaStatus:
@@ -85,9 +96,11 @@ def status(core: ReplicaState, now: int) -> ReplicaStatus:
     prepared, committed = _voters(core, Phase.PREPARE, height), _voters(core, Phase.COMMIT, height)
     oldest = core.pool.oldest_ready()
     peers = tuple(
-        PeerStatus(i, p.status.view, p.status.active, p.status.height, p.status.checkpoint, now - p.heard_ms)
-        for i, p in core.peers.items()
-        if p.status is not None
+        PeerStatus(
+            i, peer.status.view, peer.status.active, peer.status.height, peer.status.checkpoint, now - peer.heard_ms
+        )
+        for i, peer in core.peers.items()
+        if peer.status is not None
     )
     tip = chain.tip
     return ReplicaStatus(
@@ -110,7 +123,7 @@ def status(core: ReplicaState, now: int) -> ReplicaStatus:
         oldest_wait_ms=0 if oldest is None else now - oldest[1],
         timeout_ms=core.timeout_ms,
         timers={name: deadline - core.shift for name, deadline in sorted(core.timers.armed.items())},
-        votes=VoteStatus(height, prepared, committed, _others_than(core, tuple({*prepared, *committed}))),
+        votes=VoteStatus(height, prepared, committed, _silent_validators(core, tuple({*prepared, *committed}))),
         peers=peers,
         waiting=reason(core),
         left_because=view.left_because,

@@ -119,16 +119,16 @@ def _record_at(data: bytes, offset: int) -> tuple[int, int, pbft.WalRecord] | No
     return int.from_bytes(data[offset + 17 : offset + 25], "big"), end, record
 
 
-def _valid_after(data: bytes, offset: int, expected: int) -> int | None:
+def _find_later_record(data: bytes, offset: int, expected: int) -> int | None:
     """Search past `offset` for a valid record with an index above `expected`. Return its index, or None."""
     # The upper five bytes of a later index equal those of the expected index, or are greater by one.
-    high = [(expected >> 24) + carry for carry in (0, 1)]
-    upper = b"|".join(re.escape(value.to_bytes(5, "big")) for value in high)
-    candidates = re.compile(b"(?s)(?=[\\x01-\\x7f].{8}(?:" + upper + b"))")
+    index_prefixes = [(expected >> 24) + carry for carry in (0, 1)]
+    prefix_pattern = b"|".join(re.escape(value.to_bytes(5, "big")) for value in index_prefixes)
+    candidates = re.compile(b"(?s)(?=[\\x01-\\x7f].{8}(?:" + prefix_pattern + b"))")
     for match in candidates.finditer(data, offset + 9):
-        found = _record_at(data, match.start() - 8)
-        if found is not None and found[0] > expected:
-            return found[0]
+        parsed = _record_at(data, match.start() - 8)
+        if parsed is not None and parsed[0] > expected:
+            return parsed[0]
     return None
 
 
@@ -137,40 +137,46 @@ def scan(segments: Sequence[tuple[int, bytes]], segment_octets: int = SEGMENT_OC
     records: list[pbft.WalRecord] = []
     indices: list[int] = []
     cursor = LogCursor(segment_octets=segment_octets)
-    torn = 0
-    for position, (first, data) in enumerate(segments):
-        last = position == len(segments) - 1
-        if position and first != cursor.next_index:
-            raise Broken(f"log segment {first} follows record {cursor.next_index - 1}: records are missing")
+    torn_octets = 0
+    for position, (first_index, data) in enumerate(segments):
+        is_last = position == len(segments) - 1
+        if position and first_index != cursor.next_index:
+            raise Broken(f"log segment {first_index} follows record {cursor.next_index - 1}: records are missing")
         if position == 0:
-            cursor.next_index = first
-        if data[:HEADER_OCTETS] != _MAGIC + first.to_bytes(8, "big"):
-            if last and _valid_after(data, 0, max(first - 1, 0)) is None and not _record_at(data, HEADER_OCTETS):
+            cursor.next_index = first_index
+        if data[:HEADER_OCTETS] != _MAGIC + first_index.to_bytes(8, "big"):
+            if (
+                is_last
+                and _find_later_record(data, 0, max(first_index - 1, 0)) is None
+                and not _record_at(data, HEADER_OCTETS)
+            ):
                 # The segment was created but never synced, so nothing relies on it.
-                return Scan(tuple(records), tuple(indices), _in_new_segment(cursor), len(data.rstrip(b"\0")))
-            raise Broken(f"log segment {first} has a wrong header; a log is not repaired, restore it or re-join")
+                return Scan(tuple(records), tuple(indices), _new_segment_cursor(cursor), len(data.rstrip(b"\0")))
+            raise Broken(f"log segment {first_index} has a wrong header; a log is not repaired, restore it or re-join")
         offset, content_end = HEADER_OCTETS, len(data.rstrip(b"\0"))
         while offset < content_end:
-            found = _record_at(data, offset)
-            if found is None:
-                if not last:
-                    raise Broken(f"log segment {first} is damaged at octet {offset} and later segments exist")
-                later = _valid_after(data, offset, cursor.next_index)
-                if later is not None:
-                    raise Broken(f"log segment {first} is damaged at octet {offset} and record {later} follows")
-                torn = content_end - offset
+            parsed = _record_at(data, offset)
+            if parsed is None:
+                if not is_last:
+                    raise Broken(f"log segment {first_index} is damaged at octet {offset} and later segments exist")
+                later_index = _find_later_record(data, offset, cursor.next_index)
+                if later_index is not None:
+                    raise Broken(
+                        f"log segment {first_index} is damaged at octet {offset} and record {later_index} follows"
+                    )
+                torn_octets = content_end - offset
                 break
-            index, end, record = found
+            index, end, record = parsed
             if index != cursor.next_index:
-                raise Broken(f"log segment {first} holds record {index} where {cursor.next_index} is due")
+                raise Broken(f"log segment {first_index} holds record {index} where {cursor.next_index} is due")
             records.append(record)
             indices.append(index)
             cursor.next_index += 1
             offset = end
-        cursor.segment, cursor.offset = first, offset
-    return Scan(tuple(records), tuple(indices), cursor, torn)
+        cursor.segment, cursor.offset = first_index, offset
+    return Scan(tuple(records), tuple(indices), cursor, torn_octets)
 
 
-def _in_new_segment(cursor: LogCursor) -> LogCursor:
+def _new_segment_cursor(cursor: LogCursor) -> LogCursor:
     """Return a cursor with the same next index that starts a new segment."""
     return LogCursor(cursor.next_index, None, 0, cursor.segment_octets)

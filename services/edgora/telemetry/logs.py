@@ -13,16 +13,16 @@ from edgora.wire.errors import Refused
 
 __all__ = ["JsonFormatter", "configure"]
 
-_STANDARD = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
+_STANDARD_FIELDS = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
 _MAX_VALUE_CHARS = 200
 
 
-def _short(value: object) -> object:
+def _truncate(value: object) -> object:
     if isinstance(value, (bytes, bytearray)):
         value = "0x" + bytes(value).hex()
     if isinstance(value, str) and len(value) > _MAX_VALUE_CHARS:
         return value[:_MAX_VALUE_CHARS] + "..."
-    return value if isinstance(value, (str, int, float, bool, type(None))) else _short(str(value))
+    return value if isinstance(value, (str, int, float, bool, type(None))) else _truncate(str(value))
 
 
 class JsonFormatter(logging.Formatter):
@@ -30,18 +30,18 @@ class JsonFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         """Return the record as one line of JSON."""
-        stamp = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(record.created))
-        line: dict[str, object] = {
-            "time": f"{stamp}.{int(record.msecs):03d}Z",
+        timestamp = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(record.created))
+        fields: dict[str, object] = {
+            "time": f"{timestamp}.{int(record.msecs):03d}Z",
             "level": record.levelname,
             "logger": record.name,
-            "event": _short(record.getMessage()),
+            "event": _truncate(record.getMessage()),
         }
-        line.update({name: _short(value) for name, value in vars(record).items() if name not in _STANDARD})
+        fields.update({name: _truncate(value) for name, value in vars(record).items() if name not in _STANDARD_FIELDS})
         if record.exc_info and record.exc_info[1] is not None:
-            line["error"] = _short(f"{type(record.exc_info[1]).__name__}: {record.exc_info[1]}")
-            line["trace"] = self.formatException(record.exc_info)
-        return json.dumps(line, ensure_ascii=True)
+            fields["error"] = _truncate(f"{type(record.exc_info[1]).__name__}: {record.exc_info[1]}")
+            fields["trace"] = self.formatException(record.exc_info)
+        return json.dumps(fields, ensure_ascii=True)
 
 
 def configure(level: str = "INFO") -> None:

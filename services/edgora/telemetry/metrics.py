@@ -21,10 +21,10 @@ from edgora.wire.reasons import CONSENSUS
 
 __all__ = ["NodeMetrics"]
 
-_SECONDS = (0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 1800)
-_WORK_SECONDS = tuple(round(0.001 * 1.25**i, 6) for i in range(45))
+_STAGE_BUCKETS_S = (0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 1800)
+_WORK_BUCKETS_S = tuple(round(0.001 * 1.25**i, 6) for i in range(45))
 """Histogram buckets from 1 ms to 18 s, each 25% above the previous one. Percentiles are accurate to about 10%."""
-_WAITING = sorted({wait.status for wait in CONSENSUS.values()})
+_WAIT_REASONS = sorted({wait.status for wait in CONSENSUS.values()})
 _STAGES = {
     events.TaskAssigned: "assigned",
     events.ResultFiled: "done",
@@ -46,24 +46,24 @@ class NodeMetrics:
         self._receipts = Counter("edgora_receipts", "Receipts by kind and code", ["kind", "code"], registry=registry)
         self._blocks = Counter("edgora_blocks", "Blocks applied by the API half", registry=registry)
         self._results = Counter("edgora_results", "Results filed by executors", ["code"], registry=registry)
-        self._ended = Counter("edgora_tasks_ended", "Tasks by how they ended", ["state"], registry=registry)
+        self._ended_tasks = Counter("edgora_tasks_ended", "Tasks by how they ended", ["state"], registry=registry)
         self._rounds = Counter("edgora_rounds", "Rounds by the policy that won", ["policy"], registry=registry)
-        self._refused = Counter(
+        self._refused_proposals = Counter(
             "edgora_proposals_refused", "Refused proposals by reason", ["reason"], registry=registry
         )
-        self._paid = Counter("edgora_paid_gwei", "Money moved by settled batches", registry=registry)
-        self._stages = Histogram(
+        self._paid_gwei = Counter("edgora_paid_gwei", "Money moved by settled batches", registry=registry)
+        self._stage_seconds = Histogram(
             "edgora_task_stage_seconds",
             "Ledger time from a task's opening to each stage",
             ["stage"],
-            buckets=_SECONDS,
+            buckets=_STAGE_BUCKETS_S,
             registry=registry,
         )
-        self._work = Histogram(
+        self._work_seconds = Histogram(
             "edgora_executor_seconds",
             "An executor's work on a task: transfer, run, hold",
             ["stage"],
-            buckets=_WORK_SECONDS,
+            buckets=_WORK_BUCKETS_S,
             registry=registry,
         )
         self._gauges = {
@@ -98,9 +98,9 @@ class NodeMetrics:
             ["what"],
             registry=registry,
         )
-        self._counted = TallyOf[tuple[Counter, tuple[str, ...]]]()
+        self._pending_counts = TallyOf[tuple[Counter, tuple[str, ...]]]()
         """The counter increments since the last scrape. Updating the counters for each block would be slower."""
-        self._since_opening = {kind: self._stages.labels(stage) for kind, stage in _STAGES.items()}
+        self._stage_histograms = {kind: self._stage_seconds.labels(stage) for kind, stage in _STAGES.items()}
         self._opened_ms: OrderedDict[bytes, int] = OrderedDict()
         self._policies: set[str] = set()
         self._height = 0
@@ -110,7 +110,7 @@ class NodeMetrics:
 
         `stage` is "transfer" (fetch module and input), "run", or "hold" (get the result stored by f + 1 servers).
         """
-        self._work.labels(stage).observe(elapsed_ms / 1000)
+        self._work_seconds.labels(stage).observe(elapsed_ms / 1000)
 
     def block(self, stored: StoredBlock, events: Sequence[tuple[int, msgspec.Struct]]) -> None:
         """Count an applied block with its receipts and events. `events` holds (header time in ms, event) pairs."""
@@ -121,13 +121,13 @@ class NodeMetrics:
             self._count(self._receipts, kind, code_name(receipt.code))
         for time_ms, event in events:
             self._count(self._events, type(event).__name__)
-            self._time(time_ms, event)
-            self._event(time_ms, event)
+            self._observe_stage(time_ms, event)
+            self._count_event(time_ms, event)
 
     def _count(self, counter: Counter, *labels: str, by: int = 1) -> None:
-        self._counted[counter, labels] += by
+        self._pending_counts[counter, labels] += by
 
-    def _event(self, time_ms: int, event: msgspec.Struct) -> None:
+    def _count_event(self, time_ms: int, event: msgspec.Struct) -> None:
         match event:
             case events.TaskOpened():
                 self._opened_ms[event.offer_id] = time_ms
@@ -136,18 +136,18 @@ class NodeMetrics:
             case events.ResultFiled():
                 self._count(self._results, ResultCode(event.code).name)
             case events.TaskSettled():
-                self._count(self._ended, "SETTLED")
+                self._count(self._ended_tasks, "SETTLED")
                 self._opened_ms.pop(event.offer_id, None)
             case events.TaskEnded():
-                self._count(self._ended, TaskState(event.state).name)
+                self._count(self._ended_tasks, TaskState(event.state).name)
             case events.TaskRefunded():
                 self._opened_ms.pop(event.offer_id, None)
             case events.RoundClosed():
                 self._count(self._rounds, self._policy(event.policy))
             case events.ProposalRefused():
-                self._count(self._refused, event.reason.code)
+                self._count(self._refused_proposals, event.reason.code)
             case events.BatchClosed():
-                self._count(self._paid, by=int.from_bytes(event.paid, "big") // 10**9)
+                self._count(self._paid_gwei, by=int.from_bytes(event.paid, "big") // 10**9)
             case _:
                 pass
 
@@ -157,27 +157,27 @@ class NodeMetrics:
             self._policies.add(name)
         return name if name in self._policies else "OTHER"
 
-    def _time(self, time_ms: int, event: msgspec.Struct) -> None:
+    def _observe_stage(self, time_ms: int, event: msgspec.Struct) -> None:
         """If the event marks a stage of a task, record the time since the task was opened."""
-        stage = self._since_opening.get(type(event))
-        opened = None if stage is None else self._opened_ms.get(getattr(event, "offer_id", b""))
-        if stage is not None and opened is not None:
-            stage.observe(max(0, time_ms - opened) / 1000)
+        histogram = self._stage_histograms.get(type(event))
+        opened_ms = None if histogram is None else self._opened_ms.get(getattr(event, "offer_id", b""))
+        if histogram is not None and opened_ms is not None:
+            histogram.observe(max(0, time_ms - opened_ms) / 1000)
 
-    def set_gauges(self, figures: Mapping[str, float]) -> None:
+    def set_gauges(self, values: Mapping[str, float]) -> None:
         """Set gauges by their names."""
-        for name, value in figures.items():
+        for name, value in values.items():
             self._gauges[name].set(value)
 
     standing = set_gauges  # released name
 
     def status(self, status: ConsensusStatus, *, running: int, streams: int) -> None:
         """Set the gauges of the consensus half. Called before each exposition."""
-        for what in _WAITING:
-            self._waiting.labels(what).set(what == status.waiting)
-        same = ("validators", "quorum", "committed_height", "view", "view_changes", "pool_txs")
+        for reason in _WAIT_REASONS:
+            self._waiting.labels(reason).set(reason == status.waiting)
+        copied_fields = ("validators", "quorum", "committed_height", "view", "view_changes", "pool_txs")
         self.set_gauges(
-            {name: getattr(status, name) for name in same}
+            {name: getattr(status, name) for name in copied_fields}
             | {
                 "consensus_reached": 1,
                 "waiting_seconds": status.waiting_since_ms / 1000,
@@ -190,9 +190,9 @@ class NodeMetrics:
 
     def exposition(self) -> bytes:
         """Return all metrics in the Prometheus text format 0.0.4."""
-        for (counter, labels), count in self._counted.items():
+        for (counter, labels), count in self._pending_counts.items():
             (counter.labels(*labels) if labels else counter).inc(count)
-        self._counted.clear()
+        self._pending_counts.clear()
         self._gauges["height"].set(self._height)
         text: bytes = generate_latest(self.registry)
         return text

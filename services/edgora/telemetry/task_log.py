@@ -22,16 +22,16 @@ class TaskLog:
 
     def __init__(self, server: int, now_ms: Callable[[], int]) -> None:
         self._server, self._now_ms = server, now_ms
-        self._mine: OrderedDict[bytes, None] = OrderedDict()
+        self._own_tasks: OrderedDict[bytes, None] = OrderedDict()
 
     def block(self, happened: Iterable[tuple[int, msgspec.Struct]]) -> None:
         """Log the events of an applied block. `happened` holds (header time in ms, event) pairs."""
         for time_ms, event in happened:
             if isinstance(event, events.TaskOpened) and event.offer.source == self._server:
-                self._mine[event.offer_id] = None
-                if len(self._mine) > _MAX_TRACKED:
-                    self._mine.popitem(last=False)
-            if getattr(event, "offer_id", None) in self._mine and self._now_ms() - time_ms <= STALE_MS:
+                self._own_tasks[event.offer_id] = None
+                if len(self._own_tasks) > _MAX_TRACKED:
+                    self._own_tasks.popitem(last=False)
+            if getattr(event, "offer_id", None) in self._own_tasks and self._now_ms() - time_ms <= STALE_MS:
                 self._line(event)
 
     def _line(self, event: msgspec.Struct) -> None:
@@ -49,12 +49,12 @@ class TaskLog:
                 self._log_stage("task ended unpaid", event.offer_id, state=state, reason=event.reason.code)
             case events.TaskRefunded():
                 self._log_stage("task refunded", event.offer_id)
-                del self._mine[event.offer_id]
+                del self._own_tasks[event.offer_id]
             case events.TaskSettled():
                 self._log_stage("task settled", event.offer_id, batch=event.batch_id)
-                del self._mine[event.offer_id]
+                del self._own_tasks[event.offer_id]
             case _:
                 pass
 
-    def _log_stage(self, what: str, task: bytes, **more: int | str | bytes) -> None:
-        _log.info(what, extra={"task": task, **more})
+    def _log_stage(self, message: str, task: bytes, **fields: int | str | bytes) -> None:
+        _log.info(message, extra={"task": task, **fields})

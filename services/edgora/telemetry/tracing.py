@@ -107,11 +107,11 @@ def _processor(settings: TraceSettings) -> "SpanProcessor":
     except OSError as error:
         raise Refused(f"trace file {settings.file}: {error.strerror}", field="trace_file") from None
 
-    class _Lines(ConsoleSpanExporter):
+    class _FileExporter(ConsoleSpanExporter):
         def shutdown(self) -> None:
             out.close()
 
-    return SimpleSpanProcessor(_Lines(out=out, formatter=lambda span: f"{span.to_json(indent=None)}\n"))
+    return SimpleSpanProcessor(_FileExporter(out=out, formatter=lambda span: f"{span.to_json(indent=None)}\n"))
 
 
 class Exporter:
@@ -141,14 +141,16 @@ class Exporter:
         from opentelemetry.sdk.trace import ReadableSpan
         from opentelemetry.trace import SpanContext, SpanKind, Status, StatusCode, TraceFlags
 
-        def context(number: int) -> SpanContext:
-            return SpanContext(trace_id(span.task), number, is_remote=False, trace_flags=TraceFlags(TraceFlags.SAMPLED))
+        def context(identifier: int) -> SpanContext:
+            return SpanContext(
+                trace_id(span.task), identifier, is_remote=False, trace_flags=TraceFlags(TraceFlags.SAMPLED)
+            )
 
-        above = parent_id(span)
+        parent = parent_id(span)
         return ReadableSpan(
             span.stage.value,
             context(span_id(span.task, span.stage, span.which)),
-            None if above is None else context(above),
+            None if parent is None else context(parent),
             self._resource,
             {"edgora.task": "0x" + span.task.hex(), **{f"edgora.{k}": v for k, v in span.attributes.items()}},
             kind=SpanKind.INTERNAL,
@@ -164,13 +166,13 @@ class Exporter:
             self._processor.shutdown()
 
 
-_CLIENT: Final = {"submit": Stage.SUBMIT, "deliver": Stage.DELIVER}
+_CLIENT_STAGES: Final = {"submit": Stage.SUBMIT, "deliver": Stage.DELIVER}
 
 
 def client_span(sink: Tracing, done: tuple[str, bytes, int, int, str | None]) -> None:
     """Report a client's finished operation as a span. `done` is a `client.Done`: (verb, task, begin, end, error)."""
     verb, task, began_ms, ended_ms, error = done
-    sink.span(Span(task, _CLIENT[verb], began_ms, ended_ms, error=error))
+    sink.span(Span(task, _CLIENT_STAGES[verb], began_ms, ended_ms, error=error))
 
 
 # ---- spans from ledger events ----------------------------------------------------------------------------------------
@@ -211,41 +213,41 @@ class LedgerSpans:
         """Derive spans from the events of an applied block. `events` holds (header time in ms, event) pairs."""
         if self.on:
             for time_ms, event in events:
-                self._event(time_ms, event)
+                self._on_event(time_ms, event)
 
-    def _event(self, time_ms: int, event: msgspec.Struct) -> None:
+    def _on_event(self, time_ms: int, event: msgspec.Struct) -> None:
         match event:
             case events.TaskOpened() if event.offer.source == self._server:
                 self._track(event.offer_id, time_ms)
             case events.RoundOpened():
-                mine = [task.offer_id for task in event.instance.tasks if task.offer_id in self._tasks]
-                _keep(self._rounds, event.instance.round, (time_ms, mine))
+                own_tasks = [task.offer_id for task in event.instance.tasks if task.offer_id in self._tasks]
+                _put_bounded(self._rounds, event.instance.round, (time_ms, own_tasks))
             case events.RoundClosed():
-                self._round_closed(time_ms, event)
+                self._report_round(time_ms, event)
             case events.TaskFinal() if event.offer_id in self._tasks:
                 self._tasks[event.offer_id].final_ms = time_ms
             case events.TaskEnded() if event.offer_id in self._tasks:
                 self._tasks[event.offer_id].final_ms = None
             case events.TaskSettled() if event.offer_id in self._tasks:
-                begun = self._tasks[event.offer_id].final_ms
-                if begun is not None:
+                final_ms = self._tasks[event.offer_id].final_ms
+                if final_ms is not None:
                     self._report(
-                        Span(event.offer_id, Stage.SETTLE, begun, time_ms, attributes={"batch": event.batch_id})
+                        Span(event.offer_id, Stage.SETTLE, final_ms, time_ms, attributes={"batch": event.batch_id})
                     )
-                self._ended(event.offer_id, time_ms, TaskState.SETTLED)
+                self._report_task(event.offer_id, time_ms, TaskState.SETTLED)
             case events.TaskRefunded() if event.offer_id in self._tasks:
-                self._ended(event.offer_id, time_ms, TaskState.REFUNDED)
+                self._report_task(event.offer_id, time_ms, TaskState.REFUNDED)
             case _:
                 pass
 
     def _track(self, task: bytes, begin_ms: int) -> None:
         if task not in self._tasks:
-            _keep(self._tasks, task, _TaskTimes(begin_ms))
+            _put_bounded(self._tasks, task, _TaskTimes(begin_ms))
 
-    def _round_closed(self, time_ms: int, event: events.RoundClosed) -> None:
-        opened_ms, mine = self._rounds.pop(event.round, (time_ms, []))
-        went = {choice.offer_id: choice.server for choice in event.choices}
-        whole = Span(
+    def _report_round(self, time_ms: int, event: events.RoundClosed) -> None:
+        opened_ms, own_tasks = self._rounds.pop(event.round, (time_ms, []))
+        executors = {choice.offer_id: choice.server for choice in event.choices}
+        round_span = Span(
             b"",
             Stage.ROUND,
             opened_ms,
@@ -260,17 +262,17 @@ class LedgerSpans:
                 "greedy_gwei": from_u128(event.greedy) // 10**9,
             },
         )
-        for task in mine:
-            server = went.get(task)
-            placed: dict[str, str | int | bool] = {"placed": server is not None}
+        for task in own_tasks:
+            server = executors.get(task)
+            placement: dict[str, str | int | bool] = {"placed": server is not None}
             if server is not None:
-                placed["executor"] = server
-            self._report(replace(whole, task=task, attributes={**whole.attributes, **placed}))
+                placement["executor"] = server
+            self._report(replace(round_span, task=task, attributes={**round_span.attributes, **placement}))
 
-    def _ended(self, task: bytes, time_ms: int, state: TaskState) -> None:
-        story = self._tasks.pop(task)
+    def _report_task(self, task: bytes, time_ms: int, state: TaskState) -> None:
+        times = self._tasks.pop(task)
         self._report(
-            Span(task, Stage.TASK, story.begin_ms, time_ms, attributes={"state": state.name, "source": self._server})
+            Span(task, Stage.TASK, times.begin_ms, time_ms, attributes={"state": state.name, "source": self._server})
         )
 
     def _report(self, span: Span) -> None:
@@ -278,7 +280,7 @@ class LedgerSpans:
             self._sink.span(span)
 
 
-def _keep(table: "OrderedDict[K, V]", key: K, value: V) -> None:
+def _put_bounded(table: "OrderedDict[K, V]", key: K, value: V) -> None:
     table[key] = value
     while len(table) > _MAX_TRACKED:
         table.popitem(last=False)

@@ -13,7 +13,7 @@ from edgora.wire.units import Fuel, Millis, Octets
 
 __all__ = ["table"]
 
-_TOKEN: Final[dict[str, Value]] = {
+_NFT_ARGUMENTS: Final[dict[str, Value]] = {
     "root": bytes(32),
     "token": bytes(32),
     "owner": bytes(20),
@@ -21,12 +21,12 @@ _TOKEN: Final[dict[str, Value]] = {
     "count": 1 << 20,
     "levels": 20,
 }
-_CALLS: Final[tuple[tuple[str, dict[str, Value], int], ...]] = (
+_BENCHMARKS: Final[tuple[tuple[str, dict[str, Value], int], ...]] = (
     ("sobel", {"width": 1920, "height": 1080, "channels": 3}, 1920 * 1080 * 3),
     ("blur", {"width": 1920, "height": 1080, "channels": 3, "radius": 8}, 1920 * 1080 * 3),
     ("matmul", {"m": 512, "k": 512, "n": 512}, 2 * 8 * 512 * 512),
     ("hashpuzzle", {"bits": 64, "start": 0, "max_tries": 50_000}, 80),
-    ("nftcheck", _TOKEN, 20 * 32 + 4_000_000),
+    ("nftcheck", _NFT_ARGUMENTS, 20 * 32 + 4_000_000),
     ("spin", {"rounds": 50_000_000, "seed": 1}, 0),
     ("cachemiss", {"pages": 960, "steps": 2_000_000, "seed": 1}, 0),
 )
@@ -37,19 +37,21 @@ def table() -> str:
     sandbox = Sandbox()
     limits = Limits(Fuel(MAX_FUEL), MAX_MEMORY_PAGES, Octets(MAX_OUTPUT), Millis(120_000))
     lines = [ENGINE, f"{'kernel':<12}{'fuel':>16}{'bound':>16}{'ms':>9}{'fuel/s':>10}{'compile ms':>12}"]
-    for name, values, octets in _CALLS:
+    for name, arguments, octets in _BENCHMARKS:
         kernel = load(name)
         data = random.Random(1).randbytes(octets)  # noqa: S311 - filler, not a secret
-        plaintext = TaskInput(kernel.manifest.pack(values), data).pack()
-        begin = time.perf_counter()
+        plaintext = TaskInput(kernel.manifest.pack(arguments), data).pack()
+        start = time.perf_counter()
         compile_module(kernel.wasm)
-        compiled = time.perf_counter() - begin
+        compile_s = time.perf_counter() - start
         sandbox.prepare(kernel.wasm)
-        walls, fuel = [], 0
+        wall_times, fuel = [], 0
         for _ in range(3):
-            begin = time.perf_counter()
+            start = time.perf_counter()
             fuel = sandbox.run(kernel.wasm, plaintext, limits, digest=kernel.digest).fuel_used
-            walls.append(time.perf_counter() - begin)
-        wall, bound = min(walls), kernel.manifest.fuel_limit(octets, values)
-        lines.append(f"{name:<12}{fuel:>16,}{bound:>16,}{1e3 * wall:>9.1f}{fuel / wall:>10.1e}{1e3 * compiled:>12.1f}")
+            wall_times.append(time.perf_counter() - start)
+        wall_s, fuel_bound = min(wall_times), kernel.manifest.fuel_limit(octets, arguments)
+        lines.append(
+            f"{name:<12}{fuel:>16,}{fuel_bound:>16,}{1e3 * wall_s:>9.1f}{fuel / wall_s:>10.1e}{1e3 * compile_s:>12.1f}"
+        )
     return "\n".join(lines) + "\n"

@@ -15,14 +15,14 @@ from edgora.wire.module import inspect
 __all__ = ["binary", "check", "source", "write"]
 
 _INCLUDE: Final = re.compile(r"^\s*;; include (\S+)\n", re.MULTILINE)
-_SOURCES: Final = Path(str(files(__name__.rpartition(".")[0])))
+_SOURCE_FOLDER: Final = Path(str(files(__name__.rpartition(".")[0])))
 _TARGET: Final = Path(str(files(kernels.__name__)))
 
 
 def source(name: str) -> str:
     """Return a kernel's WAT source with its includes expanded."""
-    text = (_SOURCES / f"{name}.wat").read_text(encoding="utf-8")
-    return _INCLUDE.sub(lambda found: (_SOURCES / found[1]).read_text(encoding="utf-8"), text)
+    text = (_SOURCE_FOLDER / f"{name}.wat").read_text(encoding="utf-8")
+    return _INCLUDE.sub(lambda match: (_SOURCE_FOLDER / match[1]).read_text(encoding="utf-8"), text)
 
 
 def binary(name: str) -> bytes:
@@ -42,9 +42,9 @@ def check() -> list[str]:
 def write() -> None:
     """Write every binary and record its digest in its manifest."""
     for name in kernels.names():
-        wasm, place = binary(name), _TARGET / f"{name}.json"
-        document = msgspec.json.decode(place.read_bytes(), type=dict[str, object])
+        wasm, manifest_path = binary(name), _TARGET / f"{name}.json"
+        document = msgspec.json.decode(manifest_path.read_bytes(), type=dict[str, object])
         document["digest"] = inspect(wasm).digest.hex()
         msgspec.convert(document, Manifest)
         (_TARGET / f"{name}.wasm").write_bytes(wasm)
-        place.write_bytes(msgspec.json.format(msgspec.json.encode(document), indent=2) + b"\n")
+        manifest_path.write_bytes(msgspec.json.format(msgspec.json.encode(document), indent=2) + b"\n")
