@@ -57,7 +57,7 @@ class Artifact(NamedTuple):
             bytecode=bytes.fromhex(raw["bytecode"]),
             runtime=bytes.fromhex(raw["runtime"]),
             runtime_hash=Digest(bytes.fromhex(raw["runtimeHash"])),
-            immutables={name: tuple(places) for name, places in raw["immutables"].items()},
+            immutables={name: tuple(offsets) for name, offsets in raw["immutables"].items()},
             storage=tuple(raw["storage"]),
         )
 
@@ -128,9 +128,9 @@ def expected_code(parameters: Parameters, chain_id: int, deployer: bytes, artifa
         "_DOMAIN": Domain.market(chain_id, address, parameters.genesis_id).separator,
     }
     code = bytearray(artifact.runtime)
-    for name, places in artifact.immutables.items():
+    for name, offsets in artifact.immutables.items():
         value = values[name]
         word = value if isinstance(value, bytes) else value.to_bytes(32, "big")
-        for at in places:
-            code[at : at + 32] = word
+        for offset in offsets:
+            code[offset : offset + 32] = word
     return bytes(code)

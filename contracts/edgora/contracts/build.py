@@ -22,7 +22,7 @@ __all__ = ["SOLC_VERSION", "artifact_text", "compile_sources", "find_solc", "mai
 
 SOLC_VERSION = "0.8.37"
 _ROOT = Path(__file__).resolve().parents[2]
-_MODULES = _ROOT.parent / "node_modules"
+_NODE_MODULES = _ROOT.parent / "node_modules"
 _ARTIFACTS = Path(__file__).resolve().parent / "artifacts"
 _IMPORT = re.compile(r'^import [^"]*"([^"]+)";', re.MULTILINE)
 
@@ -52,12 +52,12 @@ def find_solc() -> Path:
         import solcx
     except ModuleNotFoundError:
         raise RuntimeError("building contracts needs py-solc-x: install edgora[dev]") from None
-    if named := os.environ.get("EDGORA_SOLC"):
-        return Path(named)
+    if configured := os.environ.get("EDGORA_SOLC"):
+        return Path(configured)
     if SOLC_VERSION in {str(version) for version in solcx.get_installed_solc_versions()}:
         return Path(solcx.install.get_executable(SOLC_VERSION))
     shim = _ROOT / "tools" / "solc"
-    if (_MODULES / "solc").is_dir() and shim.exists():
+    if (_NODE_MODULES / "solc").is_dir() and shim.exists():
         return shim
     try:
         solcx.install_solc(SOLC_VERSION)
@@ -69,34 +69,36 @@ def find_solc() -> Path:
 
 def read_sources() -> dict[str, str]:
     """Return the text of each source by its solc source name: all of src/ and the library files that it imports."""
-    found = {path.relative_to(_ROOT).as_posix(): path.read_text("utf-8") for path in sorted(_ROOT.glob("src/**/*.sol"))}
-    if not found:
+    sources = {
+        path.relative_to(_ROOT).as_posix(): path.read_text("utf-8") for path in sorted(_ROOT.glob("src/**/*.sol"))
+    }
+    if not sources:
         raise RuntimeError(f"no sources under {_ROOT}: the artifacts are built in a source checkout")
-    waiting = list(found)
-    while waiting:
-        name = waiting.pop()
-        for target in _IMPORT.findall(found[name]):
+    pending = list(sources)
+    while pending:
+        name = pending.pop()
+        for target in _IMPORT.findall(sources[name]):
             resolved = os.path.normpath(Path(name).parent / target) if target.startswith(".") else target
-            if resolved not in found:
-                found[resolved] = (_MODULES / resolved).read_text("utf-8")
-                waiting.append(resolved)
-    return dict(sorted(found.items()))
+            if resolved not in sources:
+                sources[resolved] = (_NODE_MODULES / resolved).read_text("utf-8")
+                pending.append(resolved)
+    return dict(sorted(sources.items()))
 
 
 def compile_sources(sources: Mapping[str, str], settings: Mapping[str, object] = SETTINGS) -> dict[str, Any]:
     """Compile `sources` and return solc's standard JSON output. Raises RuntimeError with solc's message on failure."""
     import solcx
 
-    question = {
+    request = {
         "language": "Solidity",
         "sources": {name: {"content": text} for name, text in sources.items()},
         "settings": dict(settings),
     }
     try:
-        answer: dict[str, Any] = solcx.compile_standard(question, solc_binary=find_solc())
+        output: dict[str, Any] = solcx.compile_standard(request, solc_binary=find_solc())
     except solcx.exceptions.SolcError as error:
         raise RuntimeError(str(error)) from error
-    return answer
+    return output
 
 
 def _storage(layout: Mapping[str, Any]) -> list[dict[str, object]]:
@@ -148,8 +150,8 @@ def artifact_text(output: Mapping[str, Any], source: str = "src/Settlement.sol",
         "runtime": code,
         "runtimeHash": keccak(bytes.fromhex(code)).hex(),
         "immutables": {
-            names[key]: sorted(place["start"] for place in places)
-            for key, places in sorted(runtime["immutableReferences"].items(), key=lambda item: names[item[0]])
+            names[key]: sorted(reference["start"] for reference in references)
+            for key, references in sorted(runtime["immutableReferences"].items(), key=lambda item: names[item[0]])
         },
         "storage": _storage(compiled["storageLayout"]),
     }

@@ -21,7 +21,7 @@ class Trade(NamedTuple):
 _POCO = "github.com/iExecBlockchainComputing/PoCo, gas-reports/gas-comparison-table.txt at a06d7b6, averages"
 _SEAPORT = "github.com/ProjectOpenSea/seaport, gas-report.txt at 0b5205a"
 
-_PEERS = (
+_OTHER_SYSTEMS = (
     Trade("BaaS paper", "CreationTrade + Trading, as Table III prints them", PAPER_GAS, "the paper"),
     # matchOrders, initialize, contribute, reveal, finalize: a deal with one worker.
     Trade("iExec PoCo", "a deal with one worker", 760_842 + 225_507 + 346_973 + 78_544 + 403_856, _POCO),
@@ -37,7 +37,7 @@ def compare(table: Mapping[str, int], paper_trading: tuple[int, int]) -> list[Tr
     `table` comes from `measure_gas`, and `paper_trading` from `measure_paper_trading`. Deposits are not counted,
     because a UE makes one deposit for many tasks. Opening a lock is counted, because each task needs its own lock.
     """
-    ours = (
+    edgora_trades = (
         Trade("Edgora", "voucher, a task alone in its batch", table["settle_1"], "measured"),
         Trade("Edgora", "voucher, 100 tasks of 100 UEs", table["settle_100x100"] // 100, "measured"),
         Trade("Edgora", "voucher, 100 tasks of 10 UEs", table["settle_100x10"] // 100, "measured"),
@@ -45,4 +45,4 @@ def compare(table: Mapping[str, int], paper_trading: tuple[int, int]) -> list[Tr
         Trade("Edgora", "lock, 100 in a batch", table["open"] + table["settle_100_locks"] // 100, "measured"),
     )
     plain = Trade("BaaS paper", "its two functions written plainly", sum(paper_trading), "measured")
-    return sorted((*ours, plain, *_PEERS), key=lambda trade: -trade.gas)
+    return sorted((*edgora_trades, plain, *_OTHER_SYSTEMS), key=lambda trade: -trade.gas)

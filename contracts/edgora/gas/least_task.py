@@ -28,6 +28,6 @@ class LeastTask(NamedTuple):
 def least_tasks() -> Iterator[LeastTask]:
     for gwei in _GAS_GWEI:
         params = PricedParams(gas_price=round(gwei * GAS_PRICE_UNIT))
-        pays, alone = (wei(params, MIN_VALIDATORS) for wei in (least_pay, most_share))
-        worth = tuple(float(f"{pays * coin / 1e18:.2g}") for coin in COINS)
-        yield LeastTask(gwei, -(-pays // 10**9), worth, -(-alone // 10**9))
+        pay_wei, alone_wei = (wei(params, MIN_VALIDATORS) for wei in (least_pay, most_share))
+        dollars = tuple(float(f"{pay_wei * coin / 1e18:.2g}") for coin in COINS)
+        yield LeastTask(gwei, -(-pay_wei // 10**9), dollars, -(-alone_wei // 10**9))

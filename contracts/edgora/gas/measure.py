@@ -87,7 +87,7 @@ _CASES = (
 )
 
 
-async def _ue(bench: Testbed, number: int) -> SigningKey:
+async def _funded_ue(bench: Testbed, number: int) -> SigningKey:
     key = SigningKey.derived(f"gas ue {number}")
     await bench.fund(key.address)
     await bench.tick()
@@ -103,22 +103,22 @@ def _section(bench: Testbed, key: SigningKey, lines: Sequence[Line]) -> Section:
 
 async def _case_payload(bench: Testbed, case: _Case) -> Payload:
     """Make the deposits and open the locks that `case` needs, and return the payload of its batch."""
-    draw = _SeededRandom(case.name)
+    rng = _SeededRandom(case.name)
     servers = 1 if case.tasks + case.locks == 1 else 4
     sections = []
     for number in range(case.ues):
-        key = await _ue(bench, number)
-        sections.append(_section(bench, key, [draw.line(servers) for _ in range(case.tasks // case.ues)]))
+        key = await _funded_ue(bench, number)
+        sections.append(_section(bench, key, [rng.line(servers) for _ in range(case.tasks // case.ues)]))
     locks = []
     for number in range(case.locks):
         ue = SigningKey.derived("gas lock ue")
         await bench.fund(ue.address)
-        line, offer = draw.line(servers), keccak(b"gas offer" + bytes([number]))
+        line, offer = rng.line(servers), keccak(b"gas offer" + bytes([number]))
         await bench.tick()
         # Without a remainder the lock is emptied, as when a task runs to its limit. Zeroing its word earns a refund.
         await bench.chain.open(ue, offer, TIME_S + 86_400, line_amount(line) + case.remainder)
         locks.append(LockLine(lock_key(ue.address, offer), line))
-    return Payload(draw.rows(servers), tuple(sections), tuple(locks))
+    return Payload(rng.rows(servers), tuple(sections), tuple(locks))
 
 
 async def _measure_settles(bench: Testbed) -> None:
@@ -128,8 +128,8 @@ async def _measure_settles(bench: Testbed) -> None:
             await bench.note(case.name, await bench.settle(payload))
     async with bench.untouched():
         payload = await _case_payload(bench, _CASES[0])
-        linked = (await bench.settle(payload, links=1)).gas_used
-        bench.table["more_link"] = linked - bench.table["settle_1"]
+        gas_with_link = (await bench.settle(payload, links=1)).gas_used
+        bench.table["more_link"] = gas_with_link - bench.table["settle_1"]
 
 
 async def _measure_market(bench: Testbed) -> None:
@@ -161,8 +161,8 @@ async def _measure_market(bench: Testbed) -> None:
         exit_ = Exit(0, TIME_S + 86_400)
         signature = ue.sign(exit_.digest(bench.domain))
         await bench.tick()
-        carried = await chain.transact(bench.relayer, "requestExitFor", ue.address, exit_.valid_until, signature)
-        await note("request_exit_for", carried)
+        relayed = await chain.transact(bench.relayer, "requestExitFor", ue.address, exit_.valid_until, signature)
+        await note("request_exit_for", relayed)
     async with bench.untouched():
         await bench.settle(await _case_payload(bench, _CASES[0]))
         owner = bench.quorum.keys[0]
@@ -183,12 +183,12 @@ async def _measure_slash(bench: Testbed) -> None:
 
 async def _measure_epoch(bench: Testbed, name: str) -> None:
     # Reverse the same servers: they are registered and staked, yet the contract must store a new validator list.
-    following, params = bench.quorum.addresses[::-1], keccak(b"gas params")
-    header, certificate = bench.quorum.hand_over(2_047, following, params)
+    next_validators, params = bench.quorum.addresses[::-1], keccak(b"gas params")
+    header, certificate = bench.quorum.hand_over(2_047, next_validators, params)
     async with bench.untouched():
         await bench.tick()
-        exact = exact_quorum(certificate, len(following))
-        arguments = epoch_arguments(header, exact, following, params)
+        exact = exact_quorum(certificate, len(next_validators))
+        arguments = epoch_arguments(header, exact, next_validators, params)
         await bench.note(name, await bench.chain.transact(bench.relayer, "advanceEpoch", *arguments))
 
 
@@ -202,18 +202,18 @@ async def _measure_region(bench: Testbed) -> None:
                 settled = await bench.settle(await _case_payload(bench, case))
                 await note(f"region_{case.name}", settled)
     async with bench.untouched():
-        place = market_address(SigningKey.derived("gas deployer 4").address)
-        other = await begin_region(
-            chain, bench.relayer, place, parameters_of(bench.quorum.keys, keccak(b"gas neighbour"))
+        shared_contract = market_address(SigningKey.derived("gas deployer 4").address)
+        neighbour = await begin_region(
+            chain, bench.relayer, shared_contract, parameters_of(bench.quorum.keys, keccak(b"gas neighbour"))
         )
-        ue = await _ue(bench, 0)
+        ue = await _funded_ue(bench, 0)
         await bench.tick()
-        await note("request_move", await chain.transact(ue, "requestMove", other.market))
+        await note("request_move", await chain.transact(ue, "requestMove", neighbour.market))
         await bench.tick(EXIT_DELAY_S)
         await note("finish_move", await chain.transact(bench.relayer, "finishExit", ue.address))
 
 
-def _meter(market: bytes) -> bytes:
+def _meter_code(market: bytes) -> bytes:
     """Return EVM code that forwards its calldata to `market` and returns the gas of that call.
 
     The code first touches `market`, so that the call finds the address warm.
@@ -235,7 +235,7 @@ async def _measure_check(bench: Testbed) -> int:
     data = interface().call("verifyTask", 1, leaf, batch.payload_hash, certificate_arguments(proof), leaf, 0, 1, [])
     meter = "0x" + keccak(b"gas meter")[12:].hex()
     call = {"to": meter, "data": "0x" + data.hex(), "gas": hex(10**6)}
-    overrides = {meter: {"code": "0x" + _meter(bench.chain.market).hex()}}
+    overrides = {meter: {"code": "0x" + _meter_code(bench.chain.market).hex()}}
     answer: str = await bench.chain.rpc("eth_call", call, "latest", overrides)
     return int(answer, 16)
 
@@ -262,8 +262,8 @@ async def measure_gas(anvil_url: str, profile: dict[str, dict[str, int]] | None 
     async with deployed(anvil_url, 13) as bench:
         bench.table, bench.profile = table, profile
         async with bench.untouched():
-            more = (await bench.settle(await _case_payload(bench, _CASES[0]))).gas_used
-            table["more_13_validators"] = more - table["settle_1"]
+            gas_with_13 = (await bench.settle(await _case_payload(bench, _CASES[0]))).gas_used
+            table["more_13_validators"] = gas_with_13 - table["settle_1"]
         table["check_13"] = await _measure_check(bench)
         await _measure_epoch(bench, "advance_epoch_13")
     return table

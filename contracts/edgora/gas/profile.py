@@ -45,13 +45,13 @@ def causes(trace: Mapping[str, Any], gas_used: int) -> dict[str, int]:
     """Split `gas_used` by cause. `trace` is the result of `debug_traceTransaction` for a call, not for a deployment."""
     # Take only the top-level steps. The drop in gas from one to the next includes any nested calls.
     steps = [step for step in trace["structLogs"] if step["depth"] == 1]
-    found: Counter[str] = Counter()
-    for step, following in pairwise(steps):
-        name: str = step["op"]
-        found["event" if name.startswith("LOG") else _BY_OPCODE.get(name, "computing")] += (
-            step["gas"] - following["gas"]
+    by_cause: Counter[str] = Counter()
+    for step, next_step in pairwise(steps):
+        opcode: str = step["op"]
+        by_cause["event" if opcode.startswith("LOG") else _BY_OPCODE.get(opcode, "computing")] += (
+            step["gas"] - next_step["gas"]
         )
     # EIP-3529 caps the refund at a fifth of the gas before the refund, which is a quarter of `gas_used`.
-    found["given back"] = -min(max(step["refund"] or 0 for step in steps), gas_used // 4)
-    found["transaction, calldata"] = gas_used - sum(found.values())
-    return {cause: found[cause] for cause in CAUSES if found[cause]}
+    by_cause["given back"] = -min(max(step["refund"] or 0 for step in steps), gas_used // 4)
+    by_cause["transaction, calldata"] = gas_used - sum(by_cause.values())
+    return {cause: by_cause[cause] for cause in CAUSES if by_cause[cause]}

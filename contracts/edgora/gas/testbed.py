@@ -48,8 +48,8 @@ class Testbed:
         """Record a transaction's gas under `name`, and its gas by cause if profiling is on."""
         self.table[name] = mined.gas_used
         if self.profile is not None:
-            plain = {"disableStack": True, "disableMemory": True, "disableStorage": True}
-            trace = await self.chain.rpc("debug_traceTransaction", "0x" + mined.tx_hash.hex(), plain)
+            options = {"disableStack": True, "disableMemory": True, "disableStorage": True}
+            trace = await self.chain.rpc("debug_traceTransaction", "0x" + mined.tx_hash.hex(), options)
             self.profile[name] = causes(trace, mined.gas_used)
 
     async def gas_of(self, number: int) -> int:
@@ -104,8 +104,8 @@ async def deployed(url: str, validators: int, *, region: bool = False) -> AsyncI
     """
     deployer = SigningKey.derived(f"gas deployer {validators}")
     keys = tuple(SigningKey.derived(f"gas validator {index}") for index in range(validators))
-    place = market_address(deployer.address)
-    chain = RpcChain(url, region_address(place, parameters_of(keys)) if region else place)
+    address = market_address(deployer.address)
+    chain = RpcChain(url, region_address(address, parameters_of(keys)) if region else address)
     chain_id = await chain.chain_id()
     bench = Testbed(
         chain=chain,

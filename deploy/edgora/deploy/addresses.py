@@ -60,10 +60,10 @@ def _is_loopback(host: str) -> bool:
 def check_together(members: Sequence[MemberDocument]) -> None:
     """Raise Refused if some members, but not all, have a loopback link address: the others could not reach them."""
     hosts = [LinkEndpoint.of(member.links, "links").host for member in members]
-    near = [i for i, host in enumerate(hosts) if _is_loopback(host)]
-    if near and len(near) < len(hosts):
+    on_loopback = [i for i, host in enumerate(hosts) if _is_loopback(host)]
+    if on_loopback and len(on_loopback) < len(hosts):
         raise Refused(
-            f"other hosts cannot reach {members[near[0]].links}, the link address of member {near[0]}",
+            f"other hosts cannot reach {members[on_loopback[0]].links}, the link address of member {on_loopback[0]}",
             field="links",
             fix="have it draw its keys anew, with the name of its host: edgora keys new --url http://NAME:8100",
         )

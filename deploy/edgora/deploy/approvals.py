@@ -29,18 +29,18 @@ __all__ = ["TIMEOUT_S", "ask", "file_approval", "file_pool"]
 R = TypeVar("R")
 TIMEOUT_S = 30.0
 POOL_VALID_S = 10 * 365 * 86_400
-_BINARY = {"content-type": "application/msgpack"}
+_MSGPACK_HEADERS = {"content-type": "application/msgpack"}
 
 
 def ask(http: httpx2.Client, address: str, kind: type[R], tx: bytes | None = None) -> R:
     """GET `address`, or POST `tx` to it if one is given, and decode the JSON response as `kind`."""
     try:
-        answer = http.get(address) if tx is None else http.post(address, content=tx, headers=_BINARY)
+        response = http.get(address) if tx is None else http.post(address, content=tx, headers=_MSGPACK_HEADERS)
     except (httpx2.HTTPError, httpx2.InvalidURL) as error:
         raise Unavailable(f"{address}: {error}", field="node") from None
-    if answer.status_code >= 300:
-        raise error_in(answer.status_code, answer.content, address)
-    return msgspec.json.decode(answer.content, type=kind)
+    if response.status_code >= 300:
+        raise error_in(response.status_code, response.content, address)
+    return msgspec.json.decode(response.content, type=kind)
 
 
 def file_approval(home: Path, approved: Upgrade | NextMembers) -> None:
@@ -53,9 +53,9 @@ def file_pool(homes: Path, url: str, cap: int) -> None:
     with httpx2.Client(timeout=TIMEOUT_S) as http:
         info = ask(http, f"{url}/v1/info", rest.Info)
     genesis = Genesis.read(bytes.fromhex(info.genesis[2:]))
-    key, until = read_deployer_key(homes, genesis), info.time_ms // 1_000 + POOL_VALID_S
-    signature = key.sign(Voucher(cap, until).digest(genesis.market_domain()))
-    _submit(url, key, Kind.POOL, VoucherPart(to_u96(cap), until, signature))
+    key, valid_until = read_deployer_key(homes, genesis), info.time_ms // 1_000 + POOL_VALID_S
+    signature = key.sign(Voucher(cap, valid_until).digest(genesis.market_domain()))
+    _submit(url, key, Kind.POOL, VoucherPart(to_u96(cap), valid_until, signature))
 
 
 def _submit(url: str, key: SigningKey, kind: Kind, payload: msgspec.Struct) -> None:
@@ -64,7 +64,7 @@ def _submit(url: str, key: SigningKey, kind: Kind, payload: msgspec.Struct) -> N
         info = ask(http, f"{url}/v1/info", rest.Info)
         account = ask(http, f"{url}/v1/accounts/0x{key.address.hex()}", rest.Account)
         lane = lane_of(kind)
-        seq = next((known.next_seq for known in account.lanes if known.lane == lane), 0)
+        seq = next((entry.next_seq for entry in account.lanes if entry.lane == lane), 0)
         tx = Tx(kind, key.address, lane, seq, info.height + VALID_BLOCKS, encode(payload))
         domain = Genesis.read(bytes.fromhex(info.genesis[2:])).ledger_domain()
         signed = SignedTx(tx, key.sign(tx.digest(domain)))

@@ -57,8 +57,8 @@ class GasMeter:
     def __getattr__(self, name: str) -> Any:
         return getattr(self._chain, name)
 
-    async def settle(self, *arguments: Any, **named: Any) -> Mined:
-        mined = await self._chain.settle(*arguments, **named)
+    async def settle(self, *arguments: Any, **options: Any) -> Mined:
+        mined = await self._chain.settle(*arguments, **options)
         self.settlements.append(mined.gas_used)
         return mined
 
@@ -102,16 +102,18 @@ async def fund(chain: RpcChain, addresses: Sequence[tuple[bytes, int]]) -> None:
 
     On any other chain the balances stay as they are. Raises Refused if one of them is then zero.
     """
-    empty = []
+    unfunded = []
     for address, wei in addresses:
-        have = await chain.balance(address)
-        if have < wei:
+        balance = await chain.balance(address)
+        if balance < wei:
             try:
                 await chain.rpc("hardhat_setBalance", "0x" + address.hex(), hex(wei))  # anvil supports it, too
             except Refused:
-                empty += [] if have else ["0x" + address.hex()]
-    if empty:
-        raise Refused(f"no ether for gas: {', '.join(empty)}", field="chain", fix="send some to each, and start again")
+                unfunded += [] if balance else ["0x" + address.hex()]
+    if unfunded:
+        raise Refused(
+            f"no ether for gas: {', '.join(unfunded)}", field="chain", fix="send some to each, and start again"
+        )
 
 
 def accounts(genesis: Genesis) -> list[tuple[bytes, int]]:
@@ -128,9 +130,9 @@ async def server_number(chain: RpcChain, genesis: Genesis, signer: bytes) -> int
         raise Unavailable(
             f"there is no contract yet at 0x{genesis.market_address.hex()}; `edgora deploy` puts it there"
         )
-    given, stake = await chain.server_of(signer), Wei(genesis.min_stake_gwei * 10**9)
-    if given is not None:
-        return given
+    server_id, stake = await chain.server_of(signer), Wei(genesis.min_stake_gwei * 10**9)
+    if server_id is not None:
+        return server_id
     if genesis.chain_id == DEVELOPMENT_CHAIN:
         await fund(chain, [(signer, GAS_MONEY)])
     if await chain.balance(signer) <= stake:
@@ -152,12 +154,12 @@ async def deploy_once(chain: Chain, deployer: SigningKey, genesis: Genesis, fold
     """
     path = folder / "deployment.json"
     if path.exists() and await chain.code_hash(genesis.market_address) is not None:
-        known = read_deployment(path)
-        await check_deployment(chain, known)
-        return known
-    made = await deploy(chain, deployer, genesis)
-    write_deployment(path, made)
-    return made
+        recorded = read_deployment(path)
+        await check_deployment(chain, recorded)
+        return recorded
+    deployment = await deploy(chain, deployer, genesis)
+    write_deployment(path, deployment)
+    return deployment
 
 
 async def open_chain(kind: str, setup: Setup, port: int = 0) -> RunningChain:
@@ -172,14 +174,14 @@ async def open_chain(kind: str, setup: Setup, port: int = 0) -> RunningChain:
             cast("Chain", gas), gas, kind, None, await deploy(chain, setup.deployer, setup.genesis), lambda: None
         )
     url = setup.scenario.chain.rpc_url if kind == "rpc" else ""
-    with ExitStack() as started:
+    with ExitStack() as cleanup:
         if not url:
             arguments = ("--chain-id", str(setup.genesis.chain_id))
             anvil = await asyncio.to_thread(start_anvil, port=port or None, arguments=arguments, block_time_s=2)
-            started.callback(anvil.stop)
+            cleanup.callback(anvil.stop)
             url = anvil.url
         remote = RpcChain(url, market)
         await fund(remote, accounts(setup.genesis))
         gas = GasMeter(remote)
         deployment = await deploy(remote, setup.deployer, setup.genesis)
-        return RunningChain(cast("Chain", gas), gas, kind, url, deployment, started.pop_all().close)
+        return RunningChain(cast("Chain", gas), gas, kind, url, deployment, cleanup.pop_all().close)

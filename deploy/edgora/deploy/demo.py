@@ -38,7 +38,7 @@ DEMO_SETTINGS = (
 
 Proposals get more time than usual, because four nodes share one interpreter.
 """
-_MINING = ("fleet.mining.policy=ddqn-vec",)
+_MINING_SETTINGS = ("fleet.mining.policy=ddqn-vec",)
 """Makes one UE mine, so that the report can show what its offloading reveals about it."""
 _LIVE_S = 120.0
 """How long to wait for all servers to go live."""
@@ -94,12 +94,12 @@ class _Progress:
 
 async def wait_live(urls: Sequence[str]) -> None:
     """Wait until every server is registered, has an advert and has published its keys. Raises Unavailable."""
-    async with AsyncClient(urls) as visitor:
-        end = time.monotonic() + _LIVE_S
-        while time.monotonic() < end:
+    async with AsyncClient(urls) as client:
+        deadline = time.monotonic() + _LIVE_S
+        while time.monotonic() < deadline:
             try:
-                listed = await visitor.servers()
-                if len(listed) == len(urls) and all(s.live and s.keys is not None for s in listed):
+                servers = await client.servers()
+                if len(servers) == len(urls) and all(s.live and s.keys is not None for s in servers):
                     return
             except Unavailable:
                 pass
@@ -110,18 +110,18 @@ async def wait_live(urls: Sequence[str]) -> None:
 async def _until_live(cluster: Cluster, progress: Console) -> None:
     began = time.monotonic()
     await wait_live(list(cluster.urls.values()))
-    took = time.monotonic() - began
-    progress.print(f"{len(cluster.nodes)} nodes live on {cluster.chain.kind} after {took:.1f} s", highlight=False)
+    elapsed_s = time.monotonic() - began
+    progress.print(f"{len(cluster.nodes)} nodes live on {cluster.chain.kind} after {elapsed_s:.1f} s", highlight=False)
     for index, url in cluster.urls.items():
         progress.print(f"node {index}: {url}  (API: {url}/openapi.json)", highlight=False)
 
 
-async def _load(
+async def _run_load(
     cluster: Cluster,
     fleet: Fleet,
     arrivals: Sequence[Arrival],
     on_change: Callable[[TaskRecord], None],
-    enough: asyncio.Event | None = None,
+    stop: asyncio.Event | None = None,
 ) -> FleetRun:
     return await run_fleet(
         fleet,
@@ -132,7 +132,7 @@ async def _load(
         genesis_id="0x" + cluster.setup.genesis.id.hex(),
         on_change=on_change,
         planner=cluster.planner,
-        enough=enough,
+        enough=stop,
         on_done=cluster.on_done,
     )
 
@@ -145,7 +145,7 @@ async def run_scenario(scenario: Scenario, keep: Path | None, progress: Console)
         await _until_live(cluster, progress)
         table = _Progress(progress, len(arrivals))
         with table.live if table.live is not None else nullcontext():
-            run = await _load(cluster, scenario.fleet, arrivals, table.changed)
+            run = await _run_load(cluster, scenario.fleet, arrivals, table.changed)
         report = await report_run(
             cluster.setup.genesis,
             scenario.name,
@@ -165,7 +165,7 @@ async def run_scenario(scenario: Scenario, keep: Path | None, progress: Console)
 
 def scenario_of(path: Path | None, settings: Sequence[str]) -> Scenario:
     """Load the scenario for `edgora demo` from a file or by name; None gives the built-in city. Raises Refused."""
-    return load(path, settings if path is not None else [*DEMO_SETTINGS, *_MINING, *settings])
+    return load(path, settings if path is not None else [*DEMO_SETTINGS, *_MINING_SETTINGS, *settings])
 
 
 def run_demo(scenario: Path | None, settings: Sequence[str], keep: Path | None, progress: Console) -> Report:
@@ -184,23 +184,23 @@ async def serve(
     `lan` is the address at which phones can open the page. "" chooses one automatically, and None disables phone
     access.
     """
-    own = own_addresses()
-    phones = "" if lan is None else choose_address(lan, own)
+    interfaces = own_addresses()
+    phones = "" if lan is None else choose_address(lan, interfaces)
     fleet = lasting(scenario.fleet, per_minute, MOST_MINUTES)
     arrivals = draw_arrivals(fleet, scenario.plan, scenario.seed)
     async with Cluster(scenario, keep, scenario.ports.board, own_ports=True, phones=phones) as cluster:
         await _until_live(cluster, progress)
         progress.print(f"board: {cluster.board_url}; Ctrl-C ends it", highlight=False)
         if phones:
-            invite(cluster.phones_url, own, progress)
+            invite(cluster.phones_url, interfaces, progress)
 
-        def told(record: TaskRecord) -> None:
+        def print_error(record: TaskRecord) -> None:
             if record.done and record.error is not None:
                 progress.print(f"task {record.number}: {record.error}", markup=False, highlight=False)
 
-        enough = until_interrupted(progress.print)
-        run = await _load(cluster, fleet, arrivals, told, enough)
-        await enough.wait()
+        interrupted = until_interrupted(progress.print)
+        run = await _run_load(cluster, fleet, arrivals, print_error, interrupted)
+        await interrupted.wait()
         return run
 
 

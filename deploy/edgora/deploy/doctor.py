@@ -24,12 +24,12 @@ from edgora.wire.genesis import LinkEndpoint
 
 __all__ = ["Finding", "examine"]
 
-_SKEW_MS = 1_000
+_MAX_SKEW_MS = 1_000
 """A clock offset this large between a node and this machine is an error."""
 _MIN_FREE_BYTES = 2 * 1024**3
 _SYNCS = 32
 """How many synced writes are timed to measure the disk."""
-_SLOW_MS = 20
+_SLOW_SYNC_MS = 20
 """A median latency of synced writes above this gives a warning."""
 _MAX_HEAD_AGE_S = 60
 """A warning is given if the time of the chain's latest block differs from the local clock by more than this."""
@@ -45,15 +45,15 @@ class Finding(msgspec.Struct):
     numbers: Mapping[str, int | float | str] = {}
 
 
-def _port(port: int) -> Finding:
+def _check_port(port: int) -> Finding:
     if is_free(port):
         return Finding(f"port {port}", "ok", f"127.0.0.1:{port} is free")
     fix = "stop it, or set other ports (scenario: ports; compose: EDGORA_NODE<i>_PORT, EDGORA_CHAIN_PORT)"
     return Finding(f"port {port}", "warn", f"127.0.0.1:{port} is taken by {listener(port)}", fix)
 
 
-def _disk(folder: Path) -> Finding:
-    folder = next(place for place in (folder, *folder.absolute().parents) if place.is_dir())
+def _check_disk(folder: Path) -> Finding:
+    folder = next(path for path in (folder, *folder.absolute().parents) if path.is_dir())
     free = shutil.disk_usage(folder).free
     times = []
     with tempfile.TemporaryFile(dir=folder) as file:
@@ -67,14 +67,14 @@ def _disk(folder: Path) -> Finding:
     verdict, fix = "ok", None
     if free < _MIN_FREE_BYTES:
         verdict, fix = "bad", "free at least 2 GiB: a node that cannot write stops"
-    elif median > _SLOW_MS:
+    elif median > _SLOW_SYNC_MS:
         verdict, fix = "warn", "every vote waits for the disk; a faster one shortens each block"
     synced = f"64 KiB synced in {median:.2f} ms (worst {worst:.1f} ms) {durability()}"
     numbers = {"free_octets": free, "sync_ms_p50": round(median, 3), "sync_ms_max": round(worst, 3)}
     return Finding("disk", verdict, f"{free / 1e9:.1f} GB free in {folder}; {synced}", fix, numbers)
 
 
-def _speed(slots: int, advertised: int) -> Finding:
+def _check_speed(slots: int, advertised: int) -> Finding:
     speed = speed_here(slots)
     sentence = f"{speed:,} fuel/s in each of {slots} slots, all busy, whatever a module does: advertise at most that"
     numbers = {"fuel_per_s": speed, "slots": slots}
@@ -93,14 +93,14 @@ def _engine(genesis_engine: str | None) -> Finding:
     return Finding("engine", "bad", sentence, fix)
 
 
-def _anvil() -> Finding:
-    found = find_anvil()
-    if found is None:
+def _check_anvil() -> Finding:
+    path = find_anvil()
+    if path is None:
         return Finding("anvil", "warn", "no anvil found; the demo uses the in-process EVM", GET_ANVIL)
-    return Finding("anvil", "ok", f"anvil at {found}")
+    return Finding("anvil", "ok", f"anvil at {path}")
 
 
-async def _chain(url: str) -> Finding:
+async def _check_chain(url: str) -> Finding:
     chain = RpcChain(url, bytes(20), call_timeout_s=3)
     try:
         head = await chain.latest()
@@ -108,20 +108,20 @@ async def _chain(url: str) -> Finding:
         return Finding("chain", "bad", error.detail, "start the chain, or give its URL with --rpc")
     finally:
         await chain.close()
-    behind = int(time.time()) - head.time_s
+    age_s = int(time.time()) - head.time_s
     verdict, fix = "ok", None
-    if abs(behind) > _MAX_HEAD_AGE_S:
+    if abs(age_s) > _MAX_HEAD_AGE_S:
         verdict = "warn"
         fix = "look whether the chain makes blocks and has the right time: tasks wait while it is not seen"
-    numbers = {"block": head.number, "behind_s": behind}
-    return Finding("chain", verdict, f"{url}: block {head.number}, {behind} s old", fix, numbers)
+    numbers = {"block": head.number, "behind_s": age_s}
+    return Finding("chain", verdict, f"{url}: block {head.number}, {age_s} s old", fix, numbers)
 
 
-async def _links(address: str) -> Finding:
+async def _check_link(address: str) -> Finding:
     """Check that this machine can connect to a validator's link port."""
-    there = LinkEndpoint.of(address, "links")
+    endpoint = LinkEndpoint.of(address, "links")
     try:
-        (await connect(there.host, there.port)).close()
+        (await connect(endpoint.host, endpoint.port)).close()
     except ConnectionError as error:
         return Finding(f"links {address}", "bad", str(error), "start its node, or open the port to the other servers")
     return Finding(f"links {address}", "ok", "the port is open to this machine")
@@ -131,20 +131,20 @@ async def _node(http: httpx2.AsyncClient, url: str) -> list[Finding]:
     try:
         sent = time.time()
         reply = await http.get(f"{url}/v1/info")
-        back = time.time()
+        received = time.time()
         info = msgspec.json.decode(reply.content, type=rest.Info)
         status = msgspec.json.decode((await http.get(f"{url}/v1/status")).content, type=rest.Status)
     except (httpx2.HTTPError, httpx2.InvalidURL, msgspec.DecodeError) as error:
-        why = str(error) or type(error).__name__
-        return [Finding(f"node {url}", "bad", f"does not answer: {why}", "start it, or look into its log")]
-    skew = info.time_ms - 500 * (sent + back)
-    verdict, fix = ("ok", None) if abs(skew) < _SKEW_MS else ("bad", "set both clocks by NTP")
-    well = status.alarm is None and all(voter.connected for voter in status.voters)
+        reason = str(error) or type(error).__name__
+        return [Finding(f"node {url}", "bad", f"does not answer: {reason}", "start it, or look into its log")]
+    skew_ms = info.time_ms - 500 * (sent + received)
+    verdict, fix = ("ok", None) if abs(skew_ms) < _MAX_SKEW_MS else ("bad", "set both clocks by NTP")
+    healthy = status.alarm is None and all(voter.connected for voter in status.voters)
     trouble, _, remedy = status.chain_trouble.partition("; ")
     return [
         Finding(f"chain of {url}", "bad" if trouble else "ok", trouble or status.duties["chain_facts"], remedy or None),
-        Finding(f"clock {url}", verdict, f"its clock is {skew:+.0f} ms from ours", fix, {"skew_ms": round(skew)}),
-        Finding(f"consensus {url}", "ok" if well else "warn", status.sentence),
+        Finding(f"clock {url}", verdict, f"its clock is {skew_ms:+.0f} ms from ours", fix, {"skew_ms": round(skew_ms)}),
+        Finding(f"consensus {url}", "ok" if healthy else "warn", status.sentence),
     ]
 
 
@@ -164,16 +164,16 @@ async def examine(
     `folder` is the node's data folder, which need not exist yet. `advertised` is the speed in fuel/s that a server on
     this machine would advertise. `links` are the validators' link addresses, as host:port.
     """
-    found = [_port(port) for port in ports]
-    found += [await asyncio.to_thread(_disk, folder), _engine(genesis_engine)]
+    findings = [_check_port(port) for port in ports]
+    findings += [await asyncio.to_thread(_check_disk, folder), _engine(genesis_engine)]
     if chain_rpc is not None:
-        found.append(await _chain(chain_rpc))
+        findings.append(await _check_chain(chain_rpc))
     elif not links:
-        found.append(_anvil())
-    found += await asyncio.gather(*map(_links, links))
+        findings.append(_check_anvil())
+    findings += await asyncio.gather(*map(_check_link, links))
     async with httpx2.AsyncClient(timeout=3.0) as http:
-        for told in await asyncio.gather(*(_node(http, url.rstrip("/")) for url in nodes)):
-            found += told
+        for node_findings in await asyncio.gather(*(_node(http, url.rstrip("/")) for url in nodes)):
+            findings += node_findings
     if slots:
-        found.append(await asyncio.to_thread(_speed, slots, advertised))
-    return found
+        findings.append(await asyncio.to_thread(_check_speed, slots, advertised))
+    return findings

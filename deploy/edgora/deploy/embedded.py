@@ -107,7 +107,7 @@ class Cluster:
         round takes the plan of the nodes' built-in greedy algorithm.
         """
         self.scenario = scenario
-        self._keep = folder
+        self._kept_folder = folder
         self.folder = folder or Path()
         self.network = network or MemoryNetwork()
         self.nodes: list[EmbeddedNode] = []
@@ -116,7 +116,7 @@ class Cluster:
         self._bus = MemoryBus()
         self.planner = Planner(self._bus, solve_in_thread)
         """Makes the plans of fleets that have an allocation policy."""
-        self._undo = AsyncExitStack()
+        self._cleanup = AsyncExitStack()
         self.on_done: Callable[[Done], None] | None = None
         """A callback for a fleet's clients that records a trace span for each finished operation. Set by `start`."""
         self._own_ports, self._allocators = own_ports, allocators
@@ -141,7 +141,7 @@ class Cluster:
     @property
     def urls(self) -> Mapping[int, str]:
         """The REST URL of each server."""
-        return {i: e.public_url for i, e in enumerate(self.setup.endpoints)}
+        return {i: endpoint.public_url for i, endpoint in enumerate(self.setup.endpoints)}
 
     @property
     def board_url(self) -> str | None:
@@ -161,11 +161,11 @@ class Cluster:
 
     def skipped(self) -> dict[int, list[Skipped]]:
         """Return, by round, the allocators that made no proposal, with their reasons."""
-        found: dict[int, list[Skipped]] = {}
+        by_round: dict[int, list[Skipped]] = {}
         for node in self.nodes:
             for number, skips in node.api.skipped.items():
-                found.setdefault(number, []).extend(skips)
-        return found
+                by_round.setdefault(number, []).extend(skips)
+        return by_round
 
     def paces(self) -> dict[bytes, Pace]:
         """Return, by offer id, the speed to which an executor throttled the task, with the reason."""
@@ -176,17 +176,17 @@ class Cluster:
         scenario, clock = self.scenario, SystemClock()
         kind = chain_kind(scenario.chain.kind)
         chain_id = EVM_CHAIN_ID if kind == "evm" else scenario.chain.chain_id
-        first, count = scenario.ports.api if self._own_ports else 0, scenario.consortium.nodes
-        ports = [first + i * scenario.ports.api_step if first else free_port() for i in range(count)]
+        first_port, count = scenario.ports.api if self._own_ports else 0, scenario.consortium.nodes
+        ports = [first_port + i * scenario.ports.api_step if first_port else free_port() for i in range(count)]
         endpoints = [Endpoint(f"http://127.0.0.1:{p}", f"http://127.0.0.1:{p}") for p in ports]
         self.setup = await asyncio.to_thread(draw_setup, scenario, endpoints, clock.now_ms(), chain_id)
-        if self._keep is None:
+        if self._kept_folder is None:
             self.folder = Path(tempfile.mkdtemp(prefix="edgora-"))
-            self._undo.push_async_callback(asyncio.to_thread, shutil.rmtree, self.folder, ignore_errors=True)
-        self._undo.push_async_callback(self._bus.close)
+            self._cleanup.push_async_callback(asyncio.to_thread, shutil.rmtree, self.folder, ignore_errors=True)
+        self._cleanup.push_async_callback(self._bus.close)
         self.chain = await open_chain(kind, self.setup, scenario.ports.chain)
-        self._undo.push_async_callback(self.chain.close)
-        self._undo.push_async_callback(self._stop_nodes)
+        self._cleanup.push_async_callback(self.chain.close)
+        self._cleanup.push_async_callback(self._stop_nodes)
         for index in range(count):
             self.nodes.append(await self.start_node(index))
         for index in range(count if self._allocators else 0):
@@ -195,7 +195,7 @@ class Cluster:
         if self._board_port is not None:
             await self._start_board(self._board_port)
         if self.faults is not None:
-            self._undo.callback(self.faults.let_go)
+            self._cleanup.callback(self.faults.let_go)
 
     async def start_node(self, index: int) -> EmbeddedNode:
         """Start or restart one node, using the data in its folder."""
@@ -206,23 +206,23 @@ class Cluster:
         if self.faults is not None:
             links = self.faults.links(identity, links)
         consensus = ConsensusNode(identity, home / "consensus", links, clock, Market.from_genesis(setup.genesis))
-        async with AsyncExitStack() as undo:  # if a step fails, stop the parts that have started
+        async with AsyncExitStack() as cleanup:  # if a step fails, stop the parts that have started
             await consensus.start()
-            undo.push_async_callback(consensus.stop)
-            api = self._api(index, consensus, home / "api", clock)
+            cleanup.push_async_callback(consensus.stop)
+            api = self._build_api(index, consensus, home / "api", clock)
             await api.start()
-            undo.push_async_callback(api.stop)
+            cleanup.push_async_callback(api.stop)
             port = int(setup.endpoints[index].public_url.rpartition(":")[2])
             app = api.app if self.faults is None else self.faults.gate(index, api.app)
             web = await WebServer.start(port, app)
-            undo.pop_all()
+            cleanup.pop_all()
         return EmbeddedNode(index, consensus, api, web.server, web.serving)
 
-    def _api(self, index: int, consensus: ConsensusNode, data: Path, clock: SystemClock) -> ApiNode:
+    def _build_api(self, index: int, consensus: ConsensusNode, data_dir: Path, clock: SystemClock) -> ApiNode:
         setup, server = self.setup, self.scenario.server(index)
         keys, url = setup.nodes[index], setup.endpoints[index].public_url
         settings = NodeSettings(
-            data_dir=data,
+            data_dir=data_dir,
             index=index,
             public_url=url,
             network_url=url,
@@ -234,14 +234,14 @@ class Cluster:
             advert=AdvertSettings(**server.advert()),
         )
         runner: Runner = PoolRunner(Sandbox(), server.slots)
-        more: MoreDuties = no_more
+        extra_duties: MoreDuties = no_more
         task_runner: MakeTaskRunner = TaskRunner
         if self.faults is not None:
-            runner, more = self.faults.runner(index, runner), self.faults.duties(index)
+            runner, extra_duties = self.faults.runner(index, runner), self.faults.duties(index)
             task_runner = self.faults.task_runner(index)
         node_keys = NodeKeys(keys.signing, keys.sealing, keys.link.spki, setup.deployer)
         ports = Ports(consensus.consensus, consensus.store, self.chain.chain, self._bus, runner, clock)
-        return ApiNode(setup.genesis, node_keys, settings, ports, more, task_runner)
+        return ApiNode(setup.genesis, node_keys, settings, ports, extra_duties, task_runner)
 
     async def _start_board(self, port: int) -> None:
         nodes, name = tuple(self.urls.values()), self.scenario.name
@@ -250,16 +250,16 @@ class Cluster:
             settings = BoardSettings(nodes=nodes, host=self._phones, scenario=name, certificate=certificate)
             board = build_board(settings, BoardNodes(settings))
             page = await WebServer.start(port, board, "on", self._phones, certificate)
-            self._undo.push_async_callback(page.stop, at_once=True)  # the phones' event streams never end
+            self._cleanup.push_async_callback(page.stop, at_once=True)  # the phones' event streams never end
         settings = BoardSettings(nodes=nodes, port=port, scenario=name, phones=self.phones_url)
         panel = () if self.faults is None else fault_routes(self.faults)
         page = await WebServer.start(port, build_board(settings, BoardNodes(settings), panel), "on")
-        self._undo.push_async_callback(page.stop, at_once=True)
+        self._cleanup.push_async_callback(page.stop, at_once=True)
 
     def _open_tracing(self, service: str, instance: str) -> Tracing:
         """Open the trace exporter for a component other than a node. It is closed when the cluster stops."""
         spans = open_tracing(service, instance, from_environment(os.environ))
-        self._undo.callback(spans.close)
+        self._cleanup.callback(spans.close)
         return spans
 
     async def _start_worker(self, index: int) -> None:
@@ -269,13 +269,13 @@ class Cluster:
         engine = ThreadEngine(policy, floor_bps=self.setup.genesis.market.floor_bps)
         solve_ms, spans = self.setup.genesis.market.solve_ms, self._open_tracing("allocator", str(index))
         worker = AllocatorWorker(self._bus, index, engine, solve_ms=solve_ms, tracing=spans)
-        working = asyncio.create_task(worker.run())
-        self._undo.push_async_callback(asyncio.wait, [working])
-        self._undo.callback(working.cancel)
+        task = asyncio.create_task(worker.run())
+        self._cleanup.push_async_callback(asyncio.wait, [task])
+        self._cleanup.callback(task.cancel)
 
     async def stop(self) -> None:
         """Stop everything in reverse order of starting, and remove the folder if it is temporary."""
-        await self._undo.aclose()
+        await self._cleanup.aclose()
 
     async def _stop_nodes(self) -> None:
         for node in reversed(self.nodes):

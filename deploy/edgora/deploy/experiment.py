@@ -42,13 +42,13 @@ class ScenarioWork:
 
 
 def _mean(values: Iterable[float | None]) -> float | None:
-    found = [value for value in values if value is not None]
-    return statistics.fmean(found) if found else None
+    present = [value for value in values if value is not None]
+    return statistics.fmean(present) if present else None
 
 
 def figures(report: Report) -> dict[str, Cell]:
     """Flatten a report into named values. `problems` counts the report's problems, and `why` lists them."""
-    found: dict[str, Cell] = {
+    metrics: dict[str, Cell] = {
         "problems": len(report.problems),
         "why": "; ".join(report.problems)[:1000],
         **{name: getattr(report, name) for name in ("tasks", "settled", "refunded", "verified", "height", "wall_s")},
@@ -63,18 +63,18 @@ def figures(report: Report) -> dict[str, Cell]:
         "fuel": _mean(record.fuel_used for record in report.records if record.state == "SETTLED"),
     }
     for stage in report.latency_ms:
-        found |= {f"{stage.stage}_p50_ms": stage.p50, f"{stage.stage}_p99_ms": stage.p99}
-    found |= {f"gas_{name}": value for name, value in report.gas.items()}
+        metrics |= {f"{stage.stage}_p50_ms": stage.p50, f"{stage.stage}_p99_ms": stage.p99}
+    metrics |= {f"gas_{name}": value for name, value in report.gas.items()}
     for means in report.privacy[:1]:  # the run's own policy comes first
-        told = ("reward", "privacy", "cost", "energy_mj", "latency_ms", "sent")
-        found |= {f"mining_{name}": getattr(means, name) for name in told}
+        names = ("reward", "privacy", "cost", "energy_mj", "latency_ms", "sent")
+        metrics |= {f"mining_{name}": getattr(means, name) for name in names}
     if report.mined:
-        found["mining_met_ms"] = _mean(slot.met_ms for slot in report.mined)
+        metrics["mining_met_ms"] = _mean(slot.met_ms for slot in report.mined)
     if batches := report.gas.get("settled_batches"):
-        found["tasks_per_batch"] = report.settled / batches
+        metrics["tasks_per_batch"] = report.settled / batches
     if published := sum(miner.published for miner in report.miners):
-        found["reward_gwei"] = sum(miner.reward_gwei for miner in report.miners) / published
-    for compared in report.predictions:
-        if compared.what == "task, ms, mean":
-            found |= {"task_ms": compared.live, "task_predicted_ms": compared.predicted}
-    return found
+        metrics["reward_gwei"] = sum(miner.reward_gwei for miner in report.miners) / published
+    for comparison in report.predictions:
+        if comparison.what == "task, ms, mean":
+            metrics |= {"task_ms": comparison.live, "task_predicted_ms": comparison.predicted}
+    return metrics

@@ -39,11 +39,11 @@ class Gate:
     async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
         await self._open.wait()
 
-        async def gated(message: Message) -> None:
+        async def gated_send(message: Message) -> None:
             await self._open.wait()
             await send(message)
 
-        await self._app(scope, receive, gated)
+        await self._app(scope, receive, gated_send)
 
     def hold(self) -> None:
         self._open.clear()
@@ -96,8 +96,8 @@ class EmbeddedFaults:
             self._network.release(index)
 
     def _current_lie(self, index: int) -> Lie | None:
-        known = self._nodes.get(index)
-        return None if known is None else known.lie
+        fault = self._nodes.get(index)
+        return None if fault is None else fault.lie
 
     # ---- the interface of `ports.faults`
 
@@ -111,45 +111,45 @@ class EmbeddedFaults:
 
     async def act(self, order: FaultOrder) -> NodeFault:
         async with self._lock:
-            found = allowed_order(order, await self.nodes())
+            current = allowed_order(order, await self.nodes())
             match order.act:
                 case Act.KILL:
-                    goal = replace(found, state=State.KILLED)
+                    target = replace(current, state=State.KILLED)
                 case Act.PAUSE:
-                    goal = replace(found, state=State.PAUSED)
+                    target = replace(current, state=State.PAUSED)
                 case Act.CUT:
-                    goal = replace(found, state=State.CUT)
+                    target = replace(current, state=State.CUT)
                 case Act.LIE:
-                    goal = replace(found, lie=order.lie)
+                    target = replace(current, lie=order.lie)
                 case Act.HEAL:
-                    goal = replace(found, state=State.UP, lie=None)
-            if goal != found:
-                await self._become(found, goal)
-                self._nodes[found.index] = replace(goal, since_ms=self._clock.now_ms())
-            return self._nodes[found.index]
+                    target = replace(current, state=State.UP, lie=None)
+            if target != current:
+                await self._transition(current, target)
+                self._nodes[current.index] = replace(target, since_ms=self._clock.now_ms())
+            return self._nodes[current.index]
 
-    async def _become(self, found: NodeFault, goal: NodeFault) -> None:
+    async def _transition(self, current: NodeFault, target: NodeFault) -> None:
         """Take a node from one state to another."""
-        index = found.index
-        if found.state is State.PAUSED and goal.state is not State.PAUSED:
+        index = current.index
+        if current.state is State.PAUSED and target.state is not State.PAUSED:
             self._gates[index].release()
             self._network.release(index)
-        match goal.state:
+        match target.state:
             case State.KILLED:
                 await self._kill(index)
             case State.PAUSED:
                 self._gates[index].hold()
                 self._network.hold(index)
-            case State.UP if found.state is State.KILLED:
+            case State.UP if current.state is State.KILLED:
                 # Clear the lie first, or the restarted node would begin by lying again.
-                self._nodes[index] = replace(found, lie=None)
+                self._nodes[index] = replace(current, lie=None)
                 await self._restart(index)
             case State.UP | State.CUT:
                 pass
-        self._cut_off({**self._nodes, index: goal})
+        self._apply_cuts({**self._nodes, index: target})
 
-    def _cut_off(self, nodes: dict[int, NodeFault]) -> None:
+    def _apply_cuts(self, nodes: dict[int, NodeFault]) -> None:
         """Cut every link of the nodes in state CUT, and restore all other links."""
-        alone = {index for index, node in nodes.items() if node.state is State.CUT}
+        isolated = {index for index, node in nodes.items() if node.state is State.CUT}
         for a, b in combinations(range(self._count), 2):
-            (self._network.mend if alone.isdisjoint((a, b)) else self._network.cut)(a, b)
+            (self._network.mend if isolated.isdisjoint((a, b)) else self._network.cut)(a, b)

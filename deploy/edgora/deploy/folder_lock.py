@@ -24,32 +24,32 @@ _STOP_SIGNALS = ((signal.SIGTERM, 45.0), (signal.SIGKILL, 5.0))
 class FolderLock:
     """Locks a run folder until `close`. Processes that work in the folder must be started in `group`."""
 
-    def __init__(self, folder: Path, tell: Callable[[str], None]) -> None:
+    def __init__(self, folder: Path, report: Callable[[str], None]) -> None:
         """Take the lock. Raises Refused if another `edgora up` holds it.
 
-        `tell` is called with a message if orphaned processes have to be stopped first.
+        `report` is called with a message if orphaned processes have to be stopped first.
         """
         folder.mkdir(parents=True, exist_ok=True)
-        self._own = _open(folder / "up.lock")
-        if not _try_lock(self._own):
-            pid = _read_id(self._own)
+        self._up_lock = _open(folder / "up.lock")
+        if not _try_lock(self._up_lock):
+            pid = _read_id(self._up_lock)
             raise Refused(
                 f"`edgora up` runs {folder} already: process {pid}",
                 field="folder",
                 fix=f"stop it with `kill -INT {pid}`, or give another --folder",
             )
-        _write_id(self._own, os.getpid())
-        self._shared = _open(folder / "processes.lock")
-        if not _try_lock(self._shared):
-            tell(f"stopping what an earlier `edgora up` left running in {folder}")
-            _end_holders(self._shared, folder)
-        self.group = ChildGroup(self._shared)
-        _write_id(self._shared, self.group.id)
+        _write_id(self._up_lock, os.getpid())
+        self._processes_lock = _open(folder / "processes.lock")
+        if not _try_lock(self._processes_lock):
+            report(f"stopping what an earlier `edgora up` left running in {folder}")
+            _stop_holders(self._processes_lock, folder)
+        self.group = ChildGroup(self._processes_lock)
+        _write_id(self._processes_lock, self.group.id)
 
     def close(self) -> None:
         self.group.close()
-        os.close(self._shared)
-        os.close(self._own)
+        os.close(self._processes_lock)
+        os.close(self._up_lock)
 
 
 def _open(path: Path) -> int:
@@ -75,15 +75,15 @@ def _write_id(file: int, number: int) -> None:
     os.pwrite(file, str(number).encode(), 0)
 
 
-def _end_holders(file: int, folder: Path) -> None:
+def _stop_holders(file: int, folder: Path) -> None:
     """Stop the process group that holds the lock, and take the lock. The group's id cannot be reused while it lives."""
     group = _read_id(file)
-    for how, seconds in _STOP_SIGNALS:
+    for stop_signal, seconds in _STOP_SIGNALS:
         if group:
             with suppress(ProcessLookupError):
-                os.killpg(group, how)
-        end = time.monotonic() + seconds
-        while time.monotonic() < end:
+                os.killpg(group, stop_signal)
+        deadline = time.monotonic() + seconds
+        while time.monotonic() < deadline:
             if _try_lock(file):
                 return
             time.sleep(0.05)

@@ -28,46 +28,52 @@ def measure(item: str, out: Path, setting: Setting, note: Note, work: Callable[[
     on Ctrl-C.
     """
     make_folder(out)
-    asked = LIVE.get(item, "none: its paper does not say how a platform could show it")
-    found = Live(item=item, none=asked) if isinstance(asked, str) else _measured(item, asked, out, setting, note, work)
-    (out / f"{item}.live.json").write_bytes(msgspec.json.format(msgspec.json.encode(found)) + b"\n")
-    return found
+    points = LIVE.get(item, "none: its paper does not say how a platform could show it")
+    result = (
+        Live(item=item, none=points)
+        if isinstance(points, str)
+        else _measure_points(item, points, out, setting, note, work)
+    )
+    (out / f"{item}.live.json").write_bytes(msgspec.json.format(msgspec.json.encode(result)) + b"\n")
+    return result
 
 
-def _measured(item: str, asked: Points, out: Path, setting: Setting, note: Note, work: Callable[[str], Work]) -> Live:
-    platform, seeds = work(asked.scenario), setting.seeds(asked.seeds, 1)
-    names = list(asked.points)
+def _measure_points(
+    item: str, spec: Points, out: Path, setting: Setting, note: Note, work: Callable[[str], Work]
+) -> Live:
+    platform, seeds = work(spec.scenario), setting.seeds(spec.seeds, 1)
+    names = list(spec.points)
     if setting.quick:
         names = list(dict.fromkeys([names[0], names[-1]]))
     pieces: dict[str, list[Piece]] = {}
     for name in names:
-        note(f"{asked.across} {name}")
-        outcome = run(platform, Plan({**asked.fixed, **asked.points[name]}, {}, seeds), out)
+        note(f"{spec.across} {name}")
+        outcome = run(platform, Plan({**spec.fixed, **spec.points[name]}, {}, seeds), out)
         if not outcome.finished:
             raise KeyboardInterrupt
-        for _, seed, why in outcome.failed:
-            raise Unavailable(f"{item}: {asked.across} {name} with seed {seed} failed: {why}")
+        for _, seed, reason in outcome.failed:
+            raise Unavailable(f"{item}: {spec.across} {name} with seed {seed} failed: {reason}")
         pieces[name] = list(outcome.pieces)
-    every = [piece for found in pieces.values() for piece in found]
+    all_pieces = [piece for runs in pieces.values() for piece in runs]
     return Live(
         item=item,
-        across=asked.across,
-        columns=[column.words for column in asked.columns],
-        model=next((column.words for column in asked.columns if column.model), ""),
-        rows=[Row(name, [_value(column, found) for column in asked.columns]) for name, found in pieces.items()],
-        simulated=asked.simulated,
-        differs=asked.differs,
-        scenario=asked.scenario,
+        across=spec.across,
+        columns=[column.words for column in spec.columns],
+        model=next((column.words for column in spec.columns if column.model), ""),
+        rows=[Row(name, [_column_mean(column, runs) for column in spec.columns]) for name, runs in pieces.items()],
+        simulated=spec.simulated,
+        differs=spec.differs,
+        scenario=spec.scenario,
         seeds=list(seeds),
-        wall_s=round(sum(piece.took_s for piece in every), 1),
-        machine=every[0].machine,
-        version=every[0].version,
-        problems=sorted({str(piece.figures["why"]) for piece in every if piece.figures.get("why")}),
+        wall_s=round(sum(piece.took_s for piece in all_pieces), 1),
+        machine=all_pieces[0].machine,
+        version=all_pieces[0].version,
+        problems=sorted({str(piece.figures["why"]) for piece in all_pieces if piece.figures.get("why")}),
     )
 
 
-def _value(column: Column, pieces: list[Piece]) -> Statistic | None:
-    found = [
+def _column_mean(column: Column, pieces: list[Piece]) -> Statistic | None:
+    values = [
         value / column.unit for piece in pieces if isinstance(value := piece.figures.get(column.figure), int | float)
     ]
-    return mean(found) if found else None
+    return mean(values) if values else None

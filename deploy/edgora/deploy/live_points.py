@@ -46,7 +46,7 @@ _GWEI = 1e9
 _NO_REFUNDS: Settings = {"plan.cancelled": 0, "plan.expired": 0}
 
 
-def _everywhere(key: str, value: object) -> Settings:
+def _on_all_servers(key: str, value: object) -> Settings:
     """Return settings that set `key` to `value` on all four servers."""
     return {f"servers.{server}.{key}": value for server in range(4)}
 
@@ -54,7 +54,7 @@ def _everywhere(key: str, value: object) -> Settings:
 # ---- mta: what servers earn together ---------------------------------------------------------------------------------
 
 _CITY: Settings = {**_NO_REFUNDS, "fleet.mining.policy": "", "fleet.rate_per_s": 10}
-_WORTH = (Column("optimum_wei", "best possible, gwei", _GWEI), Column("utility_wei", "utility, gwei", _GWEI))
+_UTILITY_COLUMNS = (Column("optimum_wei", "best possible, gwei", _GWEI), Column("utility_wei", "utility, gwei", _GWEI))
 
 _MTA: _Figures = {
     "mta.fig2": Points(
@@ -62,7 +62,7 @@ _MTA: _Figures = {
         fixed=_CITY,
         across="tasks",
         points={str(tasks): {"fleet.tasks": tasks} for tasks in (6, 12, 24)},
-        columns=_WORTH,
+        columns=_UTILITY_COLUMNS,
         simulated="rises",
         differs="There are four servers throughout.",
     ),
@@ -71,7 +71,7 @@ _MTA: _Figures = {
         fixed={**_CITY, "fleet.tasks": 12},
         across="bid above the dearest ask, gwei/Mfuel",
         points={str(margin): {"fleet.margin": [margin, margin]} for margin in (5, 20, 80)},
-        columns=_WORTH,
+        columns=_UTILITY_COLUMNS,
         simulated="rises",
         differs="Only prices vary: a program's inputs have one size.",
     ),
@@ -80,73 +80,73 @@ _MTA: _Figures = {
 
 # ---- tcr and dpe: the objective with planned delays and with measured delays ----------------------------------------
 
-_WAVE: Settings = {**_NO_REFUNDS, "fleet.planning.every_s": 600, "fleet.planning.budget_s": 20}
-_TWELVE: Settings = {**_WAVE, "fleet.tasks": 12, "fleet.planning.tasks": 12}
-_WAITS = (
+_ONE_WAVE: Settings = {**_NO_REFUNDS, "fleet.planning.every_s": 600, "fleet.planning.budget_s": 20}
+_TWELVE_TASKS: Settings = {**_ONE_WAVE, "fleet.tasks": 12, "fleet.planning.tasks": 12}
+_DELAY_CAVEAT = (
     "Tasks also wait for consensus and for the market's rounds, of which plans know nothing, and NFT checks go whole, "
     "although plans split them."
 )
-_SIZE = "This is wall time, on processors that the servers use as well."
+_TIMING_CAVEAT = "This is wall time, on processors that the servers use as well."
 
 
-def _met(objective: str) -> tuple[Column, Column]:
+def _objective_columns(objective: str) -> tuple[Column, Column]:
     planned = Column("planned_objective", f"{objective} as planned", model=True)
     return planned, Column("met_objective", f"{objective} as met")
 
 
-def _methods(paper: str, *solvers: str) -> Mapping[str, Settings]:
+def _method_points(paper: str, *solvers: str) -> Mapping[str, Settings]:
     return {solver: {"fleet.allocation": f"{paper}:{solver}"} for solver in solvers}
 
 
-def _sizes(paper: str, solver: str) -> Points:
+def _timing_points(paper: str, solver: str) -> Points:
     """Return the runs that measure a solver's wall time for 6, 12 and 24 UEs."""
     return Points(
         scenario=paper,
-        fixed={**_WAVE, "fleet.allocation": f"{paper}:{solver}"},
+        fixed={**_ONE_WAVE, "fleet.allocation": f"{paper}:{solver}"},
         across="UEs",
         points={str(n): {"fleet.ues": n, "fleet.tasks": n, "fleet.planning.tasks": n} for n in (6, 12, 24)},
         columns=(Column("planner_s", f"time of {solver}, s"),),
         simulated="rises",
-        differs=_SIZE,
+        differs=_TIMING_CAVEAT,
     )
 
 
 _TCR: _Figures = {
-    "tcr.table2": _sizes("tcr", "dashf"),
+    "tcr.table2": _timing_points("tcr", "dashf"),
     "tcr.fig3": "none: the [board](board.md) draws this map of a platform that runs",
     "tcr.fig4": "none: these are iterations within a solver",
     "tcr.fig5": "none: these are iterations within a solver",
     "tcr.fig6": Points(
         scenario="tcr",
-        fixed=_TWELVE,
+        fixed=_TWELVE_TASKS,
         across="method",
-        points=_methods("tcr", "gucaa", "gucro", "dashf", "priced"),
+        points=_method_points("tcr", "gucaa", "gucro", "dashf", "priced"),
         seeds=3,
-        columns=_met("TCR"),
+        columns=_objective_columns("TCR"),
         simulated="rises",
-        differs=_WAITS,
+        differs=_DELAY_CAVEAT,
     ),
     "tcr.fig7": Points(
         scenario="tcr",
-        fixed=_TWELVE,
+        fixed=_TWELVE_TASKS,
         across="bandwidth of a server, MHz",
         points={f"{mhz:g}": {"fleet.bandwidth_hz": mhz * 1e6} for mhz in (0.5, 2.0, 8.0)},
-        columns=_met("TCR"),
+        columns=_objective_columns("TCR"),
         simulated="rises",
-        differs=_WAITS,
+        differs=_DELAY_CAVEAT,
     ),
     "tcr.fig8": Points(
         scenario="tcr",
-        fixed=_TWELVE,
+        fixed=_TWELVE_TASKS,
         across="speed of a server's slot, Mfuel/s",
-        points={str(speed): _everywhere("speed", speed * 1_000_000) for speed in (1, 2, 4)},
-        columns=_met("TCR"),
+        points={str(speed): _on_all_servers("speed", speed * 1_000_000) for speed in (1, 2, 4)},
+        columns=_objective_columns("TCR"),
         simulated="falls",
-        differs=f"A slot is 1 to 4 times as fast as a UE, where the paper's servers are 20 to 200 times. {_WAITS}",
+        differs=f"A slot is 1 to 4 times as fast as a UE, where the paper's servers are 20 to 200 times. {_DELAY_CAVEAT}",
     ),
     "tcr.fig9": Points(
         scenario="tcr",
-        fixed=_TWELVE,
+        fixed=_TWELVE_TASKS,
         across="weights of delay and energy",
         points={
             f"{w_t:g}, {1 - w_t:g}": {"fleet.planning.w_t": w_t, "fleet.planning.w_e": round(1 - w_t, 3)}
@@ -154,59 +154,59 @@ _TCR: _Figures = {
         },
         columns=(Column("met_objective", "TCR as met"), Column("deliver_p50_ms", "median delay, ms")),
         simulated="falls",
-        differs=_WAITS,
+        differs=_DELAY_CAVEAT,
     ),
 }
 
-_DPE_METHODS = _methods("dpe", "gucaa", "gucro", "daur", "priced")
+_DPE_METHODS = _method_points("dpe", "gucaa", "gucro", "daur", "priced")
 _DPE: _Figures = {
-    "dpe.table2": _sizes("dpe", "daur"),
+    "dpe.table2": _timing_points("dpe", "daur"),
     "dpe.fig2": "none: a rounding is a step within a solver",
     "dpe.fig3": "none: a penalty is a step within a solver",
     "dpe.fig4": "none: this is a drawing of a solver's steps",
     "dpe.fig5": Points(
         scenario="dpe",
-        fixed=_TWELVE,
+        fixed=_TWELVE_TASKS,
         across="method",
         points=_DPE_METHODS,
         seeds=3,
-        columns=_met("DPE"),
+        columns=_objective_columns("DPE"),
         simulated="rises",
-        differs=_WAITS,
+        differs=_DELAY_CAVEAT,
     ),
     "dpe.fig6": Points(
         scenario="dpe",
-        fixed=_TWELVE,
+        fixed=_TWELVE_TASKS,
         across="method",
         points=_DPE_METHODS,
         seeds=3,
         columns=(Column("planned_objective", "DPE as planned"), Column("planner_s", "time of the method, s")),
-        differs=_SIZE,
+        differs=_TIMING_CAVEAT,
     ),
     "dpe.fig7": Points(
         scenario="dpe",
-        fixed=_TWELVE,
+        fixed=_TWELVE_TASKS,
         across="clock of a UE, Mfuel/s",
         points={f"{clock / 1e6:g}": {"fleet.planning.clock": clock} for clock in (250_000, 1_000_000, 4_000_000)},
-        columns=_met("DPE"),
+        columns=_objective_columns("DPE"),
         simulated="rises",
-        differs=_WAITS,
+        differs=_DELAY_CAVEAT,
     ),
 }
 
 # ---- baas: the paper's blocks are batches here, and its time slots are rounds ---------------------------------------
 
-_SIXTEEN: Settings = {**_NO_REFUNDS, "fleet.mining.policy": "", "fleet.tasks": 16, "fleet.rate_per_s": 4}
-_BATCHES: Mapping[str, Settings] = {  # nobody mines for the first batch, so there must be several
+_SIXTEEN_TASKS: Settings = {**_NO_REFUNDS, "fleet.mining.policy": "", "fleet.tasks": 16, "fleet.rate_per_s": 4}
+_BATCH_POINTS: Mapping[str, Settings] = {  # nobody mines for the first batch, so there must be several
     str(rate): {"fleet.rate_per_s": rate, "fleet.tasks": tasks} for rate, tasks in ((1, 16), (4, 32), (12, 48))
 }
-_IN_BATCH = Column("tasks_per_batch", "tasks in a batch")
+_BATCH_SIZE_COLUMN = Column("tasks_per_batch", "tasks in a batch")
 
 _BAAS: _Figures = {
     "baas.fig4": "none: policies have learnt before they serve, and their weights stay as they are",
     "baas.fig5": Points(
         scenario="baas",
-        fixed=_SIXTEEN,
+        fixed=_SIXTEEN_TASKS,
         across="UEs, each with two tasks in four seconds",
         points={
             str(ues): {"fleet.ues": ues, "fleet.tasks": 2 * ues, "fleet.rate_per_s": ues / 2} for ues in (4, 8, 16)
@@ -217,7 +217,7 @@ _BAAS: _Figures = {
     ),
     "baas.fig6": Points(
         scenario="baas",
-        fixed=_SIXTEEN,
+        fixed=_SIXTEEN_TASKS,
         across="program",
         points={kernel: {"fleet.kernels": {kernel: 1}} for kernel in ("nftcheck", "sobel", "matmul")},
         columns=(Column("fuel", "fuel of a task"), Column("round_wei", "utility of a round, gwei", _GWEI)),
@@ -228,18 +228,18 @@ _BAAS: _Figures = {
         scenario="baas",
         fixed={**_NO_REFUNDS, "fleet.mining.policy": ""},
         across="tasks that arrive in a second",
-        points=_BATCHES,
-        columns=(_IN_BATCH, Column("reward_gwei", "reward for a batch, gwei")),
+        points=_BATCH_POINTS,
+        columns=(_BATCH_SIZE_COLUMN, Column("reward_gwei", "reward for a batch, gwei")),
         simulated="rises",
         differs="A batch is what is mined for, and its reward is what the contract paid. Nobody mines for the first batch, so "
         "it counts in the first column alone.",
     ),
     "baas.table2": Points(
         scenario="baas",
-        fixed=_SIXTEEN,
+        fixed=_SIXTEEN_TASKS,
         across="scheme",
         points={
-            name: {"market.prefer": f"baas:{name}", **_everywhere("policy", f"baas:{name}")}
+            name: {"market.prefer": f"baas:{name}", **_on_all_servers("policy", f"baas:{name}")}
             for name in ("ga", "struct-ddqn", "exact")
         },
         columns=(
@@ -252,8 +252,8 @@ _BAAS: _Figures = {
         scenario="baas",
         fixed={**_NO_REFUNDS, "fleet.mining.policy": ""},
         across="tasks that arrive in a second",
-        points=_BATCHES,
-        columns=(_IN_BATCH, Column("gas_per_settled_task", "gas for a task")),
+        points=_BATCH_POINTS,
+        columns=(_BATCH_SIZE_COLUMN, Column("gas_per_settled_task", "gas for a task")),
         differs="This is the gas of all transactions that settle; deposits are apart.",
     ),
 }
@@ -261,12 +261,12 @@ _BAAS: _Figures = {
 # ---- privacy: UEs that mine ------------------------------------------------------------------------------------------
 
 
-def _miners(beta: float) -> Points:
+def _mining_points(beta: float) -> Points:
     mining = {"fleet.mining.ues": 4, "fleet.mining.slots": 5, "fleet.mining.beta": beta}
-    few = {"fleet.ues": 4, "fleet.tasks": 4, "fleet.rate_per_s": 4, "fleet.kernels": {"hashpuzzle": 1}}
+    small_fleet = {"fleet.ues": 4, "fleet.tasks": 4, "fleet.rate_per_s": 4, "fleet.kernels": {"hashpuzzle": 1}}
     return Points(
         scenario="demo",
-        fixed={**_NO_REFUNDS, **few, **mining},
+        fixed={**_NO_REFUNDS, **small_fleet, **mining},
         across="policy",
         points={policy: {"fleet.mining.policy": policy} for policy in ("ddqn-vec", "EO", "NO")},
         columns=(
@@ -286,8 +286,8 @@ _PRIVACY: _Figures = {
     "privacy.fig5": _ONE_STREAM,
     "privacy.fig6": _ONE_STREAM,
     "privacy.fig7": "none: the new data of a UE are of the same sizes in every run",
-    "privacy.table2": _miners(0.5),
-    "privacy.table3": _miners(0.8),
+    "privacy.table2": _mining_points(0.5),
+    "privacy.table3": _mining_points(0.8),
 }
 
 LIVE: _Figures = {**_MTA, **_TCR, **_DPE, **_BAAS, **_PRIVACY}

@@ -62,8 +62,8 @@ def draw_member(home: Path, endpoint: Endpoint, links: str = "") -> MemberDocume
 
     `links` is the link address as host:port. It defaults to port 7000 on the host of the endpoint's network URL.
     """
-    beside = links_beside(endpoint.network_url)
-    links = links or beside
+    default_links = links_beside(endpoint.network_url)
+    links = links or default_links
     check_links(links)
     if (home / "signer.key").exists():
         raise Refused(
@@ -80,9 +80,9 @@ def draw_member(home: Path, endpoint: Endpoint, links: str = "") -> MemberDocume
 
 def _write_member(path: Path, member: MemberDocument, signature: bytes) -> None:
     fields = msgspec.structs.asdict(member) | {"signature": signature}
-    said = {name: "0x" + value.hex() if isinstance(value, bytes) else value for name, value in fields.items()}
+    document = {name: "0x" + value.hex() if isinstance(value, bytes) else value for name, value in fields.items()}
     path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_bytes(msgspec.json.format(msgspec.json.encode(said)))
+    path.write_bytes(msgspec.json.format(msgspec.json.encode(document)))
 
 
 def read_member(path: Path) -> MemberDocument:
@@ -99,19 +99,20 @@ def _read_bytes(path: Path) -> bytes:
 
 def _parse_member(octets: bytes, path: Path) -> MemberDocument:
     try:
-        said = msgspec.json.decode(octets, type=dict[str, str])
+        document = msgspec.json.decode(octets, type=dict[str, str])
         fields: dict[str, Any] = {
-            n: bytes.fromhex(v.removeprefix("0x")) if n in _HEX_FIELDS else v for n, v in said.items()
+            name: bytes.fromhex(value.removeprefix("0x")) if name in _HEX_FIELDS else value
+            for name, value in document.items()
         }
         signature = fields.pop("signature")
         member = MemberDocument(**fields)
-        by = recover(member.to_sign, signature)
+        signer = recover(member.to_sign, signature)
     except (KeyError, TypeError, ValueError, msgspec.DecodeError) as error:
         raise Refused(
             f"{path} is not a member document: {error}", field="members", fix="`edgora keys new` makes one"
         ) from None
     LinkEndpoint.of(member.links, "links")
-    if by != member.signer:
+    if signer != member.signer:
         raise Refused(f"{path} is not signed by its member 0x{member.signer.hex()}", field="members")
     return member
 
@@ -192,11 +193,11 @@ def sign(home: Path, folder: Path) -> int:
 
     Raises Refused if the genesis document lacks this member, or lists other keys or addresses than its member document.
     """
-    genesis, own, keys = read_genesis(folder), read_member(home / "member.json"), read_node_keys(home)
-    if own.signer not in genesis.addresses:
-        raise Refused(f"0x{own.signer.hex()} is not a member of the genesis document in {folder}", field="folder")
-    index = genesis.addresses.index(own.signer)
-    if genesis.validators[index] != own.validator or genesis.servers[index] != own.server(index):
+    genesis, member, keys = read_genesis(folder), read_member(home / "member.json"), read_node_keys(home)
+    if member.signer not in genesis.addresses:
+        raise Refused(f"0x{member.signer.hex()} is not a member of the genesis document in {folder}", field="folder")
+    index = genesis.addresses.index(member.signer)
+    if genesis.validators[index] != member.validator or genesis.servers[index] != member.server(index):
         raise Refused(
             f"the genesis document in {folder} gives member {index} other keys or addresses than {home}/member.json",
             field="folder",
@@ -212,9 +213,9 @@ def check_agreed(home: Path, folder: Path) -> None:
     """Raise Refused if the member of `home` is a founder and some founder has not signed the genesis document."""
     if not (home / "member.json").exists():
         return
-    signer, found = read_member(home / "member.json").signer, signed(folder)
-    missing = [str(i) for i, agreed in enumerate(found.agreed) if not agreed]
-    if signer in found.genesis.addresses and missing:
+    signer, status = read_member(home / "member.json").signer, signed(folder)
+    missing = [str(i) for i, agreed in enumerate(status.agreed) if not agreed]
+    if signer in status.genesis.addresses and missing:
         raise Refused(
             f"the genesis document in {folder} is not signed by the members {', '.join(missing)}",
             field="folder",

@@ -47,22 +47,22 @@ def own_addresses() -> dict[str, str]:
     }
 
 
-def choose_address(wanted: str, own: Mapping[str, str]) -> str:
+def choose_address(wanted: str, interfaces: Mapping[str, str]) -> str:
     """Return the address for phones: `wanted`, or if that is "", a private address of this machine, wireless first.
 
     A public address is used only if `wanted` names it. Raises Refused if there is no suitable address.
     """
-    others = ", ".join(f"{address} ({name})" for address, name in own.items()) or "none but loopback"
-    if wanted in own or wanted.startswith("127."):  # loopback: to try it without a phone
+    available = ", ".join(f"{address} ({name})" for address, name in interfaces.items()) or "none but loopback"
+    if wanted in interfaces or wanted.startswith("127."):  # loopback: to try it without a phone
         return wanted
     if wanted:
-        raise Refused(f"{wanted!r} is not an IPv4 address of this machine", field="lan", fix=f"it has {others}")
-    for kind in _PHYSICAL_PREFIXES:
-        for address, name in own.items():
-            if name.startswith(kind) and any(ipaddress.IPv4Address(address) in net for net in _PRIVATE_NETWORKS):
+        raise Refused(f"{wanted!r} is not an IPv4 address of this machine", field="lan", fix=f"it has {available}")
+    for prefix in _PHYSICAL_PREFIXES:
+        for address, name in interfaces.items():
+            if name.startswith(prefix) and any(ipaddress.IPv4Address(address) in net for net in _PRIVATE_NETWORKS):
                 return address
     raise Refused(
-        f"this machine is in no local network; its addresses: {others}",
+        f"this machine is in no local network; its addresses: {available}",
         field="lan",
         fix="join the network that the phone is in, or name an address that the phone reaches: --lan ADDRESS",
     )
@@ -96,22 +96,22 @@ def kept_certificate(folder: Path, address: str) -> Path:
     return path
 
 
-def invite(url: str, own: Mapping[str, str], progress: Console) -> None:
+def invite(url: str, interfaces: Mapping[str, str], progress: Console) -> None:
     """Print the URL for phones, a QR code on a terminal, and how to get past the certificate warning."""
     address = url.removeprefix("https://").partition(":")[0]
 
-    def tell(line: str) -> None:
+    def print_line(line: str) -> None:
         progress.print(line, highlight=False, soft_wrap=True)
 
-    tell(f"phones in this network: {url}")
+    print_line(f"phones in this network: {url}")
     if progress.is_terminal:
-        blocks = io.StringIO()
-        segno.make_qr(url).terminal(blocks, border=2, compact=True)
-        for line in blocks.getvalue().splitlines():
+        qr_code = io.StringIO()
+        segno.make_qr(url).terminal(qr_code, border=2, compact=True)
+        for line in qr_code.getvalue().splitlines():
             progress.print(Text(line, "bright_white on black"))
-    tell("The phone warns that the connection is not private: this machine signed its certificate itself.")
-    tell(f'Go on: "Advanced", "Proceed to {address}" (Android); "Show Details", "visit this website" (iPhone).')
-    tell("Everybody in this network can now open the page and send tasks; nothing else of Edgora listens there.")
-    others = [f"{other} ({name})" for other, name in own.items() if other != address]
+    print_line("The phone warns that the connection is not private: this machine signed its certificate itself.")
+    print_line(f'Go on: "Advanced", "Proceed to {address}" (Android); "Show Details", "visit this website" (iPhone).')
+    print_line("Everybody in this network can now open the page and send tasks; nothing else of Edgora listens there.")
+    others = [f"{other} ({name})" for other, name in interfaces.items() if other != address]
     if others:
-        tell(f"If the phone finds nothing, name another address with --lan: {', '.join(others)}")
+        print_line(f"If the phone finds nothing, name another address with --lan: {', '.join(others)}")

@@ -47,7 +47,7 @@ __all__ = ["Services", "lay_out_local", "node_plans", "prepare_chain", "run_plat
 
 _POLL_S = 0.25
 """The interval for polling whether the chain or Redis has exited, and whether the nodes are ready."""
-_REDIS_S = 60.0
+_REDIS_START_S = 60.0
 """How long Redis may take to come up on a busy machine."""
 
 
@@ -55,9 +55,9 @@ def start_redis(stack: ExitStack) -> str | None:
     """Run Redis on a free port until `stack` closes. Return its URL, or None if Redis is not installed."""
     if shutil.which("redis-server") is None:
         return None
-    running = _redis(free_port(), own_group())
-    stack.callback(running.stop)
-    return running.url
+    redis = _redis(free_port(), own_group())
+    stack.callback(redis.stop)
+    return redis.url
 
 
 def _redis(port: int, group: ChildGroup) -> Program:
@@ -66,16 +66,16 @@ def _redis(port: int, group: ChildGroup) -> Program:
     process = subprocess.Popen(
         ["redis-server", *options.split(), ""], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, **group.options
     )
-    running = Program(process, f"redis://127.0.0.1:{port}/0")
-    end = time.monotonic() + _REDIS_S
-    while running.status() is None and time.monotonic() < end:
+    redis = Program(process, f"redis://127.0.0.1:{port}/0")
+    deadline = time.monotonic() + _REDIS_START_S
+    while redis.status() is None and time.monotonic() < deadline:
         try:
             socket.create_connection(("127.0.0.1", port), 0.2).close()
         except OSError:
             time.sleep(0.02)
         else:
-            return running
-    running.stop()
+            return redis
+    redis.stop()
     raise Unavailable(f"redis-server did not come up on 127.0.0.1:{port}")
 
 
@@ -83,7 +83,7 @@ _Part = Callable[[], Sequence[Child]]
 """A factory for processes that start and stop together. It is called again for each restart."""
 
 
-def _alone(child: Child) -> _Part:
+def _single_process(child: Child) -> _Part:
     """Return a `_Part` that consists of a single process."""
     return lambda: [child]
 
@@ -129,7 +129,7 @@ def node_plans(
     Only node 0 is a faucet: two processes that send from the same chain account would use the same nonces.
     """
     hosts = [f"127.0.0.1:{port}" for port in links]
-    readers = {"EDGORA_CORS_ORIGINS": msgspec.json.encode(origins).decode(), "EDGORA_CLIENT_HEADER": CLIENT_HEADER}
+    board_access = {"EDGORA_CORS_ORIGINS": msgspec.json.encode(origins).decode(), "EDGORA_CLIENT_HEADER": CLIENT_HEADER}
     return [
         NodePlan(
             home=folder / f"node{i}",
@@ -141,7 +141,7 @@ def node_plans(
             chain_rpc=rpc,
             redis_url=redis_url,
             faucet_key=folder / "deployer" / "deployer.key" if i == 0 else None,
-            environment={**setup.scenario.server(i).environment(), **readers},
+            environment={**setup.scenario.server(i).environment(), **board_access},
             faults=setup.scenario.faults.allowed,
         )
         for i, endpoint in enumerate(setup.endpoints)
@@ -153,11 +153,11 @@ def lay_out_local(scenario: Scenario, folder: Path) -> Setup:
 
     The REST ports are chosen only once, because the URLs are part of the certified key documents.
     """
-    count, first = scenario.consortium.nodes, scenario.ports.api
-    if not first and (folder / "genesis.bin").exists():
+    count, first_port = scenario.consortium.nodes, scenario.ports.api
+    if not first_port and (folder / "genesis.bin").exists():
         endpoints = list(read_setup(folder).endpoints)
     else:
-        ports = [first + i * scenario.ports.api_step if first else free_port() for i in range(count)]
+        ports = [first_port + i * scenario.ports.api_step if first_port else free_port() for i in range(count)]
         endpoints = [Endpoint(url, url) for url in (f"http://127.0.0.1:{port}" for port in ports)]
     for endpoint in endpoints:
         fix = "stop it, or add `--set ports.api=0` for free ports, and another --folder if this one has run before"
@@ -209,15 +209,15 @@ def start_services(
         arguments=("--chain-id", str(setup.genesis.chain_id)),
         group=group,
     )
-    chain_url = _chain_by_url(setup.scenario)
+    chain_url = _external_chain_url(setup.scenario)
     backing = {} if chain_url else {"the chain": _BackingService("anvil", anvil, stack)}
     if allocators and shutil.which("redis-server") is not None:
         backing["Redis"] = _BackingService("redis-server", partial(_redis, free_port(), group), stack)
     chain_url = chain_url or backing["the chain"].running.url
     redis_url = backing["Redis"].running.url if "Redis" in backing else ""
     asyncio.run(prepare_chain(chain_url, setup, folder))
-    first = setup.scenario.ports.links
-    links = [first + i if first else free_port() for i in range(len(setup.nodes))]
+    first_port = setup.scenario.ports.links
+    links = [first_port + i if first_port else free_port() for i in range(len(setup.nodes))]
     plans = node_plans(setup, folder, links, chain_url, redis_url, origins)
     if rewire is not None:
         plans = list(map(rewire, plans))
@@ -228,7 +228,7 @@ def start_services(
     for i, child in enumerate(
         allocator_children(setup.scenario, redis_url, ports, jobs=folder / "jobs" if jobs else None)
     ):
-        parts[f"allocator {i}"] = _alone(child)
+        parts[f"allocator {i}"] = _single_process(child)
     return Services(chain_url, f"http://127.0.0.1:{ports[0]}", parts, backing)
 
 
@@ -247,40 +247,48 @@ def run_platform(
     phone access.
     """
 
-    def say(line: str) -> None:
+    def print_line(line: str) -> None:
         progress.print(line, highlight=False, soft_wrap=True)
 
-    def tell(line: str) -> None:
-        say(f"edgora: {line}")
+    def report(line: str) -> None:
+        print_line(f"edgora: {line}")
 
     scenario = load(scenario_file, settings)
-    own = own_addresses()
-    address = "" if lan is None else choose_address(lan, own)
+    interfaces = own_addresses()
+    address = "" if lan is None else choose_address(lan, interfaces)
     with ExitStack() as stack:
-        lock = FolderLock(folder, tell)
+        lock = FolderLock(folder, report)
         stack.callback(lock.close)
         setup = lay_out_local(scenario, folder)
-        if kept := stays(setup, scenario):
-            tell(f"{folder} goes on with the scenario that it was made from: {kept}")
+        if differences := stays(setup, scenario):
+            report(f"{folder} goes on with the scenario that it was made from: {differences}")
         ports = setup.scenario.ports
         nodes = [endpoint.public_url for endpoint in setup.endpoints]
-        board = _port(ports.board, "the board", tell)
+        board = _choose_port(ports.board, "the board", report)
         origins = board_origins("127.0.0.1", board)
         phones = phones_url(address, board) if address else ""
         if address:
             listening(board, "ports.board", "stop it, or give another address or port", address).close()
-        chain_port = 0 if _chain_by_url(setup.scenario) else _port(ports.chain or 8545, "the chain", tell)
+        chain_port = (
+            0 if _external_chain_url(setup.scenario) else _choose_port(ports.chain or 8545, "the chain", report)
+        )
         services = start_services(
             setup, folder, stack, chain_port=chain_port, origins=origins, jobs=True, group=lock.group
         )
-        page = ["--scenario", setup.scenario.name, *(f"--node={url}" for url in nodes)]
-        here = [*page, "--listen", f"127.0.0.1:{board}", "--phones", phones]
-        parts = {**services.parts, "the board": _alone(Child("board", "edgora.board.app", here))}
+        board_args = ["--scenario", setup.scenario.name, *(f"--node={url}" for url in nodes)]
+        local_args = [*board_args, "--listen", f"127.0.0.1:{board}", "--phones", phones]
+        parts = {**services.parts, "the board": _single_process(Child("board", "edgora.board.app", local_args))}
         if address:
-            there = [*page, "--listen", f"{address}:{board}", "--certificate", str(kept_certificate(folder, address))]
-            parts["the page for phones"] = _alone(Child("phones", "edgora.board.app", there))
-        tell(f"starting {len(nodes)} nodes")
-        where = {
+            phone_args = [
+                *board_args,
+                "--listen",
+                f"{address}:{board}",
+                "--certificate",
+                str(kept_certificate(folder, address)),
+            ]
+            parts["the page for phones"] = _single_process(Child("phones", "edgora.board.app", phone_args))
+        report(f"starting {len(nodes)} nodes")
+        locations = {
             "nodes": nodes,
             "allocator": services.allocator_url,
             "board": origins[0],
@@ -291,45 +299,45 @@ def run_platform(
 
         def announce() -> None:
             if ready is not None:
-                ready(where)
+                ready(locations)
                 return
             for i, url in enumerate(nodes):
-                say(f"node {i}: {url}  (API: {url}/openapi.json)")
-            say(f"allocator: {where['allocator'] or 'none, because redis-server is not installed'}")
-            say(f"board: {where['board']}")
-            say(f"chain: {where['chain']}; keys and ledgers in {folder}; Ctrl-C stops everything")
+                print_line(f"node {i}: {url}  (API: {url}/openapi.json)")
+            print_line(f"allocator: {locations['allocator'] or 'none, because redis-server is not installed'}")
+            print_line(f"board: {locations['board']}")
+            print_line(f"chain: {locations['chain']}; keys and ledgers in {folder}; Ctrl-C stops everything")
             if phones:
-                invite(phones, own, progress)
+                invite(phones, interfaces, progress)
 
         async def run() -> int | None:
-            kept = [keep_running(name, backing.run, tell) for name, backing in services.backing.items()]
+            supervisors = [keep_running(name, backing.run, report) for name, backing in services.backing.items()]
             for name, part in parts.items():
-                kept.append(keep_running(name, partial(_run_part, part, lock.group), tell))
-            telling = asyncio.create_task(_once_up(nodes, announce))
+                supervisors.append(keep_running(name, partial(_run_part, part, lock.group), report))
+            announcer = asyncio.create_task(_announce_when_ready(nodes, announce))
             try:
-                return await until_signal(kept)
+                return await until_signal(supervisors)
             finally:
-                telling.cancel()
+                announcer.cancel()
 
         return asyncio.run(run()) or 0
 
 
-async def _once_up(nodes: Sequence[str], announce: Callable[[], None]) -> None:
+async def _announce_when_ready(nodes: Sequence[str], announce: Callable[[], None]) -> None:
     """Call `announce` once a quorum of nodes is ready, so that users can submit tasks as soon as they see the URLs."""
     async with httpx2.AsyncClient(timeout=5, trust_env=False) as http:
 
-        async def votes(url: str) -> bool:
+        async def is_ready(url: str) -> bool:
             try:
                 return (await http.get(f"{url}/readyz")).is_success
             except httpx2.HTTPError:
                 return False
 
-        while sum(await asyncio.gather(*map(votes, nodes))) < quorum(len(nodes)):  # noqa: ASYNC110 - other processes
+        while sum(await asyncio.gather(*map(is_ready, nodes))) < quorum(len(nodes)):  # noqa: ASYNC110 - other processes
             await asyncio.sleep(_POLL_S)
     announce()
 
 
-def _chain_by_url(scenario: Scenario) -> str:
+def _external_chain_url(scenario: Scenario) -> str:
     """Return the URL of the scenario's external chain, or "" if a chain has to be started."""
     return scenario.chain.rpc_url if scenario.chain.kind == "rpc" else ""
 
@@ -338,11 +346,11 @@ async def _run_part(part: _Part, group: ChildGroup) -> tuple[str, int]:
     return await run_until_one_ends(part(), group)
 
 
-def _port(wanted: int, whose: str, tell: Callable[[str], None]) -> int:
+def _choose_port(wanted: int, service: str, report: Callable[[str], None]) -> int:
     """Return `wanted` if that port is free. If it is taken or 0, return any free port."""
     if wanted and is_free(wanted):
         return wanted
     port = free_port()
     if wanted:
-        tell(f"127.0.0.1:{wanted} is taken by {listener(wanted)}; {whose} gets port {port}")
+        report(f"127.0.0.1:{wanted} is taken by {listener(wanted)}; {service} gets port {port}")
     return port

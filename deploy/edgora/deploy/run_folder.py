@@ -112,10 +112,10 @@ def draw_setup(scenario: Scenario, endpoints: Sequence[Endpoint], time_ms: int, 
     deployer = SigningKey(os.urandom(32))
     genesis = make_genesis(
         scenario,
-        [GenesisValidator(n.signing.address, n.link.spki) for n in nodes],
+        [GenesisValidator(keys.signing.address, keys.link.spki) for keys in nodes],
         [
-            GenesisServer(i, n.signing.address, n.metadata(e).hash)
-            for i, (n, e) in enumerate(zip(nodes, endpoints, strict=True))
+            GenesisServer(i, keys.signing.address, keys.metadata(endpoint).hash)
+            for i, (keys, endpoint) in enumerate(zip(nodes, endpoints, strict=True))
         ],
         deployer.address,
         time_ms,
@@ -158,7 +158,7 @@ def make_genesis(
 Ground, draw_ground = Setup, draw_setup  # released names
 
 
-_IDENTITY = ("name", "seed", "consortium", "chain")
+_IDENTITY_FIELDS = ("name", "seed", "consortium", "chain")
 """The scenario fields that identify a consortium. A folder cannot be reused if one of them differs."""
 
 
@@ -167,18 +167,22 @@ def stays(setup: Setup, asked: Scenario) -> str:
 
     The text shows the stored values, because those stay in force.
     """
-    own, other = (_flat(msgspec.to_builtins(scenario)) for scenario in (setup.scenario, asked))
-    changed = [name for name in own | other if own.get(name) != other.get(name)]
-    kept = [f"{name} = {msgspec.json.encode(own[name]).decode()}" if name in own else f"no {name}" for name in changed]
-    return ", ".join(kept[:_MAX_LISTED]) + (f" and {len(kept) - _MAX_LISTED} more" if len(kept) > _MAX_LISTED else "")
+    stored, requested = (_flat(msgspec.to_builtins(scenario)) for scenario in (setup.scenario, asked))
+    changed = [name for name in stored | requested if stored.get(name) != requested.get(name)]
+    entries = [
+        f"{name} = {msgspec.json.encode(stored[name]).decode()}" if name in stored else f"no {name}" for name in changed
+    ]
+    return ", ".join(entries[:_MAX_LISTED]) + (
+        f" and {len(entries) - _MAX_LISTED} more" if len(entries) > _MAX_LISTED else ""
+    )
 
 
-def _flat(table: object, above: str = "") -> dict[str, object]:
+def _flat(table: object, prefix: str = "") -> dict[str, object]:
     """Flatten nested tables and lists into a dict with dotted keys."""
     if not isinstance(table, dict | list):
-        return {above: table}
+        return {prefix: table}
     parts = table.items() if isinstance(table, dict) else enumerate(table)
-    return {name: value for key, part in parts for name, value in _flat(part, f"{above}.{key}".lstrip(".")).items()}
+    return {name: value for key, part in parts for name, value in _flat(part, f"{prefix}.{key}".lstrip(".")).items()}
 
 
 def lay_out(
@@ -192,7 +196,7 @@ def lay_out(
     """
     if (folder / "genesis.bin").exists():
         setup = read_setup(folder, homes)
-        if any(getattr(setup.scenario, name) != getattr(scenario, name) for name in _IDENTITY):
+        if any(getattr(setup.scenario, name) != getattr(scenario, name) for name in _IDENTITY_FIELDS):
             raise Refused(
                 f"{folder} was laid out for another scenario",
                 field="folder",
@@ -207,9 +211,9 @@ def lay_out(
             )
         return setup
     homes = homes or folder
-    for kept in (*homes.glob("deployer/deployer.key"), *homes.glob("node*/signer.key")):
+    for key_file in (*homes.glob("deployer/deployer.key"), *homes.glob("node*/signer.key")):
         raise Refused(
-            f"{kept} is a key of another consortium",
+            f"{key_file} is a key of another consortium",
             field="folder" if homes == folder else "homes",
             fix="take a new folder",
         )
@@ -273,15 +277,15 @@ def read_node_keys(home: Path) -> NodeKeys:
 
 def rotate_sealing_key(home: Path) -> SealingKey:
     """Generate a new sealing key for task inputs. The node uses it from its next start, and keeps the old key."""
-    path, new = home / "sealing.pem", SealingKey.generate()
+    path, new_key = home / "sealing.pem", SealingKey.generate()
     if not path.exists():
         raise Refused(f"{home} is not a node's home: it has no sealing.pem", field="home")
     retired = retired_keys(path)
     number = 1 + (int(retired[0].name.split(".")[1]) if retired else 0)
-    write_secret(home / "sealing.new", new.to_pem())
+    write_secret(home / "sealing.new", new_key.to_pem())
     os.link(path, home / f"sealing.{number}.pem")
     (home / "sealing.new").replace(path)  # a crash before this leaves the old key in use
-    return new
+    return new_key
 
 
 def read_deployer_key(homes: Path, genesis: Genesis) -> SigningKey:
@@ -313,10 +317,10 @@ def read_setup(folder: Path, homes: Path | None = None) -> Setup:
     homes = homes or folder
     genesis = read_genesis(folder)
     scenario = read_scenario(folder)
-    each = [homes / f"node{i}" for i in range(len(genesis.validators))]
-    endpoints = tuple(read_endpoint(home) for home in each)
+    node_homes = [homes / f"node{i}" for i in range(len(genesis.validators))]
+    endpoints = tuple(read_endpoint(home) for home in node_homes)
     return Setup(
-        genesis, scenario, read_deployer_key(homes, genesis), tuple(read_node_keys(h) for h in each), endpoints
+        genesis, scenario, read_deployer_key(homes, genesis), tuple(read_node_keys(h) for h in node_homes), endpoints
     )
 
 

@@ -38,7 +38,7 @@ __all__ = [
 
 P = TypeVar("P", MarketParams, ConsensusParams, WorkParams)
 
-_SHIPPED = (Path(__file__).with_name("scenarios"), Path(__file__).parents[2] / "scenarios")
+_BUNDLED_FOLDERS = (Path(__file__).with_name("scenarios"), Path(__file__).parents[2] / "scenarios")
 """The folder of the bundled scenarios: first its location in a wheel, then in a source checkout."""
 
 _AUDIT_MAX_MS = 720_000
@@ -139,8 +139,8 @@ class Server(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tr
 
     def advert(self) -> dict[str, Any]:
         """Return the keyword arguments for `node.settings.AdvertSettings`."""
-        sold = {name: getattr(self, name) for name in ("speed", "capacity", "slots", "ask", "uplink", "forward")}
-        return {**sold, "position_m": [self.x_m, self.y_m]}
+        terms = {name: getattr(self, name) for name in ("speed", "capacity", "slots", "ask", "uplink", "forward")}
+        return {**terms, "position_m": [self.x_m, self.y_m]}
 
     def environment(self) -> dict[str, str]:
         """Return the advert settings as environment variables for a node."""
@@ -169,8 +169,8 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
         return self.servers[index] if index < len(self.servers) else _CITY[index % len(_CITY)]
 
     def market_params(self) -> MarketParams:
-        usual = {"auditors": max(2, 2 * faulty(self.consortium.nodes)), "audit_max_ms": _AUDIT_MAX_MS}
-        priced = _params(PricedParams, {**usual, **self.market}, "market")
+        defaults = {"auditors": max(2, 2 * faulty(self.consortium.nodes)), "audit_max_ms": _AUDIT_MAX_MS}
+        priced = _params(PricedParams, {**defaults, **self.market}, "market")
         if priced.gas_price:
             return priced
         return MarketParams(**{name: getattr(priced, name) for name in MarketParams.__struct_fields__})
@@ -193,13 +193,13 @@ _CITY = (
 
 
 def _params(kind: type[P], changes: Mapping[str, object], table: str) -> P:
-    known = {f.name: f.type for f in msgspec.structs.fields(kind)}
+    field_types = {f.name: f.type for f in msgspec.structs.fields(kind)}
     for name, value in changes.items():
         path = f"{table}.{name}"
-        if name not in known:
-            raise Refused(f"{path} is not a parameter; known: {', '.join(sorted(known))}", field=path)
-        if not isinstance(value, known[name]) or isinstance(value, bool):
-            raise Refused(f"{path} is {value!r}; expected {known[name].__name__}", field=path)
+        if name not in field_types:
+            raise Refused(f"{path} is not a parameter; known: {', '.join(sorted(field_types))}", field=path)
+        if not isinstance(value, field_types[name]) or isinstance(value, bool):
+            raise Refused(f"{path} is {value!r}; expected {field_types[name].__name__}", field=path)
         if isinstance(value, int) and not 0 <= value <= _MAX_U64:
             raise Refused(f"{path} is {value}; it must be within 0..{_MAX_U64:,}", field=path)
     return msgspec.structs.replace(kind(), **changes)
@@ -231,9 +231,9 @@ def _check_rules(scenario: Scenario) -> None:
         ("consensus.window", consensus.window, 16),
         *((f"consensus.{name}", getattr(consensus, name), _MAX_U64) for name in _NEVER_ZERO),
     ]
-    for name, value, most in ranges:
-        if not 1 <= value <= most:
-            raise Refused(f"{name} is {value}; it must be within 1..{most:,}", field=name)
+    for name, value, maximum in ranges:
+        if not 1 <= value <= maximum:
+            raise Refused(f"{name} is {value}; it must be within 1..{maximum:,}", field=name)
     if scenario.chain.regions not in {"", NEW}:
         address_in(scenario.chain.regions, "chain.regions")
     work = scenario.work_params()
@@ -264,9 +264,9 @@ def override(tables: dict[str, Any], settings: Sequence[str]) -> dict[str, Any]:
             if isinstance(table, list):  # e.g. servers.0.speed
                 table = table[int(name)] if name in map(str, range(len(table))) else None
             elif name.isdecimal():
-                above = path.partition(f".{name}.")[0]
+                parent_path = path.partition(f".{name}.")[0]
                 raise Refused(
-                    f"--set {setting}: the scenario has no [[{above}]] tables",
+                    f"--set {setting}: the scenario has no [[{parent_path}]] tables",
                     field=path,
                     fix="take a scenario file that has them, such as --scenario papers",
                 )
@@ -280,17 +280,17 @@ def override(tables: dict[str, Any], settings: Sequence[str]) -> dict[str, Any]:
     return tables
 
 
-def _file(named: Path) -> Path:
-    """Return `named` if that file exists, else the bundled scenario of that name if there is one, else `named`."""
-    places = (named, *(folder / f"{named}{ending}" for folder in _SHIPPED for ending in (".toml", "")))
-    return next((place for place in places if place.is_file()), named)
+def _file(name: Path) -> Path:
+    """Return `name` if that file exists, else the bundled scenario of that name if there is one, else `name`."""
+    candidates = (name, *(folder / f"{name}{suffix}" for folder in _BUNDLED_FOLDERS for suffix in (".toml", "")))
+    return next((path for path in candidates if path.is_file()), name)
 
 
-def _lower(value: Any) -> Any:
+def _lower_keys(value: Any) -> Any:
     """Convert all keys to lower case, recursively. Scenario keys are all in lower case."""
     if isinstance(value, dict):
-        return {key.lower(): _lower(inner) for key, inner in value.items()}
-    return [_lower(inner) for inner in value] if isinstance(value, list) else value
+        return {key.lower(): _lower_keys(inner) for key, inner in value.items()}
+    return [_lower_keys(inner) for inner in value] if isinstance(value, list) else value
 
 
 def load(path: Path | None, settings: Sequence[str] = ()) -> Scenario:
@@ -299,7 +299,7 @@ def load(path: Path | None, settings: Sequence[str] = ()) -> Scenario:
     if path is not None:
         path = _file(path)
         try:
-            tables = _lower(toml_of(path.read_bytes(), f"scenario {path}", "scenario"))
+            tables = _lower_keys(toml_of(path.read_bytes(), f"scenario {path}", "scenario"))
         except OSError as error:
             raise Refused(f"scenario {path}: {error.strerror}", field="scenario") from None
     return parse(override(tables, settings))

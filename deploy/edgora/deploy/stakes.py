@@ -8,7 +8,7 @@ __all__ = ["DEVELOPMENT_CHAIN", "stake_gwei"]
 
 DEVELOPMENT_CHAIN = 31337
 """The default chain id of anvil and Hardhat. Ether on such a chain has no value."""
-_MAX = 2**32 - 1
+_MAX_STAKE_GWEI = 2**32 - 1
 """The largest stake that a genesis document can require, in gwei."""
 
 
@@ -26,13 +26,13 @@ def stake_gwei(scenario: Scenario) -> int:
                 fix="set it to 500, so that one result in 20 is computed again",
             )
         return chain.min_stake_gwei
-    dearest = max(scenario.server(i).ask for i in range(scenario.consortium.nodes))
-    needed = -(-least_stake(params, dearest) // 10**9)
-    if needed > _MAX:
+    max_ask = max(scenario.server(i).ask for i in range(scenario.consortium.nodes))
+    needed = -(-least_stake(params, max_ask) // 10**9)
+    if needed > _MAX_STAKE_GWEI:
         raise Refused(
-            f"market.audit_bps is {params.audit_bps}: fines for {params.credit0} fuel at {dearest} gwei/Mfuel need a stake "
-            f"of {needed} gwei, at most {_MAX} are allowed",
+            f"market.audit_bps is {params.audit_bps}: fines for {params.credit0} fuel at {max_ask} gwei/Mfuel need a stake "
+            f"of {needed} gwei, at most {_MAX_STAKE_GWEI} are allowed",
             field="market.audit_bps",
-            fix=f"set it to {min(10_000, -(-params.audit_bps * needed // _MAX))} or more, or lower market.credit0",
+            fix=f"set it to {min(10_000, -(-params.audit_bps * needed // _MAX_STAKE_GWEI))} or more, or lower market.credit0",
         )
     return max(chain.min_stake_gwei, needed)

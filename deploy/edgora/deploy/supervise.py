@@ -41,11 +41,11 @@ __all__ = [
 
 T = TypeVar("T")
 
-_STOP_S = 35.0
+_STOP_GRACE_S = 35.0
 """The time from SIGTERM to SIGKILL. It covers the 30 s that a long run gets to write its checkpoint."""
 PAUSE_S = 1.0
 """The step of the linear restart backoff: each further quick exit adds this much delay."""
-_QUICK_S = 120.0
+_QUICK_EXIT_S = 120.0
 """An exit within this time of the start counts as a quick exit."""
 _MAX_RESTARTS = 5
 """The most restarts in a row. One more quick exit makes `keep_running` give up."""
@@ -99,7 +99,7 @@ def node_children(plan: NodePlan) -> list[Child]:
             f"{plan.home} holds no node keys", field="home", fix="run `edgora keys new` or `edgora genesis` first"
         )
     check_agreed(plan.home, plan.genesis)
-    reached = read_endpoint(plan.home)
+    endpoint = read_endpoint(plan.home)
     config = {
         "genesis_file": str((plan.genesis / "genesis.bin").resolve()),
         "index": plan.index,
@@ -126,8 +126,8 @@ def node_children(plan: NodePlan) -> list[Child]:
         "EDGORA_LINK_KEY_FILE": str(plan.home / "link.spki"),
         "EDGORA_LISTEN_HOST": host.strip("[]"),
         "EDGORA_LISTEN_PORT": port,
-        "EDGORA_PUBLIC_URL": reached.public_url,
-        "EDGORA_NETWORK_URL": reached.network_url,
+        "EDGORA_PUBLIC_URL": endpoint.public_url,
+        "EDGORA_NETWORK_URL": endpoint.network_url,
         "EDGORA_CONSENSUS_SOCKET": str(plan.home / "consensus.sock"),
         "EDGORA_CHAIN_RPC": plan.chain_rpc,
         "EDGORA_REDIS_URL": plan.redis_url,
@@ -138,8 +138,8 @@ def node_children(plan: NodePlan) -> list[Child]:
     if plan.faucet_key is not None:
         environment["EDGORA_DEPLOYER_KEY_FILE"] = str(plan.faucet_key)
     if deployment.exists():
-        found = msgspec.json.decode(deployment.read_bytes())
-        environment |= {"EDGORA_CONTRACT_CODE_HASH": found["code_hash"], "EDGORA_CONTRACT_BLOCK": found["block"]}
+        contract = msgspec.json.decode(deployment.read_bytes())
+        environment |= {"EDGORA_CONTRACT_CODE_HASH": contract["code_hash"], "EDGORA_CONTRACT_BLOCK": contract["block"]}
     return [
         Child(f"node{plan.index}.consensus", "edgora.node.consensus", ("--config", str(path))),
         Child(f"node{plan.index}.api", "edgora.node.app", ("api",), {k: str(v) for k, v in environment.items()}),
@@ -204,12 +204,12 @@ async def start_children(
 
 
 async def stop_children(running: Sequence[asyncio.subprocess.Process]) -> None:
-    """Send SIGTERM to all processes, and SIGKILL to those still running after `_STOP_S`. Wait until all have exited."""
+    """Send SIGTERM to all processes, and SIGKILL to those still running after `_STOP_GRACE_S`. Wait until all have exited."""
     for process in running:
         if process.returncode is None:
             with contextlib.suppress(ProcessLookupError):
                 process.terminate()
-    deadline = asyncio.get_running_loop().time() + _STOP_S
+    deadline = asyncio.get_running_loop().time() + _STOP_GRACE_S
     for process in running:
         try:
             async with asyncio.timeout_at(deadline):
@@ -223,10 +223,10 @@ async def run_until_one_ends(children: Sequence[Child], group: ChildGroup | None
     """Run the children until one exits, and return its name and status. The rest are stopped, also on cancellation."""
     running = await start_children(children, group)
     try:
-        ends = {asyncio.ensure_future(process.wait()): child for process, child in zip(running, children, strict=True)}
-        done, _ = await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+        exits = {asyncio.ensure_future(process.wait()): child for process, child in zip(running, children, strict=True)}
+        done, _ = await asyncio.wait(exits, return_when=asyncio.FIRST_COMPLETED)
         first = done.pop()
-        return ends[first].name, first.result()
+        return exits[first].name, first.result()
     finally:
         await stop_children(running)
 
@@ -249,10 +249,10 @@ async def run_children(children: Sequence[Child]) -> int:
 
     Return 0 after a signal. Otherwise return the child's exit status if it is positive, else 1.
     """
-    ended = await until_signal([run_until_one_ends(children)])
-    if ended is None:
+    first_exit = await until_signal([run_until_one_ends(children)])
+    if first_exit is None:
         return 0
-    name, status = ended
+    name, status = first_exit
     sys.stderr.write(f"edgora: {name} {ending(status)}; the rest is stopped\n")
     return max(status, 0) or 1
 
@@ -262,19 +262,19 @@ def ending(status: int) -> str:
     return f"was ended by {signal.Signals(-status).name}" if status < 0 else f"ended with status {status}"
 
 
-async def keep_running(name: str, run: Callable[[], Awaitable[tuple[str, int]]], tell: Callable[[str], None]) -> int:
-    """Call `run` again whenever it returns, with backoff, and report each restart through `tell`.
+async def keep_running(name: str, run: Callable[[], Awaitable[tuple[str, int]]], report: Callable[[str], None]) -> int:
+    """Call `run` again whenever it returns, with backoff, and report each restart through `report`.
 
     `run` returns the name and status of the process that exited. After too many quick exits in a row, give up and
     return that status if it is positive, else 1.
     """
-    loop, quick = asyncio.get_running_loop(), 0
+    loop, quick_exits = asyncio.get_running_loop(), 0
     while True:
         began = loop.time()
         process, status = await run()
-        quick = quick + 1 if loop.time() - began < _QUICK_S else 1
-        if quick > _MAX_RESTARTS:
-            tell(f"{process} {ending(status)}, {quick} times in a row; giving up")
+        quick_exits = quick_exits + 1 if loop.time() - began < _QUICK_EXIT_S else 1
+        if quick_exits > _MAX_RESTARTS:
+            report(f"{process} {ending(status)}, {quick_exits} times in a row; giving up")
             return max(status, 0) or 1
-        tell(f"{process} {ending(status)}; starting {name} again")
-        await asyncio.sleep(PAUSE_S * (quick - 1))
+        report(f"{process} {ending(status)}; starting {name} again")
+        await asyncio.sleep(PAUSE_S * (quick_exits - 1))

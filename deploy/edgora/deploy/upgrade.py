@@ -47,23 +47,23 @@ class RulesStatus(msgspec.Struct, frozen=True):
 def rules_status(url: str) -> RulesStatus:
     """Fetch the rules in force from the node at `url`, and ask every other node which version it supports."""
     with httpx2.Client(timeout=TIMEOUT_S) as http:
-        own = ask(http, f"{url}/v1/info", rest.Info)
+        info = ask(http, f"{url}/v1/info", rest.Info)
         servers = ask(http, f"{url}/v1/servers", rest.ServerList)
         urls = {server.id: server.keys.network_url for server in servers.items if server.keys is not None}
-        found = {own.server: own}
-        for number in urls.keys() - found.keys():
+        infos = {info.server: info}
+        for number in urls.keys() - infos.keys():
             try:
-                found[number] = ask(http, f"{urls[number]}/v1/info", rest.Info)
+                infos[number] = ask(http, f"{urls[number]}/v1/info", rest.Info)
             except EdgoraError:
                 continue
-    rules = own.rules or rest.Rules(version=1, newest=1, upcoming=None, approvals=[])
+    rules = info.rules or rest.Rules(version=1, newest=1, upcoming=None, approvals=[])
     return RulesStatus(
         rules.version,
         rules.upcoming,
         NEWEST,
         VERSIONS[NEWEST],
-        own.quorum,
-        [_node(number, urls.get(number, ""), found.get(number), rules) for number in _validators(own)],
+        info.quorum,
+        [_node(number, urls.get(number, ""), infos.get(number), rules) for number in _validators(info)],
     )
 
 
@@ -86,13 +86,13 @@ def approve(home: Path, from_height: int = 0) -> RulesStatus:
     Raises Refused if a reachable validator runs a release that does not know these rules.
     """
     url = read_endpoint(home).network_url
-    found = rules_status(url)
-    if (found.upcoming.version if found.upcoming else found.version) >= NEWEST:
-        return found
-    behind = [str(node.server) for node in found.nodes if node.release and node.knows < NEWEST]
-    if behind:
+    status = rules_status(url)
+    if (status.upcoming.version if status.upcoming else status.version) >= NEWEST:
+        return status
+    outdated = [str(node.server) for node in status.nodes if node.release and node.knows < NEWEST]
+    if outdated:
         raise Refused(
-            f"node {', '.join(behind)} runs a release that does not know version {NEWEST} of the rules",
+            f"node {', '.join(outdated)} runs a release that does not know version {NEWEST} of the rules",
             field="nodes",
             fix="install this release on every node first",
         )

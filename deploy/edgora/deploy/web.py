@@ -30,17 +30,17 @@ def listening(
     port: int, field: str = "ports", fix: str = "stop what uses it, or give another port", host: str = "127.0.0.1"
 ) -> socket.socket:
     """Return a socket bound to `host` and `port`. Raises Refused, with `field` and `fix`, if binding fails."""
-    opened = socket.socket()
+    sock = socket.socket()
     try:
-        opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        opened.bind((host, port))
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        sock.bind((host, port))
     except OSError as error:
-        opened.close()
-        why = (
+        sock.close()
+        reason = (
             f"is taken by {listener(port)}" if error.errno == errno.EADDRINUSE else f"cannot be used: {error.strerror}"
         )
-        raise Refused(f"{host}:{port} {why}", field=field, fix=fix) from None
-    return opened
+        raise Refused(f"{host}:{port} {reason}", field=field, fix=fix) from None
+    return sock
 
 
 class Uvicorn(uvicorn.Server):
@@ -70,7 +70,7 @@ class WebServer:
 
         `certificate` enables TLS. It is a PEM file with both the key and the certificate.
         """
-        opened = listening(port, host=host)
+        sock = listening(port, host=host)
         # log_config=None: uvicorn's default configuration would close the host program's log handlers.
         config = uvicorn.Config(
             app,
@@ -83,7 +83,7 @@ class WebServer:
             proxy_headers=False,  # otherwise any local client could spoof its address
         )
         server = Uvicorn(config)
-        serving = asyncio.create_task(server.serve(sockets=[opened]))
+        serving = asyncio.create_task(server.serve(sockets=[sock]))
         while not server.started and not serving.done():  # noqa: ASYNC110 - uvicorn sets a flag, no event
             await asyncio.sleep(0.005)
         return cls(server, serving)

@@ -27,7 +27,7 @@ from edgora.wire.errors import Refused, Unavailable
 __all__ = ["Etcd", "Puts", "etcd_members"]
 
 _MEMBERS = 3
-_UP_S = 30.0
+_START_TIMEOUT_S = 30.0
 
 
 class Etcd:
@@ -65,9 +65,9 @@ class Etcd:
 
     async def kill(self, member: int) -> None:
         """Kill a member to simulate a crash."""
-        running = self._running.pop(member)
-        os.kill(running.pid, signal.SIGKILL)
-        running.stop()
+        process = self._running.pop(member)
+        os.kill(process.pid, signal.SIGKILL)
+        process.stop()
 
     async def leader(self) -> int:
         """Return the number of the leader. Raises Unavailable if there is no leader."""
@@ -79,28 +79,28 @@ class Etcd:
         raise Unavailable("etcd has no leader")
 
     def _stop(self) -> None:
-        for running in self._running.values():
-            running.stop()
+        for process in self._running.values():
+            process.stop()
 
     def cpu_ms(self) -> Mapping[str, float]:
-        return {"etcd": sum(processor_ms(running.pid) for running in self._running.values())}
+        return {"etcd": sum(processor_ms(process.pid) for process in self._running.values())}
 
     async def ready(self) -> None:
         """Wait until every member answers that it is healthy."""
         async with httpx2.AsyncClient(timeout=2, trust_env=False) as http:
 
-            async def healthy(url: str) -> bool:
+            async def is_healthy(url: str) -> bool:
                 try:
                     return '"true"' in (await http.get(f"{url}/health")).text
                 except httpx2.HTTPError:
                     return False
 
             try:
-                async with asyncio.timeout(_UP_S):
-                    while not all([await healthy(url) for url in self.urls]):  # noqa: ASYNC110 - other processes
+                async with asyncio.timeout(_START_TIMEOUT_S):
+                    while not all([await is_healthy(url) for url in self.urls]):  # noqa: ASYNC110 - other processes
                         await asyncio.sleep(0.1)
             except TimeoutError:
-                raise Unavailable(f"etcd is not up after {_UP_S:.0f} s") from None
+                raise Unavailable(f"etcd is not up after {_START_TIMEOUT_S:.0f} s") from None
 
 
 @asynccontextmanager
@@ -123,7 +123,7 @@ class Puts(Writes):
         self.what, self.connections = "etcd: one put a POST", connections
         self.urls = etcd.urls
         self.expected = Expected(b'"revision"', 1)
-        self._etcd, self._octets, self._given = etcd, octets, 0
+        self._etcd, self._octets, self._last_key = etcd, octets, 0
 
     def cpu_ms(self) -> Mapping[str, float]:
         return self._etcd.cpu_ms()
@@ -132,11 +132,11 @@ class Puts(Writes):
         """Do nothing: every key is new, so later requests do not depend on earlier ones."""
 
     def requests(self, each: int) -> Sequence[Sequence[bytes]]:
-        def put() -> bytes:
-            self._given += 1
-            key = self._given.to_bytes(8, "big")
+        def build_put() -> bytes:
+            self._last_key += 1
+            key = self._last_key.to_bytes(8, "big")
             texts = (base64.b64encode(data).decode() for data in (key, bytes(self._octets - len(key))))
             body = msgspec.json.encode(dict(zip(("key", "value"), texts, strict=True)))
             return post("/v3/kv/put", body, "application/json")
 
-        return [[put() for _ in range(each)] for _ in range(self.connections)]
+        return [[build_put() for _ in range(each)] for _ in range(self.connections)]

@@ -31,21 +31,21 @@ from edgora.wire.settlement import MAX_VALIDATORS
 
 __all__ = ["Compared", "GrowthResult", "Many", "Wanted", "bench_growth"]
 
-_SIZES = (4, 7, 10, 13, 16, 22, 31, 43, 64)
+_LIVE_SIZES = (4, 7, 10, 13, 16, 22, 31, 43, 64)
 """The numbers of servers in the live runs."""
 _LIVE_S = 180.0
 """The time budget for all steady live runs together. A size that would exceed it is not started."""
-_FREE_MIB = 1_024
+_MIN_FREE_MIB = 1_024
 """No larger live run is started when less memory than this is free."""
-_CROWD_S = 90.0
+_CROWD_TIMEOUT_S = 90.0
 """The timeout of each task when all phones submit at once."""
-_HOST_MS = 1
+_HOST_DELAY_MS = 1
 """The one-way latency between simulated hosts."""
-_SHARED_TIMES = 4
+_SHARED_STRETCH = 4
 """Simulations on one shared core run this many times longer, because they finish few tasks per second."""
-_SERVERS = 100
+_TOTAL_SERVERS = 100
 """The total number of servers in the simulations of several consortia."""
-_TIMEOUT_MS = ConsensusParams().timeout_ms
+_VIEW_TIMEOUT_MS = ConsensusParams().timeout_ms
 
 
 class _Scale(NamedTuple):
@@ -136,85 +136,88 @@ def bench_growth(wanted: Wanted, progress: Console) -> GrowthResult:
     """Run the benchmark. Raises Refused unless there are 1 to 10,000 phones, the market's limit on tasks."""
     if not 1 <= wanted.phones <= 10_000:
         raise Refused(f"phones is {wanted.phones}; 1 to 10,000 can have a task at a time", field="phones")
-    return _Growth(wanted, progress).run()
+    return _GrowthBenchmark(wanted, progress).run()
 
 
-class _Growth:
+class _GrowthBenchmark:
     def __init__(self, wanted: Wanted, progress: Console) -> None:
-        self._wanted, self._progress = wanted, progress
+        self._options, self._progress = wanted, progress
         self._scale = _QUICK if wanted.quick else _FULL
         (self._prices, self._tls_us), self._sync_ms = measured(), sync_ms()
 
-    def _tell(self, line: str) -> None:
+    def _report(self, line: str) -> None:
         self._progress.print(f"bench growth: {line}", highlight=False)
 
     def run(self) -> GrowthResult:
         machine, scale = Machine.now(), self._scale
-        live = asyncio.run(self._live())
+        live = asyncio.run(self._run_live())
         self._prices = live_prices(self._prices, live.idle_us, live.one, live.steady[0])
-        self._tell("simulating the same")
+        self._report("simulating the same")
         compared = list(map(self._compare, live.steady))
-        crowded = self._compare(live.crowd, once=True)
+        crowd = self._compare(live.crowd, once=True)
         self._prices = replace(self._prices, message=self._tls_us)
-        hosts = [self._hosts(1, n, scale.phones) for n in scale.hosts]
-        many = [self._hosts(_SERVERS // n, n, max(1, self._wanted.phones * n // _SERVERS)) for n in scale.each]
+        hosts = [self._simulate_hosts(1, n, scale.phones) for n in scale.hosts]
+        many = [
+            self._simulate_hosts(_TOTAL_SERVERS // n, n, max(1, self._options.phones * n // _TOTAL_SERVERS))
+            for n in scale.each
+        ]
         return GrowthResult(
             machine=machine,
             prices=self._prices,
             steady=compared,
             live_end=live.end,
-            crowd=crowded,
+            crowd=crowd,
             hosts=hosts,
             many=many,
-            growth=[_messages([*live.steady, *(many.one for many in hosts)], hosts), *allocation(), gas()],
+            growth=[_message_growth([*live.steady, *(many.one for many in hosts)], hosts), *allocation(), gas()],
         )
 
     # ---- live
 
-    async def _live(self) -> _LiveRuns:
-        phones, seconds, several = self._wanted.phones, self._scale.seconds, self._scale.steady
+    async def _run_live(self) -> _LiveRuns:
+        phones, seconds, steady_phones = self._options.phones, self._scale.seconds, self._scale.steady
         spent_s, steady = 0.0, list[Live]()
-        idle_us, one, crowd = 0, None, None
-        for servers, following in zip(_SIZES, (*_SIZES[1:], 0), strict=True):
-            self._tell(f"{servers} servers live")
+        idle_us, single_phone, crowd = 0, None, None
+        for servers, next_size in zip(_LIVE_SIZES, (*_LIVE_SIZES[1:], 0), strict=True):
+            self._report(f"{servers} servers live")
             started = time.monotonic()
-            async with live_town(servers, several if steady else max(phones, several)) as town:
-                if one is None:
-                    idle_us, one = await town.idle(seconds), await town.steady(1, seconds)
-                steady.append(await town.steady(several, seconds))
+            async with live_town(servers, steady_phones if steady else max(phones, steady_phones)) as town:
+                if single_phone is None:
+                    idle_us, single_phone = await town.idle(seconds), await town.steady(1, seconds)
+                steady.append(await town.steady(steady_phones, seconds))
                 took_s = time.monotonic() - started
                 if crowd is None:
-                    self._tell(f"{phones:,} phones at once")
-                    crowd = await town.once(phones, _CROWD_S)
+                    self._report(f"{phones:,} phones at once")
+                    crowd = await town.once(phones, _CROWD_TIMEOUT_S)
             spent_s += took_s
-            if end := self._end(steady[-1], spent_s + took_s * following / servers):
+            if stop_reason := self._stop_reason(steady[-1], spent_s + took_s * next_size / servers):
                 break
-        assert one is not None
+        assert single_phone is not None
         assert crowd is not None
-        return _LiveRuns(idle_us, one, crowd, steady, end)
+        return _LiveRuns(idle_us, single_phone, crowd, steady, stop_reason)
 
-    def _end(self, last: Live, then_s: float) -> str:
+    def _stop_reason(self, last: Live, projected_s: float) -> str:
         """Return the reason not to run a larger consortium live, or "" if there is none.
 
-        `then_s` is the estimated total time of the live runs, including that larger one.
+        `projected_s` is the estimated total time of the live runs, including that larger one.
         """
         free_mib = psutil.virtual_memory().available // 2**20
         reasons = (
-            (self._wanted.quick, "--quick runs one size only"),
-            (last.servers == _SIZES[-1], "a ledger takes no more"),
+            (self._options.quick, "--quick runs one size only"),
+            (last.servers == _LIVE_SIZES[-1], "a ledger takes no more"),
             (not last.delivered, "it delivered nothing"),
             (last.views, "its blocks took so long that a primary was replaced"),
-            (free_mib < _FREE_MIB, f"{free_mib} MiB of memory are free; {_FREE_MIB} are needed"),
-            (then_s > _LIVE_S, f"live runs may take {_LIVE_S:.0f} s in all"),
+            (free_mib < _MIN_FREE_MIB, f"{free_mib} MiB of memory are free; {_MIN_FREE_MIB} are needed"),
+            (projected_s > _LIVE_S, f"live runs may take {_LIVE_S:.0f} s in all"),
         )
-        return next((why for holds, why in reasons if holds), "")
+        return next((reason for holds, reason in reasons if holds), "")
 
     # ---- simulated
 
     def _compare(self, live: Live, *, once: bool = False) -> Compared:
         """Simulate a live run and compare the two. The servers share one core, as live nodes share one interpreter."""
         town = Town(plan(live.servers, live.phones, self._prices, shared=True, once=once))
-        simulated = self._simulate(town, live.servers, live.phones, _SHARED_TIMES, once=once)
+        simulated = self._simulate(town, live.servers, live.phones, _SHARED_STRETCH, once=once)
         return Compared(
             live=live,
             simulated=simulated,
@@ -222,42 +225,42 @@ class _Growth:
             latency=_ratio(simulated.p50_ms, live.p50_ms),
         )
 
-    def _hosts(self, consortia: int, servers: int, phones: int) -> Many:
+    def _simulate_hosts(self, consortia: int, servers: int, phones: int) -> Many:
         """Simulate one consortium with a host per server, and multiply the result by `consortia`."""
-        self._tell(f"simulating {consortia * servers} servers with a host each, {phones * consortia:,} phones")
-        town = Town(plan(servers, phones, self._prices, delay_ms=_HOST_MS, sync_ms=self._sync_ms))
-        one = self._simulate(town, servers, phones)
+        self._report(f"simulating {consortia * servers} servers with a host each, {phones * consortia:,} phones")
+        town = Town(plan(servers, phones, self._prices, delay_ms=_HOST_DELAY_MS, sync_ms=self._sync_ms))
+        result = self._simulate(town, servers, phones)
         return Many(
             consortia=consortia,
             servers=consortia * servers,
             phones=consortia * phones,
-            delivered_per_s=round(consortia * one.delivered_per_s, 1),
-            busy=round(one.delivered * (one.cpu_ms or 0) / (1_000 * one.seconds * 2 * servers), 2),
-            one=one,
+            delivered_per_s=round(consortia * result.delivered_per_s, 1),
+            busy=round(result.delivered * (result.cpu_ms or 0) / (1_000 * result.seconds * 2 * servers), 2),
+            one=result,
         )
 
-    def _simulate(self, town: Town, servers: int, phones: int, times: int = 1, *, once: bool = False) -> Live:
-        """Run a simulation and report it in the form of a live run. `times` multiplies its duration."""
+    def _simulate(self, town: Town, servers: int, phones: int, stretch: int = 1, *, once: bool = False) -> Live:
+        """Run a simulation and report it in the form of a live run. `stretch` multiplies its duration."""
         town.start()
         if once:
-            seen = town.watch(round(1_000 * _CROWD_S), tasks=phones)
+            seen = town.watch(round(1_000 * _CROWD_TIMEOUT_S), tasks=phones)
         else:
-            town.watch(times * self._scale.warm_ms)
-            seen = town.watch(times * self._scale.watch_ms)
-        blocks, count = max(1, seen.blocks), seen.delivered
+            town.watch(stretch * self._scale.warm_ms)
+            seen = town.watch(stretch * self._scale.watch_ms)
+        blocks, delivered = max(1, seen.blocks), seen.delivered
         return Live(
             servers=servers,
             phones=phones,
             seconds=seen.seconds,
-            delivered=count,
-            failed=phones - count if once else 0,
-            delivered_per_s=round(count / seen.seconds, 2),
-            p50_ms=percentile(seen.latency_ms, 0.5) if count else None,
+            delivered=delivered,
+            failed=phones - delivered if once else 0,
+            delivered_per_s=round(delivered / seen.seconds, 2),
+            p50_ms=percentile(seen.latency_ms, 0.5) if delivered else None,
             blocks=blocks,
             block_ms=round(1_000 * seen.seconds / blocks, 1),
             messages=round(seen.messages / blocks, 1),
             kib=round(seen.octets / blocks / 1_024, 1),
-            cpu_ms=round(seen.busy_us / count / 1_000, 1) if count else None,
+            cpu_ms=round(seen.busy_us / delivered / 1_000, 1) if delivered else None,
             views=seen.views,
         )
 
@@ -266,11 +269,11 @@ def _ratio(simulated: float | None, live: float | None) -> float | None:
     return round(simulated / live, 2) if simulated and live else None
 
 
-def _messages(runs: Sequence[Live], hosts: Sequence[Many]) -> Growth:
+def _message_growth(runs: Sequence[Live], hosts: Sequence[Many]) -> Growth:
     """Report how the messages per block scale with the servers, and up to which size blocks come in time."""
     points = sorted({live.servers: live.messages for live in runs}.items())
     best = max(hosts, key=lambda many: many.delivered_per_s)
-    late = next((many for many in hosts if many.one.views or many.one.block_ms > _TIMEOUT_MS), None)
+    too_slow = next((many for many in hosts if many.one.views or many.one.block_ms > _VIEW_TIMEOUT_MS), None)
     return Growth(
         what="messages of a block",
         against="servers",
@@ -279,8 +282,8 @@ def _messages(runs: Sequence[Live], hosts: Sequence[Many]) -> Growth:
         gives_out=(
             f"with a host for each, {best.servers} servers have the highest throughput; "
             + (
-                f"with {late.servers} a block takes longer than the {_TIMEOUT_MS:,} ms of a view"
-                if late
+                f"with {too_slow.servers} a block takes longer than the {_VIEW_TIMEOUT_MS:,} ms of a view"
+                if too_slow
                 else f"blocks come in time up to {hosts[-1].servers}, and a ledger takes {MAX_VALIDATORS}"
             )
         ),

@@ -44,14 +44,14 @@ __all__ = ["SLOTS", "Live", "LiveTown", "consortium", "live_town"]
 SLOTS = 16
 """The number of tasks that a server runs concurrently. It is high enough that small tasks never wait for a slot."""
 _DEPOSIT = 10**15
-_TRIES = 3
+_DEPOSIT_TRIES = 3
 """How often missing deposits are sent."""
-_ARRIVE_S = 60
+_DEPOSIT_TIMEOUT_S = 60
 """How long each try waits for the deposits to reach the ledger."""
 _PATIENCE_MS = 120_000
-_MEMORY = Path("/dev/shm")  # noqa: S108 - only a private subfolder is used
+_RAM_DISK = Path("/dev/shm")  # noqa: S108 - only a private subfolder is used
 _LOG_OCTETS = 256 * 2**20
-"""The free bytes that `_MEMORY` needs for each server's log."""
+"""The free bytes that `_RAM_DISK` needs for each server's log."""
 
 
 class Live(msgspec.Struct, kw_only=True):
@@ -78,7 +78,7 @@ class Live(msgspec.Struct, kw_only=True):
     """The number of view changes, each of which replaces the primary."""
 
 
-class _Counting(MemoryNetwork):
+class _CountingNetwork(MemoryNetwork):
     """An in-memory network that counts the messages and bytes between validators."""
 
     def __init__(self) -> None:
@@ -89,12 +89,12 @@ class _Counting(MemoryNetwork):
         links = super().links(identity, clock, limits)
         send = links.send
 
-        def counted(peer: int, traffic: TrafficClass, data: bytes) -> None:
+        def counting_send(peer: int, traffic: TrafficClass, data: bytes) -> None:
             self.messages += traffic is not TrafficClass.GOSSIP
             self.octets += len(data)
             send(peer, traffic, data)
 
-        links.send = counted  # type: ignore[method-assign]
+        links.send = counting_send  # type: ignore[method-assign]
         return links
 
 
@@ -104,14 +104,14 @@ def consortium(servers: int) -> Scenario:
     scenario = load(
         None, ["name=bench", "market.batch_ms=3000", f"market.file_ms={file_ms}", f"consortium.nodes={servers}"]
     )
-    each = replace(scenario.server(0), slots=SLOTS, policy="greedy")
-    return replace(scenario, servers=(each,) * servers)
+    server = replace(scenario.server(0), slots=SLOTS, policy="greedy")
+    return replace(scenario, servers=(server,) * servers)
 
 
 class LiveTown:
     """A live consortium and its phones."""
 
-    def __init__(self, cluster: Cluster, network: _Counting, phones: Sequence[AsyncClient]) -> None:
+    def __init__(self, cluster: Cluster, network: _CountingNetwork, phones: Sequence[AsyncClient]) -> None:
         self._cluster, self._network, self._phones = cluster, network, phones
         self._order = replace_field(order_for_kernel("sobel", picture(), {}), patience_ms=_PATIENCE_MS)
 
@@ -127,38 +127,38 @@ class LiveTown:
         After a warm-up, the measurement lasts `seconds`. On a slow machine it goes on until at least one task has
         ended.
         """
-        took, going, warm, ended = list[float | None](), True, asyncio.Event(), asyncio.Event()
+        latencies, running, warmed_up, task_ended = list[float | None](), True, asyncio.Event(), asyncio.Event()
 
         async def repeat(phone: AsyncClient) -> None:
-            while going:
-                took.append(await self._once(phone))
-                ended.set()
-                if len(took) >= 2 * phones:  # by now the phones no longer send in lockstep
-                    warm.set()
+            while running:
+                latencies.append(await self._time_task(phone))
+                task_ended.set()
+                if len(latencies) >= 2 * phones:  # by now the phones no longer send in lockstep
+                    warmed_up.set()
 
-        working = [asyncio.create_task(repeat(phone)) for phone in self._phones[:phones]]
-        await warm.wait()
-        took.clear()
-        ended.clear()
-        found = await self._measure(phones, took, asyncio.gather(asyncio.sleep(seconds), ended.wait()))
-        going = False
-        await asyncio.gather(*working)
-        return found
+        workers = [asyncio.create_task(repeat(phone)) for phone in self._phones[:phones]]
+        await warmed_up.wait()
+        latencies.clear()
+        task_ended.clear()
+        result = await self._measure(phones, latencies, asyncio.gather(asyncio.sleep(seconds), task_ended.wait()))
+        running = False
+        await asyncio.gather(*workers)
+        return result
 
     async def once(self, phones: int, seconds: float) -> Live:
         """Measure `phones` phones that each submit one task at the same time. A task fails after `seconds`."""
-        took = list[float | None]()
+        latencies = list[float | None]()
 
-        async def one(phone: AsyncClient) -> None:
+        async def run_phone(phone: AsyncClient) -> None:
             try:
                 async with asyncio.timeout(seconds):
-                    took.append(await self._once(phone))
+                    latencies.append(await self._time_task(phone))
             except TimeoutError:
-                took.append(None)
+                latencies.append(None)
 
-        return await self._measure(phones, took, asyncio.gather(*map(one, self._phones[:phones])))
+        return await self._measure(phones, latencies, asyncio.gather(*map(run_phone, self._phones[:phones])))
 
-    async def _once(self, phone: AsyncClient) -> float | None:
+    async def _time_task(self, phone: AsyncClient) -> float | None:
         """Run one task. Return its latency in milliseconds, or None if it failed."""
         began = time.monotonic()
         try:
@@ -167,52 +167,56 @@ class LiveTown:
             return None
         return 1000 * (time.monotonic() - began)
 
-    async def _measure(self, phones: int, took: Sequence[float | None], span: Awaitable[object]) -> Live:
-        """Measure the platform until `span` completes. Meanwhile the caller appends task latencies to `took`."""
+    async def _measure(self, phones: int, latencies: Sequence[float | None], until: Awaitable[object]) -> Live:
+        """Measure the platform until `until` completes. Meanwhile the caller appends task latencies to `latencies`."""
         network, node = self._network, self._cluster.nodes[0]
         messages, octets, height = network.messages, network.octets, node.consensus.store.height()
-        views = (await node.consensus.consensus.status()).view
+        first_view = (await node.consensus.consensus.status()).view
         cpu, began = time.process_time(), time.monotonic()
-        await span
+        await until
         seconds, cpu = time.monotonic() - began, time.process_time() - cpu
         blocks = max(1, node.consensus.store.height() - height)
-        good = [ms for ms in took if ms is not None]
+        delivered = [ms for ms in latencies if ms is not None]
         return Live(
             servers=len(self._cluster.nodes),
             phones=phones,
             seconds=round(seconds, 1),
-            delivered=len(good),
-            failed=len(took) - len(good),
-            delivered_per_s=round(len(good) / seconds, 2),
-            p50_ms=percentile(good, 0.5) if good else None,
+            delivered=len(delivered),
+            failed=len(latencies) - len(delivered),
+            delivered_per_s=round(len(delivered) / seconds, 2),
+            p50_ms=percentile(delivered, 0.5) if delivered else None,
             blocks=blocks,
             block_ms=round(1000 * seconds / blocks, 1),
             messages=round((network.messages - messages) / blocks, 1),
             kib=round((network.octets - octets) / blocks / 1024, 1),
-            cpu_ms=round(1000 * cpu / len(good), 1) if good else None,
-            views=(await node.consensus.consensus.status()).view - views,
+            cpu_ms=round(1000 * cpu / len(delivered), 1) if delivered else None,
+            views=(await node.consensus.consensus.status()).view - first_view,
         )
 
 
 def _folder(servers: int) -> TemporaryDirectory[str]:
     """Create a temporary folder, in /dev/shm if that has enough space for the logs."""
-    memory = _MEMORY.is_dir() and os.access(_MEMORY, os.W_OK) and disk_usage(_MEMORY).free > servers * _LOG_OCTETS
-    return TemporaryDirectory(prefix="edgora-growth-", dir=_MEMORY if memory else None)
+    in_memory = (
+        _RAM_DISK.is_dir() and os.access(_RAM_DISK, os.W_OK) and disk_usage(_RAM_DISK).free > servers * _LOG_OCTETS
+    )
+    return TemporaryDirectory(prefix="edgora-growth-", dir=_RAM_DISK if in_memory else None)
 
 
 async def _fund(cluster: Cluster, phones: Sequence[bytes]) -> None:
     """Make a deposit for each phone and wait until all nodes know them. Raises Unavailable on timeout."""
     followers = [node.api.follower for node in cluster.nodes]
-    for _ in range(_TRIES):
+    for _ in range(_DEPOSIT_TRIES):
         if missing := [phone for phone in phones if not followers[0].market.knows(phone)]:
             await _deposit(cluster, missing)
         with suppress(TimeoutError):
-            async with asyncio.timeout(_ARRIVE_S):
+            async with asyncio.timeout(_DEPOSIT_TIMEOUT_S):
                 for follower in followers:
                     while not all(map(follower.market.knows, phones)):
                         await follower.moved()
                 return
-    raise Unavailable(f"not all of {len(phones):,} deposits came within {_TRIES} x {_ARRIVE_S} s", fix="run it again")
+    raise Unavailable(
+        f"not all of {len(phones):,} deposits came within {_DEPOSIT_TRIES} x {_DEPOSIT_TIMEOUT_S} s", fix="run it again"
+    )
 
 
 async def _deposit(cluster: Cluster, phones: Sequence[bytes]) -> None:
@@ -229,15 +233,15 @@ async def _deposit(cluster: Cluster, phones: Sequence[bytes]) -> None:
     remote = RpcChain(chain.url, market)
     calls = [interface().call("depositFor", phone) for phone in phones]
     fields = await remote.fields(payer.address, market, calls[0], _DEPOSIT)
-    for place, call in enumerate(calls):
-        await remote.broadcast(signed_transaction(payer, {**fields, "nonce": fields["nonce"] + place, "data": call}))
+    for index, call in enumerate(calls):
+        await remote.broadcast(signed_transaction(payer, {**fields, "nonce": fields["nonce"] + index, "data": call}))
     await remote.close()
 
 
 @asynccontextmanager
 async def live_town(servers: int, phones: int) -> AsyncIterator[LiveTown]:
     """Start `servers` identical servers, and `phones` connected phones with a deposit each."""
-    network = _Counting()
+    network = _CountingNetwork()
     scenario = consortium(servers)
     with brief_searches(), _folder(servers) as name:
         async with Cluster(scenario, Path(name), network=network, allocators=False) as cluster:

@@ -18,7 +18,7 @@ __all__ = ["Growth", "allocation", "exponent_of", "gas"]
 
 _ROUNDS = ((16, 4), (32, 8), (64, 16), (128, 32), (256, 64))
 """The measured round sizes, as (tasks, servers). The last is the largest round that the ledger accepts."""
-_BATCHES = (1, 10, 100, 1_000)
+_BATCH_SIZES = (1, 10, 100, 1_000)
 """The measured batch sizes, in tasks."""
 _POLICY = "greedy-global"
 """The policy that a server uses unless its scenario names another."""
@@ -48,40 +48,40 @@ def allocation() -> list[Growth]:
     params = MarketParams()
     policy = live_policy(_POLICY)
 
-    def proposed(instance: RoundInstance) -> None:
+    def run_policy(instance: RoundInstance) -> None:
         propose(instance, policy, params.solve_ms / 1000, floor_bps=0)
 
-    def own(instance: RoundInstance) -> None:
+    def run_greedy(instance: RoundInstance) -> None:
         book = rounds.open_book(instance)
         rules.unbeatable(book.table, book.greedy)
 
     return [
-        _timed("the ledger's own greedy plan, ms", own, params.proposal_ms, "a round takes proposals"),
-        _timed(f"the policy {_POLICY}, ms", proposed, params.solve_ms, "an allocator has"),
+        _time_rounds("the ledger's own greedy plan, ms", run_greedy, params.proposal_ms, "a round takes proposals"),
+        _time_rounds(f"the policy {_POLICY}, ms", run_policy, params.solve_ms, "an allocator has"),
     ]
 
 
-def _timed(what: str, act: Callable[[RoundInstance], None], limit_ms: int, whose: str) -> Growth:
-    """Time `act` for each round size, and extrapolate the size at which it would take `limit_ms`."""
+def _time_rounds(what: str, solve: Callable[[RoundInstance], None], limit_ms: int, limit_text: str) -> Growth:
+    """Time `solve` for each round size, and extrapolate the size at which it would take `limit_ms`."""
     points = []
     for tasks, servers in _ROUNDS:
-        instance = _round(tasks, servers)
-        act(instance)
+        instance = _build_round(tasks, servers)
+        solve(instance)
         began = time.process_time()
-        act(instance)
+        solve(instance)
         points.append((tasks * servers, round(1000 * (time.process_time() - began), 2)))
-    exponent, (most, last) = exponent_of(points[1:]), points[-1]
-    at = most * (limit_ms / last) ** (1 / exponent) if exponent else most
+    exponent, (max_size, last_ms) = exponent_of(points[1:]), points[-1]
+    limit_size = max_size * (limit_ms / last_ms) ** (1 / exponent) if exponent else max_size
     return Growth(
         what=what,
         against="tasks x servers",
         points=points,
         exponent=exponent,
-        gives_out=f"at {at:,.0f} it would take the {limit_ms} ms that {whose}; a round has {most:,} at most",
+        gives_out=f"at {limit_size:,.0f} it would take the {limit_ms} ms that {limit_text}; a round has {max_size:,} at most",
     )
 
 
-def _round(tasks: int, servers: int) -> RoundInstance:
+def _build_round(tasks: int, servers: int) -> RoundInstance:
     """Build a round in which all tasks compete for the cheaper servers, which have room for only some of them."""
     rng = Random(tasks)
     return RoundInstance(
@@ -114,11 +114,11 @@ def gas() -> Growth:
 
     `edgora gas` measures the same on a chain.
     """
-    points = [(tasks, round(payload_gas(_batch(tasks)) / tasks)) for tasks in _BATCHES]
+    points = [(tasks, round(payload_gas(_build_batch(tasks)) / tasks)) for tasks in _BATCH_SIZES]
     low, high = 1, 2**20
     while high - low > 1:
         middle = (low + high) // 2
-        low, high = (middle, high) if fits(_batch(middle)) else (low, middle)
+        low, high = (middle, high) if fits(_build_batch(middle)) else (low, middle)
     return Growth(
         what="gas of a task",
         against="tasks paid together",
@@ -128,6 +128,6 @@ def gas() -> Growth:
     )
 
 
-def _batch(tasks: int) -> Payload:
+def _build_batch(tasks: int) -> Payload:
     section = Section(bytes(65), 1, 1, (Line(0, 1, 10**7, 20),))
     return Payload(tuple(ServerRow(i, 1, 1) for i in range(_SERVERS)), (section,) * tasks)

@@ -49,13 +49,13 @@ _TASKS = 150
 """How many tasks are opened to time transactions. The first quarter is warm-up."""
 _SYNCS = 20
 """How many fdatasync calls are timed."""
-_IN_FLIGHT = 2
+_MAX_IN_FLIGHT = 2
 """The most timed messages in flight at once. It is small because real votes arrive a few at a time."""
-_WARM_MS = 300
+_WARM_UP_MS = 300
 """Virtual milliseconds that a simulation runs before anything is counted."""
 _DELIVERED_TASKS = 24
 """A simulated load runs until this many tasks are delivered."""
-_LONGEST_MS = 60_000
+_MAX_RUN_MS = 60_000
 """The limit on that run, in virtual milliseconds. A busy machine measures high prices, which slow the run."""
 _ITERATIONS = 2
 """How often `live_prices` simulates the loads and solves for the unknown prices."""
@@ -63,10 +63,10 @@ _SHARES = {"request": 1.0, "run": 1.0, "phone": 1.0, "ask": 0.25}
 """The relative CPU cost of a task's operations, taken from a profile of the platform (benchmarks.md)."""
 
 
-def plan(servers: int, phones: int, prices: Prices, **more: Any) -> Plan:
-    """Return the simulation settings that match the consortium of `growth_live`. `more` sets other `Plan` fields."""
+def plan(servers: int, phones: int, prices: Prices, **fields: Any) -> Plan:
+    """Return the simulation settings that match the consortium of `growth_live`. `fields` sets other `Plan` fields."""
     market = consortium(servers).market_params()
-    return Plan(servers=servers, phones=phones, prices=prices, slots=SLOTS, market=market, **more)
+    return Plan(servers=servers, phones=phones, prices=prices, slots=SLOTS, market=market, **fields)
 
 
 class Measured(NamedTuple):
@@ -102,15 +102,15 @@ def measured() -> Measured:
 
 def sync_ms() -> int:
     """Return the median latency of fdatasync after a small write, in milliseconds and at least 1."""
-    took = []
+    times_ms = []
     with tempfile.TemporaryFile() as file:
         for _ in range(_SYNCS):
             file.write(bytes(512))
             file.flush()
             began = time.monotonic()
             os.fdatasync(file.fileno())
-            took.append(1000 * (time.monotonic() - began))
-    return max(1, round(sorted(took)[_SYNCS // 2]))
+            times_ms.append(1000 * (time.monotonic() - began))
+    return max(1, round(sorted(times_ms)[_SYNCS // 2]))
 
 
 def live_prices(prices: Prices, idle: int, one: Live, many: Live) -> Prices:
@@ -125,18 +125,21 @@ def live_prices(prices: Prices, idle: int, one: Live, many: Live) -> Prices:
     counts depend on the prices, so the procedure is repeated with the new prices.
     """
     prices = replace(prices, second=idle)
-    known = replace(prices, block=0, request=0, ask=0, run=0, phone=0)
+    known_prices = replace(prices, block=0, request=0, ask=0, run=0, phone=0)
     for _ in range(_ITERATIONS):
         rows = []
         for live in (one, many):
             town = Town(plan(live.servers, live.phones, prices, shared=True))
             town.start()
-            town.watch(_WARM_MS)
-            seen = town.watch(_LONGEST_MS, tasks=_DELIVERED_TASKS)
-            done, tasks = seen.done, max(1, seen.delivered)
-            rest = 1000 * (live.cpu_ms or 0) - sum(done.get(work, 0) * us for work, us in asdict(known).items()) / tasks
-            shares = sum(done.get(work, 0) * share for work, share in _SHARES.items()) / tasks
-            rows.append((done.get("block", 0) / tasks, shares, rest))
+            town.watch(_WARM_UP_MS)
+            seen = town.watch(_MAX_RUN_MS, tasks=_DELIVERED_TASKS)
+            counts, tasks = seen.done, max(1, seen.delivered)
+            remainder_us = (
+                1000 * (live.cpu_ms or 0)
+                - sum(counts.get(work, 0) * us for work, us in asdict(known_prices).items()) / tasks
+            )
+            shares = sum(counts.get(work, 0) * share for work, share in _SHARES.items()) / tasks
+            rows.append((counts.get("block", 0) / tasks, shares, remainder_us))
         (a, b, x), (c, d, y) = rows  # a * block + b * unit = x, and c * block + d * unit = y
         block = max(0.0, (x * d - y * b) / (a * d - c * b)) if a * d != c * b else 0.0
         unit = max(0.0, (y - c * block) / d) if d else 0.0
@@ -144,10 +147,10 @@ def live_prices(prices: Prices, idle: int, one: Live, many: Live) -> Prices:
     return prices
 
 
-def _cpu_us_each(act: Callable[[], object], count: int) -> int:
-    """Run `act`, which performs `count` operations. Return the CPU microseconds per operation."""
+def _cpu_us_each(action: Callable[[], object], count: int) -> int:
+    """Run `action`, which performs `count` operations. Return the CPU microseconds per operation."""
     began = time.process_time()
-    act()
+    action()
     return round(1e6 * (time.process_time() - began) / count)
 
 
@@ -160,8 +163,8 @@ def _transaction_us() -> tuple[int, int]:
         while len(scribe.opened) < _TASKS:
             scribe.advance()
         spent = scribe.spent
-        each = 1000 / spent["transactions"]
-        return round(each * (spent["execute"] + spent["store"])), round(each * spent["follow"])
+        scale = 1000 / spent["transactions"]
+        return round(scale * (spent["execute"] + spent["store"])), round(scale * spent["follow"])
 
 
 class _TimedReplica:
@@ -184,11 +187,11 @@ def _step_us(prices: Prices) -> int:
     """Return the mean CPU microseconds that a replica needs per received message, in a simulation of seven servers."""
     town = Town(plan(7, 14, prices))
     town.start()
-    town.watch(_WARM_MS)
+    town.watch(_WARM_UP_MS)
     timed = [_TimedReplica(station.replica) for station in town.stations]
     for station, replica in zip(town.stations, timed, strict=True):
         station.replica = replica  # type: ignore[assignment]
-    town.watch(_WARM_MS)
+    town.watch(_WARM_UP_MS)
     return round(sum(replica.spent_ns for replica in timed) / sum(replica.steps for replica in timed) / 1000)
 
 
@@ -223,20 +226,20 @@ async def _memory_and_tls_us() -> tuple[int, int]:
 
 async def _message_us(links: Sequence[Links]) -> int:
     """Send messages from the first link to the second. Return the CPU microseconds per message, for both ends."""
-    ears, data, sent = [_CountingReceiver(), _CountingReceiver()], bytes(_MESSAGE_BYTES), 0
+    receivers, data, sent = [_CountingReceiver(), _CountingReceiver()], bytes(_MESSAGE_BYTES), 0
     try:
-        for number, (link, ear) in enumerate(zip(links, ears, strict=True), 1):
-            await link.start(ear, number)
-        while not ears[1].heard:  # messages sent before the link is up are lost
+        for number, (link, receiver) in enumerate(zip(links, receivers, strict=True), 1):
+            await link.start(receiver, number)
+        while not receivers[1].heard:  # messages sent before the link is up are lost
             links[0].send(1, TrafficClass.CONSENSUS, data)
             await asyncio.sleep(0.02)
-        ears[1].heard, began = 0, time.process_time()
+        receivers[1].heard, began = 0, time.process_time()
         while sent < _MESSAGES:
             links[0].send(1, TrafficClass.CONSENSUS, data)
             sent += 1
-            while sent - ears[1].heard >= _IN_FLIGHT:
-                ears[1].arrived.clear()
-                await ears[1].arrived.wait()
+            while sent - receivers[1].heard >= _MAX_IN_FLIGHT:
+                receivers[1].arrived.clear()
+                await receivers[1].arrived.wait()
         return round(1e6 * (time.process_time() - began) / sent)
     finally:
         for link in links:

@@ -44,7 +44,7 @@ _UES = 64
 """The number of UEs. Each submits a task in every second block."""
 _BLOCK_MS = 400
 """The ledger time between blocks."""
-_SPAN = 1_000
+_WINDOW_TASKS = 1_000
 """The number of tasks over which each cost is averaged."""
 _QUERIES = 200
 """How often each kind of query is timed."""
@@ -99,7 +99,7 @@ class Scribe:
         self.opened, self.settled = list[bytes](), 0
         self.spent = defaultdict[str, float](float)
         """CPU milliseconds by kind of work. The keys `snapshots` and `transactions` hold counts instead."""
-        self._seen = 0
+        self._facts_reported = 0
         """The number of chain facts, from the first on, that every validator has reported."""
         self._next = Counter[tuple[bytes, int]]()
 
@@ -113,7 +113,7 @@ class Scribe:
     def advance(self) -> None:
         """Build the next block, then execute, store and follow it."""
         now_ms = self.parent.time_ms + _BLOCK_MS
-        txs = tuple(islice(self._txs(now_ms), self.params.block_txs))
+        txs = tuple(islice(self._due_txs(now_ms), self.params.block_txs))
         hashes = [tx_hash(signed.tx, self.consortium.ledger_domain) for signed in txs]
         header = self._header(txs, hashes, now_ms)
         with self.timed("execute"):
@@ -138,24 +138,24 @@ class Scribe:
         self.spent["snapshots"] += 1
 
     @contextmanager
-    def timed(self, what: str) -> Iterator[None]:
+    def timed(self, kind: str) -> Iterator[None]:
         """Add the CPU milliseconds of the `with` block to `spent[what]`."""
         began = time.process_time()
         yield
-        self.spent[what] += 1000 * (time.process_time() - began)
+        self.spent[kind] += 1000 * (time.process_time() - began)
 
     def _header(self, txs: tuple[SignedTx, ...], hashes: Sequence[bytes], now_ms: int) -> Header:
-        before, executed = self.parent, self.executor.height
+        parent, executed = self.parent, self.executor.height
         receipts, root = (
-            self.executor.receipts_between(before.exec_height, executed),
+            self.executor.receipts_between(parent.exec_height, executed),
             self.executor.root_after(executed),
         )
         assert receipts is not None
         assert root is not None
         return Header(
             epoch=0,
-            height=before.height + 1,
-            parent=before.hash,
+            height=parent.height + 1,
+            parent=parent.hash,
             tx_root=merkle_root(tx_leaves(txs, hashes)),
             tx_count=len(txs),
             exec_height=executed,
@@ -168,51 +168,53 @@ class Scribe:
         )
 
     def _certificate(self, header: Header) -> Certificate:
-        vote, need = Vote(Phase.COMMIT, 0, 0, header.height, header.hash), quorum(len(self.consortium.keys))
+        vote, signers = Vote(Phase.COMMIT, 0, 0, header.height, header.hash), quorum(len(self.consortium.keys))
         digest = vote.digest(self.consortium.ledger_domain)
-        return Certificate(vote, 2**need - 1, tuple(key.sign(digest) for key in self.consortium.keys[:need]))
+        return Certificate(vote, 2**signers - 1, tuple(key.sign(digest) for key in self.consortium.keys[:signers]))
 
     # ---- the transactions of servers and users
 
-    def _txs(self, now_ms: int) -> Iterator[SignedTx]:
+    def _due_txs(self, now_ms: int) -> Iterator[SignedTx]:
         market, chain = self.market, self.chain
-        while self._seen < len(chain.facts) and all(
-            market.has_fact(chain.facts[self._seen], seller.id) for seller in self.consortium.sellers
+        while self._facts_reported < len(chain.facts) and all(
+            market.has_fact(chain.facts[self._facts_reported], seller.id) for seller in self.consortium.sellers
         ):
-            self._seen += 1
+            self._facts_reported += 1
         duty = duties.settlement_duty(market)
         if duty is not None and not duty.certify:
             chain.settle(duty.batch.record.id, duty.batch.record.task_root, duty.batch.record.payload, now_ms // 1000)
         for seller in self.consortium.sellers:
-            for fact in chain.facts[self._seen :]:
+            for fact in chain.facts[self._facts_reported :]:
                 if not market.has_fact(fact, seller.id):
                     yield self._signed(seller.key, Kind.CHAIN_FACT, fact)
             yield from self._server_txs(seller, now_ms)
             if duty is not None and duty.certify:
                 yield self._signed(seller.key, Kind.SETTLEMENT, duty.payload)
-        for place, ue in enumerate(self.ues):
-            if place % 2 == self.parent.height % 2 and market.account(ue.address) and self._has_advert(place % 4):
-                offer = ue.offer(deadline_ms=now_ms + 30_000, source=place % len(self.consortium.sellers))
+        for index, ue in enumerate(self.ues):
+            if index % 2 == self.parent.height % 2 and market.account(ue.address) and self._has_advert(index % 4):
+                offer = ue.offer(deadline_ms=now_ms + 30_000, source=index % len(self.consortium.sellers))
                 yield self._signed(ue.key, Kind.TASK, ue.task(offer, ue.voucher_for(market, offer)))
 
     def _has_advert(self, server: int) -> bool:
         """Return whether the server has an advert."""
-        own = self.market.server(server)
-        return own is not None and own.advert is not None
+        record = self.market.server(server)
+        return record is not None and record.advert is not None
 
     def _server_txs(self, seller: Seller, now_ms: int) -> Iterator[SignedTx]:
         """Yield the transactions that one server is due to send."""
         market, others = self.market, [s.id for s in self.consortium.sellers if s is not seller]
-        own = market.server(seller.id)
-        if own is None:
+        record = market.server(seller.id)
+        if record is None:
             return
         if duties.head_due(market, seller.id, now_ms, posted_ms=now_ms):
             yield self._signed(seller.key, Kind.CHAIN_FACT, ChainFact(bytes(32), 0, 0, Head(*[now_ms // 1000] * 2)))
-        spent = own.tip is not None and not seller.chain.left(own.tip)
-        if spent or duties.advert_due(market, seller.id, now_ms, 60_000):
-            if spent:
+        exhausted = record.tip is not None and not seller.chain.left(record.tip)
+        if exhausted or duties.advert_due(market, seller.id, now_ms, 60_000):
+            if exhausted:
                 seller.renew_chain()
-            advert = seller.advert(until_ms=now_ms + 600_000, tip=spent or own.tip is None, slots=64, speed=10**9)
+            advert = seller.advert(
+                until_ms=now_ms + 600_000, tip=exhausted or record.tip is None, slots=64, speed=10**9
+            )
             yield self._signed(seller.key, Kind.ADVERT, advert)
         for run in duties.runs_owed(market, seller.id):
             filing = seller.result(run.offer_id, seen_ms=now_ms, holders=others[:2])
@@ -231,20 +233,20 @@ class Scribe:
 
 def bench_history(tasks: int, progress: Console) -> HistoryResult:
     """Measure after 1,000 tasks, after 10,000, and so on up to `tasks`. Raises Refused for fewer than 1,000."""
-    if tasks < _SPAN:
-        raise Refused(f"tasks is {tasks}; at least {_SPAN} are needed", field="tasks")
-    found = HistoryResult(machine=Machine.now(), costs=[])
+    if tasks < _WINDOW_TASKS:
+        raise Refused(f"tasks is {tasks}; at least {_WINDOW_TASKS} are needed", field="tasks")
+    result = HistoryResult(machine=Machine.now(), costs=[])
     with (
         brief_searches(),
         tempfile.TemporaryDirectory(prefix="edgora-history-") as name,
         closing(Scribe(Path(name))) as scribe,
     ):
-        powers = [_SPAN * 10**exponent for exponent in range(9)]
+        powers = [_WINDOW_TASKS * 10**exponent for exponent in range(9)]
         for count in [*(power for power in powers if power < tasks), tasks]:
             _write(scribe, count)
-            found.costs.append(_costs(scribe))
+            result.costs.append(_measure_costs(scribe))
             progress.print(f"bench history: {count:,} of {tasks:,} tasks", highlight=False)
-    return found
+    return result
 
 
 def _write(scribe: Scribe, settled: int) -> None:
@@ -252,11 +254,11 @@ def _write(scribe: Scribe, settled: int) -> None:
         scribe.advance()
 
 
-def _costs(scribe: Scribe) -> Costs:
-    """Write `_SPAN` more tasks, then time queries and a restart, and return the costs."""
+def _measure_costs(scribe: Scribe) -> Costs:
+    """Write `_WINDOW_TASKS` more tasks, then time queries and a restart, and return the costs."""
     scribe.spent.clear()
     before = scribe.settled
-    _write(scribe, before + _SPAN)
+    _write(scribe, before + _WINDOW_TASKS)
     scribe.snapshot()
     spent, count, archive = scribe.spent, scribe.settled - before, scribe.follower.archive
     for offer_id in scribe.opened[:_QUERIES]:

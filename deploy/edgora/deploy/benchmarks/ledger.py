@@ -20,9 +20,9 @@ from edgora.wire.errors import Refused
 
 __all__ = ["LedgerResult", "bench_ledger"]
 
-_OCTETS = 150
+_WRITE_OCTETS = 150
 """The size of one transaction or etcd put, in bytes."""
-_P99_MS = 100.0
+_GOAL_P99_MS = 100.0
 """The goal for the p99 latency."""
 _TXS_PER_POST = 64
 """Transactions per POST in the batched runs."""
@@ -61,24 +61,32 @@ async def _measure(
     async with AsyncExitStack() as stack:
         subjects: list[Writes] = []
         if against_etcd:
-            subjects.append(Puts(await stack.enter_async_context(etcd_members()), connections, _OCTETS))
+            subjects.append(Puts(await stack.enter_async_context(etcd_members()), connections, _WRITE_OCTETS))
         nodes = await stack.enter_async_context(
             node_processes(load(None, ["name=bench"]), progress, UNLIMITED, allocators=False)
         )
         progress.print("the senders make their deposits", highlight=False)
         senders = await Senders.with_deposits(list(nodes.urls.values()), connections)
-        fewer = -(-connections // _CONNECTION_DIVISOR)
+        batch_connections = -(-connections // _CONNECTION_DIVISOR)
         subjects = [
-            Transactions(nodes, senders, connections, octets=_OCTETS, goal_per_s=2_500),
-            Transactions(nodes, senders, fewer, octets=_OCTETS, each_post=_TXS_PER_POST, lanes=8, goal_per_s=6_000),
+            Transactions(nodes, senders, connections, octets=_WRITE_OCTETS, goal_per_s=2_500),
+            Transactions(
+                nodes,
+                senders,
+                batch_connections,
+                octets=_WRITE_OCTETS,
+                each_post=_TXS_PER_POST,
+                lanes=8,
+                goal_per_s=6_000,
+            ),
             *subjects,
         ]
-        rates = await measure_rates(subjects, machine, seconds, runs, _P99_MS, progress)
-        found = None
+        rates = await measure_rates(subjects, machine, seconds, runs, _GOAL_P99_MS, progress)
+        by_cause = None
         if causes:
             progress.print("once more, to see where the time goes", highlight=False)
             parts = {part: pids for part, pids in nodes.pids().items() if part in {"consensus", "api"}}
-            async with sampled(parts) as seen:
+            async with sampled(parts) as profile:
                 await closed_loop(subjects[0], seconds, rates[0].per_s)
-            found = seen.split(rates[0].cpu_ms)
-    return LedgerResult(machine=machine, seconds=seconds, runs=runs, rates=rates, causes=found)
+            by_cause = profile.split(rates[0].cpu_ms)
+    return LedgerResult(machine=machine, seconds=seconds, runs=runs, rates=rates, causes=by_cause)

@@ -35,7 +35,7 @@ from edgora.wire.market_events import BatchFrozen, TaskSettled
 
 __all__ = ["LoadResult", "Overload", "Wanted", "bench_load", "paid_per_s", "picture"]
 
-_SIDE = 48
+_PICTURE_SIDE = 48
 """The width and height of the picture, in pixels."""
 _SLOTS = 16
 """The number of tasks that a server runs concurrently. It is high enough that these tasks never wait for a slot."""
@@ -136,32 +136,32 @@ def bench_load(clients: int, seconds: float, progress: Console, wanted: Wanted) 
     return asyncio.run(_measure(clients, seconds, progress, wanted))
 
 
-async def _measure(clients: int, seconds: float, progress: Console, wanted: Wanted) -> LoadResult:
+async def _measure(clients: int, seconds: float, progress: Console, options: Wanted) -> LoadResult:
     machine, order = Machine.now(), order_for_kernel("sobel", picture(), {})
-    async with _platform(clients, order, progress, wanted) as (nodes, ues):
+    async with _platform(clients, order, progress, options) as (nodes, ues):
         aged = None
-        if wanted.history:
-            await _history(ues, order, wanted.history, progress)
-            async with _platform(clients, order, progress, wanted) as (new_nodes, new_ues):
+        if options.history:
+            await _run_tasks(ues, order, options.history, progress)
+            async with _platform(clients, order, progress, options) as (new_nodes, new_ues):
                 turns = []
                 for turn in range(_TURNS):
                     progress.print(f"bench spine: old and new platform, turn {turn + 1} of {_TURNS}", highlight=False)
-                    await _until(ues, order, time.monotonic() + _WARM_UP_S)
-                    old = await _steady(nodes, ues, order, seconds / _TURNS)
-                    await _until(new_ues, order, time.monotonic() + _WARM_UP_S)
-                    turns.append((old, await _steady(new_nodes, new_ues, order, seconds / _TURNS)))
-            aged = _aged(wanted.history, turns)
+                    await _run_closed_loop(ues, order, time.monotonic() + _WARM_UP_S)
+                    old = await _measure_steady(nodes, ues, order, seconds / _TURNS)
+                    await _run_closed_loop(new_ues, order, time.monotonic() + _WARM_UP_S)
+                    turns.append((old, await _measure_steady(new_nodes, new_ues, order, seconds / _TURNS)))
+            aged = _compare_aged(options.history, turns)
         progress.print(f"bench spine: measuring for {seconds:g} s", highlight=False)
-        steady = await _steady(nodes, ues, order, seconds)
+        steady = await _measure_steady(nodes, ues, order, seconds)
         causes = overload = None
-        if wanted.causes:
+        if options.causes:
             progress.print("bench spine: once more, to see where the time goes", highlight=False)
-            async with sampled({part: pids for part, pids in nodes.pids().items() if pids}) as seen:
-                await _until(ues, order, time.monotonic() + seconds)
-            causes = seen.split(steady.cpu_ms)
-        if wanted.overload:
+            async with sampled({part: pids for part, pids in nodes.pids().items() if pids}) as profile:
+                await _run_closed_loop(ues, order, time.monotonic() + seconds)
+            causes = profile.split(steady.cpu_ms)
+        if options.overload:
             progress.print("bench spine: three times as many tasks", highlight=False)
-            overload = await _overload(nodes, ues, order, steady.delivered_per_s, seconds)
+            overload = await _measure_overload(nodes, ues, order, steady.delivered_per_s, seconds)
     return LoadResult(
         machine=machine, clients=clients, aged=aged, causes=causes, overload=overload, **msgspec.structs.asdict(steady)
     )
@@ -169,13 +169,13 @@ async def _measure(clients: int, seconds: float, progress: Console, wanted: Want
 
 @asynccontextmanager
 async def _platform(
-    clients: int, order: Order, progress: Console, wanted: Wanted
+    clients: int, order: Order, progress: Console, options: Wanted
 ) -> AsyncIterator[tuple[NodeProcesses, Sequence[AsyncClient]]]:
     """Start a new platform and funded clients, and warm them up with as many tasks as there are clients."""
     scenario = load(None, ["name=bench", "market.batch_ms=3000"])
     servers = (replace(scenario.server(i), slots=_SLOTS) for i in range(scenario.consortium.nodes))
     scenario = replace(scenario, servers=tuple(servers))
-    async with node_processes(scenario, progress, allocators=wanted.allocators) as nodes, AsyncExitStack() as stack:
+    async with node_processes(scenario, progress, allocators=options.allocators) as nodes, AsyncExitStack() as stack:
         urls, sealing = list(nodes.urls.values()), SealingKey.generate()
         ues = [
             AsyncClient([*urls[i % len(urls) :], *urls[: i % len(urls)]], Wallet(SigningKey(os.urandom(32)), sealing))
@@ -185,11 +185,11 @@ async def _platform(
             stack.push_async_callback(ue.aclose)
         progress.print(f"bench spine: {clients} clients make their deposits and warm up", highlight=False)
         await asyncio.gather(*(ue.fund(_DEPOSIT) for ue in ues))
-        await _history(ues, order, len(ues), progress)
+        await _run_tasks(ues, order, len(ues), progress)
         yield nodes, ues
 
 
-def _aged(tasks: int, turns: Sequence[tuple[Steady, Steady]]) -> Aged:
+def _compare_aged(tasks: int, turns: Sequence[tuple[Steady, Steady]]) -> Aged:
     def cost(steady: Steady) -> float:
         return sum(ms for part, ms in steady.cpu_ms.items() if part != "client")
 
@@ -202,36 +202,38 @@ def _aged(tasks: int, turns: Sequence[tuple[Steady, Steady]]) -> Aged:
     )
 
 
-async def _steady(nodes: NodeProcesses, ues: Sequence[AsyncClient], order: Order, seconds: float) -> Steady:
+async def _measure_steady(nodes: NodeProcesses, ues: Sequence[AsyncClient], order: Order, seconds: float) -> Steady:
     """Measure a closed loop for `seconds`. Raises Refused if no task was delivered."""
     first_ms, start = time.time_ns() // 1_000_000, time.monotonic()
-    before, own = nodes.cpu_ms(), time.process_time()
-    checks: list[float] = []
-    looking = asyncio.create_task(_sample_speed(checks))
-    took = await _until(ues, order, start + seconds)
-    looking.cancel()
-    elapsed, own = time.monotonic() - start, time.process_time() - own
+    before, own_cpu_s = nodes.cpu_ms(), time.process_time()
+    speed_samples: list[float] = []
+    sampler = asyncio.create_task(_sample_speed(speed_samples))
+    latencies = await _run_closed_loop(ues, order, start + seconds)
+    sampler.cancel()
+    elapsed, own_cpu_s = time.monotonic() - start, time.process_time() - own_cpu_s
     spent = {part: ms - before.get(part, 0.0) for part, ms in nodes.cpu_ms().items()}
-    good = [ms for ms in took if ms is not None]
-    if not good:
+    delivered = [ms for ms in latencies if ms is not None]
+    if not delivered:
         raise Refused(f"no task was delivered within {seconds:g} s", field="seconds", fix="measure for longer")
     return Steady(
         seconds=round(elapsed, 1),
-        delivered=len(good),
-        failed=len(took) - len(good),
-        delivered_per_s=round(len(good) / elapsed, 2),
+        delivered=len(delivered),
+        failed=len(latencies) - len(delivered),
+        delivered_per_s=round(len(delivered) / elapsed, 2),
         settled_per_s=round(paid_per_s(read_events(nodes.store), first_ms, time.time_ns() // 1_000_000), 2),
-        p50_ms=percentile(good, 0.5),
-        p99_ms=percentile(good, 0.99),
-        cpu_ms={part: round(ms / len(good), 1) for part, ms in sorted({**spent, "client": 1000 * own}.items())},
-        checks=round(1000 * sum(spent.values()) / len(good) / statistics.median(checks), 1),
+        p50_ms=percentile(delivered, 0.5),
+        p99_ms=percentile(delivered, 0.99),
+        cpu_ms={
+            part: round(ms / len(delivered), 1) for part, ms in sorted({**spent, "client": 1000 * own_cpu_s}.items())
+        },
+        checks=round(1000 * sum(spent.values()) / len(delivered) / statistics.median(speed_samples), 1),
     )
 
 
-async def _sample_speed(found: list[float]) -> None:
-    """Append the CPU microseconds of a signature check to `found` at regular intervals, until cancelled."""
+async def _sample_speed(samples: list[float]) -> None:
+    """Append the CPU microseconds of a signature check to `samples` at regular intervals, until cancelled."""
     while True:
-        found.append(check_us(_SAMPLE_CHECKS))
+        samples.append(check_us(_SAMPLE_CHECKS))
         await asyncio.sleep(_SAMPLE_S)
 
 
@@ -251,67 +253,69 @@ def paid_per_s(events: Iterable[TimedEvent], first_ms: int, last_ms: int) -> flo
     return 1000 * sum(tasks for _, tasks in frozen[1:]) / (frozen[-1][0] - frozen[0][0])
 
 
-async def _history(ues: Sequence[AsyncClient], order: Order, count: int, progress: Console) -> None:
+async def _run_tasks(ues: Sequence[AsyncClient], order: Order, count: int, progress: Console) -> None:
     """Run `count` tasks, spread over the clients."""
     numbers = iter(range(count))
 
-    async def some(ue: AsyncClient) -> None:
+    async def run_client(ue: AsyncClient) -> None:
         for number in numbers:
             await ue.compute(order)
             if number and number % 1_000 == 0:
                 progress.print(f"bench spine: {number:,} of {count:,} earlier tasks", highlight=False)
 
-    await asyncio.gather(*map(some, ues))
+    await asyncio.gather(*map(run_client, ues))
 
 
-async def _until(ues: Sequence[AsyncClient], order: Order, end: float) -> Sequence[float | None]:
-    """Run a closed loop on all clients until `end`. Return each task's latency in ms, or None if it failed."""
-    return [ms for each in await asyncio.gather(*(_repeat(ue, order, end) for ue in ues)) for ms in each]
+async def _run_closed_loop(ues: Sequence[AsyncClient], order: Order, deadline: float) -> Sequence[float | None]:
+    """Run a closed loop on all clients until `deadline`. Return each task's latency in ms, or None if it failed."""
+    return [
+        ms for latencies in await asyncio.gather(*(_repeat_task(ue, order, deadline) for ue in ues)) for ms in latencies
+    ]
 
 
-async def _overload(
+async def _measure_overload(
     nodes: NodeProcesses, ues: Sequence[AsyncClient], order: Order, best_per_s: float, seconds: float
 ) -> Overload:
     """Submit tasks at three times `best_per_s`, without waiting for earlier tasks (an open loop)."""
     memory, start, per_s = nodes.memory_mib(), time.monotonic(), 3 * best_per_s
-    done: list[tuple[float, float]] = []
+    deliveries: list[tuple[float, float]] = []
 
-    async def one(ue: AsyncClient, due: float) -> None:
+    async def run_task(ue: AsyncClient, due: float) -> None:
         with suppress(EdgoraError):
             await ue.compute(order, patience_ms=_PATIENCE_MS)
-            done.append((time.monotonic() - start, 1000 * (time.monotonic() - due)))
+            deliveries.append((time.monotonic() - start, 1000 * (time.monotonic() - due)))
 
     async with asyncio.TaskGroup() as tasks:
         for number in range(count := int(per_s * seconds)):
             due = start + number / per_s
             await asyncio.sleep(due - time.monotonic())
-            tasks.create_task(one(ues[number % len(ues)], due))
-    delivered_per_s = sum(at <= seconds for at, _ in done) / seconds
+            tasks.create_task(run_task(ues[number % len(ues)], due))
+    delivered_per_s = sum(at <= seconds for at, _ in deliveries) / seconds
     return Overload(
         tasks_per_s=round(per_s, 2),
         delivered_per_s=round(delivered_per_s, 2),
         share=round(delivered_per_s / best_per_s, 2),
-        given_up=count - len(done),
-        p99_ms=percentile([ms for _, ms in done], 0.99) if done else None,
+        given_up=count - len(deliveries),
+        p99_ms=percentile([ms for _, ms in deliveries], 0.99) if deliveries else None,
         memory_mib=(memory, nodes.memory_mib()),
     )
 
 
-async def _repeat(ue: AsyncClient, order: Order, end: float) -> Sequence[float | None]:
-    """Run tasks back to back on one client until `end`. Return each task's latency in ms, or None if it failed."""
-    took: list[float | None] = []
-    while (start := time.monotonic()) < end:
+async def _repeat_task(ue: AsyncClient, order: Order, deadline: float) -> Sequence[float | None]:
+    """Run tasks back to back on one client until `deadline`. Return each task's latency in ms, or None if it failed."""
+    latencies: list[float | None] = []
+    while (start := time.monotonic()) < deadline:
         try:
             await ue.compute(order)
         except EdgoraError:
-            took.append(None)
+            latencies.append(None)
         else:
-            took.append(1000 * (time.monotonic() - start))
-    return took
+            latencies.append(1000 * (time.monotonic() - start))
+    return latencies
 
 
 def picture() -> bytes:
     """Return a small test picture as a PNG file."""
     file = io.BytesIO()
-    Image.radial_gradient("L").resize((_SIDE, _SIDE)).save(file, "PNG")
+    Image.radial_gradient("L").resize((_PICTURE_SIDE, _PICTURE_SIDE)).save(file, "PNG")
     return file.getvalue()

@@ -19,10 +19,10 @@ from edgora.wire.errors import Unavailable
 
 __all__ = ["Driven", "Expected", "drive", "post"]
 
-_LENGTH = re.compile(rb"\r\ncontent-length: *(\d+)", re.IGNORECASE)
+_CONTENT_LENGTH = re.compile(rb"\r\ncontent-length: *(\d+)", re.IGNORECASE)
 _RETRY_S = 0.05
 """The delay before a retry."""
-_LAST_ANSWERS_S = 120.0
+_DRAIN_TIMEOUT_S = 120.0
 """How long to wait for outstanding replies after the run."""
 
 
@@ -83,7 +83,7 @@ async def _drive(
     urls: Sequence[str], requests: Sequence[Sequence[bytes]], expected: Expected, seconds: float, per_s: float | None
 ) -> Driven:
     load = _Load(expected, closed=per_s is None)
-    connections = [_Connection(load, urls[i % len(urls)], own) for i, own in enumerate(requests)]
+    connections = [_Connection(load, urls[i % len(urls)], queue) for i, queue in enumerate(requests)]
     await asyncio.gather(*(connection.open() for connection in connections))
     load.free.extend(connections)
     try:
@@ -102,11 +102,11 @@ class _Load:
         self.free: deque[_Connection] = deque()
         self.answers: list[tuple[float, float]] = []
         self.repeated = 0
-        self._late: deque[float] = deque()
+        self._backlog: deque[float] = deque()
         """The due times of the requests that wait for a free connection."""
         self._start = 0.0
         self._under_way = 0
-        self._all_answered, self._one_empty = asyncio.Event(), asyncio.Event()
+        self._all_answered, self._out_of_requests = asyncio.Event(), asyncio.Event()
 
     async def run(self, seconds: float, per_s: float | None) -> None:
         loop = asyncio.get_running_loop()
@@ -116,29 +116,29 @@ class _Load:
                 if per_s is None:
                     for _ in range(len(self.free)):
                         self._due(self._start)
-                    await self._one_empty.wait()
+                    await self._out_of_requests.wait()
                 number = 0
-                while per_s is not None and not self._one_empty.is_set():
-                    at = self._start + number / per_s
-                    await asyncio.sleep(at - loop.time())
-                    self._due(at)
+                while per_s is not None and not self._out_of_requests.is_set():
+                    due = self._start + number / per_s
+                    await asyncio.sleep(due - loop.time())
+                    self._due(due)
                     number += 1
         except TimeoutError:
             pass
         self.closed = False
         try:
-            async with asyncio.timeout(_LAST_ANSWERS_S):
+            async with asyncio.timeout(_DRAIN_TIMEOUT_S):
                 await self._all_answered.wait()
         except TimeoutError:
             raise Unavailable(
-                f"{self._under_way + len(self._late)} requests had no answer after {_LAST_ANSWERS_S:.0f} s"
+                f"{self._under_way + len(self._backlog)} requests had no answer after {_DRAIN_TIMEOUT_S:.0f} s"
             ) from None
 
-    def _due(self, at: float) -> None:
+    def _due(self, due: float) -> None:
         if self.free:
-            self._send(self.free.popleft(), at)
+            self._send(self.free.popleft(), due)
         else:
-            self._late.append(at)
+            self._backlog.append(due)
 
     def _send(self, connection: "_Connection", due: float) -> None:
         self._under_way += 1
@@ -150,11 +150,11 @@ class _Load:
         self.answers.append((now - self._start, now - due))
         self._under_way -= 1
         if not connection.left:
-            self._one_empty.set()
+            self._out_of_requests.set()
         elif self.closed:
             self._send(connection, now)
-        elif self._late:
-            self._send(connection, self._late.popleft())
+        elif self._backlog:
+            self._send(connection, self._backlog.popleft())
         else:
             self.free.append(connection)
         if not self._under_way:
@@ -166,8 +166,8 @@ class _Connection(asyncio.Protocol):
 
     def __init__(self, load: _Load, url: str, requests: Sequence[bytes]) -> None:
         self._load, self._requests = load, requests
-        place = urlsplit(url)
-        self._host, self._port = place.hostname or "", place.port or 80
+        parts = urlsplit(url)
+        self._host, self._port = parts.hostname or "", parts.port or 80
         self._transport: asyncio.Transport | None = None
         self._opening: asyncio.Task[None] | None = None
         self._due: float | None = None
@@ -221,21 +221,21 @@ class _Connection(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         self._received += data
         if not self._received.startswith(b"HTTP/1.1 200"):
-            self._ask_again()
+            self._retry()
             return
-        body = self._received.find(b"\r\n\r\n") + 4
-        length = _LENGTH.search(self._received, 0, body)
-        if body < 4 or length is None or len(self._received) < body + int(length[1]):
+        body_start = self._received.find(b"\r\n\r\n") + 4
+        length = _CONTENT_LENGTH.search(self._received, 0, body_start)
+        if body_start < 4 or length is None or len(self._received) < body_start + int(length[1]):
             return
         if self._received.count(self._load.expected.text) != self._load.expected.times:
-            self._ask_again()
+            self._retry()
             return
         due, self._due, self._received = self._due, None, b""
         assert due is not None
         self.used += 1
         self._load.answered(self, due)
 
-    def _ask_again(self) -> None:
+    def _retry(self) -> None:
         """Retry over a new connection, because the rest of the bad reply may still arrive on this one."""
         assert self._transport is not None
         self._transport.pause_reading()

@@ -53,7 +53,7 @@ class NodeProcesses:
         self._folder, self._services, self._settings = folder, services, settings
         self._running: dict[str, Process] = {}
         """The running processes by name, such as "node0.api"."""
-        self._logs, self._writing = logs, Background()
+        self._logs, self._log_writers = logs, Background()
         self._http = httpx2.AsyncClient(timeout=5, trust_env=False)
 
     async def start(self, *parts: str) -> None:
@@ -67,7 +67,7 @@ class NodeProcesses:
         for child, process in zip(children, await start_children(children, errors=errors), strict=True):
             self._running[child.name] = process
             if process.stderr is not None:
-                self._writing.start(_append_to_log(process.stderr, self._folder / f"{child.name}.log"))
+                self._log_writers.start(_append_to_log(process.stderr, self._folder / f"{child.name}.log"))
 
     def halves(self, index: int) -> Mapping[str, Process]:
         """Return the two processes of a node by name, or an empty mapping if the node was killed."""
@@ -76,18 +76,18 @@ class NodeProcesses:
 
     async def kill(self, index: int) -> None:
         """Kill both processes of a node to simulate a crash."""
-        ended = self.halves(index)
-        for name, process in ended.items():
+        halves = self.halves(index)
+        for name, process in halves.items():
             del self._running[name]
             with suppress(ProcessLookupError):  # the process has already exited
                 process.kill()
-        for process in ended.values():
+        for process in halves.values():
             await process.wait()
 
     async def stop(self) -> None:
         await self._http.aclose()
         await stop_children(list(self._running.values()))
-        await self._writing.stop()
+        await self._log_writers.stop()
 
     def store_of(self, index: int) -> SqliteReader:
         """Open a node's block store for reading."""
@@ -100,13 +100,13 @@ class NodeProcesses:
 
     def pids(self) -> Mapping[str, Sequence[int]]:
         """Return the process ids, grouped by part: consensus, api, sandbox, allocators."""
-        found = defaultdict[str, list[int]](list)
+        by_part = defaultdict[str, list[int]](list)
         for name, process in self._running.items():
             part = name.partition(".")[2] or "allocators"
-            found[part].append(process.pid)
+            by_part[part].append(process.pid)
             if part == "api":
-                found["sandbox"] += [child.pid for child in psutil.Process(process.pid).children(recursive=True)]
-        return found
+                by_part["sandbox"] += [child.pid for child in psutil.Process(process.pid).children(recursive=True)]
+        return by_part
 
     def cpu_ms(self) -> Mapping[str, float]:
         """Return the CPU milliseconds used so far, by part (see `pids`)."""
@@ -141,24 +141,24 @@ class NodeProcesses:
 
     async def statuses(self) -> Sequence[rest.Status]:
         """Return the status of every node that answers."""
-        found = []
+        statuses = []
         for url in self.urls.values():
             try:
                 reply = await self._http.get(f"{url}/v1/status")
             except httpx2.HTTPError:
                 continue
             if reply.is_success:
-                found.append(msgspec.json.decode(reply.content, type=rest.Status))
-        return found
+                statuses.append(msgspec.json.decode(reply.content, type=rest.Status))
+        return statuses
 
 
-async def _append_to_log(written: asyncio.StreamReader, path: Path) -> None:
+async def _append_to_log(stream: asyncio.StreamReader, path: Path) -> None:
     """Append a child process's output to a log file.
 
     The output comes through a pipe, so logging still works when the child itself can no longer write files.
     """
     with path.open("ab", buffering=0) as file:
-        while data := await written.read(2**16):
+        while data := await stream.read(2**16):
             file.write(data)
 
 
@@ -168,8 +168,10 @@ def processor_ms(pid: int) -> float:
         times = psutil.Process(pid).cpu_times()
     except psutil.Error:
         return 0.0
-    ended = getattr(times, "children_user", 0.0) + getattr(times, "children_system", 0.0)  # missing on some systems
-    return float(1000 * (times.user + times.system + ended))
+    children_s = getattr(times, "children_user", 0.0) + getattr(
+        times, "children_system", 0.0
+    )  # missing on some systems
+    return float(1000 * (times.user + times.system + children_s))
 
 
 @asynccontextmanager
@@ -192,8 +194,8 @@ async def node_processes(
 
     `wires` relays the connections between nodes; None connects them directly.
     """
-    kept = tempfile.TemporaryDirectory(prefix="edgora-bench-") if folder is None else nullcontext(str(folder))
-    with kept as name, ExitStack() as stack:
+    directory = tempfile.TemporaryDirectory(prefix="edgora-bench-") if folder is None else nullcontext(str(folder))
+    with directory as name, ExitStack() as stack:
         logs, folder = folder is not None, Path(name)
         setup = lay_out_local(
             msgspec.structs.replace(scenario, ports=msgspec.structs.replace(scenario.ports, api=0)), folder

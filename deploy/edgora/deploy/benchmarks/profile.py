@@ -26,7 +26,7 @@ from edgora.wire.errors import Refused
 
 __all__ = ["Causes", "sampled", "spy_program"]
 
-_PER_S = 100
+_SAMPLES_PER_S = 100
 _CAUSES = {
     "signatures": r"coincurve|crypto/sign|crypto/keys|cryptography/",
     "hashing": r"wire/hashing|wire/eip712|ledger/tree",
@@ -39,9 +39,9 @@ _CAUSES = {
     "consensus": r"edgora/ledger/|node/driver",
     "duties, queries": r"edgora/node/",
 }
-_WAITS = "adapters/durable.py"
+_FSYNC_FILE = "adapters/durable.py"
 """A sample whose innermost frame is in this file is waiting in fsync."""
-_LOOP = "asyncio/runners.py"
+_EVENT_LOOP_FILE = "asyncio/runners.py"
 """The search for a cause stops at this file. The frames outside it only started the event loop."""
 _PATTERNS = {cause: re.compile(pattern) for cause, pattern in _CAUSES.items()}
 
@@ -60,33 +60,33 @@ class Causes:
 
         `stacks` holds py-spy's lines `thread (id): name;frame;frame count`, with the innermost frame last.
         """
-        seen = defaultdict[int, Counter[str]](Counter)
+        by_thread = defaultdict[int, Counter[str]](Counter)
         for line in stacks.splitlines():
             stack, _, count = line.rpartition(" ")
             thread, *frames = stack.split(";")
-            if frames and _WAITS not in frames[-1]:  # a thread that has just started has no frames
-                seen[int(thread.partition("(")[2].partition(")")[0])][_cause(frames)] += int(count)
-        for number, causes in seen.items():
+            if frames and _FSYNC_FILE not in frames[-1]:  # a thread that has just started has no frames
+                by_thread[int(thread.partition("(")[2].partition(")")[0])][_cause(frames)] += int(count)
+        for thread_id, causes in by_thread.items():
             for cause, samples in causes.items():
-                ms = thread_ms.get(number, 0.0) * samples / causes.total()
+                ms = thread_ms.get(thread_id, 0.0) * samples / causes.total()
                 self._spent[part][cause] = self._spent[part].get(cause, 0.0) + ms
 
     def split(self, cpu_ms: Mapping[str, float]) -> dict[str, dict[str, float]]:
         """Divide each part's time in `cpu_ms` in the sampled proportions. Key the result by cause, largest first."""
-        found = defaultdict[str, dict[str, float]](dict)
+        by_cause = defaultdict[str, dict[str, float]](dict)
         for part, spent in self._spent.items():
             total = sum(spent.values()) or 1.0
             for cause, ms in spent.items():
-                found[cause][part] = round(cpu_ms[part] * ms / total, 3)
-        return dict(sorted(found.items(), key=lambda item: -sum(item[1].values())))
+                by_cause[cause][part] = round(cpu_ms[part] * ms / total, 3)
+        return dict(sorted(by_cause.items(), key=lambda item: -sum(item[1].values())))
 
 
 def spy_program() -> str:
     """Return the path of py-spy. Raises Refused if it is not installed."""
-    found = shutil.which("py-spy", path=str(Path(sys.executable).parent)) or shutil.which("py-spy")
-    if found is None:
+    path = shutil.which("py-spy", path=str(Path(sys.executable).parent)) or shutil.which("py-spy")
+    if path is None:
         raise Refused("py-spy is not installed", field="causes", fix="pip install py-spy")
-    return found
+    return path
 
 
 @asynccontextmanager
@@ -96,7 +96,9 @@ async def sampled(parts: Mapping[str, Sequence[int]]) -> AsyncIterator[Causes]:
     Raises Refused if py-spy collected no samples, as when it lacks the permission to attach.
     """
     causes, program = Causes(), spy_program()
-    options = f"--format raw --threads --full-filenames --nonblocking --rate {_PER_S} --duration unlimited".split()
+    options = (
+        f"--format raw --threads --full-filenames --nonblocking --rate {_SAMPLES_PER_S} --duration unlimited".split()
+    )
     with tempfile.TemporaryDirectory(prefix="edgora-causes-") as name:
         spies = []
         for part, pid in [(part, pid) for part, pids in parts.items() for pid in pids]:
@@ -113,14 +115,14 @@ async def sampled(parts: Mapping[str, Sequence[int]]) -> AsyncIterator[Causes]:
             for *_, spy in spies:
                 if spy.returncode is None:
                     spy.send_signal(signal.SIGINT)  # makes py-spy write its samples and exit
-            said = [(await spy.communicate())[0].decode() for *_, spy in spies]
+            outputs = [(await spy.communicate())[0].decode() for *_, spy in spies]
         for part, pid, file, _ in spies:
             if file.exists():
                 spent = {thread: ms - before[pid].get(thread, 0.0) for thread, ms in after[pid].items()}
                 causes.add(part, file.read_text(), spent)
     if not causes:
         raise Refused(
-            f"py-spy saw nothing: {said[0].strip()[-200:]}",
+            f"py-spy saw nothing: {outputs[0].strip()[-200:]}",
             field="causes",
             fix="run as root, or allow it: sysctl kernel.yama.ptrace_scope=0",
         )
@@ -133,7 +135,7 @@ def _thread_ms(pid: int) -> Mapping[int, float]:
 
 def _cause(frames: list[str]) -> str:
     for frame in reversed(frames):
-        if _LOOP in frame:
+        if _EVENT_LOOP_FILE in frame:
             break
         for cause, pattern in _PATTERNS.items():
             if pattern.search(frame):

@@ -17,7 +17,7 @@ from edgora.deploy.reports.run import percentile
 
 __all__ = ["Rates", "Run", "Writes", "closed_loop", "measure_rates"]
 
-_WARM_UP = 4_000
+_WARM_UP_WRITES = 4_000
 """The number of writes before the measurement begins."""
 _HEADROOM = 1.5
 """A run prepares this multiple of the requests that it is expected to need, in case it is faster than the last."""
@@ -79,25 +79,25 @@ async def measure_rates(
     subjects: Sequence[Writes], machine: Machine, seconds: float, runs: int, goal_p99_ms: float, progress: Console
 ) -> list[Rates]:
     """Measure each subject with a warm-up, `runs` closed loops and `runs` open loops. Each loop lasts `seconds`."""
-    closed: list[list[Run]] = [[] for _ in subjects]
-    half: list[list[Run]] = [[] for _ in subjects]
-    warm = []
+    closed_loops: list[list[Run]] = [[] for _ in subjects]
+    open_loops: list[list[Run]] = [[] for _ in subjects]
+    warm_ups = []
     for subject in subjects:
         progress.print(f"{subject.what}: warming up", highlight=False)
-        warm.append(await _run(subject, seconds, _posts_needed(subject, _WARM_UP)))
+        warm_ups.append(await _run(subject, seconds, _posts_needed(subject, _WARM_UP_WRITES)))
     for number in range(runs):
         progress.print(f"closed loop {number + 1} of {runs}", highlight=False)
-        for subject, before, runs_of in zip(subjects, warm, closed, strict=True):
-            last = (runs_of or [before])[-1]
-            runs_of.append(await closed_loop(subject, seconds, last.per_s))
-    best = [statistics.median(run.per_s for run in runs_of) for runs_of in closed]
+        for subject, warm_up, history in zip(subjects, warm_ups, closed_loops, strict=True):
+            last = (history or [warm_up])[-1]
+            history.append(await closed_loop(subject, seconds, last.per_s))
+    peak_rates = [statistics.median(run.per_s for run in history) for history in closed_loops]
     for number in range(runs):
         progress.print(f"open loop at half the rate {number + 1} of {runs}", highlight=False)
-        for subject, rate, runs_of in zip(subjects, best, half, strict=True):
-            runs_of.append(
+        for subject, rate, history in zip(subjects, peak_rates, open_loops, strict=True):
+            history.append(
                 await _run(subject, seconds, _posts_needed(subject, _HEADROOM * rate / 2 * seconds), rate / 2)
             )
-    return [_rates(*each, machine, goal_p99_ms) for each in zip(subjects, closed, half, strict=True)]
+    return [_summarize(*each, machine, goal_p99_ms) for each in zip(subjects, closed_loops, open_loops, strict=True)]
 
 
 async def closed_loop(subject: Writes, seconds: float, expected_per_s: float) -> Run:
@@ -113,33 +113,37 @@ def _posts_needed(subject: Writes, writes: float) -> int:
     return 2 + int(writes / subject.expected.times / subject.connections)
 
 
-async def _run(subject: Writes, seconds: float, each: int, per_s: float | None = None) -> Run:
-    writes, requests = subject.expected.times, subject.requests(each)
-    before, own = subject.cpu_ms(), time.process_time()
+async def _run(subject: Writes, seconds: float, posts: int, per_s: float | None = None) -> Run:
+    writes, requests = subject.expected.times, subject.requests(posts)
+    before, own_cpu_s = subject.cpu_ms(), time.process_time()
     driven = await drive(subject.urls, requests, subject.expected, seconds, None if per_s is None else per_s / writes)
-    own = time.process_time() - own
-    spent = {part: ms - before[part] for part, ms in subject.cpu_ms().items()} | {"generator": 1000 * own}
+    own_cpu_s = time.process_time() - own_cpu_s
+    spent = {part: ms - before[part] for part, ms in subject.cpu_ms().items()} | {"generator": 1000 * own_cpu_s}
     subject.answered(driven.used)
     answered = writes * len(driven.answers)
     return Run(
         per_s=writes * driven.per_s,
-        times_ms=[1000 * took for _, took in driven.answers],
+        times_ms=[1000 * latency_s for _, latency_s in driven.answers],
         cpu_ms={part: ms / answered for part, ms in spent.items()},
         repeated=driven.repeated,
     )
 
 
-def _rates(subject: Writes, closed: Sequence[Run], half: Sequence[Run], machine: Machine, goal_p99_ms: float) -> Rates:
-    cpu_ms = {part: round(statistics.median(run.cpu_ms[part] for run in closed), 3) for part in closed[0].cpu_ms}
+def _summarize(
+    subject: Writes, closed_loops: Sequence[Run], open_loops: Sequence[Run], machine: Machine, goal_p99_ms: float
+) -> Rates:
+    cpu_ms = {
+        part: round(statistics.median(run.cpu_ms[part] for run in closed_loops), 3) for part in closed_loops[0].cpu_ms
+    }
     return Rates(
         what=subject.what,
         connections=subject.connections,
-        per_s=round(statistics.median(run.per_s for run in closed), 1),
+        per_s=round(statistics.median(run.per_s for run in closed_loops), 1),
         goal_per_s=subject.goal_per_s,
-        half_p50_ms=statistics.median(percentile(run.times_ms, 0.5) for run in half),
-        half_p99_ms=statistics.median(percentile(run.times_ms, 0.99) for run in half),
+        half_p50_ms=statistics.median(percentile(run.times_ms, 0.5) for run in open_loops),
+        half_p99_ms=statistics.median(percentile(run.times_ms, 0.99) for run in open_loops),
         goal_p99_ms=None if subject.goal_per_s is None else goal_p99_ms,
         cpu_ms=cpu_ms,
         checks=machine.checks(cpu_ms, own="generator"),
-        repeated=sum(run.repeated for run in (*closed, *half)),
+        repeated=sum(run.repeated for run in (*closed_loops, *open_loops)),
     )

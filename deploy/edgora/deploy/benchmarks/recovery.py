@@ -24,24 +24,24 @@ from edgora.wire.errors import Refused
 
 __all__ = ["Gaps", "RecoveryResult", "bench_recovery"]
 
-_OCTETS = 150
-_PER_S = 50.0
+_SMALL_OCTETS = 150
+_REQUESTS_PER_S = 50.0
 """The request rate. It gives the gaps a resolution of 20 ms."""
 _CONNECTIONS = 200
 """Many are needed, because etcd lets a request hang for seconds if it was on its way to the killed leader."""
-_KILL_S = 0.5
+_KILL_AT_S = 0.5
 """The primary is killed this many seconds after the load starts."""
-_END_S = 5.5
+_LOAD_S = 5.5
 """The duration of the load around each kill."""
-_LARGE = 15_000
+_LARGE_OCTETS = 15_000
 """The size in bytes of the transactions that fill the log."""
-_LARGE_EACH = 16
+_LARGE_PER_POST = 16
 """Large transactions per POST."""
-_MANY = 64
+_SMALL_PER_POST = 64
 """Small transactions per POST while a node is down."""
-_PORTION = 8
+_MAX_PRESIGNED = 8
 """The most POSTs per connection that are signed in advance."""
-_PORTION_S = 600.0
+_SEND_TIMEOUT_S = 600.0
 """The time limit for sending one such portion."""
 
 
@@ -86,15 +86,19 @@ async def _measure(kills: int, log_mib: int, missed: int, progress: Console, *, 
         )
         progress.print("the senders make their deposits", highlight=False)
         senders = await Senders.with_deposits(list(nodes.urls.values()), _CONNECTIONS)
-        gaps = await _gaps(nodes, senders, etcd, kills, progress)
+        gaps = await _measure_gaps(nodes, senders, etcd, kills, progress)
         if missed:
             progress.print(f"a node misses {missed:,} transactions", highlight=False)
-            small = Transactions(nodes, senders, _CONNECTIONS // 4, octets=_OCTETS, each_post=_MANY, lanes=8)
+            small = Transactions(
+                nodes, senders, _CONNECTIONS // 4, octets=_SMALL_OCTETS, each_post=_SMALL_PER_POST, lanes=8
+            )
             caught_up_s = await _restart_backup(nodes, small, missed)
         if log_mib:
             progress.print(f"the log grows to {log_mib:,} MiB", highlight=False)
-            large = Transactions(nodes, senders, _CONNECTIONS // 4, octets=_LARGE, each_post=_LARGE_EACH, lanes=4)
-            await _order(large, log_mib * 2**20 // _LARGE, large.urls)
+            large = Transactions(
+                nodes, senders, _CONNECTIONS // 4, octets=_LARGE_OCTETS, each_post=_LARGE_PER_POST, lanes=4
+            )
+            await _commit_txs(large, log_mib * 2**20 // _LARGE_OCTETS, large.urls)
             start_s = await _restart_backup(nodes, large, 0)
     medians = [gap.median_ms for gap in gaps]
     return RecoveryResult(
@@ -111,43 +115,45 @@ async def _measure(kills: int, log_mib: int, missed: int, progress: Console, *, 
 # ---- the gap
 
 
-async def _gaps(nodes: NodeProcesses, senders: Senders, etcd: Etcd | None, kills: int, progress: Console) -> list[Gaps]:
+async def _measure_gaps(
+    nodes: NodeProcesses, senders: Senders, etcd: Etcd | None, kills: int, progress: Console
+) -> list[Gaps]:
     """Kill the primary and etcd's leader alternately, `kills` times each, and summarize the gaps."""
     if not kills:
         return []
-    found: dict[str, list[float]] = {}
-    transactions = Transactions(nodes, senders, _CONNECTIONS, octets=_OCTETS)
-    puts = None if etcd is None else Puts(etcd, _CONNECTIONS, _OCTETS)
+    gaps_ms: dict[str, list[float]] = {}
+    transactions = Transactions(nodes, senders, _CONNECTIONS, octets=_SMALL_OCTETS)
+    puts = None if etcd is None else Puts(etcd, _CONNECTIONS, _SMALL_OCTETS)
     for number in range(kills):
         progress.print(f"kill {number + 1} of {kills}", highlight=False)
         primary = await nodes.primary()
-        gap = await _gap(transactions, primary, nodes.kill)
-        found.setdefault("edgora", []).append(gap)
+        gap = await _measure_gap(transactions, primary, nodes.kill)
+        gaps_ms.setdefault("edgora", []).append(gap)
         await nodes.start_again(primary)
         if etcd is not None and puts is not None:
             leader = await etcd.leader()
-            gap = await _gap(puts, leader, etcd.kill)
-            found.setdefault("etcd", []).append(gap)
+            gap = await _measure_gap(puts, leader, etcd.kill)
+            gaps_ms.setdefault("etcd", []).append(gap)
             etcd.start(leader)
             await etcd.ready()
     return [
-        Gaps(what=what, kills=kills, median_ms=round(statistics.median(each)), longest_ms=round(max(each)))
-        for what, each in found.items()
+        Gaps(what=service, kills=kills, median_ms=round(statistics.median(samples)), longest_ms=round(max(samples)))
+        for service, samples in gaps_ms.items()
     ]
 
 
-async def _gap(subject: Writes, leader: int, kill: Callable[[int], Awaitable[None]]) -> float:
+async def _measure_gap(subject: Writes, leader: int, kill: Callable[[int], Awaitable[None]]) -> float:
     """Kill `leader` under load, and return the longest time between two replies in milliseconds."""
-    others = [url for i, url in enumerate(subject.urls) if i != leader]
-    requests = subject.requests(2 + int(2 * _PER_S * _END_S / subject.connections))
-    driving = asyncio.create_task(drive(others, requests, subject.expected, _END_S, _PER_S))
-    await asyncio.sleep(_KILL_S)
+    survivors = [url for i, url in enumerate(subject.urls) if i != leader]
+    requests = subject.requests(2 + int(2 * _REQUESTS_PER_S * _LOAD_S / subject.connections))
+    load_task = asyncio.create_task(drive(survivors, requests, subject.expected, _LOAD_S, _REQUESTS_PER_S))
+    await asyncio.sleep(_KILL_AT_S)
     await kill(leader)
-    driven = await driving
+    driven = await load_task
     subject.answered(driven.used)
-    # No request is due after _END_S, so a pause between later replies is not a gap.
-    answered = sorted(min(at, _END_S) for at, _ in driven.answers)
-    return 1000 * max(after - before for before, after in pairwise(answered))
+    # No request is due after _LOAD_S, so a pause between later replies is not a gap.
+    reply_times = sorted(min(at, _LOAD_S) for at, _ in driven.answers)
+    return 1000 * max(after - before for before, after in pairwise(reply_times))
 
 
 # ---- restarts
@@ -157,14 +163,14 @@ async def _restart_backup(nodes: NodeProcesses, subject: Transactions, missed: i
     """Kill a backup, order `missed` transactions and restart the backup. Return the seconds it takes to catch up."""
     backup = (await nodes.primary() + 1) % len(nodes.urls)
     await nodes.kill(backup)
-    await _order(subject, missed, [url for i, url in nodes.urls.items() if i != backup])
+    await _commit_txs(subject, missed, [url for i, url in nodes.urls.items() if i != backup])
     return await nodes.start_again(backup)
 
 
-async def _order(subject: Transactions, count: int, urls: Sequence[str]) -> None:
+async def _commit_txs(subject: Transactions, count: int, urls: Sequence[str]) -> None:
     """Send transactions until at least `count` are ordered."""
     while count > 0:
         needed = -(-count // subject.expected.times // subject.connections)
-        driven = await drive(urls, subject.requests(min(needed, _PORTION)), subject.expected, _PORTION_S)
+        driven = await drive(urls, subject.requests(min(needed, _MAX_PRESIGNED)), subject.expected, _SEND_TIMEOUT_S)
         subject.answered(driven.used)
         count -= len(driven.answers) * subject.expected.times

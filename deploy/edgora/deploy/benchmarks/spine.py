@@ -39,7 +39,7 @@ from edgora.wire.units import Fuel, Millis, ModuleDigest, Octets
 __all__ = ["Direct", "ModeResult", "SpineResult", "bench_spine"]
 
 _REPEATS = 5
-_WALL_MS = 60_000
+_WALL_LIMIT_MS = 60_000
 _RATE_PER_S = 200.0
 """The arrival rate of tasks. It exceeds what the platform completes, so the platform limits the throughput."""
 
@@ -101,58 +101,58 @@ def bench_spine(tasks: int, modes: Sequence[str], progress: Console) -> SpineRes
     results, records = [], list[TaskRecord]()
     for mode in modes:
         progress.print(f"bench spine: {tasks} tasks, {mode}", highlight=False)
-        run = asyncio.run(_embedded(scenario) if mode == "embedded" else _processes(scenario, progress))
-        results.append(_mode(mode, *run))
+        run = asyncio.run(_run_embedded(scenario) if mode == "embedded" else _run_processes(scenario, progress))
+        results.append(_mode_result(mode, *run))
         records += run[0].records
     return SpineResult(
         machine=machine.what,
         date=machine.date,
         load_average=machine.load_average,
         modes=results,
-        direct=_direct(records),
+        direct=_time_kernels(records),
     )
 
 
 _Run = tuple[FleetRun, Sequence[Latency], Sequence[Latency]]
 
 
-async def _embedded(scenario: Scenario) -> _Run:
+async def _run_embedded(scenario: Scenario) -> _Run:
     async with Cluster(scenario) as cluster:
         await wait_live(list(cluster.urls.values()))
-        return await _load(scenario, cluster.urls, cluster.nodes[0].consensus.store)
+        return await _run_load(scenario, cluster.urls, cluster.nodes[0].consensus.store)
 
 
-async def _processes(scenario: Scenario, progress: Console) -> _Run:
+async def _run_processes(scenario: Scenario, progress: Console) -> _Run:
     async with node_processes(scenario, progress) as nodes:
-        return await _load(scenario, nodes.urls, nodes.store)
+        return await _run_load(scenario, nodes.urls, nodes.store)
 
 
-async def _load(scenario: Scenario, urls: Mapping[int, str], store: BlockReader) -> _Run:
-    places = {i: (server.x_m, server.y_m) for i in urls for server in [scenario.server(i)]}
+async def _run_load(scenario: Scenario, urls: Mapping[int, str], store: BlockReader) -> _Run:
+    positions = {i: (server.x_m, server.y_m) for i in urls for server in [scenario.server(i)]}
     arrivals = draw_arrivals(scenario.fleet, scenario.plan, scenario.seed)
-    run = await run_fleet(scenario.fleet, arrivals, scenario.seed, urls, places)
+    run = await run_fleet(scenario.fleet, arrivals, scenario.seed, urls, positions)
     return run, latencies(read_events(store), run.records), await _executor_stages(list(urls.values()))
 
 
-def _mode(mode: str, run: FleetRun, ledger: Sequence[Latency], executor: Sequence[Latency]) -> ModeResult:
-    good = [r for r in run.records if r.verified]
-    first = min(r.at_ms for r in run.records)
-    delivered = max((r.at_ms + r.seen_ms["delivered"] for r in good), default=first)
-    ended = [r.at_ms + r.seen_ms["ended"] for r in good if r.state == "SETTLED"]
+def _mode_result(mode: str, run: FleetRun, ledger: Sequence[Latency], executor: Sequence[Latency]) -> ModeResult:
+    verified = [r for r in run.records if r.verified]
+    first_ms = min(r.at_ms for r in run.records)
+    last_delivery_ms = max((r.at_ms + r.seen_ms["delivered"] for r in verified), default=first_ms)
+    settled_ms = [r.at_ms + r.seen_ms["ended"] for r in verified if r.state == "SETTLED"]
     order = ("admit", "order", "allocate", "transfer", "run", "hold", "certify", "settle", "deliver", "total")
     # The ledger's own "run" spans transfer, run and hold; the executors' histograms take it apart.
-    rows = {x.stage: x for x in [*(x for x in ledger if x.stage != "run"), *executor]}
+    rows = {row.stage: row for row in [*(row for row in ledger if row.stage != "run"), *executor]}
     return ModeResult(
         mode=mode,
         tasks=len(run.records),
-        tasks_per_s=round(1000 * len(good) / max(1, delivered - first), 2),
-        settled_per_s=round(1000 * len(ended) / max(1, max(ended, default=first) - first), 2),
-        failed=len(run.records) - len(good),
+        tasks_per_s=round(1000 * len(verified) / max(1, last_delivery_ms - first_ms), 2),
+        settled_per_s=round(1000 * len(settled_ms) / max(1, max(settled_ms, default=first_ms) - first_ms), 2),
+        failed=len(run.records) - len(verified),
         latency_ms=[rows[stage] for stage in order if stage in rows],
     )
 
 
-_WORDS = {
+_EXECUTOR_STAGES = {
     "transfer": "executor: module and sealed input fetched from the source",
     "run": "executor: opened, run in WASM",
     "hold": "executor: result sealed and kept by f+1 other servers",
@@ -174,23 +174,23 @@ async def _executor_stages(urls: Sequence[str]) -> list[Latency]:
             tasks=int(max(cumulative[stage].values())),
             p50=_quantile_ms(cumulative[stage], 0.5),
             p99=_quantile_ms(cumulative[stage], 0.99),
-            what=words,
+            what=description,
         )
-        for stage, words in _WORDS.items()
+        for stage, description in _EXECUTOR_STAGES.items()
         if stage in cumulative and max(cumulative[stage].values())
     ]
 
 
 def _quantile_ms(cumulative: Mapping[float, float], share: float) -> float:
     """Return the `share` quantile of a cumulative histogram in milliseconds, interpolated linearly within a bucket."""
-    *edges, most = sorted(cumulative)  # the last bucket edge is infinite
+    *edges, infinity = sorted(cumulative)  # the last bucket edge is infinite
     counts = [cumulative[edge] for edge in edges]
-    return round(1000 * float(np.interp(share * cumulative[most], [0.0, *counts], [0.0, *edges])), 1)
+    return round(1000 * float(np.interp(share * cumulative[infinity], [0.0, *counts], [0.0, *edges])), 1)
 
 
-def _direct(records: Sequence[TaskRecord]) -> list[Direct]:
+def _time_kernels(records: Sequence[TaskRecord]) -> list[Direct]:
     """Time each kernel of the run directly in the sandbox: the median of a few precompiled calls on a demo input."""
-    sandbox, found = Sandbox(), []
+    sandbox, results = Sandbox(), []
     delivered: dict[str, list[float]] = defaultdict(list)
     for record in records:
         if record.verified:
@@ -198,7 +198,7 @@ def _direct(records: Sequence[TaskRecord]) -> list[Direct]:
     for kernel in sorted(delivered):
         plaintext = demo_input(kernel, 1)
         order = order_for_input(kernel, plaintext)
-        limits = Limits(Fuel(order.fuel_limit), order.memory_pages, Octets(order.output_octets), Millis(_WALL_MS))
+        limits = Limits(Fuel(order.fuel_limit), order.memory_pages, Octets(order.output_octets), Millis(_WALL_LIMIT_MS))
         digest = ModuleDigest(keccak(order.module))
         sandbox.prepare(order.module)
         times, fuel = [], 0
@@ -206,14 +206,14 @@ def _direct(records: Sequence[TaskRecord]) -> list[Direct]:
             start = time.perf_counter()
             fuel = sandbox.run(order.module, plaintext, limits, digest=digest).fuel_used
             times.append(1000 * (time.perf_counter() - start))
-        direct, through = statistics.median(times), percentile(delivered[kernel], 0.5)
-        found.append(
+        direct_ms, platform_ms = statistics.median(times), percentile(delivered[kernel], 0.5)
+        results.append(
             Direct(
                 kernel=kernel,
-                direct_ms=round(direct, 3),
-                platform_ms=through,
-                ratio=round(through / direct, 1),
+                direct_ms=round(direct_ms, 3),
+                platform_ms=platform_ms,
+                ratio=round(platform_ms / direct_ms, 1),
                 fuel=fuel,
             )
         )
-    return found
+    return results

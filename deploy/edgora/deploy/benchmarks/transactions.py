@@ -32,7 +32,7 @@ class Senders:
     """Keys that have a deposit. Every call of `lanes` hands out lanes that are still unused."""
 
     def __init__(self, keys: Sequence[SigningKey]) -> None:
-        self._keys, self._first = keys, 0
+        self._keys, self._next_lane = keys, 0
 
     @classmethod
     async def with_deposits(cls, urls: Sequence[str], connections: int) -> "Senders":
@@ -46,12 +46,15 @@ class Senders:
         await asyncio.gather(*(client.aclose() for client in clients))
         return cls([wallet.signing for wallet in wallets])
 
-    def lanes(self, connections: int, each: int) -> Sequence[Sequence[tuple[SigningKey, int]]]:
-        """Reserve `each` new lanes for every connection. Return each connection's pairs of key and lane number."""
-        together = _CONNECTIONS_PER_SENDER if each == 1 else 1
-        first, self._first = self._first, self._first + together * each
+    def lanes(self, connections: int, per_connection: int) -> Sequence[Sequence[tuple[SigningKey, int]]]:
+        """Reserve `per_connection` new lanes for every connection. Return each connection's pairs of key and lane number."""
+        sharers = _CONNECTIONS_PER_SENDER if per_connection == 1 else 1
+        first_lane, self._next_lane = self._next_lane, self._next_lane + sharers * per_connection
         return [
-            [(self._keys[i // together], first + i % together * each + lane) for lane in range(each)]
+            [
+                (self._keys[i // sharers], first_lane + i % sharers * per_connection + lane)
+                for lane in range(per_connection)
+            ]
             for i in range(connections)
         ]
 
@@ -75,7 +78,7 @@ class Transactions(Writes):
         self.connections, self.goal_per_s = connections, goal_per_s
         self.urls = list(nodes.urls.values())
         self.expected = Expected(b'"level":"COMMITTED"', each_post)
-        self._nodes, self._octets, self._in_lane = nodes, octets, each_post // lanes
+        self._nodes, self._octets, self._txs_per_lane = nodes, octets, each_post // lanes
         self._lanes = senders.lanes(connections, lanes)
         self._next = [0] * connections
         """For each connection, the next sequence number, which is the same in all of its lanes."""
@@ -84,24 +87,24 @@ class Transactions(Writes):
         return self._nodes.cpu_ms()
 
     def answered(self, used: Sequence[int]) -> None:
-        self._next = [seq + posts * self._in_lane for seq, posts in zip(self._next, used, strict=True)]
+        self._next = [seq + posts * self._txs_per_lane for seq, posts in zip(self._next, used, strict=True)]
 
     def requests(self, each: int) -> Sequence[Sequence[bytes]]:
-        genesis, many = self._nodes.genesis, self.expected.times
+        genesis, txs_per_post = self._nodes.genesis, self.expected.times
         domain = genesis.ledger_domain()
-        until = self._nodes.store.height() + genesis.consensus.valid_blocks
-        bare = len(encode(SignedTx(Tx(Kind.NOOP, bytes(20), 0, 2**16, until, b""), bytes(65))))
-        payload = bytes(self._octets - bare)
+        valid_until = self._nodes.store.height() + genesis.consensus.valid_blocks
+        overhead = len(encode(SignedTx(Tx(Kind.NOOP, bytes(20), 0, 2**16, valid_until, b""), bytes(65))))
+        payload = bytes(self._octets - overhead)
 
-        def signed(key: SigningKey, lane: int, seq: int) -> SignedTx:
-            tx = Tx(Kind.NOOP, key.address, lane, seq, until, payload)
+        def sign_noop(key: SigningKey, lane: int, seq: int) -> SignedTx:
+            tx = Tx(Kind.NOOP, key.address, lane, seq, valid_until, payload)
             return SignedTx(tx, key.sign(tx.digest(domain)))
 
-        def request(connection: int, number: int) -> bytes:
-            first = self._next[connection] + number * self._in_lane
-            numbers = range(first, first + self._in_lane)
-            txs = tuple(signed(key, lane, seq) for key, lane in self._lanes[connection] for seq in numbers)
-            path, body = ("/v1/tx", encode(txs[0])) if many == 1 else ("/v1/txs", encode(txs))
+        def build_post(connection: int, number: int) -> bytes:
+            first = self._next[connection] + number * self._txs_per_lane
+            numbers = range(first, first + self._txs_per_lane)
+            txs = tuple(sign_noop(key, lane, seq) for key, lane in self._lanes[connection] for seq in numbers)
+            path, body = ("/v1/tx", encode(txs[0])) if txs_per_post == 1 else ("/v1/txs", encode(txs))
             return post(f"{path}?timeout_ms=60000", body, "application/msgpack")
 
-        return [[request(connection, number) for number in range(each)] for connection in range(self.connections)]
+        return [[build_post(connection, number) for number in range(each)] for connection in range(self.connections)]

@@ -37,8 +37,8 @@ _RESTART_DELAY_S = 1.0
 class Injuries:
     """The active faults of a running platform. `run` keeps all nodes up, except those that a fault has killed."""
 
-    def __init__(self, nodes: NodeProcesses, wires: Wires, folder: Path, tell: Callable[[str], None]) -> None:
-        self._nodes, self._wires, self._folder, self._tell = nodes, wires, folder, tell
+    def __init__(self, nodes: NodeProcesses, wires: Wires, folder: Path, report: Callable[[str], None]) -> None:
+        self._nodes, self._wires, self._folder, self._report = nodes, wires, folder, report
         self._lock = asyncio.Lock()
         self._down: set[int] = set()
         self._paused: set[int] = set()
@@ -46,14 +46,14 @@ class Injuries:
         """The file size limit, in bytes, of each node whose disk is full."""
         self._last_full_at = dict.fromkeys(nodes.urls, 0.0)
         """The monotonic time at which each node's disk was last known to be full; 0 if it never was."""
-        self._clocks = dict.fromkeys(nodes.urls, 0)
+        self._clock_offsets = dict.fromkeys(nodes.urls, 0)
         self.crashes: list[str] = []
         """One message for each unexpected exit that a full disk does not explain."""
 
     async def set(self, faults: Sequence[PlannedFault]) -> None:
         """Make exactly these faults active, and heal all others."""
         async with self._lock:
-            down, paused, full = (_affected_nodes(faults, kind) for kind in ("kill", "pause", "full_disk"))
+            down, paused, disk_full = (_affected_nodes(faults, kind) for kind in ("kill", "pause", "full_disk"))
             for node in down - self._down:
                 await self._nodes.kill(node)
             starting, self._down = self._down - down, down
@@ -61,12 +61,12 @@ class Injuries:
             for node in self._paused - paused:
                 self._signal(node, signal.SIGCONT)
             self._last_full_at |= dict.fromkeys(self._size_limits, time.monotonic())
-            self._size_limits = {node: self._size_limits.get(node) or self._store_size(node) for node in full}
+            self._size_limits = {node: self._size_limits.get(node) or self._store_size(node) for node in disk_full}
             for node in self._nodes.urls:
-                off_ms = sum(fault.ms for fault in faults if fault.kind == "clock" and node in fault.nodes)
-                if off_ms != self._clocks[node]:
-                    set_clock(lie_file(self._folder / f"node{node}"), off_ms)
-                    self._clocks[node] = off_ms
+                offset_ms = sum(fault.ms for fault in faults if fault.kind == "clock" and node in fault.nodes)
+                if offset_ms != self._clock_offsets[node]:
+                    set_clock(lie_file(self._folder / f"node{node}"), offset_ms)
+                    self._clock_offsets[node] = offset_ms
             await self._nodes.start(*(f"node {node}" for node in sorted(starting)))
             for node in paused - down - self._paused:
                 self._signal(node, signal.SIGSTOP)
@@ -86,17 +86,17 @@ class Injuries:
             await asyncio.sleep(_POLL_S)
             for node in self._nodes.urls:
                 async with self._lock:
-                    ended = {
+                    exits = {
                         name: half.returncode
                         for name, half in self._nodes.halves(node).items()
                         if half.returncode is not None
                     }
-                    if not ended:
+                    if not exits:
                         continue
-                    said = "; ".join(f"{name} {ending(status)}" for name, status in ended.items())
-                    self._tell(said)
+                    message = "; ".join(f"{name} {ending(status)}" for name, status in exits.items())
+                    self._report(message)
                     if node not in self._size_limits and time.monotonic() - self._last_full_at[node] > _EXIT_GRACE_S:
-                        self.crashes.append(f"{said}, though nothing was done to it")
+                        self.crashes.append(f"{message}, though nothing was done to it")
                     await self._nodes.kill(node)
                     await asyncio.sleep(_RESTART_DELAY_S)
                     await self._nodes.start(f"node {node}")
@@ -118,19 +118,19 @@ class Injuries:
 
         for half in self._nodes.halves(node).values():
             with suppress(ProcessLookupError):
-                _, most = resource.prlimit(half.pid, resource.RLIMIT_FSIZE)
-                resource.prlimit(half.pid, resource.RLIMIT_FSIZE, (self._size_limits.get(node, most), most))
+                _, hard_limit = resource.prlimit(half.pid, resource.RLIMIT_FSIZE)
+                resource.prlimit(half.pid, resource.RLIMIT_FSIZE, (self._size_limits.get(node, hard_limit), hard_limit))
 
     def _apply_link_faults(self, faults: Sequence[PlannedFault]) -> None:
         for source, target in permutations(self._nodes.urls, 2):
-            cut, late_ms = False, 0
+            cut, delay_ms = False, 0
             for fault in faults:
-                there, back = _affects_link(fault, source, target), _affects_link(fault, target, source)
+                outbound, inbound = _affects_link(fault, source, target), _affects_link(fault, target, source)
                 if fault.kind == "cut":
-                    cut |= there or (back and not fault.one_way)
-                elif fault.kind == "slow" and (there or back):
-                    late_ms += fault.ms
-            self._wires.way(source, target).set(cut=cut, delay_s=late_ms / 1000)
+                    cut |= outbound or (inbound and not fault.one_way)
+                elif fault.kind == "slow" and (outbound or inbound):
+                    delay_ms += fault.ms
+            self._wires.way(source, target).set(cut=cut, delay_s=delay_ms / 1000)
 
 
 def _affected_nodes(faults: Sequence[PlannedFault], kind: str) -> set[int]:

@@ -26,7 +26,7 @@ from edgora.wire.market_events import TaskOpened, TaskRefunded, TaskSettled
 __all__ = ["Proof", "contradictions", "forks", "lost_tasks", "not_paid", "prove", "until_caught_up"]
 
 _POLL_S = 0.25
-_PAGE = 10_000
+_PAGE_SIZE = 10_000
 _MAX_FORKS_LISTED = 5
 """The most differing heights reported per node. After the first one, all later heights differ too."""
 
@@ -42,21 +42,21 @@ class Proof(msgspec.Struct, kw_only=True):
     losses: list[str]
 
 
-async def until_caught_up(nodes: NodeProcesses, patience_s: float) -> list[str]:
+async def until_caught_up(nodes: NodeProcesses, timeout_s: float) -> list[str]:
     """Wait until every node has reached the highest height seen at the start, and no task is open.
 
-    Return one message for each node that is not there after `patience_s`; [] on success.
+    Return one message for each node that is not there after `timeout_s`; [] on success.
     """
-    end, height, behind = time.monotonic() + patience_s, 0, ["no node answers"]
-    while behind and time.monotonic() < end:
+    deadline, height, behind = time.monotonic() + timeout_s, 0, ["no node answers"]
+    while behind and time.monotonic() < deadline:
         statuses = {status.server: status for status in await nodes.statuses()}
         height = height or max((status.committed_height for status in statuses.values()), default=0)
-        behind = [line for node in nodes.urls if (line := _behind(node, statuses.get(node), height))]
+        behind = [line for node in nodes.urls if (line := _describe_lag(node, statuses.get(node), height))]
         await asyncio.sleep(_POLL_S)
     return behind
 
 
-def _behind(node: int, status: rest.Status | None, height: int) -> str:
+def _describe_lag(node: int, status: rest.Status | None, height: int) -> str:
     if status is None:
         return f"node {node} does not answer"
     if status.follower_height < height or not status.view_active or status.alarm:
@@ -64,9 +64,9 @@ def _behind(node: int, status: rest.Status | None, height: int) -> str:
     return f"node {node} has {status.open_tasks} open tasks" if status.open_tasks else ""
 
 
-async def not_paid(urls: Mapping[int, str], keys: Wallet) -> list[str]:
+async def not_paid(urls: Mapping[int, str], wallet: Wallet) -> list[str]:
     """Check that a new user's task is computed and settled. Return the failure message in a list; [] on success."""
-    async with AsyncClient(list(urls.values()), keys) as ue:
+    async with AsyncClient(list(urls.values()), wallet) as ue:
         try:
             await ue.fund(10**15)
             task = (await ue.submit(order_for_kernel("spin", b"", {"rounds": 1_000}))).task
@@ -86,19 +86,23 @@ async def _prove(nodes: NodeProcesses, stores: Mapping[int, SqliteReader], run: 
     events, genesis = read_events(*stores.values()), nodes.genesis
     chain = RpcChain(nodes.chain_url, genesis.market_address)
     try:
-        money = await count_money(genesis, events, chain, [bytes.fromhex(a[2:]) for a in run.addresses])
+        money = await count_money(genesis, events, chain, [bytes.fromhex(on_ledger[2:]) for on_ledger in run.addresses])
     finally:
         await chain.close()
     losses = [
         *lost_tasks(run.records, events),
-        *(f"{what}: {a} wei by the ledger, {b} on the chain" for what, (a, b) in money.checks.items() if a != b),
+        *(
+            f"{what}: {on_ledger} wei by the ledger, {on_chain} on the chain"
+            for what, (on_ledger, on_chain) in money.checks.items()
+            if on_ledger != on_chain
+        ),
         *forks(stores),
         *await contradictions(nodes.urls),
     ]
     return Proof(
         accepted=sum(record.task is not None for record in run.records),
-        settled=len(_settled(events)),
-        refunded=len(_refunded(events)),
+        settled=len(_settled_ids(events)),
+        refunded=len(_refunded_ids(events)),
         blocks=max(store.height() for store in stores.values()),
         money=money,
         losses=losses,
@@ -110,7 +114,7 @@ def lost_tasks(records: Sequence[TaskRecord], events: Sequence[TimedEvent]) -> I
 
     A client may have timed out before its task ended. The ledger alone then decides whether the task is finished.
     """
-    opened, settled = {e.offer_id for _, e in of_kind(events, TaskOpened)}, _settled(events)
+    opened, settled = {e.offer_id for _, e in of_kind(events, TaskOpened)}, _settled_ids(events)
     for record in records:
         if record.task is None:
             continue
@@ -122,42 +126,44 @@ def lost_tasks(records: Sequence[TaskRecord], events: Sequence[TimedEvent]) -> I
             yield f"task {record.task} was paid for a wrong result"
         if (record.state, task in settled) in {("SETTLED", False), ("REFUNDED", True)}:
             yield f"task {record.task}: its client was told that it is {record.state}, and the ledger says otherwise"
-    for task in opened - settled - _refunded(events):
+    for task in opened - settled - _refunded_ids(events):
         yield f"task 0x{task.hex()} is neither settled nor refunded"
 
 
-def _settled(events: Sequence[TimedEvent]) -> set[bytes]:
+def _settled_ids(events: Sequence[TimedEvent]) -> set[bytes]:
     return {e.offer_id for _, e in of_kind(events, TaskSettled)}
 
 
-def _refunded(events: Sequence[TimedEvent]) -> set[bytes]:
+def _refunded_ids(events: Sequence[TimedEvent]) -> set[bytes]:
     return {e.offer_id for _, e in of_kind(events, TaskRefunded)}
 
 
 def forks(stores: Mapping[int, SqliteReader]) -> Iterable[str]:
     """Yield a loss for each height at which two nodes have different blocks or state roots."""
-    known: dict[int, tuple[int, bytes, bytes]] = {}
+    first_seen: dict[int, tuple[int, bytes, bytes]] = {}
     for node, store in stores.items():
-        after = found = 0
-        while page := store.roots(after, _PAGE):
+        after = differences = 0
+        while page := store.roots(after, _PAGE_SIZE):
             for height, block, root in page:
-                first, *said = known.setdefault(height, (node, block, root))
-                if said != [block, root] and (found := found + 1) <= _MAX_FORKS_LISTED:
-                    yield f"nodes {first} and {node} have different blocks or states at height {height}"
+                first_node, *expected = first_seen.setdefault(height, (node, block, root))
+                if expected != [block, root] and (differences := differences + 1) <= _MAX_FORKS_LISTED:
+                    yield f"nodes {first_node} and {node} have different blocks or states at height {height}"
             after = page[-1][0]
 
 
 async def contradictions(urls: Mapping[int, str]) -> Iterable[str]:
     """Return a loss for each piece of evidence against a validator, and for each node that cannot be asked."""
-    found = set()
+    losses = set()
     async with httpx2.AsyncClient(timeout=10, trust_env=False) as http:
         for node, url in urls.items():
             try:
                 reply = (await http.get(f"{url}/v1/evidence")).raise_for_status()
             except httpx2.HTTPError as error:
-                found.add(f"node {node} does not say whether it holds evidence: {str(error) or type(error).__name__}")
+                losses.add(f"node {node} does not say whether it holds evidence: {str(error) or type(error).__name__}")
                 continue
-            held = msgspec.json.decode(reply.content, type=rest.EvidenceList)
-            found |= {f"node {node} holds evidence of {item.offence} by validator {item.accused}" for item in held.held}
-            found |= {f"the ledger holds evidence at height {item.height}: {item.kind}" for item in held.items}
-    return sorted(found)
+            evidence = msgspec.json.decode(reply.content, type=rest.EvidenceList)
+            losses |= {
+                f"node {node} holds evidence of {item.offence} by validator {item.accused}" for item in evidence.held
+            }
+            losses |= {f"the ledger holds evidence at height {item.height}: {item.kind}" for item in evidence.items}
+    return sorted(losses)

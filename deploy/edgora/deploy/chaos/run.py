@@ -37,7 +37,7 @@ CHAOS_SETTINGS = (
     "fleet.patience_ms=20000",
 )
 """Short deadlines and batch times, so that a short run can wait for every task to end."""
-_AFTER_S = 5.0
+_EXTRA_LOAD_S = 5.0
 """How long new tasks keep arriving after all faults are healed."""
 _CATCH_UP_S = 120.0
 
@@ -70,7 +70,7 @@ def run_chaos(scenario: Scenario, folder: Path | None, progress: Console) -> Cha
         raise Refused(f"{folder} is there already, and not empty", field="folder", fix="name a new folder")
     ports = replace(scenario.ports, api=0, links=0, chain=0, board=0)
     scenario = planned(replace(scenario, ports=ports, faults=replace(scenario.faults, allowed=True)))
-    kept = folder is not None
+    keep_folder = folder is not None
     if folder is None:
         folder = Path(tempfile.mkdtemp(prefix="edgora-chaos-"))
     folder.mkdir(parents=True, exist_ok=True)
@@ -80,64 +80,64 @@ def run_chaos(scenario: Scenario, folder: Path | None, progress: Console) -> Cha
     for line in schedule.splitlines():
         progress.print(line, highlight=False, soft_wrap=True)
     try:
-        found = asyncio.run(_run(scenario, folder, progress))
-        kept = kept or bool(found.losses)
+        result = asyncio.run(_run(scenario, folder, progress))
+        keep_folder = keep_folder or bool(result.losses)
     except BaseException:
         progress.print(f"ledgers and logs are in {folder}", highlight=False)
         raise
-    if not kept:
+    if not keep_folder:
         shutil.rmtree(folder)
-    return replace(found, folder=str(folder) if kept else None)
+    return replace(result, folder=str(folder) if keep_folder else None)
 
 
 async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResult:
     machine, chaos, wires = Machine.now(), scenario.chaos, Wires()
     fleet = scenario.fleet
-    fleet = lasting(fleet, 60 * fleet.rate_per_s, (chaos.seconds + _AFTER_S) / 60)
+    fleet = lasting(fleet, 60 * fleet.rate_per_s, (chaos.seconds + _EXTRA_LOAD_S) / 60)
     arrivals = draw_arrivals(fleet, scenario.plan, scenario.seed)
     started = time.monotonic()
 
-    def tell(line: str) -> None:
+    def report(line: str) -> None:
         progress.print(f"{time.monotonic() - started:7.1f} s  {line}", highlight=False, soft_wrap=True)
 
     async with node_processes(scenario, progress, allocators=False, folder=folder, wires=wires) as nodes:
-        injuries, first = Injuries(nodes, wires, folder, tell), asyncio.Event()
+        injuries, first_change = Injuries(nodes, wires, folder, report), asyncio.Event()
         tally = Counter[str]()
 
-        def changed(record: TaskRecord) -> None:
-            first.set()
+        def on_change(record: TaskRecord) -> None:
+            first_change.set()
             if record.done:
                 tally[record.state] += 1
 
-        tell(f"{len(nodes.urls)} nodes are live")
-        keeping = asyncio.create_task(injuries.run())
+        report(f"{len(nodes.urls)} nodes are live")
+        supervisor = asyncio.create_task(injuries.run())
         load = asyncio.create_task(
-            run_fleet(fleet, arrivals, scenario.seed, nodes.urls, nodes.places, on_change=changed)
+            run_fleet(fleet, arrivals, scenario.seed, nodes.urls, nodes.places, on_change=on_change)
         )
         try:
-            begun = asyncio.ensure_future(first.wait())
-            await asyncio.wait((begun, load), return_when=asyncio.FIRST_COMPLETED)
-            if not begun.done():
-                begun.cancel()
+            load_started = asyncio.ensure_future(first_change.wait())
+            await asyncio.wait((load_started, load), return_when=asyncio.FIRST_COMPLETED)
+            if not load_started.done():
+                load_started.cancel()
                 await load  # the fleet ended before its first task; raise its error
             started = time.monotonic()
-            await _injure(chaos, injuries, tally, tell)
-            healed = time.monotonic()
-            tell("everything is healed")
+            await _inject_faults(chaos, injuries, tally, report)
+            healed_at = time.monotonic()
+            report("everything is healed")
             run = await load
-            tell("the clients are done")
-            behind = await until_caught_up(nodes, _CATCH_UP_S)
-            caught_up_s = round(time.monotonic() - healed, 1)
+            report("the clients are done")
+            failures = await until_caught_up(nodes, _CATCH_UP_S)
+            caught_up_s = round(time.monotonic() - healed_at, 1)
             newcomer = Wallet.generate()
-            if not behind:
-                behind = await not_paid(nodes.urls, newcomer)
+            if not failures:
+                failures = await not_paid(nodes.urls, newcomer)
             proof = await prove(nodes, replace(run, addresses=[*run.addresses, f"0x{newcomer.address.hex()}"]))
-            if keeping.done():
-                await keeping  # it ends only on an error; raise that error
+            if supervisor.done():
+                await supervisor  # it ends only on an error; raise that error
         finally:
-            for task in (load, keeping):
+            for task in (load, supervisor):
                 task.cancel()
-            await asyncio.gather(load, keeping, return_exceptions=True)
+            await asyncio.gather(load, supervisor, return_exceptions=True)
             injuries.wake()
     return ChaosResult(
         machine=machine,
@@ -148,23 +148,25 @@ async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResu
         not_accepted=dict(Counter(record.error or record.state for record in run.records if record.task is None)),
         proof=proof,
         caught_up_s=caught_up_s,
-        losses=[*proof.losses, *behind, *injuries.crashes],
+        losses=[*proof.losses, *failures, *injuries.crashes],
         folder=str(folder),
     )
 
 
-async def _injure(chaos: Chaos, injuries: Injuries, tally: Counter[str], tell: Callable[[str], None]) -> None:
+async def _inject_faults(chaos: Chaos, injuries: Injuries, tally: Counter[str], report: Callable[[str], None]) -> None:
     """Start and end each fault at its scheduled time."""
     began = time.monotonic()
     moments = {at for fault in chaos.faults for at in (fault.at_s, fault.at_s + fault.for_s)}
     for moment in sorted(moments | {chaos.seconds}):
         await asyncio.sleep(began + moment - time.monotonic())
-        now = [fault for fault in chaos.faults if fault.at_s <= moment < fault.at_s + fault.for_s]
-        await injuries.set(now)
-        begun = [told(fault) for fault in now if fault.at_s == moment]
-        tell("; ".join(begun) or f"{len(now)} faults left; tasks so far: {_describe_tally(tally)}")
+        active = [fault for fault in chaos.faults if fault.at_s <= moment < fault.at_s + fault.for_s]
+        await injuries.set(active)
+        starting = [told(fault) for fault in active if fault.at_s == moment]
+        report("; ".join(starting) or f"{len(active)} faults left; tasks so far: {_describe_tally(tally)}")
 
 
 def _describe_tally(tally: Counter[str]) -> str:
-    words = {"SEALING": "never accepted"}
-    return ", ".join(f"{n} {words.get(state, state.lower())}" for state, n in sorted(tally.items())) or "none has ended"
+    labels = {"SEALING": "never accepted"}
+    return (
+        ", ".join(f"{n} {labels.get(state, state.lower())}" for state, n in sorted(tally.items())) or "none has ended"
+    )

@@ -16,9 +16,9 @@ from edgora.wire.ledger import faulty
 
 __all__ = ["planned", "told", "written"]
 
-_FIRST_S = 1.0
+_FIRST_FAULT_S = 1.0
 """The start time of the first random fault."""
-_LEAST_S = 0.5
+_MIN_FAULT_S = 0.5
 """No random fault starts when less than this is left of the fault phase."""
 _KIND_WEIGHTS = {"kill": 4, "pause": 3, "cut": 4, "slow": 3, "full_disk": 2, "clock": 2}
 """The relative frequency of each kind among random faults."""
@@ -28,16 +28,16 @@ def planned(scenario: Scenario) -> Scenario:
     """Return the scenario with explicit faults, random ones if it has none. Raises Refused for an invalid fault."""
     chaos, nodes = scenario.chaos, range(scenario.consortium.nodes)
     if not chaos.faults:
-        chaos = replace(chaos, faults=tuple(_draw(scenario)))
+        chaos = replace(chaos, faults=tuple(_draw_faults(scenario)))
     for number, fault in enumerate(chaos.faults):
-        strangers = [node for node in (*fault.nodes, *fault.peers) if node not in nodes]
+        unknown_nodes = [node for node in (*fault.nodes, *fault.peers) if node not in nodes]
         path = f"chaos.faults[{number}]"
-        if strangers or not fault.nodes:
-            said = f"there is no node {strangers[0]}" if strangers else "it names no node"
-            raise Refused(f"{path}: {said}", field=f"{path}.nodes", fix=f"name some of 0 to {nodes[-1]}")
+        if unknown_nodes or not fault.nodes:
+            problem = f"there is no node {unknown_nodes[0]}" if unknown_nodes else "it names no node"
+            raise Refused(f"{path}: {problem}", field=f"{path}.nodes", fix=f"name some of 0 to {nodes[-1]}")
         if fault.kind == "full_disk" and sys.platform != "linux":
-            said = "full_disk works only on Linux"
-            raise Refused(f"{path}: {said}", field=f"{path}.kind", fix="leave it out")
+            problem = "full_disk works only on Linux"
+            raise Refused(f"{path}: {problem}", field=f"{path}.kind", fix="leave it out")
         end_s = round(fault.at_s + fault.for_s, 3)
         if end_s > chaos.seconds:
             raise Refused(
@@ -54,50 +54,52 @@ def _with_peers(fault: PlannedFault, nodes: Sequence[int]) -> PlannedFault:
     return replace(fault, peers=tuple(node for node in nodes if node not in fault.nodes) or fault.nodes)
 
 
-def _draw(scenario: Scenario) -> Iterable[PlannedFault]:
+def _draw_faults(scenario: Scenario) -> Iterable[PlannedFault]:
     """Generate random faults. 75 % hit at most the f nodes that PBFT tolerates, 15 % hit f + 1, and 10 % hit all."""
-    draw, count, chaos = random.Random(f"chaos {scenario.seed}"), scenario.consortium.nodes, scenario.chaos
-    kinds = {kind: often for kind, often in _KIND_WEIGHTS.items() if kind != "full_disk" or sys.platform == "linux"}
-    at = _FIRST_S
-    while at + _LEAST_S <= chaos.seconds:
-        left_s = math.floor(10 * (chaos.seconds - at)) / 10
-        for_s = min(round(chaos.every_s * draw.uniform(0.3, 1.5), 1), left_s)
-        kind = draw.choices(list(kinds), list(kinds.values()))[0]
-        luck = draw.random()
-        many = count if luck < 0.1 else min(count, faulty(count) + 1) if luck < 0.25 else draw.randint(1, faulty(count))
-        nodes = tuple(sorted(draw.sample(range(count), many)))
-        fault = PlannedFault(at_s=round(at, 1), for_s=for_s, kind=kind, nodes=nodes)  # type: ignore[arg-type]
+    rng, count, chaos = random.Random(f"chaos {scenario.seed}"), scenario.consortium.nodes, scenario.chaos
+    kinds = {kind: weight for kind, weight in _KIND_WEIGHTS.items() if kind != "full_disk" or sys.platform == "linux"}
+    at_s = _FIRST_FAULT_S
+    while at_s + _MIN_FAULT_S <= chaos.seconds:
+        left_s = math.floor(10 * (chaos.seconds - at_s)) / 10
+        for_s = min(round(chaos.every_s * rng.uniform(0.3, 1.5), 1), left_s)
+        kind = rng.choices(list(kinds), list(kinds.values()))[0]
+        roll = rng.random()
+        victims = (
+            count if roll < 0.1 else min(count, faulty(count) + 1) if roll < 0.25 else rng.randint(1, faulty(count))
+        )
+        nodes = tuple(sorted(rng.sample(range(count), victims)))
+        fault = PlannedFault(at_s=round(at_s, 1), for_s=for_s, kind=kind, nodes=nodes)  # type: ignore[arg-type]
         others = [node for node in range(count) if node not in nodes]
         match kind:
             case "cut":
-                peers = draw.sample(others, draw.randint(1, len(others))) if others else ()
-                fault = replace(fault, peers=tuple(sorted(peers)), one_way=draw.random() < 0.4)
+                peers = rng.sample(others, rng.randint(1, len(others))) if others else ()
+                fault = replace(fault, peers=tuple(sorted(peers)), one_way=rng.random() < 0.4)
             case "slow":
-                fault = replace(fault, ms=draw.choice((20, 100, 400)))
+                fault = replace(fault, ms=rng.choice((20, 100, 400)))
             case "clock":
-                fault = replace(fault, ms=draw.choice((-10_000, -1_500, 1_500, 10_000)))
+                fault = replace(fault, ms=rng.choice((-10_000, -1_500, 1_500, 10_000)))
         yield fault
-        at = round(at + chaos.every_s * draw.uniform(0.5, 1.5), 1)
+        at_s = round(at_s + chaos.every_s * rng.uniform(0.5, 1.5), 1)
 
 
 def told(fault: PlannedFault) -> str:
     """Describe a fault in words."""
-    who = f"node{'s' * (len(fault.nodes) > 1)} {', '.join(map(str, fault.nodes))}"
-    others = ", ".join(map(str, fault.peers))
+    subject = f"node{'s' * (len(fault.nodes) > 1)} {', '.join(map(str, fault.nodes))}"
+    peers = ", ".join(map(str, fault.peers))
     match fault.kind:
         case "kill":
-            said = f"{who} killed"
+            text = f"{subject} killed"
         case "pause":
-            said = f"{who} paused"
+            text = f"{subject} paused"
         case "cut":
-            said = f"{who}: nothing {'gets through to' if fault.one_way else 'goes to or comes from'} {others}"
+            text = f"{subject}: nothing {'gets through to' if fault.one_way else 'goes to or comes from'} {peers}"
         case "slow":
-            said = f"{who}: links to {others} slower by {fault.ms} ms"
+            text = f"{subject}: links to {peers} slower by {fault.ms} ms"
         case "full_disk":
-            said = f"{who}: disk full"
+            text = f"{subject}: disk full"
         case "clock":
-            said = f"{who}: clock {abs(fault.ms)} ms {'ahead' if fault.ms > 0 else 'behind'}"
-    return f"{said}, for {fault.for_s:g} s"
+            text = f"{subject}: clock {abs(fault.ms)} ms {'ahead' if fault.ms > 0 else 'behind'}"
+    return f"{text}, for {fault.for_s:g} s"
 
 
 def written(scenario: Scenario) -> str:
@@ -111,9 +113,9 @@ def _without_defaults(value: object) -> Any:
         return [_without_defaults(inner) for inner in value]
     if not isinstance(value, msgspec.Struct):
         return value
-    found = {}
+    table = {}
     for field in msgspec.structs.fields(value):
-        usual = field.default if field.default_factory is msgspec.NODEFAULT else field.default_factory()
-        if getattr(value, field.name) != usual:
-            found[field.name] = _without_defaults(getattr(value, field.name))
-    return found
+        default = field.default if field.default_factory is msgspec.NODEFAULT else field.default_factory()
+        if getattr(value, field.name) != default:
+            table[field.name] = _without_defaults(getattr(value, field.name))
+    return table

@@ -12,7 +12,7 @@ from edgora.wire.market_events import Event
 __all__ = ["TimedEvent", "of_kind", "read_events"]
 
 E = TypeVar("E")
-_PAGE = 4_096
+_PAGE_SIZE = 4_096
 
 
 class TimedEvent(msgspec.Struct):
@@ -22,13 +22,13 @@ class TimedEvent(msgspec.Struct):
 
 def read_events(*stores: BlockReader) -> list[TimedEvent]:
     """Return the events of all stores, merged and in order. A node that fell far behind may lack some events."""
-    found: dict[int, StoredEvent] = {}
+    by_id: dict[int, StoredEvent] = {}
     for store in stores:
         after = 0
-        while page := store.events(after, _PAGE):
-            found.update((event.id, event) for event in page)
+        while page := store.events(after, _PAGE_SIZE):
+            by_id.update((event.id, event) for event in page)
             after = page[-1].id
-    return [TimedEvent(e.time_ms, decode(e.data, Event)) for _, e in sorted(found.items())]  # type: ignore[arg-type]
+    return [TimedEvent(e.time_ms, decode(e.data, Event)) for _, e in sorted(by_id.items())]  # type: ignore[arg-type]
 
 
 def of_kind(events: Iterable[TimedEvent], kind: type[E]) -> list[tuple[int, E]]:

@@ -47,21 +47,21 @@ async def count_money(
     for _, applied in of_kind(events, FactApplied):
         if isinstance(applied.fact, Deposited):
             deposits[applied.fact.ue] += from_u96(applied.fact.wei)
-    owners = {e.offer_id: e.offer for _, e in of_kind(events, TaskOpened)}
+    offers = {e.offer_id: e.offer for _, e in of_kind(events, TaskOpened)}
     finals = {e.offer_id: e for _, e in of_kind(events, TaskFinal)}
     executors = {e.offer_id: e.executor for _, e in of_kind(events, TaskAssigned)}
     charged: dict[bytes, int] = defaultdict(int)
     earned: dict[int, int] = defaultdict(int)
-    audited = {e.offer_id: e.auditors for _, e in of_kind(events, AuditorsPaid)}
+    auditor_pay = {e.offer_id: e.auditors for _, e in of_kind(events, AuditorsPaid)}
     to_executors = to_sources = to_auditors = 0
     for _, paid in of_kind(events, TaskSettled):
-        receipt, offer = finals[paid.offer_id], owners[paid.offer_id]
+        receipt, offer = finals[paid.offer_id], offers[paid.offer_id]
         charged[offer.ue] += from_u96(paid.paid)
         earned[executors[paid.offer_id]] += from_u96(receipt.executor_share)
         earned[offer.source] += from_u96(receipt.source_share)
         to_executors += from_u96(receipt.executor_share)
         to_sources += from_u96(receipt.source_share)
-        for pay in audited.get(paid.offer_id, ()):
+        for pay in auditor_pay.get(paid.offer_id, ()):
             earned[pay.server] += from_u96(pay.wei)
             to_auditors += from_u96(pay.wei)
     to_settlers = 0
@@ -75,40 +75,43 @@ async def count_money(
     charged[genesis.deployer] += rewards
     if deposits[genesis.deployer]:  # the pool for rewards
         addresses = [*addresses, genesis.deployer]
-    rewarded = {part.to for _, verdict in of_kind(events, Verdict) for part in verdict.penalties}
+    fine_recipients = {part.to for _, verdict in of_kind(events, Verdict) for part in verdict.penalties}
     """Servers that receive part of a fine. Their earnings cannot be checked one by one.
 
     The amount depends on how much the fined server can pay, which the ledger does not know.
     """
     checks: dict[str, tuple[int, int]] = {}
-    accounts = 0
+    in_accounts = 0
     for address in addresses:
-        held = (await chain.account(address)).balance
-        accounts += held
-        checks[f"account 0x{address.hex()[:8]}"] = (deposits[address] - charged[address], held)
-    servers = stakes = fined = 0
-    left = False
+        account_balance = (await chain.account(address)).balance
+        in_accounts += account_balance
+        checks[f"account 0x{address.hex()[:8]}"] = (deposits[address] - charged[address], account_balance)
+    in_earnings = stakes = fined = 0
+    server_left = False
     burnt = await chain.burnt()
     for server in genesis.servers:
-        view, registered = await chain.earned(server.id), await chain.server(server.id)
-        servers += view.balance
+        earnings, registered = await chain.earned(server.id), await chain.server(server.id)
+        in_earnings += earnings.balance
         if registered is not None and registered.stake:
             stakes += registered.stake
             fined += genesis.min_stake_gwei * 10**9 - registered.stake
         else:
-            left = True  # the server withdrew its stake, so its fines are unknown
-        if server.id not in rewarded:
-            checks[f"earnings of server {server.id}"] = (earned[server.id], view.balance)
+            server_left = True  # the server withdrew its stake, so its fines are unknown
+        if server.id not in fine_recipients:
+            checks[f"earnings of server {server.id}"] = (earned[server.id], earnings.balance)
     balance = await chain.balance(genesis.market_address)
-    total = sum(charged.values())
-    checks["charged = executors + sources"] = (total - to_auditors - to_settlers - rewards, to_executors + to_sources)
-    if fined and not left:
-        checks["all earnings, with fines that were not burnt"] = (sum(earned.values()) + fined - burnt, servers)
-    checks["contract = accounts + earnings + stakes + burnt"] = (accounts + servers + stakes + burnt, balance)
+    total_charged = sum(charged.values())
+    checks["charged = executors + sources"] = (
+        total_charged - to_auditors - to_settlers - rewards,
+        to_executors + to_sources,
+    )
+    if fined and not server_left:
+        checks["all earnings, with fines that were not burnt"] = (sum(earned.values()) + fined - burnt, in_earnings)
+    checks["contract = accounts + earnings + stakes + burnt"] = (in_accounts + in_earnings + stakes + burnt, balance)
     return Money(
         deposited=sum(deposits.values()),
-        charged=total,
-        returned_or_free=accounts,
+        charged=total_charged,
+        returned_or_free=in_accounts,
         executors=to_executors,
         sources=to_sources,
         stakes=stakes,

@@ -16,20 +16,20 @@ _BUILT_IN_POLICIES = {"greedy", "greedy-global", "associated"}
 
 def paper_parts(run: FleetRun, mining: str, rounds: Sequence[RoundLine], miners: Sequence[MinerLine]) -> dict[str, str]:
     """Return a summary for each paper that took part in the run. `mining` is the policy of the mining UEs."""
-    found = {part.paper: [part.says] for part in fleet_parts(run.waves, run.records, run.mined, mining)}
-    won: dict[str, list[RoundLine]] = {}
+    sentences = {part.paper: [part.says] for part in fleet_parts(run.waves, run.records, run.mined, mining)}
+    rounds_won: dict[str, list[RoundLine]] = {}
     for line in rounds:
         if line.winner not in _BUILT_IN_POLICIES:
-            won.setdefault(papers.split(line.winner, "mta")[0], []).append(line)
-    for paper, lines in won.items():
+            rounds_won.setdefault(papers.split(line.winner, "mta")[0], []).append(line)
+    for paper, lines in rounds_won.items():
         share = 100 * sum(line.value for line in lines) / max(1, sum(line.optimum for line in lines))
-        found.setdefault(paper, []).append(
+        sentences.setdefault(paper, []).append(
             f"{len(lines)} of {len(rounds)} rounds allocated, {share:.1f} % of their optimum"
         )
     if miners:
         low, high = min(m.reputation for m in miners), max(m.reputation for m in miners)
-        found.setdefault("baas", []).append(
+        sentences.setdefault("baas", []).append(
             f"hash power granted by reputations of {low:.2f} to {high:.2f}; {sum(m.wins for m in miners)} work rounds won, "
             f"{sum(m.reward_gwei for m in miners):,} gwei paid for them"
         )
-    return {paper: "; ".join(says) for paper, says in sorted(found.items())}
+    return {paper: "; ".join(parts) for paper, parts in sorted(sentences.items())}

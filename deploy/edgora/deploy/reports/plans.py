@@ -76,18 +76,18 @@ class PlanLine(msgspec.Struct, kw_only=True):
 
 
 def _mean(values: Iterable[float]) -> float | None:
-    found = list(values)
-    return round(statistics.fmean(found), 3) if found else None
+    samples = list(values)
+    return round(statistics.fmean(samples), 3) if samples else None
 
 
-def _parts(told: Iterable[Mapping[str, float]]) -> dict[str, float]:
+def _mean_delays(delays: Iterable[Mapping[str, float]]) -> dict[str, float]:
     """Mean of each part over the tasks that have it."""
-    every = list(told)
-    means = {part: _mean(ms[part] for ms in every if part in ms) for part in PARTS}
+    tasks = list(delays)
+    means = {part: _mean(ms[part] for ms in tasks if part in ms) for part in PARTS}
     return {part: mean for part, mean in means.items() if mean is not None}
 
 
-def _by_wave(records: Sequence[TaskRecord], wave: int) -> list[TaskRecord]:
+def _wave_records(records: Sequence[TaskRecord], wave: int) -> list[TaskRecord]:
     return [r for r in records if r.followed is not None and r.followed.wave == wave]
 
 
@@ -98,30 +98,34 @@ def _ran_as_planned(record: TaskRecord) -> bool:
 
 def wave_lines(run: FleetRun) -> list[WaveLine]:
     """Return one summary line for each wave."""
-    number = {address: ue for ue, address in enumerate(run.addresses)}
-    return [_wave_line(wave, _by_wave(run.records, wave.number), number) for wave in run.waves]
+    ue_numbers = {address: ue for ue, address in enumerate(run.addresses)}
+    return [_wave_line(wave, _wave_records(run.records, wave.number), ue_numbers) for wave in run.waves]
 
 
-def _ran(wave: Wave, followed: Sequence[TaskRecord], number: Mapping[str, int], *, planned: bool) -> list[Ran]:
+def _delivered_tasks(
+    wave: Wave, records: Sequence[TaskRecord], ue_numbers: Mapping[str, int], *, planned: bool
+) -> list[Ran]:
     """Each UE's delivered tasks, with planned or with measured delays."""
     if wave.request is None:
         return []
     servers, ran = {server.id: server for server in wave.request.servers}, []
     for user in wave.request.users:
         share = wave.plan.of(user.ue)
-        told = [r.followed for r in followed if r.followed is not None and r.ue == number[user.ue]]
-        told = [f for f in told if {"run", "total"} <= f.met_ms.keys()]
-        if share is not None and told:
-            delays = _parts(f.planned_ms if planned else f.met_ms for f in told)
-            phi = statistics.fmean(f.phi_met for f in told)
+        outcomes = [r.followed for r in records if r.followed is not None and r.ue == ue_numbers[user.ue]]
+        outcomes = [f for f in outcomes if {"run", "total"} <= f.met_ms.keys()]
+        if share is not None and outcomes:
+            delays = _mean_delays(f.planned_ms if planned else f.met_ms for f in outcomes)
+            phi = statistics.fmean(f.phi_met for f in outcomes)
             ran.append(Ran(user, servers[share.server], share, phi, delays))
     return ran
 
 
-def _wave_line(wave: Wave, followed: Sequence[TaskRecord], number: Mapping[str, int]) -> WaveLine:
+def _wave_line(wave: Wave, records: Sequence[TaskRecord], ue_numbers: Mapping[str, int]) -> WaveLine:
     plan = wave.plan
     planned, met = (
-        None if wave.request is None else reached(wave.request, _ran(wave, followed, number, planned=planned))
+        None
+        if wave.request is None
+        else reached(wave.request, _delivered_tasks(wave, records, ue_numbers, planned=planned))
         for planned in (True, False)
     )
     return WaveLine(
@@ -133,47 +137,50 @@ def _wave_line(wave: Wave, followed: Sequence[TaskRecord], number: Mapping[str, 
         solver_s=round(plan.wall_s, 3),
         status=plan.status,
         ues=len(plan.ues),
-        tasks=len(followed),
-        at_source=sum(_ran_as_planned(r) for r in followed),
-        split=sum(r.followed is not None and r.followed.phi_met < 1 for r in followed),
+        tasks=len(records),
+        at_source=sum(_ran_as_planned(r) for r in records),
+        split=sum(r.followed is not None and r.followed.phi_met < 1 for r in records),
         planned=planned,
         met=met,
-        why="; ".join(words for words in (plan.fallback, plan.untold) if words),
+        why="; ".join(reason for reason in (plan.fallback, plan.untold) if reason),
     )
 
 
 def plan_lines(run: FleetRun, paces: Mapping[bytes, Pace]) -> list[PlanLine]:
     """Return one line for each UE of each wave, in order."""
-    number = {address: ue for ue, address in enumerate(run.addresses)}
+    ue_numbers = {address: ue for ue, address in enumerate(run.addresses)}
     lines = []
     for wave in run.waves:
-        followed = _by_wave(run.records, wave.number)
+        wave_records = _wave_records(run.records, wave.number)
         for share in wave.plan.ues:
-            mine = [r for r in followed if r.ue == number[share.ue]]
-            told = [r.followed for r in mine if r.followed is not None]
-            found = (paces.get(bytes.fromhex(r.task[2:])) for r in mine if r.task)
-            paced = [pace.speed for pace in found if pace is not None and pace.speed is not None]
+            records = [r for r in wave_records if r.ue == ue_numbers[share.ue]]
+            outcomes = [r.followed for r in records if r.followed is not None]
+            task_paces = (paces.get(bytes.fromhex(r.task[2:])) for r in records if r.task)
+            speeds = [pace.speed for pace in task_paces if pace is not None and pace.speed is not None]
             lines.append(
                 PlanLine(
                     wave=wave.number,
-                    ue=number[share.ue],
+                    ue=ue_numbers[share.ue],
                     server=share.server,
-                    tasks=len(mine),
-                    at_source=sum(_ran_as_planned(r) for r in mine),
+                    tasks=len(records),
+                    at_source=sum(_ran_as_planned(r) for r in records),
                     phi=share.phi,
-                    phi_met=_mean(f.phi_met for f in told),
+                    phi_met=_mean(f.phi_met for f in outcomes),
                     bandwidth_hz=share.bandwidth_hz,
                     power_up_uw=share.power_up_uw,
                     power_down_uw=share.power_down_uw,
                     rate_up=share.rate_up,
                     rate_down=share.rate_down,
                     speed=share.speed,
-                    speed_met=_mean(paced),
+                    speed_met=_mean(speeds),
                     local_speed=share.local_speed,
-                    expected_ms={**_parts([share.expected_ms._asdict()]), "total": round(share.expected_ms.total, 3)},
-                    planned_ms=_parts(f.planned_ms for f in told),
-                    met_ms=_parts(f.met_ms for f in told),
-                    reasons=sorted({*share.reasons, *(f.split for f in told if f.phi_met == 1.0)}),
+                    expected_ms={
+                        **_mean_delays([share.expected_ms._asdict()]),
+                        "total": round(share.expected_ms.total, 3),
+                    },
+                    planned_ms=_mean_delays(f.planned_ms for f in outcomes),
+                    met_ms=_mean_delays(f.met_ms for f in outcomes),
+                    reasons=sorted({*share.reasons, *(f.split for f in outcomes if f.phi_met == 1.0)}),
                 )
             )
     return lines

@@ -20,7 +20,7 @@ from edgora.wire.market_events import RoundClosed, RoundOpened
 
 __all__ = ["RoundLine", "late_proposals", "round_lines"]
 
-_OPTIMUM_S = 2.0
+_SOLVER_LIMIT_S = 2.0
 """The solver's time limit for proving the optimum of one round."""
 
 
@@ -56,13 +56,13 @@ def _optimum(instance: RoundInstance) -> tuple[int, bool]:
     if not live.wanted.any():
         return 0, True
     try:
-        found = live_policy("exact").propose(live, _OPTIMUM_S)
+        solution = live_policy("exact").propose(live, _SOLVER_LIMIT_S)
     except Refused:  # the solver is not installed
         return live.bound(live.table.priced_bound(np.zeros(live.table.n)), 0), False
-    value = live.value(live.complete(found.plan))
-    if found.bound is None:
+    value = live.value(live.complete(solution.plan))
+    if solution.bound is None:
         return value, False
-    bound = live.bound(found.bound, value)
+    bound = live.bound(solution.bound, value)
     # The solver works on values scaled to floats (W / max W), so a gap within its tolerance counts as optimal.
     return (value, True) if bound - value <= max(1, value // 10**7) else (bound, False)
 
@@ -88,7 +88,7 @@ def round_lines(
     for _, closed in of_kind(events, RoundClosed):
         instance = instances[closed.round]
         optimum, proven = _optimum(instance)
-        behind = late.get(closed.round, 0)
+        late_count = late.get(closed.round, 0)
         lines.append(
             RoundLine(
                 round=closed.round,
@@ -102,8 +102,8 @@ def round_lines(
                 proven=proven,
                 proposals=len(closed.accepted),
                 refused=len(closed.refused),
-                late=behind,
-                why=sentence(verdict(closed, behind, prefer)),
+                late=late_count,
+                why=sentence(verdict(closed, late_count, prefer)),
                 skipped=[
                     f"server {s.node}, {s.policy}: {skipped_sentence(s.reason)}" for s in skipped.get(closed.round, ())
                 ],

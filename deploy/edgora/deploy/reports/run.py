@@ -115,59 +115,69 @@ def latencies(events: Sequence[TimedEvent], records: Sequence[TaskRecord]) -> li
     final = {e.offer_id: t for t, e in of_kind(events, TaskFinal)}
     settled = {e.offer_id: t for t, e in of_kind(events, TaskSettled)}
 
-    def between(a: Mapping[bytes, int], b: Mapping[bytes, int]) -> list[float]:
-        return [float(max(0, b[k] - a[k])) for k in b if k in a]
+    def between(starts: Mapping[bytes, int], ends: Mapping[bytes, int]) -> list[float]:
+        return [float(max(0, ends[task] - starts[task])) for task in ends if task in starts]
 
-    def seen(last: str, first: str | None = None) -> list[float]:
-        both = [r.seen_ms for r in records if last in r.seen_ms and (first is None or first in r.seen_ms)]
-        return [float(at[last] - (at[first] if first else 0)) for at in both]
+    def seen_by_ue(last: str, first: str | None = None) -> list[float]:
+        timelines = [r.seen_ms for r in records if last in r.seen_ms and (first is None or first in r.seen_ms)]
+        return [float(timeline[last] - (timeline[first] if first else 0)) for timeline in timelines]
 
     rows = [
-        ("admit", seen("stored"), "UE: arrival, sealing, upload over the radio, the source's Stored"),
-        ("order", seen("ordered", "stored"), "UE: TASK signed, ordered and executed with code 0"),
+        ("admit", seen_by_ue("stored"), "UE: arrival, sealing, upload over the radio, the source's Stored"),
+        ("order", seen_by_ue("ordered", "stored"), "UE: TASK signed, ordered and executed with code 0"),
         ("allocate", between(opened, assigned), "ledger: TASK ordered to the close of the round that assigned it"),
         ("run", between(assigned, filed), "ledger: assigned to result held by f+1: transfer, WASM, sealing, holding"),
-        ("deliver", seen("delivered"), "UE: arrival to opened and verified result"),
+        ("deliver", seen_by_ue("delivered"), "UE: arrival to opened and verified result"),
         ("certify", between(filed, final), "ledger: result filed to final receipt, audits included"),
         ("settle", between(final, settled), "ledger: final receipt to payment seen on the chain by a quorum"),
-        ("total", seen("ended"), "UE: arrival to SETTLED or REFUNDED"),
+        ("total", seen_by_ue("ended"), "UE: arrival to SETTLED or REFUNDED"),
     ]
     return [
-        Latency(stage=s, tasks=len(v), p50=round(statistics.median(v), 1), p99=percentile(v, 0.99), what=w)
-        for s, v, w in rows
-        if v
+        Latency(
+            stage=stage,
+            tasks=len(times),
+            p50=round(statistics.median(times), 1),
+            p99=percentile(times, 0.99),
+            what=what,
+        )
+        for stage, times, what in rows
+        if times
     ]
 
 
 def problems_of(
     records: Sequence[TaskRecord], mined: Sequence[MinedSlot], money: Money, rounds: Sequence[RoundLine]
 ) -> list[str]:
-    found = [
-        f"slot {s.number} of mining UE {s.ue} did not solve its puzzle: {s.error or 'a wrong output'}"
-        for s in mined
-        if s.puzzle_kb > 0 and not s.verified
+    problems = [
+        f"slot {slot.number} of mining UE {slot.ue} did not solve its puzzle: {slot.error or 'a wrong output'}"
+        for slot in mined
+        if slot.puzzle_kb > 0 and not slot.verified
     ]
-    for r in records:
-        name = f"task {r.number} ({r.kernel}, UE {r.ue})"
-        if r.state not in {"SETTLED", "REFUNDED"}:
-            found.append(f"{name} ended neither settled nor refunded: {r.state} {r.error or r.reason}")
-        elif r.state == "REFUNDED" and r.fate == "settle":
-            found.append(f"{name} was refunded, which was not planned: {r.reason}")
-        elif r.state == "SETTLED" and r.fate != "settle":
-            found.append(f"{name} was settled, a refund was planned")
-        elif r.fate == "settle" and (r.code != "OK" or not r.verified):
-            found.append(f"{name} gave {r.code}, verified {r.verified}: {r.error or 'a wrong output'}")
-    found += [
+    for record in records:
+        name = f"task {record.number} ({record.kernel}, UE {record.ue})"
+        if record.state not in {"SETTLED", "REFUNDED"}:
+            problems.append(
+                f"{name} ended neither settled nor refunded: {record.state} {record.error or record.reason}"
+            )
+        elif record.state == "REFUNDED" and record.fate == "settle":
+            problems.append(f"{name} was refunded, which was not planned: {record.reason}")
+        elif record.state == "SETTLED" and record.fate != "settle":
+            problems.append(f"{name} was settled, a refund was planned")
+        elif record.fate == "settle" and (record.code != "OK" or not record.verified):
+            problems.append(
+                f"{name} gave {record.code}, verified {record.verified}: {record.error or 'a wrong output'}"
+            )
+    problems += [
         f"{what}: {ledger} wei by the ledger, {chain} on the chain"
         for what, (ledger, chain) in money.checks.items()
         if ledger != chain
     ]
-    found += [
-        f"round {r.round} was won by {r.value} wei, above its optimum {r.optimum}"
-        for r in rounds
-        if r.value > r.optimum
+    problems += [
+        f"round {record.round} was won by {record.value} wei, above its optimum {record.optimum}"
+        for record in rounds
+        if record.value > record.optimum
     ]
-    return found
+    return problems
 
 
 async def report_run(

@@ -100,14 +100,14 @@ def compared(events: Sequence[TimedEvent], params: WorkParams) -> list[Compared]
     if not races:
         return []
     lags = [e.took_ms - 1_000 * e.nonce / params.tries_per_s for e in won.values()]
-    found = predict(races, max(statistics.median(lags), 0.0), _DRAWS)
+    predictions = predict(races, max(statistics.median(lags), 0.0), _DRAWS)
     live = {"orphans": float(len(of_kind(events, WorkOrphaned)))}
     live["round ms"] = statistics.fmean(e.took_ms for e in won.values())
     for line in miner_lines(events):
         live |= {f"wins {line.server}": float(line.wins), f"reward {line.server}": float(line.reward_gwei)}
     names = sorted(live, key=lambda name: (name.split()[0] != "wins", name.split()[0] != "reward", name))
-    shown = [_compared(_label(name), live[name], found[name]) for name in names if name in found]
-    return [*shown, *_latency(events)]
+    rows = [_comparison(_label(name), live[name], predictions[name]) for name in names if name in predictions]
+    return [*rows, *_compare_latency(events)]
 
 
 def _label(name: str) -> str:
@@ -117,18 +117,18 @@ def _label(name: str) -> str:
     return f"{kind} of server {server}{units}" if server.isdecimal() else f"{kind}{units}"
 
 
-def _latency(events: Sequence[TimedEvent]) -> list[Compared]:
+def _compare_latency(events: Sequence[TimedEvent]) -> list[Compared]:
     """Compare the mean task latency with the market's estimate, which covers a task's full fuel and its transfers."""
-    model = {(e.offer_id, e.executor): float(e.expected_ms) for _, e in of_kind(events, TaskAssigned)}
-    took = {(e.offer_id, e.server): float(e.actual_ms) for _, e in of_kind(events, TrustChanged) if e.paid}
-    both = [key for key in took if key in model]
-    if not both:
+    expected_ms = {(e.offer_id, e.executor): float(e.expected_ms) for _, e in of_kind(events, TaskAssigned)}
+    actual_ms = {(e.offer_id, e.server): float(e.actual_ms) for _, e in of_kind(events, TrustChanged) if e.paid}
+    keys = [key for key in actual_ms if key in expected_ms]
+    if not keys:
         return []
-    rng, times = random.Random("latency"), [model[key] for key in both]
+    rng, times = random.Random("latency"), [expected_ms[key] for key in keys]
     means = [statistics.fmean(rng.choices(times, k=len(times))) for _ in range(_DRAWS)]
-    return [_compared("task, ms, mean", statistics.fmean(took[key] for key in both), Prediction.of(means))]
+    return [_comparison("task, ms, mean", statistics.fmean(actual_ms[key] for key in keys), Prediction.of(means))]
 
 
-def _compared(what: str, live: float, found: Prediction) -> Compared:
-    mean, low, high = (round(value, 1) for value in found)
+def _comparison(what: str, live: float, prediction: Prediction) -> Compared:
+    mean, low, high = (round(value, 1) for value in prediction)
     return Compared(what=what, live=round(live, 1), predicted=mean, low=low, high=high)
