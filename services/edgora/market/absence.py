@@ -20,8 +20,10 @@ REMEMBERED_MS = 30_000
 def movable(core: Execution, server: int) -> list[Task]:
     """The tasks of a server that others could take now."""
     tasks = (core.state.tasks[offer_id] for offer_id in core.state.assigned)
-    own = sorted((task for task in tasks if task.executor == server and not task.reopened), key=lambda task: task.order)
-    return [task for task in own if lifecycle.another_pair_ok(core, task, server)]
+    server_tasks = sorted(
+        (task for task in tasks if task.executor == server and not task.reopened), key=lambda task: task.order
+    )
+    return [task for task in server_tasks if lifecycle.another_pair_ok(core, task, server)]
 
 
 def report(core: Execution, reporter: Server, absent: int, *, dry: bool) -> None:
@@ -30,13 +32,13 @@ def report(core: Execution, reporter: Server, absent: int, *, dry: bool) -> None
     Raises Refusal if no task can be moved or the report is a repeat. With `dry`, only check the report.
     """
     require(absent != reporter.id and bool(movable(core, absent)), Code.NOTHING_TO_MOVE, absent)
-    before = core.state.absences.get(absent) or Absence()
+    absence = core.state.absences.get(absent) or Absence()
     reports = tuple(
-        (by, at_ms)
-        for by, at_ms in before.reports
-        if at_ms + REMEMBERED_MS > core.now_ms and core.place_of(by) is not None
+        (reporter_id, at_ms)
+        for reporter_id, at_ms in absence.reports
+        if at_ms + REMEMBERED_MS > core.now_ms and core.place_of(reporter_id) is not None
     )
-    require(all(by != reporter.id for by, _ in reports), Code.ABSENCE_TOLD, absent)
+    require(all(reporter_id != reporter.id for reporter_id, _ in reports), Code.ABSENCE_TOLD, absent)
     if dry:
         return
     if len(reports) < core.f:

@@ -44,7 +44,7 @@ from edgora.wire.market import PAID_CODES, Draw, Reason, ResultCode, TaskState
 
 __all__ = ["dispute", "draw", "file_audit", "file_result", "give_up", "pass_time", "witness_of"]
 
-_BAD = frozenset((ResultCode.BAD_INPUT, ResultCode.BAD_MODULE))
+_BAD_TASK_CODES = frozenset((ResultCode.BAD_INPUT, ResultCode.BAD_MODULE))
 _DISPUTE_WINDOW_MS = 2_000
 """The time a UE has to learn of a result, decrypt it and dispute it. Each KiB of the output limit adds 1 ms."""
 
@@ -53,22 +53,22 @@ _DISPUTE_WINDOW_MS = 2_000
 
 
 def file_result(core: Execution, given: ExecutorFiling) -> None:
-    task, filed, code = given.task, given.filing, ResultCode(given.filing.code)
+    task, payload, code = given.task, given.filing, ResultCode(given.filing.code)
     executor = task.executor
     assert executor is not None
-    filing = Filing(code, filed.result_digest, filed.fuel_used)
+    filing = Filing(code, payload.result_digest, payload.fuel_used)
     order = core.state.next_order()
     result = Result(
-        filing, filed.cipher_digest, given.done_ms, given.holders, core.now_ms, core.height, core.block_hash, order
+        filing, payload.cipher_digest, given.done_ms, given.holders, core.now_ms, core.height, core.block_hash, order
     )
     task = replace(task, result=result)
     if given.run_key is not None:
         core.state.proofs.put(task.offer_id, RunProof(given.run_key))
     if code in PAID_CODES:
-        _paid(core, task, executor)
+        _handle_paid(core, task, executor)
     else:
         _emit_filed(core, task, executor, None)
-        _unpaid(core, task, executor, code)
+        _handle_unpaid(core, task, executor, code)
 
 
 def _emit_filed(core: Execution, task: Task, executor: int, audit: Audit | None) -> None:
@@ -90,7 +90,7 @@ def _emit_filed(core: Execution, task: Task, executor: int, audit: Audit | None)
     )
 
 
-def _paid(core: Execution, task: Task, executor: int) -> None:
+def _handle_paid(core: Execution, task: Task, executor: int) -> None:
     result = task.result
     assert result is not None
     lifecycle.free_room(core, executor, task.weight)
@@ -112,7 +112,7 @@ def _paid(core: Execution, task: Task, executor: int) -> None:
         lifecycle.finalise(core, task)
 
 
-def _unpaid(core: Execution, task: Task, executor: int, code: ResultCode) -> None:
+def _handle_unpaid(core: Execution, task: Task, executor: int, code: ResultCode) -> None:
     """Handle an unpaid result code: a timeout, a bad input or module, or a failed fetch. One retry is possible."""
     if code == ResultCode.WALL:
         lifecycle.count_late(core, task, executor, "WALL")
@@ -126,12 +126,12 @@ def _unpaid(core: Execution, task: Task, executor: int, code: ResultCode) -> Non
     if code == ResultCode.UNAVAILABLE and core.version >= 2 and executor != task.offer.source and not task.reopened:
         task = replace(task, excluded=(task.offer.source,))  # a source must gain nothing by withholding an input
     if not task.reopened and lifecycle.another_pair_ok(core, task, executor):
-        lifecycle.reopen(core, replace(task, result=None), code.name, accused=code in _BAD)
+        lifecycle.reopen(core, replace(task, result=None), code.name, accused=code in _BAD_TASK_CODES)
         return
     lifecycle.free_room(core, executor, task.weight)
     server = core.state.servers[executor]
     core.state.put_server(replace(server, failed=server.failed + 1))
-    if code in _BAD:
+    if code in _BAD_TASK_CODES:
         lifecycle.reputation(core, task, executor, lifecycle.measured_ms(task))
     lifecycle.end_unpaid(core, task, TaskState.FAILED, Reason(code.name, task.offer_id.hex(), (executor,)))
 
@@ -163,10 +163,10 @@ def draw(core: Execution, witness: Server, payload: Draw) -> None:
                 draw_auditors(core, task, 1, seed, witness.id)
             else:
                 core.emit(events.AuditDrawn(task.offer_id, 1, witness.id, audited=False, auditors=()))
-                _spare(core, task, seed)
+                _skip_audit(core, task, seed)
 
 
-def _spare(core: Execution, task: Task, seed: bytes) -> None:
+def _skip_audit(core: Execution, task: Task, seed: bytes) -> None:
     """Handle a result that the draw spares. Since rules version 2 it stays DONE until its dispute window ends."""
     result, audit, offer = task.result, task.audit, task.offer
     assert result is not None

@@ -12,7 +12,7 @@ from edgora.wire.market import ResultCode
 
 __all__ = ["draw_auditors", "number_of", "witness_of"]
 
-_COMEBACK_MS = 60_000
+_OFFLINE_GRACE_MS = 60_000
 """The minimum duration of a second draw, and the duration of a draw without auditors. `audit_max_ms` caps it."""
 
 
@@ -26,32 +26,32 @@ def witness_of(core: Execution, task: Task) -> int | None:
     if not live:
         return None
     first = number_of(keccak(task.offer_id)) % len(live)
-    for place in range(len(live)):
-        server = live[(first + place) % len(live)]
+    for offset in range(len(live)):
+        server = live[(first + offset) % len(live)]
         if server.id not in {task.executor, task.offer.source}:
             return server.id
     return None
 
 
-def _able(core: Execution, task: Task, audit: Audit, seed: bytes) -> list[Server]:
+def _eligible_auditors(core: Execution, task: Task, audit: Audit, seed: bytes) -> list[Server]:
     """The servers that can audit the task, starting at the one that `seed` selects. The source comes last."""
     # Since version 2 the seed selects among live servers only. Among all servers, it would favour a server whose
     # predecessors in the list have left.
     servers = core.live() if core.version >= 2 else list(core.state.servers.values())
     first = number_of(seed) % max(1, len(servers))
     # Since version 2 auditors without a key may be drawn again.
-    filed = {
+    already_filed = {
         a.server
         for a in audit.auditors
         if a.filing is not None and (core.version < 2 or a.filing.code != ResultCode.NO_KEY)
     }
-    able = []
+    eligible = []
     for server in servers[first:] + servers[:first]:
-        if server.id != task.executor and server.id not in filed and core.is_live(server):
+        if server.id != task.executor and server.id not in already_filed and core.is_live(server):
             fuel, speed = task.offer.fuel_limit, core.as_seller(server).speed
             if run_ms(fuel, speed) <= audit_time_ms(core, fuel, speed):
-                able.append(server)
-    return sorted(able, key=lambda server: server.id == task.offer.source)
+                eligible.append(server)
+    return sorted(eligible, key=lambda server: server.id == task.offer.source)
 
 
 def draw_auditors(core: Execution, task: Task, number: int, seed: bytes, witness: int | None) -> None:
@@ -59,23 +59,25 @@ def draw_auditors(core: Execution, task: Task, number: int, seed: bytes, witness
     audit = task.audit
     assert audit is not None
     drawn = []
-    for server in _able(core, task, audit, seed)[: core.params.auditors]:
+    for server in _eligible_auditors(core, task, audit, seed)[: core.params.auditors]:
         seller = core.as_seller(server)
         weight = pair_weight(core.as_open(task), seller)
-        lasts_ms = audit_time_ms(core, task.offer.fuel_limit, seller.speed)
+        duration_ms = audit_time_ms(core, task.offer.fuel_limit, seller.speed)
         if number == 2 and core.version >= 2:
-            lasts_ms = max(lasts_ms, _comeback_ms(core))
-        by_ms = core.now_ms + lasts_ms
+            duration_ms = max(duration_ms, _offline_grace_ms(core))
+        by_ms = core.now_ms + duration_ms
         drawn.append(Auditor(server.id, number, by_ms, weight))
         core.state.put_server(replace(server, used=server.used + weight))
-    ends = max((a.by_ms for a in drawn), default=core.now_ms + _comeback_ms(core))
+    ends_ms = max((a.by_ms for a in drawn), default=core.now_ms + _offline_grace_ms(core))
     core.state.put_task(
-        replace(task, audit=replace(audit, number=number, seed=seed, ends_ms=ends, auditors=(*audit.auditors, *drawn)))
+        replace(
+            task, audit=replace(audit, number=number, seed=seed, ends_ms=ends_ms, auditors=(*audit.auditors, *drawn))
+        )
     )
     parts = tuple(events.AuditorDrawn(a.server, a.by_ms) for a in drawn)
     core.emit(events.AuditDrawn(task.offer_id, number, witness, audited=True, auditors=parts))
 
 
-def _comeback_ms(core: Execution) -> int:
+def _offline_grace_ms(core: Execution) -> int:
     """The time to wait for offline servers to come back: the executor, which has the input's key, or auditors."""
-    return core.params.audit_max_ms if core.version < 2 else min(core.params.audit_max_ms, _COMEBACK_MS)
+    return core.params.audit_max_ms if core.version < 2 else min(core.params.audit_max_ms, _OFFLINE_GRACE_MS)

@@ -93,9 +93,9 @@ def evidence(core: Execution, sender: bytes, item: Evidence) -> Server:
     server = core.server_of(guilty(item, core.ledger_domain, recover) or b"")
     if server is None:
         raise Refusal(Code.EVIDENCE_WEAK)
-    known = core.state.guilt.get(server.signer)
-    if known is not None:
-        raise Refusal(Code.GUILTY_ALREADY, server.id, known.height)
+    conviction = core.state.guilt.get(server.signer)
+    if conviction is not None:
+        raise Refusal(Code.GUILTY_ALREADY, server.id, conviction.height)
     return server
 
 
@@ -118,15 +118,15 @@ def advert(core: Execution, sender: bytes, advert: Advert) -> Server:
     elif server.tip is not None and (waiting := waiting_for(core, server.id)):
         raise Refusal(Code.TIP_BUSY, len(waiting))
     if core.version >= 2 and advert.capacity:
-        _find_place(core, server)
+        _check_server_limit(core, server)
     return server
 
 
-def _find_place(core: Execution, server: Server) -> None:
+def _check_server_limit(core: Execution, server: Server) -> None:
     """Refuse a non-validator that would exceed MAX_SERVERS live servers. Each validator has a reserved place."""
     if core.place_of(server.id) is None and not core.is_live(server):
-        others = sum(core.place_of(other.id) is None for other in core.live())
-        require(others + core.validators < MAX_SERVERS, Code.SERVERS_FULL, others)
+        non_validators = sum(core.place_of(other.id) is None for other in core.live())
+        require(non_validators + core.validators < MAX_SERVERS, Code.SERVERS_FULL, non_validators)
 
 
 def waiting_for(core: Execution, server_id: int) -> list[Task]:
@@ -146,10 +146,10 @@ def result(core: Execution, sender: bytes, filing: ResultHash) -> ExecutorFiling
         raise Refusal(Code.TASK_UNKNOWN)
     require(filing.fuel_used <= task.offer.fuel_limit, Code.FUEL_OVER, filing.fuel_used, task.offer.fuel_limit)
     by_executor = task.executor == server.id
-    return (_executor_filing if by_executor else _audit_filing)(core, server, task, filing)
+    return (_check_executor_filing if by_executor else _check_audit_filing)(core, server, task, filing)
 
 
-def _executor_filing(core: Execution, server: Server, task: Task, filing: ResultHash) -> ExecutorFiling:
+def _check_executor_filing(core: Execution, server: Server, task: Task, filing: ResultHash) -> ExecutorFiling:
     require(task.result is None, Code.RESULT_GIVEN, server.id)
     require(filing.code in EXECUTOR_CODES, Code.RESULT_CODE, filing.code)
     closes_ms = task.offer.deadline_ms + core.params.file_ms
@@ -162,15 +162,15 @@ def _executor_filing(core: Execution, server: Server, task: Task, filing: Result
     require(len(seen) > core.f, Code.HELD_SHORT, len(seen), core.f + 1)
     done_ms, run_key = min(core.now_ms, max(seen.values())), None
     if core.version >= 2:
-        run_key = _run_key(core, server, filing)
+        run_key = _recover_run_key(core, server, filing)
         require(run_key is not None, Code.AUDIT_FORM)
     return ExecutorFiling(task, filing, done_ms, tuple(sorted(seen)), run_key)
 
 
-def _run_key(core: Execution, server: Server, filing: ResultHash) -> bytes | None:
+def _recover_run_key(core: Execution, server: Server, filing: ResultHash) -> bytes | None:
     """Recover the address of the key with which the server proves its run; None unless there is exactly one proof."""
-    signed = Computed(filing.offer_id, server.id).digest(core.ledger_domain)
-    proofs = [recover(signed, part.signature) for part in filing.held if part.server == server.id]
+    digest = Computed(filing.offer_id, server.id).digest(core.ledger_domain)
+    proofs = [recover(digest, part.signature) for part in filing.held if part.server == server.id]
     return proofs[0] if len(proofs) == 1 and proofs[0] != NOBODY else None
 
 
@@ -179,27 +179,29 @@ def _held(core: Execution, executor: Server, filing: ResultHash, cipher_digest: 
 
     Only the first Held of each server counts.
     """
-    seen: dict[int, int] = {}
-    tried = {executor.id}
+    seen_ms: dict[int, int] = {}
+    checked = {executor.id}
     for part in filing.held:
         holder = core.state.servers.get(part.server)
-        if holder is None or holder.id in tried or not holder.registered:
+        if holder is None or holder.id in checked or not holder.registered:
             continue
-        tried.add(holder.id)
+        checked.add(holder.id)
         held = Held(filing.offer_id, filing.result_digest, cipher_digest, part.seen_ms)
         if recover(held.digest(core.ledger_domain), part.signature) == holder.signer:
-            seen[holder.id] = part.seen_ms
-    return seen
+            seen_ms[holder.id] = part.seen_ms
+    return seen_ms
 
 
-def _audit_filing(core: Execution, server: Server, task: Task, filing: ResultHash) -> AuditFiling:
+def _check_audit_filing(core: Execution, server: Server, task: Task, filing: ResultHash) -> AuditFiling:
     drawn = [a for a in task.audit.auditors if a.server == server.id] if task.audit is not None else []
     require(bool(drawn), Code.NOT_YOURS, server.id)
     require(drawn[-1].filing is None, Code.RESULT_GIVEN, server.id)
     require(filing.code in AUDITOR_CODES, Code.RESULT_CODE, filing.code)
-    proven = filing.code in PAID_CODES and task.offer_id in core.state.proofs
-    run_key = _run_key(core, server, filing) if proven else None
-    well_formed = filing.cipher_digest is None and len(filing.held) == proven and proven == (run_key is not None)
+    needs_proof = filing.code in PAID_CODES and task.offer_id in core.state.proofs
+    run_key = _recover_run_key(core, server, filing) if needs_proof else None
+    well_formed = (
+        filing.cipher_digest is None and len(filing.held) == needs_proof and needs_proof == (run_key is not None)
+    )
     require(well_formed, Code.AUDIT_FORM)
     for auditor in drawn:
         if not auditor.closed and core.now_ms <= auditor.by_ms:
@@ -228,20 +230,23 @@ def draw(core: Execution, sender: bytes, payload: Draw, height: int) -> Server:
 
 
 def cancel(core: Execution, sender: bytes, payload: Cancel) -> Task:
-    task = _own_task(core, sender, payload.offer_id)
+    task = _sender_task(core, sender, payload.offer_id)
     require(task.state == TaskState.OPEN, Code.NOT_OPEN, task.state)
     return task
 
 
 def dispute(core: Execution, sender: bytes, payload: Dispute) -> Task:
-    task = _own_task(core, sender, payload.offer_id)
+    task = _sender_task(core, sender, payload.offer_id)
     require(task.state == TaskState.DONE, Code.NOT_DISPUTABLE, task.state)
-    earlier = (core.state.tasks[offer_id] for offer_id in core.state.disputes.ordered())
-    require(not any(old.offer.ue == sender and _unpaid(core, old) for old in earlier), Code.DISPUTE_UNPAID)
+    disputed_tasks = (core.state.tasks[offer_id] for offer_id in core.state.disputes.ordered())
+    require(
+        not any(other.offer.ue == sender and _has_underpaid_auditors(core, other) for other in disputed_tasks),
+        Code.DISPUTE_UNPAID,
+    )
     return task
 
 
-def _unpaid(core: Execution, task: Task) -> bool:
+def _has_underpaid_auditors(core: Execution, task: Task) -> bool:
     """Whether auditors upheld a disputed result and got less than the price of their runs."""
     if task.state not in {TaskState.FINAL, TaskState.CERTIFIED, TaskState.SETTLED} or task.result is None:
         return False
@@ -249,7 +254,7 @@ def _unpaid(core: Execution, task: Task) -> bool:
     return not pays or any(fuel < task.result.filing.fuel_used for _, fuel in pays)
 
 
-def _own_task(core: Execution, sender: bytes, offer_id: bytes) -> Task:
+def _sender_task(core: Execution, sender: bytes, offer_id: bytes) -> Task:
     task = core.state.tasks.get(offer_id)
     if task is None:
         raise Refusal(Code.TASK_UNKNOWN)

@@ -29,9 +29,9 @@ ServerKey = GenesisServer  # released name
 
 def check_params(params: MarketParams, validators: int) -> None:
     """Raises ValueError for parameters under which the market could not keep its promises."""
-    needed = 10_000 * (faulty(validators) + 1)
+    min_file_ms = 10_000 * (faulty(validators) + 1)
     rules = (
-        (params.file_ms >= needed, f"file_ms {params.file_ms} is below {needed} = 10,000 (f+1)"),
+        (params.file_ms >= min_file_ms, f"file_ms {params.file_ms} is below {min_file_ms} = 10,000 (f+1)"),
         (params.round_ms >= 1 and params.proposal_ms >= 1, "round_ms and proposal_ms must be at least 1"),
         (params.draw_ms >= 1 and params.audit_max_ms >= 1, "draw_ms and audit_max_ms must be at least 1"),
         (params.batch_ms >= 1 and params.margin_ms >= 4, "batch_ms must be at least 1, margin_ms at least 4"),
@@ -107,8 +107,8 @@ class Execution:
     # ---- servers
 
     def server_of(self, address: bytes) -> Server | None:
-        number = self.state.signers.get(address)
-        return None if number is None else self.state.servers[number]
+        server_id = self.state.signers.get(address)
+        return None if server_id is None else self.state.servers[server_id]
 
     def validator_of(self, address: bytes) -> Server | None:
         """The server that signs with this address; None unless that server is a validator."""
@@ -117,10 +117,10 @@ class Execution:
 
     def place_of(self, server: int) -> int | None:
         """A server's validator index; None if it is not a validator. In the genesis set, the index is the server id."""
-        chosen, known = self.state.electorate, self.state.servers.get(server)
-        if chosen is None:
+        electorate, record = self.state.electorate, self.state.servers.get(server)
+        if electorate is None:
             return server if server < self.founders else None
-        return chosen.addresses.index(known.signer) if known and known.signer in chosen.addresses else None
+        return electorate.addresses.index(record.signer) if record and record.signer in electorate.addresses else None
 
     def elect(self, addresses: tuple[bytes, ...]) -> None:
         """Make `addresses` the validator set, starting with the current block."""
@@ -130,8 +130,8 @@ class Execution:
 
     def count_validators(self) -> None:
         """Recompute the number of validators, the tolerated number of faulty ones `f`, and the quorum size `q`."""
-        chosen = self.state.electorate
-        self.validators = self.founders if chosen is None else len(chosen.addresses)
+        electorate = self.state.electorate
+        self.validators = self.founders if electorate is None else len(electorate.addresses)
         self.f, self.q = faulty(self.validators), quorum(self.validators)
 
     def is_live(self, server: Server) -> bool:
@@ -182,11 +182,17 @@ class Execution:
 
     def least_ms(self, fuel: int, input_octets: int, output_octets: int, source: int) -> int:
         """The shortest time in which any server with an advert could finish such a task; 0 if there is no advert."""
-        origin = self.state.servers.get(source)
-        forward = transfer_ms(input_octets, origin.advert.uplink) if origin is not None and origin.advert else 0
+        source_server = self.state.servers.get(source)
+        forward_ms = (
+            transfer_ms(input_octets, source_server.advert.uplink)
+            if source_server is not None and source_server.advert
+            else 0
+        )
         return min(
             (
-                run_ms(fuel, advert.speed) + transfer_ms(output_octets, advert.uplink) + (forward if i != source else 0)
+                run_ms(fuel, advert.speed)
+                + transfer_ms(output_octets, advert.uplink)
+                + (forward_ms if i != source else 0)
                 for i, advert in ((server.id, server.advert) for server in self.state.servers.values())
                 if advert is not None
             ),
@@ -199,8 +205,8 @@ class Execution:
 
     def resolved_ms(self, deadline_ms: int) -> int:
         """The time by which every task with this deadline is FINAL or has ended without pay."""
-        p = self.params
-        return deadline_ms + p.file_ms + 2 * (p.draw_ms + p.audit_max_ms)
+        params = self.params
+        return deadline_ms + params.file_ms + 2 * (params.draw_ms + params.audit_max_ms)
 
     def due_ms(self, task: Task) -> int | None:
         """The time of the task's next timeout; None if its state has no timeout."""
@@ -209,8 +215,8 @@ class Execution:
             least = self.least_ms(offer.fuel_limit, offer.input_octets, offer.output_octets, offer.source)
             return max(0, offer.deadline_ms - self.params.slack_ms - least) + 1
         if task.state == TaskState.ASSIGNED:
-            last = offer.deadline_ms + self.params.file_ms
-            return min(task.file_by_ms or last, last) + 1
+            closes_ms = offer.deadline_ms + self.params.file_ms
+            return min(task.file_by_ms or closes_ms, closes_ms) + 1
         if task.state == TaskState.DONE and task.audit is not None:
             audit = task.audit
             if audit.number == 0:
@@ -223,13 +229,15 @@ class Execution:
     def chain_seen_ms(self) -> int:
         """The latest time since which a quorum of validators has reported a chain head; 0 if no quorum ever has."""
         heads = self.state.heads
-        filed = sorted((heads[i].filed_ms for i in heads.ordered() if self.place_of(i) is not None), reverse=True)
-        return filed[self.q - 1] if len(filed) >= self.q else 0
+        report_times = sorted(
+            (heads[i].filed_ms for i in heads.ordered() if self.place_of(i) is not None), reverse=True
+        )
+        return report_times[self.q - 1] if len(report_times) >= self.q else 0
 
     def chain_seen(self) -> bool:
         """Whether a quorum has reported a chain head recently. If not, offers paid by voucher are refused."""
-        seen = self.chain_seen_ms()
-        return seen > 0 and self.now_ms - seen <= self.params.margin_ms // 2
+        seen_ms = self.chain_seen_ms()
+        return seen_ms > 0 and self.now_ms - seen_ms <= self.params.margin_ms // 2
 
     # ---- accounts
 

@@ -21,7 +21,7 @@ class AuditChain:
         for _ in range(length):
             links.append(keccak(links[-1]))
         self._links = links
-        self._left: dict[bytes, int] = {link: place for place, link in enumerate(links)}
+        self._left: dict[bytes, int] = {link: index for index, link in enumerate(links)}
 
     @property
     def first_tip(self) -> Digest:
@@ -30,8 +30,8 @@ class AuditChain:
 
     def preimage(self, tip: bytes) -> Digest | None:
         """The number whose hash is `tip`; None if the hash chain is used up or does not contain `tip`."""
-        left = self.left(tip)
-        return self._links[left - 1] if left else None
+        remaining = self.left(tip)
+        return self._links[remaining - 1] if remaining else None
 
     def left(self, tip: bytes) -> int:
         """The number of draws left after `tip`; 0 if the hash chain does not contain `tip`."""

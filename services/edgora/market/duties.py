@@ -161,10 +161,10 @@ def may_serve_result(market: Market, offer_id: bytes) -> bool:
 
 def advert_due(market: Market, server: int, now_ms: int, lead_ms: int) -> bool:
     """Whether this server needs a new ADVERT to get work, now or within lead_ms."""
-    own = market.server(server)
-    if own is None or not own.registered or own.leaving:
+    record = market.server(server)
+    if record is None or not record.registered or record.leaving:
         return False
-    return own.advert is None or own.advert.until_ms <= now_ms + lead_ms or not own.fit
+    return record.advert is None or record.advert.until_ms <= now_ms + lead_ms or not record.fit
 
 
 def head_due(market: Market, server: int, now_ms: int, *, posted_ms: int = 0) -> bool:
@@ -174,14 +174,14 @@ def head_due(market: Market, server: int, now_ms: int, *, posted_ms: int = 0) ->
     than its own. One new task after an idle period therefore makes all validators report.
     """
     heads = market.heads()
-    own = heads[server].filed_ms if server in heads else 0
-    newest = max((head.filed_ms for number, head in heads.items() if number != server), default=0)
-    busy = max(market.meta.last_task_ms, posted_ms) + IDLE_MS > now_ms or _unfinished(market)
-    every = market.params.margin_ms // 4
-    return newest - own > every // 2 or (busy and now_ms - own >= every)
+    own_ms = heads[server].filed_ms if server in heads else 0
+    newest_ms = max((head.filed_ms for validator, head in heads.items() if validator != server), default=0)
+    busy = max(market.meta.last_task_ms, posted_ms) + IDLE_MS > now_ms or _has_unfinished_work(market)
+    interval_ms = market.params.margin_ms // 4
+    return newest_ms - own_ms > interval_ms // 2 or (busy and now_ms - own_ms >= interval_ms)
 
 
-def _unfinished(market: Market) -> bool:
+def _has_unfinished_work(market: Market) -> bool:
     state = market.core.state
     return bool(state.open or state.assigned or state.done or state.queue or state.batch is not None)
 
@@ -196,30 +196,30 @@ def settlement_duty(market: Market) -> SettlementDuty | None:
         return None
     record = view.record
     certify = record.certified_epoch is None or record.certified_epoch < market.meta.chain_epoch
-    return SettlementDuty(view, SettlementPayload(record.id, record.hash), certify, _first(market, record.id))
+    return SettlementDuty(view, SettlementPayload(record.id, record.hash), certify, _first_publisher(market, record.id))
 
 
-def _first(market: Market, batch_id: int) -> int:
+def _first_publisher(market: Market, batch_id: int) -> int:
     """The index of the validator that has the first turn to publish a batch.
 
     This is the winner of the work round, or else the server that is paid for settling, or else `batch_id` mod n.
     """
     state, place_of = market.core.state, market.core.place_of
     if state.publisher is not None and state.publisher.batch == batch_id:
-        place = place_of(state.publisher.server)
+        index = place_of(state.publisher.server)
     else:
-        place = None if state.settling is None else place_of(state.settling.server)
-    return batch_id % market.core.validators if place is None else place
+        index = None if state.settling is None else place_of(state.settling.server)
+    return batch_id % market.core.validators if index is None else index
 
 
 def refundable_locks(market: Market, chain_now_s: int) -> list[Lock]:
     """Locks that the chain would refund now, except those whose task still waits to be paid."""
     state = market.core.state
-    ended = state.lock_ends[: bisect_left(state.lock_ends, (chain_now_s, b""))]
-    found = []
-    for key in sorted(key for _, key in ended):
+    expired = state.lock_ends[: bisect_left(state.lock_ends, (chain_now_s, b""))]
+    refundable = []
+    for key in sorted(key for _, key in expired):
         lock = state.locks[key]
         task = market.task(lock.offer)
         if task is None or task.offer.ue != lock.ue or task.state in ENDED_UNPAID or task.state == TaskState.SETTLED:
-            found.append(lock)
-    return found
+            refundable.append(lock)
+    return refundable

@@ -50,7 +50,7 @@ def place_of(fact: ChainFact) -> Digest:
     return keccak(fact.block_hash + fact.tx_index.to_bytes(4, "big") + fact.log_index.to_bytes(4, "big"))
 
 
-def _content(fact: ChainFact) -> Digest:
+def _content_hash(fact: ChainFact) -> Digest:
     return keccak(encode(fact.fact))
 
 
@@ -59,10 +59,10 @@ def check_attestation(core: Execution, server: Server, fact: ChainFact) -> None:
     if isinstance(fact.fact, Head):
         return
     record = core.state.facts.get(place_of(fact)) or FactRecord()
-    content = _content(fact)
-    own = next((a.content for a in record.attestations if a.server == server.id), None)
-    require(own != content, Code.FACT_GIVEN)
-    require((record.applied or own or content) == content, Code.FACT_CONFLICT)
+    content = _content_hash(fact)
+    own_content = next((a.content for a in record.attestations if a.server == server.id), None)
+    require(own_content != content, Code.FACT_GIVEN)
+    require((record.applied or own_content or content) == content, Code.FACT_CONFLICT)
 
 
 def attest(core: Execution, server: Server, fact: ChainFact) -> None:
@@ -75,24 +75,24 @@ def attest(core: Execution, server: Server, fact: ChainFact) -> None:
         if refusal.code == Code.FACT_CONFLICT:
             core.emit(events.FactConflict(server.id, fact.block_hash, fact.tx_index, fact.log_index))
         raise
-    place, content = place_of(fact), _content(fact)
-    record = core.state.facts.get(place) or FactRecord()
+    position, content = place_of(fact), _content_hash(fact)
+    record = core.state.facts.get(position) or FactRecord()
     if record.applied is not None:
         return
-    equal = [a for a in record.attestations if a.content == content and core.place_of(a.server) is not None]
-    if len(equal) + 1 >= core.q:
+    matching = [a for a in record.attestations if a.content == content and core.place_of(a.server) is not None]
+    if len(matching) + 1 >= core.q:
         _apply(core, fact.fact)
-        core.state.put_fact(place, FactRecord(content))
+        core.state.put_fact(position, FactRecord(content))
         core.emit(events.FactApplied(fact.block_hash, fact.tx_index, fact.log_index, fact.fact))
         return
-    new = Attestation(server.id, content, core.state.next_order())
-    core.state.put_fact(place, replace(record, attestations=(*record.attestations, new)))
+    attestation = Attestation(server.id, content, core.state.next_order())
+    core.state.put_fact(position, replace(record, attestations=(*record.attestations, attestation)))
     pending = core.state.pending[server.id]
     if len(pending) > MAX_PENDING:
         oldest = pending[min(pending)]
         record = core.state.facts[oldest]
-        rest = tuple(a for a in record.attestations if a.server != server.id)
-        core.state.put_fact(oldest, replace(record, attestations=rest))
+        remaining = tuple(a for a in record.attestations if a.server != server.id)
+        core.state.put_fact(oldest, replace(record, attestations=remaining))
 
 
 # ---- effects ---------------------------------------------------------------------------------------------------------
@@ -100,23 +100,23 @@ def attest(core: Execution, server: Server, fact: ChainFact) -> None:
 
 def _apply(core: Execution, fact: Fact) -> None:
     if isinstance(fact, Deposited):
-        _deposit(core, fact)
+        _apply_deposit(core, fact)
     elif isinstance(fact, OfferOpened):
         _lock(core, fact)
     elif isinstance(fact, OfferRefunded):
-        _refund(core, fact)
+        _apply_refund(core, fact)
     elif isinstance(fact, ExitRequested):
         core.put_account(_account(core, fact.ue)._replace(exit_at_s=fact.when_s))
     elif isinstance(fact, Exited):
         account = _account(core, fact.ue)
-        left = account.balance - from_u96(fact.wei)
+        balance = account.balance - from_u96(fact.wei)
         core.put_account(
-            account._replace(balance=max(left, 0), shortfall=account.shortfall + max(-left, 0), exit_at_s=0)
+            account._replace(balance=max(balance, 0), shortfall=account.shortfall + max(-balance, 0), exit_at_s=0)
         )
     elif isinstance(fact, BatchSettled):
         close_batch(core, fact)
     elif isinstance(fact, ServerRegistered):
-        _register(core, fact)
+        _apply_registration(core, fact)
     elif isinstance(fact, ServerMetaChanged):
         core.state.put_server(replace(_server(core, fact.id), meta_hash=fact.meta_hash))
     elif isinstance(fact, ServerUnbonding | ServerSlashed):
@@ -137,13 +137,13 @@ def _server(core: Execution, server_id: int) -> Server:
     return server
 
 
-def _deposit(core: Execution, fact: Deposited) -> None:
+def _apply_deposit(core: Execution, fact: Deposited) -> None:
     account = _account(core, fact.ue)
     wei = from_u96(fact.wei)
-    filled = min(wei, account.shortfall)
-    balance = account.balance + wei - filled
+    repaid = min(wei, account.shortfall)
+    balance = account.balance + wei - repaid
     require(balance <= MAX_WEI, Code.FACT_UNFIT)
-    core.put_account(account._replace(balance=balance, shortfall=account.shortfall - filled))
+    core.put_account(account._replace(balance=balance, shortfall=account.shortfall - repaid))
 
 
 def _lock(core: Execution, fact: OfferOpened) -> None:
@@ -151,7 +151,7 @@ def _lock(core: Execution, fact: OfferOpened) -> None:
     core.emit(events.LockChanged(fact.offer, fact.ue, fact.wei, fact.deadline_s))
 
 
-def _refund(core: Execution, fact: OfferRefunded) -> None:
+def _apply_refund(core: Execution, fact: OfferRefunded) -> None:
     key = lock_key(fact.ue, fact.offer)
     require(key in core.state.locks, Code.FACT_UNFIT)
     core.state.delete_lock(key)
@@ -161,7 +161,7 @@ def _refund(core: Execution, fact: OfferRefunded) -> None:
         lock_refunded(core, task)
 
 
-def _register(core: Execution, fact: ServerRegistered) -> None:
+def _apply_registration(core: Execution, fact: ServerRegistered) -> None:
     """Add or update a server that registered on the chain. A known server must register with its known signer."""
     server = core.state.servers.get(fact.id)
     if server is None:

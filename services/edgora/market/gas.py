@@ -38,9 +38,13 @@ def check_offer(core: Execution, offer: Offer) -> None:
     if not priced(core):
         return
     require(not by_lock(offer), Code.LOCK_UNPRICED)
-    least, most = least_pay(core.params, core.founders), maximum(offer)
+    min_pay, max_pay = least_pay(core.params, core.founders), maximum(offer)
     require(
-        most >= least, Code.TASK_TOO_SMALL, gwei_down(most), gwei_up(least), ceil_div(least, 1000 * offer.fuel_limit)
+        max_pay >= min_pay,
+        Code.TASK_TOO_SMALL,
+        gwei_down(max_pay),
+        gwei_up(min_pay),
+        ceil_div(min_pay, 1000 * offer.fuel_limit),
     )
 
 
@@ -49,10 +53,10 @@ def payee(core: Execution, batch_id: int) -> int:
 
     If no validator is live, the first one in that order is paid.
     """
-    by_place = {core.place_of(server.id): server for server in core.state.servers.values()}
+    by_index = {core.place_of(server.id): server for server in core.state.servers.values()}
     turns = [(batch_id + step) % core.validators for step in range(core.validators)]
-    known = [by_place[place] for place in turns if place in by_place]
-    return next((server for server in known if core.is_live(server)), known[0]).id
+    candidates = [by_index[index] for index in turns if index in by_index]
+    return next((server for server in candidates if core.is_live(server)), candidates[0]).id
 
 
 def charge(core: Execution, payload: Payload, tasks: Sequence[int], server: int) -> tuple[Payload, Settling]:
@@ -60,13 +64,13 @@ def charge(core: Execution, payload: Payload, tasks: Sequence[int], server: int)
 
     `tasks` gives the number of tasks in each section. `server` must be in the payload's server table.
     """
-    count = sum(tasks)
-    whole = payload_gas(payload, core.validators, links=_LINKS) + GAS_LINE * len(tasks)
-    gas = min(ceil_div(whole, count), task_gas(1, core.founders))
-    place = next(place for place, row in enumerate(payload.servers) if row.id == server)
+    total_tasks = sum(tasks)
+    batch_gas = payload_gas(payload, core.validators, links=_LINKS) + GAS_LINE * len(tasks)
+    gas = min(ceil_div(batch_gas, total_tasks), task_gas(1, core.founders))
+    index = next(index for index, row in enumerate(payload.servers) if row.id == server)
     sections = tuple(
-        section._replace(lines=(*section.lines, Line(place, place, gas * number, core.params.gas_price)))
-        for section, number in zip(payload.sections, tasks, strict=True)
+        section._replace(lines=(*section.lines, Line(index, index, gas * section_tasks, core.params.gas_price)))
+        for section, section_tasks in zip(payload.sections, tasks, strict=True)
     )
     return payload._replace(sections=sections), Settling(server, gas)
 

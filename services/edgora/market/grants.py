@@ -63,13 +63,13 @@ def check(params: WorkParams, miners: Sequence[Trust], proposal: GrantsPayload) 
     """Return the score of the proposed grants. Raises Refusal for the first rule that they break."""
     octets = len(proposal.policy.encode())
     require(1 <= octets <= MAX_POLICY_OCTETS, Code.POLICY_NAME, octets)
-    named = [server for server, _ in proposal.grants]
-    require(named == [server for server, _ in miners], Code.GRANTS_MINERS, len(miners))
+    servers = [server for server, _ in proposal.grants]
+    require(servers == [server for server, _ in miners], Code.GRANTS_MINERS, len(miners))
     for (server, power), (_, trust) in zip(proposal.grants, miners, strict=True):
-        most = limit(params, trust)
-        require(params.least <= power <= most, Code.GRANT_LIMIT, server, params.least, most, power)
-    total, most = sum(power for _, power in proposal.grants), budget(params, len(miners))
-    require(total <= most, Code.GRANTS_BUDGET, total, most)
+        max_power = limit(params, trust)
+        require(params.least <= power <= max_power, Code.GRANT_LIMIT, server, params.least, max_power, power)
+    total, max_power = sum(power for _, power in proposal.grants), budget(params, len(miners))
+    require(total <= max_power, Code.GRANTS_BUDGET, total, max_power)
     return score(proposal.grants, miners)
 
 
@@ -80,32 +80,34 @@ def propose(core: Execution, server: int, proposal: GrantsPayload, *, dry: bool)
         raise Refusal(Code.NO_WORK_ROUND)
     require(proposal.round == round_.number + 1, Code.GRANTS_ROUND, proposal.round, round_.number + 1)
     require(server not in core.state.grants, Code.GRANTS_GIVEN, proposal.round)
-    worth = to_u128(check(params, round_.trusted, proposal))
+    proposal_score = to_u128(check(params, round_.trusted, proposal))
     if not dry:
-        record = ProposedGrants(core.state.next_order(), proposal.grants, proposal.policy, worth)
+        record = ProposedGrants(core.state.next_order(), proposal.grants, proposal.policy, proposal_score)
         core.state.grants.put(server, record)
-        core.emit(GrantsProposed(proposal.round, server, proposal.policy, worth, proposal.grants))
+        core.emit(GrantsProposed(proposal.round, server, proposal.policy, proposal_score, proposal.grants))
 
 
 def choose(core: Execution, params: WorkParams, miners: Sequence[Trust]) -> ChosenGrants:
     """Pick the best grants for the round that opens now, restricted to `miners`. Deletes all stored proposals."""
-    last = core.state.work_round
-    known = miners if last is None else last.trusted
-    own = built_in(params, known)
-    best = ChosenGrants(None, BUILT_IN, own, score(own, known))
+    last_round = core.state.work_round
+    ranked_miners = miners if last_round is None else last_round.trusted
+    default_grants = built_in(params, ranked_miners)
+    best = ChosenGrants(None, BUILT_IN, default_grants, score(default_grants, ranked_miners))
     proposals = sorted((core.state.grants[server].order, server) for server in core.state.grants.ordered())
     for _, server in proposals:
-        found = core.state.grants[server]
-        other = ChosenGrants(server, found.policy, found.grants, from_u128(found.score))
-        if _rank(params, other) > _rank(params, best):
-            best = other
+        proposal = core.state.grants[server]
+        candidate = ChosenGrants(server, proposal.policy, proposal.grants, from_u128(proposal.score))
+        if _rank(params, candidate) > _rank(params, best):
+            best = candidate
         core.state.grants.delete(server)
-    present = {server for server, _ in miners}
-    grants = tuple(grant for grant in best.grants if grant[0] in present)
+    miner_ids = {server for server, _ in miners}
+    grants = tuple(grant for grant in best.grants if grant[0] in miner_ids)
     if grants:
         return best._replace(grants=grants)
-    own = built_in(params, miners)  # all earlier miners have left, and a round without grants would never end
-    return ChosenGrants(None, BUILT_IN, own, score(own, miners))
+    default_grants = built_in(
+        params, miners
+    )  # all earlier miners have left, and a round without grants would never end
+    return ChosenGrants(None, BUILT_IN, default_grants, score(default_grants, miners))
 
 
 def _rank(params: WorkParams, chosen: ChosenGrants) -> tuple[bool, int]:

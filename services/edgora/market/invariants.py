@@ -23,7 +23,7 @@ from edgora.wire.settlement import Batch, decode_payload, payload_gas
 __all__ = ["Watch", "check"]
 
 S = TaskState
-_NEXT: Mapping[TaskState, frozenset[TaskState]] = {
+_TRANSITIONS: Mapping[TaskState, frozenset[TaskState]] = {
     S.OPEN: frozenset((S.ASSIGNED, S.EXPIRED, S.CANCELLED)),
     S.ASSIGNED: frozenset((S.OPEN, S.DONE, S.LATE, S.FAILED)),
     S.DONE: frozenset((S.FINAL, S.DISPUTED)),
@@ -38,7 +38,7 @@ _NEXT: Mapping[TaskState, frozenset[TaskState]] = {
     S.SETTLED: frozenset(),
     S.REFUNDED: frozenset(),
 }
-_ENDS = frozenset((S.SETTLED, S.REFUNDED))
+_FINISHED = frozenset((S.SETTLED, S.REFUNDED))
 _UNPAID = frozenset((S.EXPIRED, S.CANCELLED, S.LATE, S.FAILED, S.DISPUTED, S.UNPAYABLE))
 _PAID_PATH = frozenset((S.FINAL, S.CERTIFIED, S.SETTLED))
 
@@ -47,7 +47,7 @@ def _reachable(start: TaskState) -> frozenset[TaskState]:
     """All states that a task can reach from `start`. One block may make any number of transitions."""
     seen, todo = {start}, [start]
     while todo:
-        for state in _NEXT[todo.pop()] - seen:
+        for state in _TRANSITIONS[todo.pop()] - seen:
             seen.add(state)
             todo.append(state)
     return frozenset(seen)
@@ -60,7 +60,7 @@ def _is_voucher(task: Task) -> bool:
     return not task.offer.flags & OfferFlag.BY_LOCK
 
 
-def _name(task: Task) -> str:
+def _label(task: Task) -> str:
     return f"task {task.offer_id.hex()[:8]} ({TaskState(task.state).name})"
 
 
@@ -71,13 +71,13 @@ def check(market: Market) -> list[str]:
     """Return the violations in the current state."""
     tasks = list(market.tasks())
     servers = {server.id: server for server in market.servers()}
-    found = [*_rooms(tasks, servers), *_reserved(market, tasks), *_queue(market, tasks)]
+    violations = [*_check_rooms(tasks, servers), *_check_reservations(market, tasks), *_check_queue(market, tasks)]
     for task in tasks:
-        found += [f"{_name(task)}: {wrong}" for wrong in _task(market, task)]
-    return found
+        violations += [f"{_label(task)}: {violation}" for violation in _task(market, task)]
+    return violations
 
 
-def _rooms(tasks: Sequence[Task], servers: Mapping[int, Server]) -> Iterator[str]:
+def _check_rooms(tasks: Sequence[Task], servers: Mapping[int, Server]) -> Iterator[str]:
     """J2: a server's used room equals the total weight of its tasks and audits."""
     used = dict.fromkeys(servers, 0)
     for task in tasks:
@@ -86,44 +86,46 @@ def _rooms(tasks: Sequence[Task], servers: Mapping[int, Server]) -> Iterator[str
         if task.state == S.DONE and task.audit is not None:
             for auditor in task.audit.auditors:
                 used[auditor.server] += 0 if auditor.closed else auditor.weight
-    for number, server in servers.items():
-        if server.used != used[number]:
-            yield f"J2: server {number} has {server.used} fuel in use, its tasks and audits weigh {used[number]}"
+    for server_id, server in servers.items():
+        if server.used != used[server_id]:
+            yield f"J2: server {server_id} has {server.used} fuel in use, its tasks and audits weigh {used[server_id]}"
 
 
-def _reserved(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
+def _check_reservations(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
     """J3: an account reserves exactly the maximum cost of its unfinished tasks."""
     reserved: dict[bytes, int] = {}
-    count: dict[bytes, int] = {}
+    unfinished: dict[bytes, int] = {}
     for task in tasks:
-        if _is_voucher(task) and task.state not in _ENDS:
+        if _is_voucher(task) and task.state not in _FINISHED:
             reserved[task.offer.ue] = reserved.get(task.offer.ue, 0) + maximum(task) + most_gas(market)
-            count[task.offer.ue] = count.get(task.offer.ue, 0) + 1
+            unfinished[task.offer.ue] = unfinished.get(task.offer.ue, 0) + 1
     for account in market.accounts():
-        due = reserved.pop(account.ue, 0)
-        if account.reserved != due or account.unfinished != count.get(account.ue, 0):
-            yield f"J3: account {account.ue.hex()[:8]} reserves {account.reserved}, its unfinished tasks need {due}"
+        expected = reserved.pop(account.ue, 0)
+        if account.reserved != expected or account.unfinished != unfinished.get(account.ue, 0):
+            yield f"J3: account {account.ue.hex()[:8]} reserves {account.reserved}, its unfinished tasks need {expected}"
     for ue in reserved:
         yield f"J3: unfinished tasks of {ue.hex()[:8]}, which has no account"
 
 
 def _task(market: Market, task: Task) -> Iterator[str]:
     """J1, J6: a task's state is consistent with its fields and with the current time."""
-    p, f, now = market.params, faulty(market.core.validators), market.now_ms
+    params, f, now = market.params, faulty(market.core.validators), market.now_ms
     deadline = task.offer.deadline_ms
     if task.state in {S.OPEN, S.ASSIGNED} and task.result is not None:
         yield "J1: has a result already"
     if (task.state == S.OPEN) == (task.executor is not None) and not task.cause:
         yield "J1: has an executor only from ASSIGNED on"
-    if task.state in _ENDS | _UNPAID and not task.cause and task.state != S.SETTLED:
+    if task.state in _FINISHED | _UNPAID and not task.cause and task.state != S.SETTLED:
         yield "J1: does not say how it ended"
     if task.cause and task.reason is None:
         yield "J1: does not say why it ended"
-    if task.state == S.OPEN and now + p.slack_ms + least_ms(market, task) > deadline:
+    if task.state == S.OPEN and now + params.slack_ms + least_ms(market, task) > deadline:
         yield f"J1: still open, {deadline} cannot be met at {now}"
-    if task.state == S.ASSIGNED and now > deadline + p.file_ms:
-        yield f"J1: still assigned, filing closed at {deadline + p.file_ms}"
-    if task.state in {S.OPEN, S.ASSIGNED, S.DONE} and now >= deadline + p.file_ms + 2 * (p.draw_ms + p.audit_max_ms):
+    if task.state == S.ASSIGNED and now > deadline + params.file_ms:
+        yield f"J1: still assigned, filing closed at {deadline + params.file_ms}"
+    if task.state in {S.OPEN, S.ASSIGNED, S.DONE} and now >= deadline + params.file_ms + 2 * (
+        params.draw_ms + params.audit_max_ms
+    ):
         yield "J6: neither FINAL nor ended when it could become payable"
     if task.state in _PAID_PATH | {S.DONE}:
         if task.result is None:
@@ -146,15 +148,15 @@ def _task(market: Market, task: Task) -> Iterator[str]:
         yield "J1: certified outside of the unsettled batch"
 
 
-def _queue(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
+def _check_queue(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
     """Every FINAL task is in the queue or in the batch, and a batch is frozen when it is time."""
     waiting = [entry.offer_id for entry in market.queue() if entry.line]
     batch = market.batch()
     frozen = list(batch.record.lines) if batch is not None else []
-    ways = sorted(waiting + frozen)
+    pending = sorted(waiting + frozen)
     finals = sorted(task.offer_id for task in tasks if task.state in {S.FINAL, S.CERTIFIED})
-    if ways != finals:
-        yield f"J1: {len(ways)} lines wait or are frozen for {len(finals)} tasks that are to be paid"
+    if pending != finals:
+        yield f"J1: {len(pending)} lines wait or are frozen for {len(finals)} tasks that are to be paid"
     priced = market.params.gas_price > 0
     entries = [entry for entry in market.queue() if entry.line or not priced]
     if batch is None and entries:
@@ -167,20 +169,20 @@ def _queue(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
     if batch is not None:
         record = batch.record
         core = market.core
-        again = Batch(core.chain_id, core.market_address, record.id, record.task_root, keccak(record.payload))
-        if again.struct_hash() != record.hash:
+        rebuilt = Batch(core.chain_id, core.market_address, record.id, record.task_root, keccak(record.payload))
+        if rebuilt.struct_hash() != record.hash:
             yield f"J4: batch {record.id} is not what its hash says"
         if priced:
-            yield from _settler(market, record.payload, len(record.lines))
+            yield from _check_settler_pay(market, record.payload, len(record.lines))
 
 
-def _settler(market: Market, data: bytes, tasks: int) -> Iterator[str]:
+def _check_settler_pay(market: Market, data: bytes, tasks: int) -> Iterator[str]:
     """J4: users pay the settling server for the batch's gas, up to the cap per task."""
     payload = decode_payload(data, 2**16)
     paid = sum(section.lines[-1].fuel * section.lines[-1].price * 1000 for section in payload.sections)
-    due = payload_gas(payload, market.core.validators) * market.params.gas_price * 1000
-    if paid < min(due, tasks * most_gas(market)):
-        yield f"J4: users pay {paid} wei for settling, which takes {due}"
+    gas_cost = payload_gas(payload, market.core.validators) * market.params.gas_price * 1000
+    if paid < min(gas_cost, tasks * most_gas(market)):
+        yield f"J4: users pay {paid} wei for settling, which takes {gas_cost}"
 
 
 # ---- over time -------------------------------------------------------------------------------------------------------
@@ -194,7 +196,7 @@ class Watch:
         self._states = {task.offer_id: TaskState(task.state) for task in market.tasks()}
         self._accounts = {account.ue: account for account in market.accounts()}
         self._paid: dict[bytes, int] = {
-            t.offer_id: maximum(t) + most_gas(market) for t in market.tasks() if t.state in _ENDS
+            t.offer_id: maximum(t) + most_gas(market) for t in market.tasks() if t.state in _FINISHED
         }
         """For each finished task, the wei paid plus the wei released. The sum must equal the task's reservation."""
         view = market.round_state()
@@ -204,63 +206,63 @@ class Watch:
         self._choices: set[tuple[bytes, int | None]] = set()
         batch = market.batch()
         self._frozen: tuple[int, bytes] | None = (batch.record.id, batch.record.payload) if batch is not None else None
-        self._maxima: dict[bytes, int] = {task.offer_id: maximum(task) for task in market.tasks()}
+        self._max_costs: dict[bytes, int] = {task.offer_id: maximum(task) for task in market.tasks()}
 
     def observe(self, txs: Sequence[OrderedTx], applied: Applied) -> list[str]:
         """Return the violations after a block with these transactions and results."""
-        found = check(self._market)
-        found += self._proposals(txs, applied)
+        violations = check(self._market)
+        violations += self._check_proposals(txs, applied)
         self._choices = set()
         for event in applied.events:
-            found += self._event(event)
-        found += self._transitions(applied.events)
-        found += self._account_changes(txs, applied)
-        found += self._batch()
-        return found
+            violations += self._check_event(event)
+        violations += self._check_transitions(applied.events)
+        violations += self._check_accounts(txs, applied)
+        violations += self._check_batch()
+        return violations
 
     # ---- J1
 
-    def _transitions(self, happened: Iterable[msgspec.Struct]) -> Iterator[str]:
-        now = {task.offer_id: TaskState(task.state) for task in self._market.tasks()}
-        forgotten = {event.offer_id for event in happened if isinstance(event, events.TaskForgotten)}
+    def _check_transitions(self, block_events: Iterable[msgspec.Struct]) -> Iterator[str]:
+        states = {task.offer_id: TaskState(task.state) for task in self._market.tasks()}
+        forgotten = {event.offer_id for event in block_events if isinstance(event, events.TaskForgotten)}
         for offer_id, before in self._states.items():
-            after = now.get(offer_id)
+            after = states.get(offer_id)
             if after is None:
                 if offer_id not in self._paid or offer_id not in forgotten:
                     yield f"J1: task {offer_id.hex()[:8]} left the state as {before.name}"
-            elif after not in _REACHABLE[before] or (before in _ENDS and after != before):
+            elif after not in _REACHABLE[before] or (before in _FINISHED and after != before):
                 yield f"J1: task {offer_id.hex()[:8]} went from {before.name} to {after.name}"
-        for offer_id, after in now.items():
-            if after in _ENDS and offer_id not in self._paid and offer_id not in forgotten:
+        for offer_id, after in states.items():
+            if after in _FINISHED and offer_id not in self._paid and offer_id not in forgotten:
                 yield f"J4: task {offer_id.hex()[:8]} ended as {after.name} and its money did not move"
         for offer_id in forgotten:
             self._paid.pop(offer_id, None)
-            self._maxima.pop(offer_id, None)
-        self._states = now
+            self._max_costs.pop(offer_id, None)
+        self._states = states
 
     # ---- J4
 
-    def _event(self, event: msgspec.Struct) -> Iterator[str]:
+    def _check_event(self, event: msgspec.Struct) -> Iterator[str]:
         if isinstance(event, events.TaskOpened):
-            self._maxima[event.offer_id] = event.offer.fuel_limit * event.offer.price * 1000
-            if from_u96(event.maximum) != self._maxima[event.offer_id] + most_gas(self._market):
+            self._max_costs[event.offer_id] = event.offer.fuel_limit * event.offer.price * 1000
+            if from_u96(event.maximum) != self._max_costs[event.offer_id] + most_gas(self._market):
                 yield f"J4: task {event.offer_id.hex()[:8]} reserves an amount other than its offer's maximum"
         elif isinstance(event, events.TaskFinal):
-            yield from self._final(event)
+            yield from self._check_receipt(event)
         elif isinstance(event, events.TaskSettled):
-            yield from self._ended(event.offer_id, from_u96(event.paid) + from_u96(event.free))
+            yield from self._check_payout(event.offer_id, from_u96(event.paid) + from_u96(event.free))
         elif isinstance(event, events.TaskRefunded):
-            yield from self._ended(event.offer_id, from_u96(event.wei))
+            yield from self._check_payout(event.offer_id, from_u96(event.wei))
         elif isinstance(event, events.Verdict):
-            yield from self._verdict(event)
+            yield from self._check_verdict(event)
         elif isinstance(event, events.RoundOpened):
             self._instance, self._accepted = event.instance, {}
         elif isinstance(event, events.RoundClosed):
-            yield from self._closed(event)
+            yield from self._check_round_close(event)
         elif isinstance(event, events.TaskAssigned) and (event.offer_id, event.executor) not in self._choices:
             yield f"J5: task {event.offer_id.hex()[:8]} went to server {event.executor}, no close chose that"
 
-    def _final(self, event: events.TaskFinal) -> Iterator[str]:
+    def _check_receipt(self, event: events.TaskFinal) -> Iterator[str]:
         task = self._market.task(event.offer_id)
         if task is None or task.result is None:
             yield f"J4: a receipt for task {event.offer_id.hex()[:8]}, which has no result"
@@ -268,32 +270,32 @@ class Watch:
         amount = task.result.filing.fuel_used * task.offer.price * 1000
         source, executor = from_u96(event.source_share), from_u96(event.executor_share)
         if from_u96(event.amount) != amount or amount > maximum(task):
-            yield f"J4: {_name(task)} costs {from_u96(event.amount)} wei, fuel x price is {amount}"
-        due = 0 if len(task.excluded) > 1 else amount * self._market.params.lambda_bps // 10_000
-        if source + executor != amount or source != due:
-            yield f"J4: {_name(task)} splits {amount} wei into {source} and {executor}"
+            yield f"J4: {_label(task)} costs {from_u96(event.amount)} wei, fuel x price is {amount}"
+        source_due = 0 if len(task.excluded) > 1 else amount * self._market.params.lambda_bps // 10_000
+        if source + executor != amount or source != source_due:
+            yield f"J4: {_label(task)} splits {amount} wei into {source} and {executor}"
 
-    def _ended(self, offer_id: bytes, moved: int) -> Iterator[str]:
-        held = self._maxima.get(offer_id, 0) + most_gas(self._market)
+    def _check_payout(self, offer_id: bytes, moved_wei: int) -> Iterator[str]:
+        reserved_wei = self._max_costs.get(offer_id, 0) + most_gas(self._market)
         if offer_id in self._paid:
             yield f"J4: task {offer_id.hex()[:8]} ended twice"
-        if moved != held:
-            yield f"J4: task {offer_id.hex()[:8]} held {held} wei and gave back or paid {moved}"
-        self._paid[offer_id] = moved
+        if moved_wei != reserved_wei:
+            yield f"J4: task {offer_id.hex()[:8]} held {reserved_wei} wei and gave back or paid {moved_wei}"
+        self._paid[offer_id] = moved_wei
 
-    def _verdict(self, event: events.Verdict) -> Iterator[str]:
+    def _check_verdict(self, event: events.Verdict) -> Iterator[str]:
         """Each server against the verdict pays a fine, of which the agreeing auditors get `audit_pay`."""
         f = faulty(self._market.core.validators)
         if len(set(event.agreeing)) < f + 1:
             yield f"J4: a verdict of {len(event.agreeing)} filings, {f + 1} are needed"
-        p, due = self._market.params, self._market.params.audit_pay
+        params, fine_due = self._market.params, self._market.params.audit_pay
         if self._market.core.version >= 2:  # twice the possible gain of a lie, divided by the audit rate
-            due = max(due, 20_000 * self._maxima[event.offer_id] // (p.audit_bps or 1))
+            fine_due = max(fine_due, 20_000 * self._max_costs[event.offer_id] // (params.audit_bps or 1))
         for server in event.against:
             fines = [from_u96(part.wei) for part in event.penalties if part.server == server]
-            if sum(fines) != due:
-                yield f"J4: server {server} is fined {sum(fines)} wei, {due} are due"
-            if sum(from_u96(part.wei) for part in event.penalties if part.to is not None) > p.audit_pay * len(
+            if sum(fines) != fine_due:
+                yield f"J4: server {server} is fined {sum(fines)} wei, {fine_due} are due"
+            if sum(from_u96(part.wei) for part in event.penalties if part.to is not None) > params.audit_pay * len(
                 event.against
             ):
                 yield "J4: auditors get more than audit_pay"
@@ -304,21 +306,21 @@ class Watch:
         for part in event.penalties:
             if part.server in event.agreeing:
                 yield "J4: a server is fined that agreed with the verdict"
-            left = event.fuel_used * task.offer.price * 1000 if task is not None else 0
-            if part.server not in event.against and (part.to, from_u96(part.wei)) != (None, left):
+            run_price = event.fuel_used * task.offer.price * 1000 if task is not None else 0
+            if part.server not in event.against and (part.to, from_u96(part.wei)) != (None, run_price):
                 yield f"J4: server {part.server} pays an amount other than the price of the run that it left to others"
 
     # ---- J5, and J2 for plans: no server gets more than its room
 
-    def _proposals(self, txs: Sequence[OrderedTx], applied: Applied) -> Iterator[str]:
+    def _check_proposals(self, txs: Sequence[OrderedTx], applied: Applied) -> Iterator[str]:
         """An accepted proposal must have its claimed value, reach `floor_bps` of greedy's value, and obey the rules."""
         for tx, outcome in zip(txs, applied.outcomes, strict=True):
             if tx.tx.kind != Kind.ALLOCATION or outcome.code or self._instance is None:
                 continue
             proposal = decode(tx.tx.payload, Allocation)
             server = self._market.server_of(tx.tx.sender)
-            wrong, value = plan_worth(self._instance, proposal.pairs)
-            yield from wrong
+            violations, value = plan_worth(self._instance, proposal.pairs)
+            yield from violations
             if value != from_u128(proposal.value):
                 yield f"J5: a proposal that claims {from_u128(proposal.value)} wei was accepted, it is worth {value}"
             floor = self._market.params.floor_bps * greedy_value(self._instance)
@@ -327,7 +329,7 @@ class Watch:
             if server is not None:
                 self._accepted[server.id] = value
 
-    def _closed(self, event: events.RoundClosed) -> Iterator[str]:
+    def _check_round_close(self, event: events.RoundClosed) -> Iterator[str]:
         instance = self._instance
         self._choices = {(choice.offer_id, choice.server) for choice in event.choices}
         if instance is None:
@@ -335,39 +337,41 @@ class Watch:
             return
         index = {task.offer_id: j for j, task in enumerate(instance.tasks)}
         pairs = [(index[c.offer_id], c.server) for c in event.choices if c.server is not None]
-        wrong, value = plan_worth(instance, pairs)
-        yield from wrong
-        winner = from_u128(event.value)
-        if max(value, 0) != winner:
-            yield f"J5: round {event.round} says {winner} wei, its choices are worth {value}"
+        violations, value = plan_worth(instance, pairs)
+        yield from violations
+        winning_value = from_u128(event.value)
+        if max(value, 0) != winning_value:
+            yield f"J5: round {event.round} says {winning_value} wei, its choices are worth {value}"
         prefer = self._market.params.prefer
         if not (prefer and event.policy == prefer):
             best = max([from_u128(event.greedy), *(from_u128(part.value) for part in event.accepted)])
-            if winner < best:
-                yield f"J5: round {event.round} took {winner} wei and had {best}"
+            if winning_value < best:
+                yield f"J5: round {event.round} took {winning_value} wei and had {best}"
             if not any(part.dropped for part in event.accepted):
-                least = max(self._accepted.values(), default=0)
-                if winner < least and all(self._accepted.get(p.server) == from_u128(p.value) for p in event.accepted):
-                    yield f"J5: round {event.round} took {winner} wei, a proposal was worth {least}"
+                best_accepted = max(self._accepted.values(), default=0)
+                if winning_value < best_accepted and all(
+                    self._accepted.get(p.server) == from_u128(p.value) for p in event.accepted
+                ):
+                    yield f"J5: round {event.round} took {winning_value} wei, a proposal was worth {best_accepted}"
         self._instance, self._accepted = None, {}
 
     # ---- J8
 
-    def _account_changes(self, txs: Sequence[OrderedTx], applied: Applied) -> Iterator[str]:
+    def _check_accounts(self, txs: Sequence[OrderedTx], applied: Applied) -> Iterator[str]:
         """Only an account's owner can raise its reservation or change its voucher. Only chain facts move its money."""
-        own = set()
+        senders = set()
         for tx, outcome in zip(txs, applied.outcomes, strict=True):
             if tx.tx.kind in {Kind.TASK, Kind.POOL} and not outcome.code:
-                own.add(tx.tx.sender)
+                senders.add(tx.tx.sender)
                 if tx.tx.kind == Kind.TASK and decode(tx.tx.payload, TaskPayload).offer.ue != tx.tx.sender:
                     yield "J8: an offer was opened by someone other than its UE"
-        chain = any(isinstance(event, events.FactApplied | events.BatchClosed) for event in applied.events)
-        now = {account.ue: account for account in self._market.accounts()}
-        for ue, after in now.items():
+        has_chain_fact = any(isinstance(event, events.FactApplied | events.BatchClosed) for event in applied.events)
+        accounts = {account.ue: account for account in self._market.accounts()}
+        for ue, after in accounts.items():
             before = self._accounts.get(ue) or Account(ue)
-            if ue not in own and (after.reserved > before.reserved or after.voucher != before.voucher):
+            if ue not in senders and (after.reserved > before.reserved or after.voucher != before.voucher):
                 yield f"J8: account {ue.hex()[:8]} was charged without an offer of its own"
-            if not chain and (after.balance, after.spent, after.exit_at_s) != (
+            if not has_chain_fact and (after.balance, after.spent, after.exit_at_s) != (
                 before.balance,
                 before.spent,
                 before.exit_at_s,
@@ -375,16 +379,16 @@ class Watch:
                 yield f"J8: the money of {ue.hex()[:8]} moved without a fact of the chain"
             if after.spent < before.spent:
                 yield f"J4: the spent total of {ue.hex()[:8]} decreased"
-        self._accounts = now
+        self._accounts = accounts
 
     # ---- batches
 
-    def _batch(self) -> Iterator[str]:
+    def _check_batch(self) -> Iterator[str]:
         """A frozen batch does not change until the chain has settled it, and batch ids are consecutive."""
         view = self._market.batch()
-        now = (view.record.id, view.record.payload) if view is not None else None
-        before, self._frozen = self._frozen, now
-        if before is not None and now is not None and now[0] == before[0] and now[1] != before[1]:
-            yield f"J4: batch {now[0]} changed after it was frozen"
-        if before is not None and now is not None and now[0] not in {before[0], before[0] + 1}:
-            yield f"J4: batch {now[0]} follows batch {before[0]}"
+        after = (view.record.id, view.record.payload) if view is not None else None
+        before, self._frozen = self._frozen, after
+        if before is not None and after is not None and after[0] == before[0] and after[1] != before[1]:
+            yield f"J4: batch {after[0]} changed after it was frozen"
+        if before is not None and after is not None and after[0] not in {before[0], before[0] + 1}:
+            yield f"J4: batch {after[0]} follows batch {before[0]}"

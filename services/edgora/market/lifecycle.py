@@ -74,7 +74,7 @@ def _set_credit(core: Execution, server: Server, reason: str) -> None:
     core.emit(events.CreditChanged(server.id, server.credit, Reason(reason)))
 
 
-def _halved(core: Execution, server: Server) -> Server:
+def _halve_credit(core: Execution, server: Server) -> Server:
     return replace(server, credit=max(server.credit // 2, core.params.probe), fault_ms=core.now_ms)
 
 
@@ -110,9 +110,9 @@ def reputation(
             actual_ms=min(server.actual_ms + actual_ms, _U56_MAX),
         )
     )
-    taken = min(actual_ms, _U32_MAX)
-    count_task(core, server_id, Mark(task.offer_id, desired, taken, line))
-    entry = Entry(task.offer_id, server_id, desired, taken, line, core.now_ms, penalties[:MAX_PENALTIES])
+    capped_ms = min(actual_ms, _U32_MAX)
+    count_task(core, server_id, Mark(task.offer_id, desired, capped_ms, line))
+    entry = Entry(task.offer_id, server_id, desired, capped_ms, line, core.now_ms, penalties[:MAX_PENALTIES])
     core.state.put_entry(core.state.next_order(), entry)
     for first in range(MAX_PENALTIES, len(penalties), MAX_PENALTIES):  # split off what one batch cannot hold
         part = penalties[first : first + MAX_PENALTIES]
@@ -123,14 +123,14 @@ def reputation(
 def count_late(core: Execution, task: Task, server_id: int, reason: str) -> None:
     """Penalise a late server: halve its credit, and count the task as having taken four times the desired time."""
     server = core.state.servers[server_id]
-    _set_credit(core, _halved(core, replace(server, late=server.late + 1)), reason)
+    _set_credit(core, _halve_credit(core, replace(server, late=server.late + 1)), reason)
     reputation(core, task, server_id, 4 * task.offer.desired_ms)
 
 
 def lose_dispute(core: Execution, server_id: int) -> None:
     """Halve the credit of a server whose filing lost an audit, and count the lost dispute."""
     server = core.state.servers[server_id]
-    _set_credit(core, _halved(core, replace(server, disputed=server.disputed + 1)), "LOST_DISPUTE")
+    _set_credit(core, _halve_credit(core, replace(server, disputed=server.disputed + 1)), "LOST_DISPUTE")
 
 
 def free_room(core: Execution, server_id: int, weight: int) -> None:
@@ -171,12 +171,12 @@ def _pay_from_lock(core: Execution, task: Task, paid: int) -> None:
     lock = core.state.locks.get(key)
     if lock is None:
         return
-    left = max(lock.wei - paid, 0)
-    if left:
-        core.state.put_lock(key, lock._replace(wei=left, deadline_s=0))
+    remainder = max(lock.wei - paid, 0)
+    if remainder:
+        core.state.put_lock(key, lock._replace(wei=remainder, deadline_s=0))
     else:
         core.state.delete_lock(key)
-    core.emit(events.LockChanged(task.offer_id, lock.ue, to_u96(left), 0))
+    core.emit(events.LockChanged(task.offer_id, lock.ue, to_u96(remainder), 0))
 
 
 # ---- opening and placing ---------------------------------------------------------------------------------------------
@@ -193,8 +193,8 @@ def open_task(core: Execution, offer_id: bytes, offer: Offer, voucher: VoucherPa
 
 def assign(core: Execution, task: Task, executor: int, round_: int, weight: int, expected_ms: int) -> None:
     """OPEN -> ASSIGNED."""
-    p = core.params
-    file_by = 0 if task.reopened else core.now_ms + expected_ms + p.slack_ms + p.file_ms
+    params = core.params
+    file_by = 0 if task.reopened else core.now_ms + expected_ms + params.slack_ms + params.file_ms
     server = core.state.servers[executor]
     core.state.put_server(replace(server, used=server.used + weight))
     core.state.put_task(
@@ -209,17 +209,26 @@ def assign(core: Execution, task: Task, executor: int, round_: int, weight: int,
             weight=weight,
         )
     )
-    last = task.offer.deadline_ms + p.file_ms
-    core.emit(events.TaskAssigned(task.offer_id, executor, round_, expected_ms, min(file_by or last, last), weight))
+    closes_ms = task.offer.deadline_ms + params.file_ms
+    core.emit(
+        events.TaskAssigned(task.offer_id, executor, round_, expected_ms, min(file_by or closes_ms, closes_ms), weight)
+    )
 
 
 def another_pair_ok(core: Execution, task: Task, without: int) -> bool:
     """Whether a live server other than `without` could take the task in the next round."""
     view = core.as_open(replace(task, excluded=(*task.excluded, without)))
     sellers = {seller.id: seller for seller in core.sellers()}
-    now = core.now_ms + core.params.proposal_ms
+    round_close_ms = core.now_ms + core.params.proposal_ms
     return any(
-        pair_ok(view, seller, sellers.get(view.source), now_ms=now, slack_ms=core.params.slack_ms, room=room_of(seller))
+        pair_ok(
+            view,
+            seller,
+            sellers.get(view.source),
+            now_ms=round_close_ms,
+            slack_ms=core.params.slack_ms,
+            room=room_of(seller),
+        )
         for seller in sellers.values()
     )
 
@@ -280,10 +289,10 @@ def finalise(core: Execution, task: Task, penalties: tuple[events.PenaltyPart, .
     else:
         core.state.put_server(server)
     amount = price_of(task.offer, result.filing.fuel_used)
-    source, rest = shares(core, task)
+    source_share, executor_share = shares(core, task)
     reputation(core, task, executor, measured_ms(task), line=True, penalties=penalties)
     core.state.put_task(replace(task, state=TaskState.FINAL, ended_ms=core.now_ms))
-    core.emit(events.TaskFinal(task.offer_id, to_u96(amount), to_u96(source), to_u96(rest)))
+    core.emit(events.TaskFinal(task.offer_id, to_u96(amount), to_u96(source_share), to_u96(executor_share)))
 
 
 def pay_auditors(core: Execution, task: Task, auditors: Sequence[int]) -> None:
@@ -306,15 +315,15 @@ def cost(core: Execution, task: Task) -> Wei:
     """The amount that the UE pays for a task with a result, including auditors' pay and excluding gas."""
     assert task.result is not None
     dispute = core.state.disputes.get(task.offer_id)
-    audited = sum(fuel for _, fuel in dispute.pays) if dispute else 0
-    return price_of(task.offer, task.result.filing.fuel_used + audited)
+    audit_fuel = sum(fuel for _, fuel in dispute.pays) if dispute else 0
+    return price_of(task.offer, task.result.filing.fuel_used + audit_fuel)
 
 
 def shares(core: Execution, task: Task) -> tuple[Wei, Wei]:
     """Return the source's and the executor's share of the task's payment."""
     assert task.result is not None
-    source, rest = split(price_of(task.offer, task.result.filing.fuel_used), core.params.lambda_bps)
-    return (Wei(0), Wei(source + rest)) if task.withheld else (source, rest)
+    source_share, executor_share = split(price_of(task.offer, task.result.filing.fuel_used), core.params.lambda_bps)
+    return (Wei(0), Wei(source_share + executor_share)) if task.withheld else (source_share, executor_share)
 
 
 def measured_ms(task: Task) -> int:
@@ -356,7 +365,7 @@ def lock_refunded(core: Execution, task: Task) -> None:
 
 def forget(core: Execution) -> None:
     """Delete finished tasks some time after their deadline. By then the deadline prevents a replay of the offer."""
-    kept_ms = core.params.keep_ms if core.version < 2 else min(core.params.keep_ms, KEPT_MS)
-    while (offer_id := core.state.ends.pop_due(core.now_ms - kept_ms - 1)) is not None:
+    retention_ms = core.params.keep_ms if core.version < 2 else min(core.params.keep_ms, KEPT_MS)
+    while (offer_id := core.state.ends.pop_due(core.now_ms - retention_ms - 1)) is not None:
         core.state.delete_task(offer_id)
         core.emit(events.TaskForgotten(offer_id))

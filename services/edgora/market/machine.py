@@ -50,7 +50,7 @@ from edgora.wire.work import GrantsPayload, WorkPayload
 __all__ = ["BatchView", "Market", "RoundView"]
 
 P = TypeVar("P")
-_FROM_VERSION_2 = frozenset((Kind.DISPUTE, Kind.EVIDENCE, Kind.WORK, Kind.GRANTS, Kind.POOL, Kind.ABSENT))
+_VERSION_2_KINDS = frozenset((Kind.DISPUTE, Kind.EVIDENCE, Kind.WORK, Kind.GRANTS, Kind.POOL, Kind.ABSENT))
 """The transaction kinds that version 1 of the rules does not have."""
 
 
@@ -62,21 +62,21 @@ class Market(MarketView):
         self._outlook = rounds.Outlook()
         self._speeds_changed = False
         """Whether an advert in this block changed a speed or an uplink, and with it the expiry of OPEN tasks."""
-        self._kinds: dict[int, Callable[[OrderedTx, bool], bytes]] = {
-            Kind.ADVERT: self._decoded(Advert, self._advert),
-            Kind.TASK: self._decoded(TaskPayload, self._task),
-            Kind.ALLOCATION: self._decoded(Allocation, self._allocation),
-            Kind.RESULT_HASH: self._decoded(ResultHash, self._result),
-            Kind.SETTLEMENT: self._decoded(SettlementPayload, self._settlement),
-            Kind.CHAIN_FACT: self._decoded(ChainFact, self._fact),
-            Kind.DRAW: self._decoded(Draw, self._draw),
-            Kind.CANCEL: self._decoded(Cancel, self._cancel),
-            Kind.DISPUTE: self._decoded(Dispute, self._dispute),
-            Kind.EVIDENCE: self._decoded(Evidence, self._evidence),
-            Kind.ABSENT: self._decoded(Absent, self._absent),
-            Kind.WORK: self._decoded(WorkPayload, self._work),
-            Kind.GRANTS: self._decoded(GrantsPayload, self._grants),
-            Kind.POOL: self._decoded(VoucherPart, self._pool),
+        self._handlers: dict[int, Callable[[OrderedTx, bool], bytes]] = {
+            Kind.ADVERT: self._with_payload(Advert, self._advert),
+            Kind.TASK: self._with_payload(TaskPayload, self._task),
+            Kind.ALLOCATION: self._with_payload(Allocation, self._allocation),
+            Kind.RESULT_HASH: self._with_payload(ResultHash, self._result),
+            Kind.SETTLEMENT: self._with_payload(SettlementPayload, self._settlement),
+            Kind.CHAIN_FACT: self._with_payload(ChainFact, self._fact),
+            Kind.DRAW: self._with_payload(Draw, self._draw),
+            Kind.CANCEL: self._with_payload(Cancel, self._cancel),
+            Kind.DISPUTE: self._with_payload(Dispute, self._dispute),
+            Kind.EVIDENCE: self._with_payload(Evidence, self._evidence),
+            Kind.ABSENT: self._with_payload(Absent, self._absent),
+            Kind.WORK: self._with_payload(WorkPayload, self._work),
+            Kind.GRANTS: self._with_payload(GrantsPayload, self._grants),
+            Kind.POOL: self._with_payload(VoucherPart, self._pool),
         }
 
     @classmethod
@@ -87,7 +87,7 @@ class Market(MarketView):
 
     def apply(self, block: BlockContext, txs: Sequence[OrderedTx]) -> Applied:
         core = self.core
-        self._begin(block)
+        self._begin_block(block)
         if block.validators:
             core.elect(block.validators)
         self._recover()
@@ -96,26 +96,26 @@ class Market(MarketView):
             core.state.refresh_open()
             self._speeds_changed = False
         while (offer_id := core.state.timers.pop_due(core.now_ms)) is not None:
-            self._pass_time(core.state.tasks[offer_id])
+            self._on_timeout(core.state.tasks[offer_id])
         if self._book is not None and rounds.close_due(core):
             rounds.close_round(core, self._book)
             self._book = None
         self._book = rounds.open_round(core, self._outlook) or self._book
         freeze_ms = settlement.freeze(core)
         lifecycle.forget(core)
-        return Applied(outcomes, self._writes(freeze_ms), core.events)
+        return Applied(outcomes, self._drain_writes(freeze_ms), core.events)
 
     def follow(self, block: BlockContext, writes: Writes) -> None:
         """Apply the writes that another `Market` produced for this block, instead of executing the block."""
         core = self.core
-        self._begin(block)
-        before = core.state.round
+        self._begin_block(block)
+        previous_round = core.state.round
         core.state.take(writes)
         core.count_validators()
-        if core.state.round is not before:
+        if core.state.round is not previous_round:
             self._open_book()
 
-    def _begin(self, block: BlockContext) -> None:
+    def _begin_block(self, block: BlockContext) -> None:
         core = self.core
         core.now_ms, core.height, core.block_hash, core.events = block.time_ms, block.height, block.hash, []
         core.version = block.version
@@ -131,10 +131,10 @@ class Market(MarketView):
         It must be registered, not leaving, and have at least half of the minimum stake left, so that it has something
         to lose.
         """
-        found = self.core.state.servers.get(server)
-        if found is None or found.signer != address or found.leaving or not found.registered:
+        record = self.core.state.servers.get(server)
+        if record is None or record.signer != address or record.leaving or not record.registered:
             return False
-        return 2 * stakes.least_left(self.core, found) >= self.core.min_stake
+        return 2 * stakes.least_left(self.core, record) >= self.core.min_stake
 
     def wake_at(self) -> Millis | None:
         wake = self.core.state.meta.wake_ms
@@ -164,24 +164,26 @@ class Market(MarketView):
         kind = tx.tx.kind
         if kind == Kind.NOOP:
             return Outcome(LedgerCode.OK)
-        operation = self._kinds.get(kind)
-        if operation is None or (kind in _FROM_VERSION_2 and self.core.version < 2):
+        handler = self._handlers.get(kind)
+        if handler is None or (kind in _VERSION_2_KINDS and self.core.version < 2):
             return Outcome(Code.KIND_UNSUPPORTED, encode((kind,)))
         try:
-            return Outcome(LedgerCode.OK, operation(tx, dry))
+            return Outcome(LedgerCode.OK, handler(tx, dry))
         except Refusal as refusal:
             return Outcome(refusal.code, encode(refusal.numbers) if refusal.numbers else b"")
         except WireError:
             return Outcome(LedgerCode.BAD_PAYLOAD)
 
     @staticmethod
-    def _decoded(kind: type[P], run: Callable[[bytes, P, bool], bytes]) -> Callable[[OrderedTx, bool], bytes]:
-        return lambda tx, dry: run(tx.tx.sender, decode(tx.tx.payload, kind), dry)
+    def _with_payload(
+        payload_type: type[P], handler: Callable[[bytes, P, bool], bytes]
+    ) -> Callable[[OrderedTx, bool], bytes]:
+        return lambda tx, dry: handler(tx.tx.sender, decode(tx.tx.payload, payload_type), dry)
 
     def _advert(self, sender: bytes, advert: Advert, dry: bool) -> bytes:
         server = checks.advert(self.core, sender, advert)
         if not dry:
-            before = server.advert
+            previous = server.advert
             self.core.state.put_server(
                 replace(
                     server,
@@ -192,7 +194,7 @@ class Market(MarketView):
                 )
             )
             self.core.emit(events.AdvertFiled(server.id, advert))
-            if before is None or (before.speed, before.uplink) != (advert.speed, advert.uplink):
+            if previous is None or (previous.speed, previous.uplink) != (advert.speed, advert.uplink):
                 self._speeds_changed = True
         return b""
 
@@ -211,13 +213,13 @@ class Market(MarketView):
         return b""
 
     def _result(self, sender: bytes, filing: ResultHash, dry: bool) -> bytes:
-        given = checks.result(self.core, sender, filing)
+        checked = checks.result(self.core, sender, filing)
         if dry:
             return b""
-        if isinstance(given, checks.ExecutorFiling):
-            audit.file_result(self.core, given)
+        if isinstance(checked, checks.ExecutorFiling):
+            audit.file_result(self.core, checked)
         else:
-            audit.file_audit(self.core, given)
+            audit.file_audit(self.core, checked)
         return b""
 
     def _settlement(self, sender: bytes, payload: SettlementPayload, dry: bool) -> bytes:
@@ -258,8 +260,8 @@ class Market(MarketView):
             lifecycle.not_live(self.core, guilty.id, "GUILTY")
         return b""
 
-    def _absent(self, sender: bytes, told: Absent, dry: bool) -> bytes:
-        absence.report(self.core, checks.sender_validator(self.core, sender), told.server, dry=dry)
+    def _absent(self, sender: bytes, absent: Absent, dry: bool) -> bytes:
+        absence.report(self.core, checks.sender_validator(self.core, sender), absent.server, dry=dry)
         return b""
 
     def _work(self, sender: bytes, proof: WorkPayload, dry: bool) -> bytes:
@@ -283,7 +285,7 @@ class Market(MarketView):
             if state.bans[pair].until_ms <= self.core.now_ms:
                 state.delete_ban(pair)
 
-    def _pass_time(self, task: Task) -> None:
+    def _on_timeout(self, task: Task) -> None:
         """Handle the timeout of a task."""
         core, offer, subject = self.core, task.offer, task.offer_id.hex()
         if task.state == TaskState.OPEN:
@@ -323,7 +325,7 @@ class Market(MarketView):
                 ]
         return min((instant for instant in instants if instant is not None), default=0)
 
-    def _writes(self, freeze_ms: int | None) -> dict[bytes, bytes | None]:
+    def _drain_writes(self, freeze_ms: int | None) -> dict[bytes, bytes | None]:
         core = self.core
         wake = self._next_wake(freeze_ms)
         if wake != core.state.meta.wake_ms:

@@ -44,24 +44,24 @@ class CheckedOffer(NamedTuple):
 def task(core: Execution, sender: bytes, payload: TaskPayload) -> CheckedOffer:
     offer = payload.offer
     require(sender == offer.ue, Code.WRONG_UE)
-    _limits(core, offer)
+    _check_limits(core, offer)
     offer_id = offer.digest(core.market_domain)
     require(offer_id not in core.state.tasks, Code.OFFER_SEEN)
     source = core.state.servers.get(offer.source)
     if source is None or not source.registered:
         raise Refusal(Code.SOURCE_UNKNOWN, offer.source)
     require(len(core.state.open) < MAX_OPEN, Code.TASKS_FULL, len(core.state.open))
-    if (mine := core.state.open_of.get(offer.ue, 0)) >= MAX_OPEN_PER_UE:
-        raise Refusal(Code.UE_TASKS_FULL, mine)
-    _settlement_in_time(core)
-    _placeable(core, offer)
+    if (open_tasks := core.state.open_of.get(offer.ue, 0)) >= MAX_OPEN_PER_UE:
+        raise Refusal(Code.UE_TASKS_FULL, open_tasks)
+    _check_settlement_lag(core)
+    _check_placeable(core, offer)
     gas.check_offer(core, offer)
     if auditable(offer):
-        _auditable(core, offer)
+        _check_auditable(core, offer)
     if by_lock(offer):
         _lock(core, offer, offer_id, payload.voucher)
     else:
-        _voucher(core, offer, payload.voucher)
+        _check_voucher(core, offer, payload.voucher)
     require(
         recover(Stored(offer_id).digest(core.ledger_domain), payload.stored) == source.signer,
         Code.STORED_INVALID,
@@ -75,7 +75,7 @@ def task(core: Execution, sender: bytes, payload: TaskPayload) -> CheckedOffer:
     return CheckedOffer(offer_id, offer, payload.voucher)
 
 
-def _limits(core: Execution, offer: Offer) -> None:
+def _check_limits(core: Execution, offer: Offer) -> None:
     require(1 <= offer.fuel_limit <= MAX_FUEL, Code.FUEL_LIMIT, offer.fuel_limit, MAX_FUEL)
     require(1 <= offer.desired_ms <= MAX_DESIRED_MS, Code.DESIRED_TIME, offer.desired_ms)
     require(1 <= offer.input_octets <= MAX_INPUT, Code.INPUT_SIZE, offer.input_octets)
@@ -84,20 +84,20 @@ def _limits(core: Execution, offer: Offer) -> None:
     require(not offer.flags & ~_ALL_FLAGS, Code.FLAGS, offer.flags)
     if offer.deadline_ms > core.now_ms + MAX_DEADLINE_MS:
         raise Refusal(Code.DEADLINE_TOO_FAR, offer.deadline_ms, core.now_ms + MAX_DEADLINE_MS)
-    least = core.least_ms(offer.fuel_limit, offer.input_octets, offer.output_octets, offer.source)
-    earliest = core.now_ms + core.params.slack_ms + least
+    fastest_ms = core.least_ms(offer.fuel_limit, offer.input_octets, offer.output_octets, offer.source)
+    earliest = core.now_ms + core.params.slack_ms + fastest_ms
     if offer.deadline_ms < earliest:  # it would be EXPIRED at once
         raise Refusal(Code.DEADLINE_TOO_SOON, offer.deadline_ms, earliest)
 
 
-def _settlement_in_time(core: Execution) -> None:
+def _check_settlement_lag(core: Execution) -> None:
     oldest = core.state.finals.next_ms()
     limit = core.params.margin_ms // 2 + core.params.batch_ms
     if oldest is not None and core.now_ms - oldest > limit:
         raise Refusal(Code.SETTLEMENT_BEHIND, core.now_ms - oldest)
 
 
-def _placeable(core: Execution, offer: Offer) -> None:
+def _check_placeable(core: Execution, offer: Offer) -> None:
     """Require that some live server accepts the price and that some can hold the fuel limit.
 
     If no server is live, the offer passes and the task waits for one.
@@ -106,12 +106,12 @@ def _placeable(core: Execution, offer: Offer) -> None:
     if not sellers:
         return
     if all(seller.ask > offer.price for seller in sellers):
-        raise Refusal(Code.PRICE_TOO_LOW, offer.price, _least_price(offer, sellers))
+        raise Refusal(Code.PRICE_TOO_LOW, offer.price, _min_price(offer, sellers))
     largest = max(min(seller.capacity, seller.credit) for seller in sellers)
     require(offer.fuel_limit <= largest, Code.FUEL_TOO_LARGE, offer.fuel_limit, largest)
 
 
-def _least_price(offer: Offer, sellers: list[LiveServer]) -> int:
+def _min_price(offer: Offer, sellers: list[LiveServer]) -> int:
     """The lowest price at which a server would take the task: its ask, plus the source's forwarding fee per Mfuel."""
     source = next((seller for seller in sellers if seller.id == offer.source), None)
     if source is None:
@@ -120,10 +120,10 @@ def _least_price(offer: Offer, sellers: list[LiveServer]) -> int:
     return min(seller.ask + (forwarding if seller is not source else 0) for seller in sellers)
 
 
-def _auditable(core: Execution, offer: Offer) -> None:
+def _check_auditable(core: Execution, offer: Offer) -> None:
     adverts = (server.advert for server in core.state.servers.values() if not server.leaving)
-    able = sum(a is not None and run_ms(offer.fuel_limit, a.speed) <= core.params.audit_max_ms for a in adverts)
-    require(able > core.f, Code.NOT_AUDITABLE, able, core.f + 1)
+    fast_servers = sum(a is not None and run_ms(offer.fuel_limit, a.speed) <= core.params.audit_max_ms for a in adverts)
+    require(fast_servers > core.f, Code.NOT_AUDITABLE, fast_servers, core.f + 1)
 
 
 def _lock(core: Execution, offer: Offer, offer_id: bytes, voucher: VoucherPart | None) -> None:
@@ -132,11 +132,13 @@ def _lock(core: Execution, offer: Offer, offer_id: bytes, voucher: VoucherPart |
     if lock is None:
         raise Refusal(Code.LOCK_UNKNOWN)
     require(lock.wei >= maximum(offer), Code.LOCK_SHORT, gwei_down(lock.wei), gwei_up(maximum(offer)))
-    needed = core.end_ms(offer.deadline_ms) + core.params.margin_ms
-    require(lock.deadline_s * 1000 >= needed, Code.LOCK_DEADLINE, lock.deadline_s, ceil_div(needed, 1000))
+    needed_until_ms = core.end_ms(offer.deadline_ms) + core.params.margin_ms
+    require(
+        lock.deadline_s * 1000 >= needed_until_ms, Code.LOCK_DEADLINE, lock.deadline_s, ceil_div(needed_until_ms, 1000)
+    )
 
 
-def _voucher(core: Execution, offer: Offer, voucher: VoucherPart | None) -> None:
+def _check_voucher(core: Execution, offer: Offer, voucher: VoucherPart | None) -> None:
     """Require that deposit and voucher cover this task in addition to the UE's unfinished ones.
 
     The voucher must stay valid beyond the latest time at which the task can become payable.
@@ -144,22 +146,22 @@ def _voucher(core: Execution, offer: Offer, voucher: VoucherPart | None) -> None
     if voucher is None:
         raise Refusal(Code.VOUCHER_MISSING)
     require(core.chain_seen(), Code.CHAIN_NOT_SEEN, core.now_ms - core.chain_seen_ms())
-    account, most = core.state.accounts.get(offer.ue), gas.reserve(core, offer)
+    account, max_cost = core.state.accounts.get(offer.ue), gas.reserve(core, offer)
     if account is None:
-        raise Refusal(Code.DEPOSIT_SHORT, 0, gwei_up(most))
+        raise Refusal(Code.DEPOSIT_SHORT, 0, gwei_up(max_cost))
     require(not account.exit_at_s, Code.EXIT_PENDING, account.exit_at_s)
-    needed = account.reserved + most
+    needed = account.reserved + max_cost
     require(account.spent + needed <= MAX_WEI, Code.OVERFLOW)
     require(account.balance >= needed, Code.DEPOSIT_SHORT, gwei_down(account.balance), gwei_up(needed))
     cap, until = from_u96(voucher.cap), voucher.valid_until_s
-    kept = account.voucher.valid_until_s if account.voucher is not None and account.unfinished else 0
+    previous_until = account.voucher.valid_until_s if account.voucher is not None and account.unfinished else 0
     require(
-        cap >= account.spent + needed and until >= kept,
+        cap >= account.spent + needed and until >= previous_until,
         Code.VOUCHER_SHORT,
         gwei_down(cap),
         until,
         gwei_up(account.spent + needed),
-        kept,
+        previous_until,
     )
     payable_until = core.end_ms(offer.deadline_ms) + core.params.margin_ms
     require(until * 1000 >= payable_until, Code.VOUCHER_TOO_EARLY, until, ceil_div(payable_until, 1000))

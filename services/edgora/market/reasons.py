@@ -46,25 +46,25 @@ def verdict(closed: events.RoundClosed, late: int, prefer: str) -> Reason:
 def why(market: Market, offer_id: bytes, now_ms: int) -> list[Reason]:
     """Explain what a task waits for, or how it ended, with the main reason first. Empty for an unknown task."""
     task = market.task(offer_id)
-    return [] if task is None else list(_why(market, task, offer_id.hex(), now_ms))
+    return [] if task is None else list(_explain_task(market, task, offer_id.hex(), now_ms))
 
 
-def _why(market: Market, task: Task, subject: str, now_ms: int) -> Iterator[Reason]:
+def _explain_task(market: Market, task: Task, subject: str, now_ms: int) -> Iterator[Reason]:
     state = TaskState(task.state)
     if state == TaskState.OPEN:
-        yield from _open(market, task, subject, now_ms)
+        yield from _explain_open(market, task, subject, now_ms)
     elif state == TaskState.ASSIGNED and task.executor is not None:
         server = market.server(task.executor)
         speed = server.advert.speed if server is not None and server.advert is not None else 0
         fuel = min(task.offer.fuel_limit, max(0, now_ms - task.assigned_ms) * speed // 1000)
         yield Reason("RUNNING", subject, (task.executor, fuel, task.offer.fuel_limit))
     elif state == TaskState.DONE and task.audit is not None:
-        yield _audit(task, subject)
+        yield _explain_audit(task, subject)
     elif state == TaskState.FINAL:
-        yield from _final(market, task, subject)
+        yield from _explain_final(market, task, subject)
     elif state == TaskState.CERTIFIED:
         yield Reason("BATCH_ON_ITS_WAY", subject, (task.batch,))
-        yield from _unseen(market, subject)
+        yield from _explain_unseen_chain(market, subject)
     elif state == TaskState.SETTLED:
         yield Reason("SETTLED", subject, (task.batch,))
     else:
@@ -75,13 +75,13 @@ def _why(market: Market, task: Task, subject: str, now_ms: int) -> Iterator[Reas
             yield Reason("REFUND_AWAITED", subject, (lock.deadline_s,))
 
 
-def _unseen(market: Market, subject: str) -> Iterator[Reason]:
+def _explain_unseen_chain(market: Market, subject: str) -> Iterator[Reason]:
     if not market.chain_seen():
         since = market.chain_seen_ms()
         yield Reason("CHAIN_NOT_SEEN_SINCE", subject, (since,) if since else ())
 
 
-def _open(market: Market, task: Task, subject: str, now_ms: int) -> Iterator[Reason]:
+def _explain_open(market: Market, task: Task, subject: str, now_ms: int) -> Iterator[Reason]:
     view = market.round_state()
     if view is not None and any(t.offer_id == task.offer_id for t in view.instance.tasks):
         proposals = sum(voter.pairs is not None for voter in view.voters)
@@ -93,19 +93,19 @@ def _open(market: Market, task: Task, subject: str, now_ms: int) -> Iterator[Rea
         yield Reason("NO_ADVERT", subject)
         return
     offer = task.offer
-    lowest = min(seller.ask for seller in sellers.values())
-    if lowest > offer.price:
-        yield Reason("EVERY_ASK_ABOVE_PRICE", subject, (offer.price, lowest))
+    lowest_ask = min(seller.ask for seller in sellers.values())
+    if lowest_ask > offer.price:
+        yield Reason("EVERY_ASK_ABOVE_PRICE", subject, (offer.price, lowest_ask))
         return
     open_task = core.as_open(task)
     source = sellers.get(offer.source)
-    opening = max(now_ms, market.meta.last_close_ms + market.params.round_ms)
+    opening_ms = max(now_ms, market.meta.last_close_ms + market.params.round_ms)
     reasons = [
         exclusion(
             open_task,
             seller,
             source,
-            now_ms=opening + market.params.proposal_ms,
+            now_ms=opening_ms + market.params.proposal_ms,
             slack_ms=market.params.slack_ms,
             room=room_of(seller),
         )
@@ -113,13 +113,13 @@ def _open(market: Market, task: Task, subject: str, now_ms: int) -> Iterator[Rea
         if pair_value(open_task, seller, source) >= 0
     ]
     if any(reason is None for reason in reasons):
-        yield Reason("NEXT_ROUND", subject, (max(0, opening - now_ms),))
+        yield Reason("NEXT_ROUND", subject, (max(0, opening_ms - now_ms),))
     elif any(reason is not None and reason.code == "NO_ROOM" for reason in reasons):
-        first = _first_room_ms(market)
-        if first is None:
+        room_at_ms = _first_room_ms(market)
+        if room_at_ms is None:
             yield Reason("NO_ROOM_YET", subject, (offer.fuel_limit,))
         else:
-            yield Reason("ROOM_EXPECTED", subject, (offer.fuel_limit, first))
+            yield Reason("ROOM_EXPECTED", subject, (offer.fuel_limit, room_at_ms))
     else:
         yield Reason("NOTHING_FITS", subject)
 
@@ -130,7 +130,7 @@ def _first_room_ms(market: Market) -> int | None:
     return min(running, default=None)
 
 
-def _audit(task: Task, subject: str) -> Reason:
+def _explain_audit(task: Task, subject: str) -> Reason:
     audit = task.audit
     assert audit is not None
     if audit.number:
@@ -143,17 +143,17 @@ def _audit(task: Task, subject: str) -> Reason:
     return Reason("DRAW_AWAITED", subject, (audit.witness, audit.draw_by_ms))
 
 
-def _final(market: Market, task: Task, subject: str) -> Iterator[Reason]:
+def _explain_final(market: Market, task: Task, subject: str) -> Iterator[Reason]:
     batch = market.core.state.batch
     if batch is not None and task.batch == batch.id:
         yield Reason("BATCH_FROZEN", subject, (batch.id,))
     elif batch is not None:
         yield Reason("BATCH_BEFORE", subject, (batch.id,))
-        yield from _unseen(market, subject)
+        yield from _explain_unseen_chain(market, subject)
     else:
         waiting = len(market.core.state.queue)
-        latest = freeze_at_ms(market.core) or 0
-        yield Reason("BATCH_WAITS", subject, (waiting, latest))
+        freeze_ms = freeze_at_ms(market.core) or 0
+        yield Reason("BATCH_WAITS", subject, (waiting, freeze_ms))
 
 
 # ---- why does a server get no work -----------------------------------------------------------------------------------

@@ -41,12 +41,12 @@ def _ceil_div(a: int, b: int) -> int:
     return (a + b - 1) // b
 
 
-def _numbers(instance: RoundInstance, task: OpenTask, server: LiveServer) -> tuple[int, int, bool]:
+def _pair_terms(instance: RoundInstance, task: OpenTask, server: LiveServer) -> tuple[int, int, bool]:
     """Return a pair's weight, its value, and whether the rules allow it."""
-    holds = min(server.capacity, server.credit)
-    weight = max(task.fuel_limit, _ceil_div(holds, server.slots))
+    max_fuel = min(server.capacity, server.credit)
+    weight = max(task.fuel_limit, _ceil_div(max_fuel, server.slots))
     time = _ceil_div(1000 * task.fuel_limit, server.speed) + _ceil_div(1000 * task.output_octets, server.uplink)
-    worth = 1000 * task.fuel_limit * task.price - 1000 * task.fuel_limit * server.ask
+    value = 1000 * task.fuel_limit * task.price - 1000 * task.fuel_limit * server.ask
     source = next((s for s in instance.servers if s.id == task.source), None)
     ok = server.id not in task.excluded
     if server.id != task.source:
@@ -54,9 +54,9 @@ def _numbers(instance: RoundInstance, task: OpenTask, server: LiveServer) -> tup
             ok = False
         else:
             time += _ceil_div(1000 * task.input_octets, source.uplink)
-            worth -= source.forward * _ceil_div(task.input_octets, 1024)
-    ok = ok and task.price >= server.ask and weight <= holds - server.used
-    return weight, worth, ok and instance.now_ms + time + instance.slack_ms <= task.deadline_ms
+            value -= source.forward * _ceil_div(task.input_octets, 1024)
+    ok = ok and task.price >= server.ask and weight <= max_fuel - server.used
+    return weight, value, ok and instance.now_ms + time + instance.slack_ms <= task.deadline_ms
 
 
 def plan_worth(instance: RoundInstance, pairs: Iterable[tuple[int, int]]) -> tuple[list[str], int]:
@@ -64,22 +64,24 @@ def plan_worth(instance: RoundInstance, pairs: Iterable[tuple[int, int]]) -> tup
     by_id = {server.id: server for server in instance.servers}
     load = dict.fromkeys(by_id, 0)
     seen: set[int] = set()
-    wrong: list[str] = []
+    violations: list[str] = []
     value = 0
-    for j, number in pairs:
-        if j >= len(instance.tasks) or number not in by_id or j in seen:
-            return [*wrong, f"J5: a plan names task index {j} and server {number}"], value
+    for j, server_id in pairs:
+        if j >= len(instance.tasks) or server_id not in by_id or j in seen:
+            return [*violations, f"J5: a plan names task index {j} and server {server_id}"], value
         seen.add(j)
-        weight, worth, ok = _numbers(instance, instance.tasks[j], by_id[number])
-        load[number] += weight
-        value += worth
+        weight, pair_value, ok = _pair_terms(instance, instance.tasks[j], by_id[server_id])
+        load[server_id] += weight
+        value += pair_value
         if not ok:
-            wrong.append(f"J5: a plan gives task index {j} to server {number}, which is not ok")
-    for number, server in by_id.items():
+            violations.append(f"J5: a plan gives task index {j} to server {server_id}, which is not ok")
+    for server_id, server in by_id.items():
         room = min(server.capacity, server.credit) - server.used
-        if load[number] > max(room, 0):
-            wrong.append(f"J2: a plan puts {load[number]} fuel on server {number}, which has room for {room}")
-    return wrong, value
+        if load[server_id] > max(room, 0):
+            violations.append(
+                f"J2: a plan puts {load[server_id]} fuel on server {server_id}, which has room for {room}"
+            )
+    return violations, value
 
 
 def greedy_value(instance: RoundInstance) -> int:
@@ -87,14 +89,14 @@ def greedy_value(instance: RoundInstance) -> int:
     pairs = []
     for j, task in enumerate(instance.tasks):
         for server in instance.servers:
-            weight, worth, ok = _numbers(instance, task, server)
-            if ok and worth >= 0:
-                pairs.append((worth, j, server.id, weight))
+            weight, value, ok = _pair_terms(instance, task, server)
+            if ok and value >= 0:
+                pairs.append((value, j, server.id, weight))
     room = {server.id: min(server.capacity, server.credit) - server.used for server in instance.servers}
     total, placed = 0, set()
-    for worth, j, number, weight in sorted(pairs, key=lambda p: (-p[0], p[1], p[2])):
-        if j not in placed and weight <= room[number]:
+    for value, j, server_id, weight in sorted(pairs, key=lambda p: (-p[0], p[1], p[2])):
+        if j not in placed and weight <= room[server_id]:
             placed.add(j)
-            room[number] -= weight
-            total += worth
+            room[server_id] -= weight
+            total += value
     return total

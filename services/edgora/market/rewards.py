@@ -46,10 +46,10 @@ def fund(core: Execution, sender: bytes, voucher: VoucherPart, *, dry: bool) -> 
     require(core.works, Code.NO_WORK_ROUND)
     require(sender == core.deployer, Code.NOT_THE_POOL)
     pool, cap = _pool(core), from_u96(voucher.cap)
-    taken = pool.spent + pool.reserved
-    require(cap >= taken, Code.POOL_SPENT, gwei_down(cap), gwei_up(taken))
-    kept = pool.voucher.valid_until_s if pool.voucher is not None and pool.unfinished else 0
-    require(voucher.valid_until_s >= kept, Code.VOUCHER_TOO_EARLY, voucher.valid_until_s, kept)
+    committed = pool.spent + pool.reserved
+    require(cap >= committed, Code.POOL_SPENT, gwei_down(cap), gwei_up(committed))
+    previous_until = pool.voucher.valid_until_s if pool.voucher is not None and pool.unfinished else 0
+    require(voucher.valid_until_s >= previous_until, Code.VOUCHER_TOO_EARLY, voucher.valid_until_s, previous_until)
     digest = Voucher(cap, voucher.valid_until_s).digest(core.market_domain)
     require(recover(digest, voucher.signature) == sender, Code.VOUCHER_SIGNATURE)
     if not dry:
@@ -63,29 +63,29 @@ def due(core: Execution, tasks: int) -> Reward | None:
         return None
     reward = Reward(winner, params.fixed_gwei + params.line_gwei * tasks)
     spent = pool.spent + pool.reserved + reward.wei
-    enough = pool.balance >= pool.reserved + reward.wei and min(from_u96(pool.voucher.cap), MAX_WEI) >= spent
-    lasts = pool.voucher.valid_until_s * 1_000 >= core.now_ms + core.params.margin_ms
-    return reward if reward.gwei and enough and lasts else None
+    is_funded = pool.balance >= pool.reserved + reward.wei and min(from_u96(pool.voucher.cap), MAX_WEI) >= spent
+    is_unexpired = pool.voucher.valid_until_s * 1_000 >= core.now_ms + core.params.margin_ms
+    return reward if reward.gwei and is_funded and is_unexpired else None
 
 
-def section(core: Execution, reward: Reward, place: int) -> Section:
-    """The batch section that pays the reward. `place` is the winner's index in the payload's server table."""
+def section(core: Execution, reward: Reward, row: int) -> Section:
+    """The batch section that pays the reward. `row` is the winner's index in the payload's server table."""
     voucher = _pool(core).voucher
     if voucher is None:
         raise Refusal(Code.VOUCHER_MISSING)
-    line = Line(place, place, reward.gwei, _GWEI_PER_FUEL_PRICE)
+    line = Line(row, row, reward.gwei, _GWEI_PER_FUEL_PRICE)
     return Section(voucher.signature, from_u96(voucher.cap), voucher.valid_until_s, (line,))
 
 
 def pay(core: Execution, batch_id: int, skipped_ues: frozenset[bytes]) -> None:
     """Book the reward of a batch that the chain has settled, unless the chain skipped the pool's section."""
-    chosen = core.state.publisher
-    if chosen is None or chosen.batch != batch_id or not from_u96(chosen.reward):
+    publisher = core.state.publisher
+    if publisher is None or publisher.batch != batch_id or not from_u96(publisher.reward):
         return
-    wei, pool = from_u96(chosen.reward), _pool(core)
+    wei, pool = from_u96(publisher.reward), _pool(core)
     if pool.ue in skipped_ues:
         return
     core.put_account(pool._replace(balance=max(pool.balance - wei, 0), spent=pool.spent + wei))
-    miner = miner_of(core, chosen.server)
-    core.state.miners.put(chosen.server, miner._replace(reward=miner.reward + wei))
-    core.emit(RewardPaid(batch_id, chosen.server, to_u96(wei)))
+    miner = miner_of(core, publisher.server)
+    core.state.miners.put(publisher.server, miner._replace(reward=miner.reward + wei))
+    core.emit(RewardPaid(batch_id, publisher.server, to_u96(wei)))

@@ -37,7 +37,7 @@ __all__ = [
 MAX_TRIES = 4
 """The number of proposals that one validator may make in one round, accepted or not."""
 GREEDY = "greedy"
-_NO_TRY = frozenset((Code.NO_ROUND, Code.WRONG_ROUND, Code.ALREADY_ACCEPTED, Code.TOO_MANY_TRIES))
+_FREE_REFUSALS = frozenset((Code.NO_ROUND, Code.WRONG_ROUND, Code.ALREADY_ACCEPTED, Code.TOO_MANY_TRIES))
 """Refusals that do not count as a try, because they say nothing about the plan."""
 
 
@@ -64,32 +64,32 @@ class Outlook:
     """
 
     def __init__(self) -> None:
-        self._valid_for: tuple[object, ...] = ()
-        self._chances: dict[bytes, tuple[Task, tuple[tuple[int, int], ...]]] = {}
+        self._cache_key: tuple[object, ...] = ()
+        self._cache: dict[bytes, tuple[Task, tuple[tuple[int, int], ...]]] = {}
 
     def renew(self, core: Execution, sellers: Sequence[LiveServer]) -> None:
         """Clear the cache if the adverts or the bans have changed, or if most of its entries are stale."""
-        now = (*((s.id, s.speed, s.ask, s.uplink, s.forward) for s in sellers), None, *core.state.bans.ordered())
-        if now != self._valid_for or len(self._chances) > 2 * len(core.state.open) + 64:
-            self._valid_for, self._chances = now, {}
+        cache_key = (*((s.id, s.speed, s.ask, s.uplink, s.forward) for s in sellers), None, *core.state.bans.ordered())
+        if cache_key != self._cache_key or len(self._cache) > 2 * len(core.state.open) + 64:
+            self._cache_key, self._cache = cache_key, {}
 
     def chances(self, core: Execution, task: Task, sellers: Sequence[LiveServer]) -> tuple[tuple[int, int], ...]:
         """Return (index in `sellers`, milliseconds needed) for each server that could take the task."""
-        known = self._chances.get(task.offer_id)
-        if known is not None and known[0] is task:
-            return known[1]
+        cached = self._cache.get(task.offer_id)
+        if cached is not None and cached[0] is task:
+            return cached[1]
         view = core.as_open(task)
         source = next((seller for seller in sellers if seller.id == view.source), None)
-        found = tuple(
-            (place, rules.pair_ms(view, seller, source))
-            for place, seller in enumerate(sellers)
+        options = tuple(
+            (index, rules.pair_ms(view, seller, source))
+            for index, seller in enumerate(sellers)
             if view.price >= seller.ask
             and (source is not None or seller.id == view.source)
             and seller.id not in view.excluded
             and rules.pair_value(view, seller, source) >= 0
         )
-        self._chances[task.offer_id] = (task, found)
-        return found
+        self._cache[task.offer_id] = (task, options)
+        return options
 
 
 def placeable(
@@ -101,26 +101,26 @@ def placeable(
     if all(room < max(1, weight) for weight, room in rooms):
         return [], sellers
     outlook.renew(core, sellers)
-    latest = opening_ms + core.params.proposal_ms + core.params.slack_ms
-    found: list[OpenTask] = []
-    of_ue: dict[bytes, int] = {}
+    start_ms = opening_ms + core.params.proposal_ms + core.params.slack_ms
+    tasks: list[OpenTask] = []
+    count_by_ue: dict[bytes, int] = {}
     for _, offer_id in core.state.open:
         task = core.state.tasks[offer_id]
-        chances = outlook.chances(core, task, sellers)
-        if not chances:
+        options = outlook.chances(core, task, sellers)
+        if not options:
             continue
         offer = task.offer
-        if of_ue.get(offer.ue, 0) >= rules.MAX_ROUND_PER_UE:
+        if count_by_ue.get(offer.ue, 0) >= rules.MAX_ROUND_PER_UE:
             continue
-        for place, time_ms in chances:
-            weight, room = rooms[place]
-            if offer.fuel_limit <= room and weight <= room and latest + time_ms <= offer.deadline_ms:
-                found.append(core.as_open(task))
-                of_ue[offer.ue] = of_ue.get(offer.ue, 0) + 1
+        for index, time_ms in options:
+            weight, room = rooms[index]
+            if offer.fuel_limit <= room and weight <= room and start_ms + time_ms <= offer.deadline_ms:
+                tasks.append(core.as_open(task))
+                count_by_ue[offer.ue] = count_by_ue.get(offer.ue, 0) + 1
                 break
-        if len(found) == most:
+        if len(tasks) == most:
             break
-    return found, sellers
+    return tasks, sellers
 
 
 def open_round(core: Execution, outlook: Outlook) -> Book | None:
@@ -129,12 +129,12 @@ def open_round(core: Execution, outlook: Outlook) -> Book | None:
     Since rules version 2 a round closes at once if greedy's plan is `rules.unbeatable` and no policy is preferred. Such
     rounds do not wait for `round_ms`.
     """
-    p = core.params
-    due = core.now_ms >= core.state.meta.last_close_ms + p.round_ms
-    always = core.version < 2 or bool(p.prefer)  # whether every round takes proposals
-    while (due or not always) and (instance := _next_instance(core, outlook)) is not None:
+    params = core.params
+    due = core.now_ms >= core.state.meta.last_close_ms + params.round_ms
+    always_propose = core.version < 2 or bool(params.prefer)  # whether every round takes proposals
+    while (due or not always_propose) and (instance := _next_instance(core, outlook)) is not None:
         book = open_book(instance)
-        takes_proposals = always or not rules.unbeatable(book.table, book.greedy)
+        takes_proposals = always_propose or not rules.unbeatable(book.table, book.greedy)
         if takes_proposals and not due:
             return None
         core.state.meta = replace(core.state.meta, round=instance.round)
@@ -148,14 +148,16 @@ def open_round(core: Execution, outlook: Outlook) -> Book | None:
 
 def _next_instance(core: Execution, outlook: Outlook) -> RoundInstance | None:
     """The instance of a round that opens now; None if a round is already open or no task can be placed."""
-    state, p = core.state, core.params
+    state, params = core.state, core.params
     if state.round is not None or not state.open or not state.placement_dirty:
         return None
     tasks, sellers = placeable(core, outlook, core.now_ms)
     state.placement_dirty = bool(tasks)
     if not tasks:
         return None
-    return RoundInstance(state.meta.round + 1, core.now_ms + p.proposal_ms, p.slack_ms, tuple(tasks), tuple(sellers))
+    return RoundInstance(
+        state.meta.round + 1, core.now_ms + params.proposal_ms, params.slack_ms, tuple(tasks), tuple(sellers)
+    )
 
 
 def next_opening_ms(core: Execution, outlook: Outlook) -> int | None:
@@ -174,7 +176,7 @@ def next_opening_ms(core: Execution, outlook: Outlook) -> int | None:
 # ---- proposals -------------------------------------------------------------------------------------------------------
 
 
-def _accepted(core: Execution) -> list[Voter]:
+def _accepted_voters(core: Execution) -> list[Voter]:
     """Validators with an accepted proposal, in ledger order."""
     return sorted((v for v in core.state.voters.values() if v.pairs is not None), key=lambda v: v.order)
 
@@ -186,7 +188,7 @@ def try_proposal(core: Execution, book: Book | None, server: int, allocation: Al
     voter = core.state.voters.get(server) or Voter(server)
     rules.require(voter.pairs is None, Code.ALREADY_ACCEPTED)
     rules.require(voter.tries < MAX_TRIES, Code.TOO_MANY_TRIES, MAX_TRIES)
-    plans: dict[int, rules.Pairs] = {v.server: v.pairs for v in _accepted(core) if v.pairs is not None}
+    plans: dict[int, rules.Pairs] = {v.server: v.pairs for v in _accepted_voters(core) if v.pairs is not None}
     return rules.check_proposal(
         book.table,
         book.digest,
@@ -198,12 +200,12 @@ def try_proposal(core: Execution, book: Book | None, server: int, allocation: Al
 
 
 def propose(core: Execution, book: Book | None, server: int, allocation: Allocation) -> None:
-    """Accept a proposal or raise Refusal. Either uses up one of the validator's tries, except for `_NO_TRY` codes."""
+    """Accept a proposal or raise Refusal. Either uses up one of the validator's tries, except for `_FREE_REFUSALS` codes."""
     try:
         value = try_proposal(core, book, server, allocation)
     except rules.Refusal as refusal:
         round_ = core.state.round
-        if round_ is not None and refusal.code not in _NO_TRY:
+        if round_ is not None and refusal.code not in _FREE_REFUSALS:
             voter = core.state.voters.get(server) or Voter(server)
             part = events.RefusedPart(server, allocation.policy[:64], refusal.reason)
             core.state.voters.put(server, replace(voter, tries=voter.tries + 1, refused=(*voter.refused, part)))
@@ -251,39 +253,39 @@ class _Candidate(NamedTuple):
 
 def close_due(core: Execution) -> bool:
     round_ = core.state.round
-    return round_ is not None and (core.now_ms >= round_.closes_ms or len(_accepted(core)) >= core.validators)
+    return round_ is not None and (core.now_ms >= round_.closes_ms or len(_accepted_voters(core)) >= core.validators)
 
 
-def _still_good(core: Execution, table: rules.Table, pairs: rules.Pairs) -> rules.Plan:
+def _drop_stale_pairs(core: Execution, table: rules.Table, pairs: rules.Pairs) -> rules.Plan:
     """Return the plan without the tasks that are no longer OPEN or can no longer meet their deadline."""
-    kept = []
+    valid_pairs = []
     for j, server in pairs:
         view = table.instance.tasks[j]
         task = core.state.tasks.get(view.offer_id)
         done_by = core.now_ms + table.T[j][table.place[server]] + core.params.slack_ms
         if task is not None and task.state == TaskState.OPEN and done_by <= view.deadline_ms:
-            kept.append((j, server))
-    return rules.Plan(tuple(kept), rules.plan_value(table, kept))
+            valid_pairs.append((j, server))
+    return rules.Plan(tuple(valid_pairs), rules.plan_value(table, valid_pairs))
 
 
 def _candidates(core: Execution, book: Book) -> list[_Candidate]:
     """Greedy first, then the accepted proposals in ledger order."""
     plans: list[tuple[int | None, str, rules.Pairs, Voter | None]] = [(None, GREEDY, book.greedy.pairs, None)]
-    plans += [(v.server, v.policy, v.pairs, v) for v in _accepted(core) if v.pairs is not None]
+    plans += [(v.server, v.policy, v.pairs, v) for v in _accepted_voters(core) if v.pairs is not None]
     candidates = []
     for server, policy, pairs, voter in plans:
-        plan = _still_good(core, book.table, pairs)
+        plan = _drop_stale_pairs(core, book.table, pairs)
         candidates.append(_Candidate(server, policy, plan, len(pairs) - len(plan.pairs), voter))
     return candidates
 
 
-def _winner(core: Execution, candidates: Sequence[_Candidate]) -> _Candidate:
+def _pick_winner(core: Execution, candidates: Sequence[_Candidate]) -> _Candidate:
     """Pick the winning plan. The criteria, in order: preferred policy, higher value, more pairs, earlier candidate."""
 
     def rank(item: tuple[int, _Candidate]) -> tuple[bool, int, int, int]:
-        place, c = item
-        preferred = c.server is not None and bool(core.params.prefer) and c.policy == core.params.prefer
-        return preferred, c.plan.value, len(c.plan.pairs), -place
+        index, candidate = item
+        preferred = candidate.server is not None and bool(core.params.prefer) and candidate.policy == core.params.prefer
+        return preferred, candidate.plan.value, len(candidate.plan.pairs), -index
 
     return max(enumerate(candidates), key=rank)[1]
 
@@ -293,9 +295,9 @@ def close_round(core: Execution, book: Book) -> None:
     round_, table = core.state.round, book.table
     assert round_ is not None
     candidates = _candidates(core, book)
-    winner = _winner(core, candidates)
+    winner = _pick_winner(core, candidates)
     at_once = round_.opened_ms == core.now_ms
-    core.emit(_closed(core, table, candidates, winner, at_once=at_once))
+    core.emit(_closed_event(core, table, candidates, winner, at_once=at_once))
     for j, server in winner.plan.pairs:
         i = table.place[server]
         task = core.state.tasks[table.instance.tasks[j].offer_id]
@@ -308,14 +310,14 @@ def close_round(core: Execution, book: Book) -> None:
     core.state.placement_dirty = True
 
 
-def _closed(
+def _closed_event(
     core: Execution, table: rules.Table, candidates: Sequence[_Candidate], winner: _Candidate, *, at_once: bool
 ) -> events.RoundClosed:
     """Build the event that reports the round's winner and how the other plans compare."""
     bounds = [int.from_bytes(c.voter.bound, "big") for c in candidates if c.voter and c.voter.bound is not None]
     if at_once:
         bounds = [winner.plan.value * 1_001 // 1_000]  # `rules.unbeatable` proved it
-    good = [bound for bound in bounds if bound >= winner.plan.value]
+    valid_bounds = [bound for bound in bounds if bound >= winner.plan.value]
     accepted = tuple(
         events.ProposalPart(
             c.voter.server, c.policy, _wei(c.plan.value), len(c.plan.pairs), c.dropped, c.voter.bound, c.voter.solver_ms
@@ -329,11 +331,11 @@ def _closed(
         winner.policy,
         _wei(winner.plan.value),
         _wei(candidates[0].plan.value),
-        to_u128(min(good)) if good else None,
-        len(bounds) - len(good),
+        to_u128(min(valid_bounds)) if valid_bounds else None,
+        len(bounds) - len(valid_bounds),
         accepted,
         tuple(part for voter in core.state.voters.values() for part in voter.refused),
-        _choices(table, winner.plan.pairs),
+        _explain_choices(table, winner.plan.pairs),
     )
 
 
@@ -342,34 +344,39 @@ def _wei(value: int) -> bytes:
     return to_u128(max(0, value))
 
 
-def _choices(table: rules.Table, pairs: rules.Pairs) -> tuple[events.Choice, ...]:
+def _explain_choices(table: rules.Table, pairs: rules.Pairs) -> tuple[events.Choice, ...]:
     """For each task of the round, report the chosen server and why the three best alternatives lost."""
     chosen = dict(pairs)
-    left = list(table.room)
+    room_left = list(table.room)
     for j, server in pairs:
-        left[table.place[server]] -= table.weight[j][table.place[server]]
+        room_left[table.place[server]] -= table.weight[j][table.place[server]]
     by_id = {server.id: server for server in table.instance.servers}
     choices = []
     for j, task in enumerate(table.instance.tasks):
-        went = chosen.get(j)
-        value = table.W[j][table.place[went]] if went is not None else None
+        executor = chosen.get(j)
+        value = table.W[j][table.place[executor]] if executor is not None else None
         ranked = sorted(
-            (not table.ok[j][i], -table.W[j][i], other) for i, other in enumerate(table.ids) if other != went
+            (not table.ok[j][i], -table.W[j][i], other) for i, other in enumerate(table.ids) if other != executor
         )
         alternatives = tuple(
-            events.Alternative(other, _wei(-worth), _worse(table, j, other, by_id, value, left))
-            for _, worth, other in ranked[:3]
+            events.Alternative(other, _wei(-negated_value), _why_not_chosen(table, j, other, by_id, value, room_left))
+            for _, negated_value, other in ranked[:3]
         )
-        choices.append(events.Choice(task.offer_id, went, alternatives))
+        choices.append(events.Choice(task.offer_id, executor, alternatives))
     return tuple(choices)
 
 
-def _worse(
-    table: rules.Table, j: int, server: int, by_id: dict[int, LiveServer], value: int | None, left: list[int]
+def _why_not_chosen(
+    table: rules.Table,
+    j: int,
+    server: int,
+    by_id: dict[int, LiveServer],
+    chosen_value: int | None,
+    room_left: list[int],
 ) -> Reason:
     """Explain why task `j` did not go to `server`.
 
-    `value` is the value of the task's chosen pair, if any. `left` is each server's room after the winning plan.
+    `chosen_value` is the value of the task's chosen pair, if any. `room_left` is each server's room after the winning plan.
     """
     i, task, instance = table.place[server], table.instance.tasks[j], table.instance
     source = by_id.get(task.source)
@@ -378,9 +385,9 @@ def _worse(
     )
     if excluded is not None:
         return excluded
-    worth, weight = table.W[j][i], table.weight[j][i]
-    if value is not None and worth < value:
-        return Reason("LESS_VALUE", "", (worth // rules.GWEI, value // rules.GWEI))
-    if weight > left[i]:
-        return Reason("ROOM_TAKEN", "", (weight, max(0, left[i])))
-    return Reason("NOT_CHOSEN", "", (worth // rules.GWEI,))
+    pair_value, weight = table.W[j][i], table.weight[j][i]
+    if chosen_value is not None and pair_value < chosen_value:
+        return Reason("LESS_VALUE", "", (pair_value // rules.GWEI, chosen_value // rules.GWEI))
+    if weight > room_left[i]:
+        return Reason("ROOM_TAKEN", "", (weight, max(0, room_left[i])))
+    return Reason("NOT_CHOSEN", "", (pair_value // rules.GWEI,))

@@ -138,9 +138,9 @@ def exclusion(
         return Reason("SOURCE_NOT_LIVE", "", (task.source,))
     if task.price < server.ask:
         return Reason("ASK_ABOVE_PRICE", "", (server.ask, task.price))
-    needed = now_ms + pair_ms(task, server, source) + slack_ms
-    if needed > task.deadline_ms:
-        return Reason("TOO_SLOW", "", (needed, task.deadline_ms))
+    done_ms = now_ms + pair_ms(task, server, source) + slack_ms
+    if done_ms > task.deadline_ms:
+        return Reason("TOO_SLOW", "", (done_ms, task.deadline_ms))
     weight = pair_weight(task, server)
     if weight > room:
         return Reason("NO_ROOM", "", (weight, max(0, room)))
@@ -193,20 +193,20 @@ def round_table(instance: RoundInstance) -> Table:
     servers = instance.servers
     by_id = {server.id: server for server in servers}
     room = [room_of(server) for server in servers]
-    weight, times, ok, worth = [], [], [], []
+    weight, times, ok, values = [], [], [], []
     for task in instance.tasks:
         source = by_id.get(task.source)
         weight.append([pair_weight(task, server) for server in servers])
         times.append([pair_ms(task, server, source) for server in servers])
-        worth.append([pair_value(task, server, source) for server in servers])
+        values.append([pair_value(task, server, source) for server in servers])
         ok.append(
             [
                 pair_ok(task, server, source, now_ms=instance.now_ms, slack_ms=instance.slack_ms, room=room[i])
                 for i, server in enumerate(servers)
             ]
         )
-    place = {server.id: i for i, server in enumerate(servers)}
-    return Table(instance, tuple(place), place, room, weight, times, ok, worth)
+    index_of = {server.id: i for i, server in enumerate(servers)}
+    return Table(instance, tuple(index_of), index_of, room, weight, times, ok, values)
 
 
 def plan_value(table: Table, pairs: Iterable[tuple[int, int]]) -> int:
@@ -222,11 +222,11 @@ def greedy(table: Table) -> Plan:
     room = list(table.room)
     chosen: dict[int, int] = {}
     total = 0
-    for negative, j, i in candidates:
+    for negated_value, j, i in candidates:
         if j not in chosen and table.weight[j][i] <= room[i]:
             chosen[j] = table.ids[i]
             room[i] -= table.weight[j][i]
-            total -= negative
+            total -= negated_value
     return Plan(tuple(sorted(chosen.items())), total)
 
 
@@ -242,40 +242,40 @@ def unbeatable(table: Table, plan: Plan) -> bool:
     The extra node `outside` holds the unassigned tasks.
     """
     tasks, outside = len(table.W), len(table.ids)
-    worth = [
+    allowed_values = [
         {i: value for i, value in enumerate(values) if value >= 0 and ok[i]}
         for values, ok in zip(table.W, table.ok, strict=True)
     ]
-    if 1_001 * plan.value >= 1_000 * sum(max(each.values(), default=0) for each in worth):
+    if 1_001 * plan.value >= 1_000 * sum(max(row.values(), default=0) for row in allowed_values):
         return True  # the usual case: each task has the server where it is worth most
     gains: dict[tuple[int, int], int] = {}
     """Maps (from node, to node) to the largest gain of any task that makes this move."""
 
-    def move(origin: int, target: int, gain: int) -> None:
+    def add_move(origin: int, target: int, gain: int) -> None:
         gains[origin, target] = max(gain, gains.get((origin, target), gain))
 
     chosen = {j: table.place[server] for j, server in plan.pairs}
-    taken = Counter(chosen.values())
+    seats_taken = Counter(chosen.values())
     for i, room in enumerate(table.room):
         lightest = min((weights[i] for weights, ok in zip(table.weight, table.ok, strict=True) if ok[i]), default=1)
-        move(outside, i, 0)  # a vacated seat may stay empty
-        if room // max(1, lightest) > taken[i]:
-            move(i, outside, 0)  # a seat is free, so no task has to leave
-    least = plan.value // (1_000 * tasks)  # each task's share of the 0.1% tolerance
-    for j, values in enumerate(worth):
+        add_move(outside, i, 0)  # a vacated seat may stay empty
+        if room // max(1, lightest) > seats_taken[i]:
+            add_move(i, outside, 0)  # a seat is free, so no task has to leave
+    tolerance = plan.value // (1_000 * tasks)  # each task's share of the 0.1% tolerance
+    for j, values in enumerate(allowed_values):
         origin = chosen.get(j, outside)
-        now = values.get(origin, 0)
+        current_value = values.get(origin, 0)
         if origin != outside:
-            move(origin, outside, -now)
+            add_move(origin, outside, -current_value)
         for i, value in values.items():
             if i != origin:
-                move(origin, i, value - now - least)
-    most = [0] * (outside + 1)  # the largest gain of a path of moves that ends at each node
-    for _ in range(len(most)):
-        known = list(most)
+                add_move(origin, i, value - current_value - tolerance)
+    best_gain = [0] * (outside + 1)  # the largest gain of a path of moves that ends at each node
+    for _ in range(len(best_gain)):
+        previous = list(best_gain)
         for (origin, target), gain in gains.items():
-            most[target] = max(most[target], most[origin] + gain)
-        if most == known:
+            best_gain[target] = max(best_gain[target], best_gain[origin] + gain)
+        if best_gain == previous:
             return True
     return False  # the gains did not converge, so there is a positive cycle
 
@@ -284,21 +284,21 @@ def check_plan(table: Table, pairs: Sequence[tuple[int, int]]) -> int:
     """The value of a plan. Raises Refusal for the first rule that it breaks."""
     tasks = len(table.instance.tasks)
     room = list(table.room)
-    last, value = -1, 0
+    previous_j, value = -1, 0
     for j, server in pairs:
         require(j < tasks, Code.TASK_INDEX, j, tasks)
-        require(j != last, Code.TASK_TWICE, j)
-        require(j > last, Code.PAIRS_UNSORTED, j)
+        require(j != previous_j, Code.TASK_TWICE, j)
+        require(j > previous_j, Code.PAIRS_UNSORTED, j)
         i = table.place.get(server)
         if i is None:
             raise Refusal(Code.SERVER_NOT_IN_ROUND, server)
         require(table.ok[j][i], Code.PAIR_NOT_OK, j, server)
         room[i] -= table.weight[j][i]
         value += table.W[j][i]
-        last = j
-    for i, left in enumerate(room):
-        if left < 0 and left != table.room[i]:
-            raise Refusal(Code.ROOM_EXCEEDED, table.ids[i], table.room[i] - left, max(0, table.room[i]))
+        previous_j = j
+    for i, room_left in enumerate(room):
+        if room_left < 0 and room_left != table.room[i]:
+            raise Refusal(Code.ROOM_EXCEEDED, table.ids[i], table.room[i] - room_left, max(0, table.room[i]))
     return value
 
 

@@ -51,7 +51,7 @@ __all__ = ["FULL_QUEUE", "batch_leaves", "certify_batch", "close_batch", "freeze
 
 FULL_QUEUE = FULL_BATCH  # released name
 _LATENCY_LIMIT = 2**31
-_MOST_ENTRIES = 10_240
+_MAX_ENTRIES = 10_240
 """The most queue entries in one batch: a payload of 120 KiB holds this many lines of 12 bytes."""
 
 
@@ -90,51 +90,54 @@ def batch_leaves(core: Execution, batch: BatchRecord) -> list[TaskLeaf]:
     return [task_leaf(core.state.tasks[offer_id]) for offer_id in batch.lines]
 
 
-def _entries(core: Execution, count: int) -> list[Entry]:
+def _first_entries(core: Execution, count: int) -> list[Entry]:
     return [core.state.entries[order] for order in core.state.queue[:count]]
 
 
-def _draft(core: Execution, count: int) -> Draft | None:
+def _draft_batch(core: Execution, count: int) -> Draft | None:
     """Draft a batch from the first `count` entries of the queue; None if they exceed the contract's limits."""
-    entries = _entries(core, count)
+    entries = _first_entries(core, count)
     lines = [core.state.tasks[entry.offer_id] for entry in entries if entry.line]
-    of_locks = [task for task in lines if by_lock(task.offer)]
-    of_ue: dict[bytes, list[Task]] = {}
+    lock_tasks = [task for task in lines if by_lock(task.offer)]
+    tasks_by_ue: dict[bytes, list[Task]] = {}
     for task in lines:
         if not by_lock(task.offer):
-            of_ue.setdefault(task.offer.ue, []).append(task)
+            tasks_by_ue.setdefault(task.offer.ue, []).append(task)
     penalties = [part for entry in entries for part in entry.penalties]
     settler = _settler(core) if gas.priced(core) and lines else None
     reward = rewards.due(core, len(lines))
-    paid = [settler, None if reward is None else reward.server, *(part.to for part in penalties)]
+    payees = [settler, None if reward is None else reward.server, *(part.to for part in penalties)]
     for task in lines:
-        paid += [task.receiver, *(auditor for auditor, _ in _pays(core, task))]
-    sums = _sums(entries, paid)
-    if len(sums) > MAX_SERVERS or len(penalties) > MAX_PENALTIES or max(len(of_ue), len(of_locks)) > 0xFFFF:
+        payees += [task.receiver, *(auditor for auditor, _ in _auditor_pays(core, task))]
+    sums = _latency_sums(entries, payees)
+    if len(sums) > MAX_SERVERS or len(penalties) > MAX_PENALTIES or max(len(tasks_by_ue), len(lock_tasks)) > 0xFFFF:
         return None
     if any(max(row) >= _LATENCY_LIMIT for row in sums.values()):
         return None
-    place = {server: i for i, server in enumerate(sorted(sums))}
+    row_of = {server: i for i, server in enumerate(sorted(sums))}
     payload = Payload(
         tuple(ServerRow(server, *sums[server]) for server in sorted(sums)),
-        tuple(_section(core, ue, tasks, place) for ue, tasks in of_ue.items()),
-        tuple(LockLine(lock_key(task.offer.ue, task.offer_id), _line(task, place)) for task in of_locks),
-        tuple(Penalty(x.server, BURN if x.to is None else place[x.to], from_u96(x.wei)) for x in penalties),
+        tuple(_section(core, ue, tasks, row_of) for ue, tasks in tasks_by_ue.items()),
+        tuple(LockLine(lock_key(task.offer.ue, task.offer_id), _line(task, row_of)) for task in lock_tasks),
+        tuple(
+            Penalty(penalty.server, BURN if penalty.to is None else row_of[penalty.to], from_u96(penalty.wei))
+            for penalty in penalties
+        ),
     )
     settling = None
     if settler is not None:
-        payload, settling = gas.charge(core, payload, [len(tasks) for tasks in of_ue.values()], settler)
+        payload, settling = gas.charge(core, payload, [len(tasks) for tasks in tasks_by_ue.values()], settler)
     if reward is not None:
-        pool = rewards.section(core, reward, place[reward.server])
+        pool = rewards.section(core, reward, row_of[reward.server])
         payload = payload._replace(sections=(*payload.sections, pool))
     if any(len(section.lines) > MAX_LINES for section in payload.sections) or not fits(payload, core.validators):
         return None
     return Draft(payload, tuple(lines), settling, 0 if reward is None else reward.wei)
 
 
-def _sums(entries: Sequence[Entry], paid: Sequence[int | None]) -> dict[int, list[int]]:
-    """Sum the desired and the actual ms for each server in the payload. A server that is only in `paid` gets zeros."""
-    sums = {server: [0, 0] for server in paid if server is not None}
+def _latency_sums(entries: Sequence[Entry], payees: Sequence[int | None]) -> dict[int, list[int]]:
+    """Sum the desired and the actual ms for each server in the payload. A server that is only in `payees` gets zeros."""
+    sums = {server: [0, 0] for server in payees if server is not None}
     for entry in entries:
         row = sums.setdefault(entry.server, [0, 0])
         row[0] += entry.desired_ms
@@ -148,28 +151,28 @@ def _settler(core: Execution) -> int:
     return gas.payee(core, core.state.meta.last_batch + 1) if winner is None else winner
 
 
-def _line(task: Task, place: dict[int, int]) -> Line:
+def _line(task: Task, row_of: dict[int, int]) -> Line:
     assert task.result is not None
     assert task.executor is not None
-    return Line(place[task.receiver], place[task.executor], task.result.filing.fuel_used, task.offer.price)
+    return Line(row_of[task.receiver], row_of[task.executor], task.result.filing.fuel_used, task.offer.price)
 
 
-def _pays(core: Execution, task: Task) -> tuple[tuple[int, int], ...]:
+def _auditor_pays(core: Execution, task: Task) -> tuple[tuple[int, int], ...]:
     """The pairs of (auditor, fuel) that a UE pays for because it disputed a correct result."""
     dispute = core.state.disputes.get(task.offer_id)
     return dispute.pays if dispute else ()
 
 
-def _lines(core: Execution, task: Task, place: dict[int, int]) -> Iterator[Line]:
-    yield _line(task, place)
-    for auditor, fuel in _pays(core, task):
-        yield Line(place[auditor], place[auditor], fuel, task.offer.price)
+def _all_lines(core: Execution, task: Task, row_of: dict[int, int]) -> Iterator[Line]:
+    yield _line(task, row_of)
+    for auditor, fuel in _auditor_pays(core, task):
+        yield Line(row_of[auditor], row_of[auditor], fuel, task.offer.price)
 
 
-def _section(core: Execution, ue: bytes, tasks: list[Task], place: dict[int, int]) -> Section:
+def _section(core: Execution, ue: bytes, tasks: list[Task], row_of: dict[int, int]) -> Section:
     voucher = core.state.accounts[ue].voucher
     assert voucher is not None  # the task was admitted with a voucher, and the account keeps the newest
-    lines = tuple(line for task in tasks for line in _lines(core, task, place))
+    lines = tuple(line for task in tasks for line in _all_lines(core, task, row_of))
     return Section(voucher.signature, from_u96(voucher.cap), voucher.valid_until_s, lines)
 
 
@@ -194,7 +197,7 @@ def _triggers(core: Execution) -> list[tuple[int, str]]:
     if oldest is None:
         return []
     triggers = [(oldest.queued_ms + core.params.batch_ms, "AGE")]
-    expiries = [_expiry_ms(core, core.state.tasks[e.offer_id]) for e in _entries(core, FULL_BATCH) if e.line]
+    expiries = [_expiry_ms(core, core.state.tasks[e.offer_id]) for e in _first_entries(core, FULL_BATCH) if e.line]
     if expiries:
         triggers.append((min(expiries) - core.params.margin_ms // 2, "EXPIRY"))
     return triggers
@@ -205,7 +208,7 @@ def freeze_at_ms(core: Execution) -> int | None:
     return min((instant for instant, _ in _triggers(core)), default=None)
 
 
-def _reason(core: Execution, triggers: Sequence[tuple[int, str]]) -> Reason | None:
+def _freeze_reason(core: Execution, triggers: Sequence[tuple[int, str]]) -> Reason | None:
     state = core.state
     if not triggers:
         return None
@@ -216,7 +219,7 @@ def _reason(core: Execution, triggers: Sequence[tuple[int, str]]) -> Reason | No
         if instant <= core.now_ms:
             return Reason(reason, "", (waiting,))
     if gas.priced(core):
-        _, draft = _longest(core)
+        _, draft = _longest_draft(core)
         pay = [lifecycle.cost(core, task) for task in draft.lines]
         return Reason("WORTH", "", (waiting,)) if draft.settling and gas.worthwhile(core, draft.settling, pay) else None
     return None if state.open or state.assigned or state.done else Reason("IDLE", "", (waiting,))
@@ -225,37 +228,37 @@ def _reason(core: Execution, triggers: Sequence[tuple[int, str]]) -> Reason | No
 def freeze(core: Execution) -> int | None:
     """Freeze a batch if one is due. Otherwise return the time when a timeout will freeze one, if any."""
     triggers = _triggers(core)
-    reason = _reason(core, triggers)
+    reason = _freeze_reason(core, triggers)
     if reason is None:
         return min((instant for instant, _ in triggers), default=None)
-    count, draft = _longest(core)
+    count, draft = _longest_draft(core)
     root = task_root([task_leaf(task) for task in draft.lines])
     data = encode_payload(draft.payload)
-    number = core.state.meta.last_batch + 1
-    digest = Batch(core.chain_id, core.market_address, number, root, payload_hash(data)).struct_hash()
+    batch_id = core.state.meta.last_batch + 1
+    digest = Batch(core.chain_id, core.market_address, batch_id, root, payload_hash(data)).struct_hash()
     core.state.drop_entries(count)
     for task in draft.lines:
-        core.state.put_task(replace(task, batch=number))
+        core.state.put_task(replace(task, batch=batch_id))
     offer_ids = tuple(task.offer_id for task in draft.lines)
-    core.state.batch = BatchRecord(number, data, root, digest, offer_ids, core.now_ms)
+    core.state.batch = BatchRecord(batch_id, data, root, digest, offer_ids, core.now_ms)
     core.state.settling = draft.settling
-    core.state.meta = replace(core.state.meta, last_batch=number)
-    needed = payload_gas(draft.payload, core.validators)
-    core.emit(events.BatchFrozen(number, digest, root, len(draft.lines), len(data), needed, reason))
-    work.batch_frozen(core, number, digest, draft.reward)
+    core.state.meta = replace(core.state.meta, last_batch=batch_id)
+    batch_gas = payload_gas(draft.payload, core.validators)
+    core.emit(events.BatchFrozen(batch_id, digest, root, len(draft.lines), len(data), batch_gas, reason))
+    work.batch_frozen(core, batch_id, digest, draft.reward)
     return None
 
 
-def _longest(core: Execution) -> tuple[int, Draft]:
+def _longest_draft(core: Execution) -> tuple[int, Draft]:
     """Find the longest prefix of the queue that fits into a batch, by bisection. Return its length and its draft."""
-    most = min(len(core.state.queue), _MOST_ENTRIES)
-    draft = _draft(core, most)
+    max_count = min(len(core.state.queue), _MAX_ENTRIES)
+    draft = _draft_batch(core, max_count)
     if draft is not None:
-        return most, draft
-    good, bad, best = 0, most, None
+        return max_count, draft
+    good, bad, best = 0, max_count, None
     while bad - good > 1:
         middle = (good + bad) // 2
-        draft = _draft(core, middle)
+        draft = _draft_batch(core, middle)
         if draft is None:
             bad = middle
         else:
@@ -294,7 +297,7 @@ def close_batch(core: Execution, fact: BatchSettled) -> None:
             skipped.append(task)
         else:
             lifecycle.settle(core, task, batch.id)
-    for task in _payable(core, skipped):
+    for task in _still_payable(core, skipped):
         lifecycle.requeue(core, task, batch.id)
     for task in skipped:
         if core.state.tasks[task.offer_id].state == TaskState.CERTIFIED:
@@ -307,14 +310,14 @@ def close_batch(core: Execution, fact: BatchSettled) -> None:
     core.emit(events.BatchClosed(batch.id, fact.paid, len(skipped)))
 
 
-def _payable(core: Execution, skipped: list[Task]) -> list[Task]:
+def _still_payable(core: Execution, skipped: list[Task]) -> list[Task]:
     """The skipped tasks that another batch can still pay."""
-    soonest = core.now_ms + core.params.margin_ms // 2
+    min_expiry_ms = core.now_ms + core.params.margin_ms // 2
     needed: dict[bytes, int] = {}
     payable = []
     for task in skipped:
         cost = lifecycle.cost(core, task) + most_share(core.params, core.founders)
-        if _expiry_ms(core, task) < soonest:
+        if _expiry_ms(core, task) < min_expiry_ms:
             continue
         if by_lock(task.offer):
             lock = core.state.locks.get(lock_key(task.offer.ue, task.offer_id))

@@ -68,26 +68,26 @@ def audit_rates(core: Execution, drawn: Sequence[Task]) -> dict[int, int]:
     The rate times the largest fine that the next batch can collect must be twice the executor's possible gain. That
     gain is the maximum cost of its tasks that are in `drawn` or under audit.
     """
-    usual = core.params.audit_bps
-    rates = {task.executor: usual for task in drawn if task.executor is not None}
-    if core.version < 2 or not usual:
+    base_rate = core.params.audit_bps
+    rates = {task.executor: base_rate for task in drawn if task.executor is not None}
+    if core.version < 2 or not base_rate:
         return rates
     gains = dict.fromkeys(rates, 0)
     for task in (*map(core.state.tasks.__getitem__, core.state.in_audit), *drawn):
         if task.executor in gains:
             gains[task.executor] += maximum(task.offer)
-    left = {server: least_left(core, core.state.servers[server]) // 10 for server in rates}
+    collectable = {server: least_left(core, core.state.servers[server]) // 10 for server in rates}
     for order in core.state.queue:
         for part in core.state.entries[order].penalties:
-            if part.server in left:
-                left[part.server] -= from_u96(part.wei)
+            if part.server in collectable:
+                collectable[part.server] -= from_u96(part.wei)
     for server, gain in gains.items():
-        needed = MARGIN * gain * 10_000 // left[server] if left[server] > 0 else 10_000
-        rates[server] = min(max(usual, needed), 10_000)
+        needed_rate = MARGIN * gain * 10_000 // collectable[server] if collectable[server] > 0 else 10_000
+        rates[server] = min(max(base_rate, needed_rate), 10_000)
     return rates
 
 
 def least_stake(params: MarketParams, price: int) -> int:
     """The stake in wei with which one batch can collect the fines for `credit0` fuel of tasks at this price."""
-    held = amount(Fuel(params.credit0), GweiPerMfuel(price))
-    return 10 * MARGIN * held * 10_000 // max(params.audit_bps, 1)
+    max_gain = amount(Fuel(params.credit0), GweiPerMfuel(price))
+    return 10 * MARGIN * max_gain * 10_000 // max(params.audit_bps, 1)

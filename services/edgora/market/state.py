@@ -40,7 +40,7 @@ def task_key(offer_id: bytes) -> bytes:
     return b"m/t/" + offer_id
 
 
-def _witness(task: records.Task | None) -> int | None:
+def _awaited_witness(task: records.Task | None) -> int | None:
     """The witness whose DRAW the task waits for; None if the task waits for no DRAW."""
     if task is None or task.state != TaskState.DONE or task.audit is None or task.audit.number:
         return None
@@ -91,10 +91,10 @@ class State:
         self._publisher = named("u", work_records.Publisher)
         self._tables: tuple[Table[Any, Any], ...] = tuple(x for x in vars(self).values() if isinstance(x, Table))
         self._by_prefix = {table.prefix: table for table in self._tables}
-        self._forget_indexes()
+        self._reset_indexes()
         self._meta.put(b"", records.Meta())
 
-    def _forget_indexes(self) -> None:
+    def _reset_indexes(self) -> None:
         self.open: list[tuple[int, bytes]] = []
         """The (order, offer id) of each OPEN task, in arrival order."""
         self.open_of: dict[bytes, int] = {}
@@ -194,9 +194,9 @@ class State:
     def delete_task(self, offer_id: bytes) -> None:
         self._index_task(self.tasks[offer_id], None)
         self.tasks.delete(offer_id)
-        for more in (self.disputes, self.proofs):
-            if offer_id in more:
-                more.delete(offer_id)
+        for table in (self.disputes, self.proofs):
+            if offer_id in table:
+                table.delete(offer_id)
 
     def put_lock(self, key: bytes, lock: records.Lock) -> None:
         if key in self.locks:
@@ -257,33 +257,33 @@ class State:
         task = new or old
         assert task is not None
         offer_id, ue = task.offer_id, task.offer.ue
-        was = old.state if old else None
-        now = new.state if new else None
-        if was != now:
-            if was == TaskState.OPEN:
+        old_state = old.state if old else None
+        new_state = new.state if new else None
+        if old_state != new_state:
+            if old_state == TaskState.OPEN:
                 del self.open[bisect_left(self.open, (task.order, offer_id))]
                 self.open_of[ue] -= 1
                 if not self.open_of[ue]:
                     del self.open_of[ue]
-            if was is not None:
-                self.of_state[was].discard(offer_id)
-            if now is not None:
-                self.of_state[now].add(offer_id)
-            if now == TaskState.OPEN:
+            if old_state is not None:
+                self.of_state[old_state].discard(offer_id)
+            if new_state is not None:
+                self.of_state[new_state].add(offer_id)
+            if new_state == TaskState.OPEN:
                 insort(self.open, (task.order, offer_id))
                 self.open_of[ue] = self.open_of.get(ue, 0) + 1
                 self.placement_dirty = True
-        if (witness := _witness(old)) is not None:
+        if (witness := _awaited_witness(old)) is not None:
             self.undrawn[witness].discard(offer_id)
-        if (witness := _witness(new)) is not None:
+        if (witness := _awaited_witness(new)) is not None:
             self.undrawn.setdefault(witness, set()).add(offer_id)
-        if now == TaskState.DONE and new is not None and new.audit is not None and new.audit.number:
+        if new_state == TaskState.DONE and new is not None and new.audit is not None and new.audit.number:
             self.in_audit.add(offer_id)
         else:
             self.in_audit.discard(offer_id)
         self.timers.set(offer_id, task.order, self._due(new) if new else None)
-        self.ends.set(offer_id, task.order, task.offer.deadline_ms if now in records.FINISHED else None)
-        self.finals.set(offer_id, task.order, task.ended_ms if now == TaskState.FINAL else None)
+        self.ends.set(offer_id, task.order, task.offer.deadline_ms if new_state in records.FINISHED else None)
+        self.finals.set(offer_id, task.order, task.ended_ms if new_state == TaskState.FINAL else None)
 
     # ---- the whole state
 
@@ -337,10 +337,10 @@ class State:
 
     def _table_of(self, key: bytes) -> Table[Any, Any]:
         """The table that a state key belongs to. Raises Broken if there is none."""
-        found = self._by_prefix.get(key[:4])
-        if found is None:
+        table = self._by_prefix.get(key[:4])
+        if table is None:
             raise Broken(f"the state has a key of no table: {key[:8].hex()}")
-        return found
+        return table
 
     def restore(self, state: Mapping[bytes, bytes]) -> None:
         """Replace the state with a snapshot. Raises Broken for a key that belongs to no table."""
@@ -348,14 +348,14 @@ class State:
             table.clear()
         for key in sorted(state):
             self._table_of(key).load(key, state[key])
-        self._forget_indexes()
+        self._reset_indexes()
         for server in self.servers.values():
             self.signers[server.signer] = server.id
         for key in self.locks.ordered():
             self._index_lock(key, self.locks[key])
         self.queue = list(self.entries.ordered())
-        for place in self.facts.ordered():
-            for attestation in self.facts[place].attestations:
-                self.pending.setdefault(attestation.server, {})[attestation.order] = place
+        for position in self.facts.ordered():
+            for attestation in self.facts[position].attestations:
+                self.pending.setdefault(attestation.server, {})[attestation.order] = position
         for task in self.tasks.values():
             self._index_task(None, task)

@@ -23,11 +23,11 @@ class Table(Generic[K, R]):
         from_bytes: Callable[[bytes], R],
     ) -> None:
         self.prefix = b"m/" + letter.encode() + b"/"
-        self._key, self._unkey = key, unkey
+        self._key, self._decode_key = key, unkey
         self._to_bytes, self._from_bytes = to_bytes, from_bytes
         self._rows: dict[K, R] = {}
         self._before: dict[K, R | None] = {}
-        self._order: list[K] | None = None
+        self._sorted_keys: list[K] | None = None
         """The cached sorted keys; None after a key was added or removed."""
 
     def get(self, key: K) -> R | None:
@@ -44,9 +44,9 @@ class Table(Generic[K, R]):
 
     def ordered(self) -> Sequence[K]:
         """The keys, sorted by their encoded form."""
-        if self._order is None:
-            self._order = sorted(self._rows, key=self._key)
-        return self._order
+        if self._sorted_keys is None:
+            self._sorted_keys = sorted(self._rows, key=self._key)
+        return self._sorted_keys
 
     def values(self) -> Iterator[R]:
         """The records, sorted by encoded key."""
@@ -56,7 +56,7 @@ class Table(Generic[K, R]):
         """Set a record, or delete it with None."""
         self._before.setdefault(key, self._rows.get(key))
         if (row is None) == (key in self._rows):
-            self._order = None
+            self._sorted_keys = None
         if row is None:
             self._rows.pop(key, None)
         else:
@@ -68,9 +68,9 @@ class Table(Generic[K, R]):
     def drain(self, into: dict[bytes, bytes | None]) -> None:
         """Add the changes since the last drain to `into`. A deleted record appears as None."""
         for key, before in self._before.items():
-            now = self._rows.get(key)
-            if now != before:
-                into[self.prefix + self._key(key)] = None if now is None else self._to_bytes(now)
+            after = self._rows.get(key)
+            if after != before:
+                into[self.prefix + self._key(key)] = None if after is None else self._to_bytes(after)
         self._before = {}
 
     def forget_changes(self) -> None:
@@ -83,15 +83,15 @@ class Table(Generic[K, R]):
 
     def read(self, key: bytes, value: bytes | None) -> tuple[K, R | None]:
         """Decode a key and a value that `drain` wrote."""
-        return self._unkey(key[len(self.prefix) :]), None if value is None else self._from_bytes(value)
+        return self._decode_key(key[len(self.prefix) :]), None if value is None else self._from_bytes(value)
 
     def load(self, key: bytes, value: bytes) -> None:
-        name, row = self.read(key, value)
+        row_key, row = self.read(key, value)
         assert row is not None
-        self._rows[name] = row
+        self._rows[row_key] = row
 
     def clear(self) -> None:
-        self._rows, self._before, self._order = {}, {}, None
+        self._rows, self._before, self._sorted_keys = {}, {}, None
 
 
 def number(width: int) -> tuple[Callable[[int], bytes], Callable[[bytes], int]]:
@@ -99,8 +99,8 @@ def number(width: int) -> tuple[Callable[[int], bytes], Callable[[bytes], int]]:
 
 
 def numbered(letter: str, width: int, kind: type[R]) -> Table[int, R]:
-    key, unkey = number(width)
-    return Table(letter, key, unkey, encode, lambda data: decode(data, kind))
+    encode_key, decode_key = number(width)
+    return Table(letter, encode_key, decode_key, encode, lambda data: decode(data, kind))
 
 
 def named(letter: str, kind: type[R]) -> Table[bytes, R]:

@@ -18,16 +18,16 @@ __all__ = ["close_auditors", "conclude", "file_audit", "no_verdict"]
 
 
 def file_audit(core: Execution, given: AuditFiling) -> None:
-    task, filed, auditor, result = given.task, given.filing, given.auditor, given.task.result
+    task, payload, auditor, result = given.task, given.filing, given.auditor, given.task.result
     assert result is not None
-    digest = filed.result_digest
+    digest = payload.result_digest
     if given.run_key is not None:
         # Two filings agree only if both their digests and their run keys are equal.
-        same = audit_digest(result.filing.result_digest, result.cipher_digest or b"")
-        agrees = (digest, given.run_key) == (same, core.state.proofs[task.offer_id].address)
+        expected_digest = audit_digest(result.filing.result_digest, result.cipher_digest or b"")
+        agrees = (digest, given.run_key) == (expected_digest, core.state.proofs[task.offer_id].address)
         digest = result.filing.result_digest if agrees else keccak(digest + given.run_key)
-    filing = Filing(filed.code, digest, filed.fuel_used)
-    core.emit(events.AuditFiled(task.offer_id, auditor.server, filed.code, digest, filed.fuel_used))
+    filing = Filing(payload.code, digest, payload.fuel_used)
+    core.emit(events.AuditFiled(task.offer_id, auditor.server, payload.code, digest, payload.fuel_used))
     task = close_auditors(core, task, {auditor.server}, filing)
     conclude(core, task)
 
@@ -37,12 +37,12 @@ def close_auditors(core: Execution, task: Task, servers: set[int], filing: Filin
     audit = task.audit
     assert audit is not None
     auditors = []
-    for a in audit.auditors:
-        if a.server in servers and not a.closed:
-            lifecycle.free_room(core, a.server, a.weight)
-            auditors.append(replace(a, filing=filing, closed=True))
+    for auditor in audit.auditors:
+        if auditor.server in servers and not auditor.closed:
+            lifecycle.free_room(core, auditor.server, auditor.weight)
+            auditors.append(replace(auditor, filing=filing, closed=True))
         else:
-            auditors.append(a)
+            auditors.append(auditor)
     task = replace(task, audit=replace(audit, auditors=tuple(auditors)))
     core.state.put_task(task)
     return task
@@ -54,14 +54,14 @@ def conclude(core: Execution, task: Task) -> None:
     assert audit is not None
     assert result is not None
     assert executor is not None
-    filed = {executor: result.filing} | {a.server: a.filing for a in audit.auditors if a.filing is not None}
-    claims = [(server, filing) for server, filing in filed.items() if filing.code in DETERMINISTIC_CODES]
+    filings = {executor: result.filing} | {a.server: a.filing for a in audit.auditors if a.filing is not None}
+    claims = [(server, filing) for server, filing in filings.items() if filing.code in DETERMINISTIC_CODES]
     for _, filing in claims:
         agreeing = [server for server, other in claims if other == filing]
         if len(agreeing) > core.f:
-            _verdict(core, task, filing, agreeing, [server for server, other in claims if other != filing])
+            _apply_verdict(core, task, filing, agreeing, [server for server, other in claims if other != filing])
             return
-    without_key = _without_key(core, audit)
+    without_key = _count_without_key(core, audit)
     if core.version >= 2 and without_key:  # auditors that got a key and contradict the executor count, too
         without_key += sum(filing != result.filing for _, filing in claims)
     if without_key > core.f:
@@ -72,16 +72,16 @@ def conclude(core: Execution, task: Task) -> None:
         lifecycle.end_unpaid(
             core, task, TaskState.DISPUTED, Reason("NO_KEY", task.offer_id.hex(), (executor, without_key))
         )
-    elif _draw_is_over(core, audit):
+    elif _is_draw_over(core, audit):
         if audit.number == 1:
             draw_auditors(core, task, 2, keccak(audit.seed + core.block_hash), None)
         else:
             no_verdict(core, task)
 
 
-def _without_key(core: Execution, audit: Audit) -> int:
+def _count_without_key(core: Execution, audit: Audit) -> int:
     """Count the auditors that filed NO_KEY. Since rules version 2 only the second draw counts, once it is over."""
-    if core.version >= 2 and not (audit.number == 2 and _draw_is_over(core, audit)):
+    if core.version >= 2 and not (audit.number == 2 and _is_draw_over(core, audit)):
         return 0
     return sum(
         a.filing is not None and a.filing.code == ResultCode.NO_KEY
@@ -90,7 +90,7 @@ def _without_key(core: Execution, audit: Audit) -> int:
     )
 
 
-def _draw_is_over(core: Execution, audit: Audit) -> bool:
+def _is_draw_over(core: Execution, audit: Audit) -> bool:
     """Whether the current draw can get no more filings. A draw that found no auditor lasts until `audit.ends_ms`."""
     drawn = [a for a in audit.auditors if a.number == audit.number]
     return all(a.closed for a in drawn) and (bool(drawn) or core.now_ms > audit.ends_ms)
@@ -109,18 +109,18 @@ def no_verdict(core: Execution, task: Task) -> None:
     lifecycle.end_unpaid(core, task, TaskState.DISPUTED, Reason("NO_VERDICT", task.offer_id.hex(), (executor,)))
 
 
-def _idle(audit: Audit) -> list[int]:
+def _idle_auditors(audit: Audit) -> list[int]:
     """Auditors that filed nothing in time, or filed that they could not run the task."""
-    last = {auditor.server: auditor for auditor in audit.auditors}
-    answered = (server for server, a in last.items() if a.filing is not None and a.filing.code in DETERMINISTIC_CODES)
-    return sorted({server for server, auditor in last.items() if auditor.closed}.difference(answered))
+    latest = {auditor.server: auditor for auditor in audit.auditors}
+    answered = (server for server, a in latest.items() if a.filing is not None and a.filing.code in DETERMINISTIC_CODES)
+    return sorted({server for server, auditor in latest.items() if auditor.closed}.difference(answered))
 
 
-def _verdict(core: Execution, task: Task, filing: Filing, agreeing: list[int], against: list[int]) -> None:
+def _apply_verdict(core: Execution, task: Task, filing: Filing, agreeing: list[int], against: list[int]) -> None:
     executor = task.executor
     assert executor is not None
     assert task.audit is not None
-    idle = _idle(task.audit) if core.version >= 2 else []
+    idle = _idle_auditors(task.audit) if core.version >= 2 else []
     task = _release_auditors(core, task)
     auditors = sorted(server for server in agreeing if server != executor)
     penalties = [part for server in sorted(against) for part in stakes.penalties(core, task, server, auditors)]

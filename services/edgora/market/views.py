@@ -66,8 +66,8 @@ class MarketView:
     def tasks(self, *states: TaskState) -> Iterator[Task]:
         """The tasks in the given states, in arrival order. Without arguments, all tasks."""
         state = self.core.state
-        found = (state.tasks[offer_id] for wanted in states or TaskState for offer_id in state.of_state[wanted])
-        return iter(sorted(found, key=lambda task: task.order))
+        matching = (state.tasks[offer_id] for wanted in states or TaskState for offer_id in state.of_state[wanted])
+        return iter(sorted(matching, key=lambda task: task.order))
 
     def auditors_paid(self, task: Task) -> dict[int, int]:
         """The wei, by server id, that the task's UE pays auditors because it disputed a correct result."""

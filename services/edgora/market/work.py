@@ -41,9 +41,9 @@ def first_base(params: WorkParams, miners: int) -> int:
 
 def retargeted(params: WorkParams, base: int, spent_ms: int) -> int:
     """The next base target, given that the last RETARGET rounds took `spent_ms` in total."""
-    stated = RETARGET * params.pace_ms
-    spent = min(max(spent_ms, stated // _MAX_RETARGET_FACTOR), stated * _MAX_RETARGET_FACTOR)
-    return min(base * spent // stated, _MAX_TARGET // params.greatest)
+    expected_ms = RETARGET * params.pace_ms
+    clamped_ms = min(max(spent_ms, expected_ms // _MAX_RETARGET_FACTOR), expected_ms * _MAX_RETARGET_FACTOR)
+    return min(base * clamped_ms // expected_ms, _MAX_TARGET // params.greatest)
 
 
 def target(round_: WorkRound, server: int) -> int:
@@ -67,15 +67,15 @@ def prove(core: Execution, server: int, proof: WorkPayload, *, dry: bool) -> Non
     params, round_ = core.work, core.state.work_round
     if params is None or round_ is None:
         raise Refusal(Code.NO_WORK_ROUND)
-    named = (proof.round, proof.previous, proof.batch, proof.server)
-    require(named == (round_.number, round_.previous, round_.batch, server), Code.WRONG_WORK_ROUND, round_.number)
+    claimed = (proof.round, proof.previous, proof.batch, proof.server)
+    require(claimed == (round_.number, round_.previous, round_.batch, server), Code.WRONG_WORK_ROUND, round_.number)
     require(server != round_.winner and server not in round_.orphans, Code.WORK_GIVEN, server, round_.number)
-    allowed = target(round_, server)
-    require(allowed > 0, Code.NO_GRANT, server, round_.number)
+    own_target = target(round_, server)
+    require(own_target > 0, Code.NO_GRANT, server, round_.number)
     wait_ms = due_ms(params, round_, proof.nonce) - core.now_ms
     require(wait_ms <= 0, Code.TOO_MANY_HASHES, proof.nonce, wait_ms)
     digest = proof.digest
-    require(int.from_bytes(digest, "big") < allowed, Code.WORK_WEAK, dict(round_.grants)[server])
+    require(int.from_bytes(digest, "big") < own_target, Code.WORK_WEAK, dict(round_.grants)[server])
     if dry and round_.winner is None:
         return
     miner = miner_of(core, server)
@@ -103,38 +103,43 @@ def publisher(core: Execution) -> int | None:
 
 def batch_frozen(core: Execution, batch_id: int, batch_hash: bytes, reward: int) -> None:
     """Make the last winner the publisher of the batch that just froze. Open the next round, unless one is open."""
-    params, last = core.work, core.state.work_round
+    params, last_round = core.work, core.state.work_round
     if params is None or not core.works:
         return
-    first = publisher(core)
-    if first is not None and last is not None:
-        core.state.publisher = Publisher(batch_id, first, last.number, to_u96(reward))
-        miner = miner_of(core, first)
-        core.state.miners.put(first, miner._replace(published=miner.published + 1))
-        core.emit(BatchPublisher(batch_id, first, last.number, to_u96(reward)))
-    if last is None or last.winner is not None:
-        _open(core, params, batch_hash)
+    winner = publisher(core)
+    if winner is not None and last_round is not None:
+        core.state.publisher = Publisher(batch_id, winner, last_round.number, to_u96(reward))
+        miner = miner_of(core, winner)
+        core.state.miners.put(winner, miner._replace(published=miner.published + 1))
+        core.emit(BatchPublisher(batch_id, winner, last_round.number, to_u96(reward)))
+    if last_round is None or last_round.winner is not None:
+        _open_round(core, params, batch_hash)
 
 
-def _open(core: Execution, params: WorkParams, batch_hash: bytes) -> None:
-    miners, last = grants.trusted(core), core.state.work_round
+def _open_round(core: Execution, params: WorkParams, batch_hash: bytes) -> None:
+    miners, last_round = grants.trusted(core), core.state.work_round
     chosen = grants.choose(core, params, miners)
-    if last is None:
+    if last_round is None:
         number, previous, spent_ms, base = 1, bytes(core.genesis_id), 0, first_base(params, len(miners))
     else:
-        number, previous, spent_ms, base = last.number + 1, last.proof, last.spent_ms, int.from_bytes(last.base, "big")
-        if last.number % RETARGET == 0:
+        number, previous, spent_ms, base = (
+            last_round.number + 1,
+            last_round.proof,
+            last_round.spent_ms,
+            int.from_bytes(last_round.base, "big"),
+        )
+        if last_round.number % RETARGET == 0:
             base, spent_ms = retargeted(params, base, spent_ms), 0
-    target_of_one = base.to_bytes(32, "big")
+    encoded_base = base.to_bytes(32, "big")
     core.state.work_round = WorkRound(
-        number, core.now_ms, previous, batch_hash, target_of_one, chosen.grants, miners, spent_ms
+        number, core.now_ms, previous, batch_hash, encoded_base, chosen.grants, miners, spent_ms
     )
     core.emit(
         WorkRoundOpened(
             number,
             previous,
             batch_hash,
-            target_of_one,
+            encoded_base,
             chosen.grants,
             chosen.proposer,
             chosen.policy,

@@ -103,10 +103,10 @@ class Faults(Protocol):
 
 def allowed_order(order: FaultOrder, nodes: Sequence[NodeFault]) -> NodeFault:
     """Validate an order and return its node. Raises NotFound, Refused or Conflict as `Faults.act` does."""
-    found = next((node for node in nodes if node.index == order.node), None)
-    if found is None:
-        known = ", ".join(str(node.index) for node in nodes)
-        raise NotFound(f"there is no node {order.node}", field="node", fix=f"name one of {known}")
+    target = next((node for node in nodes if node.index == order.node), None)
+    if target is None:
+        node_ids = ", ".join(str(node.index) for node in nodes)
+        raise NotFound(f"there is no node {order.node}", field="node", fix=f"name one of {node_ids}")
     if order.act is Act.LIE and order.lie is None:
         raise Refused("no lie is named", field="lie", fix=f"name one of {', '.join(Lie)}")
     if order.act is not Act.LIE and order.lie is not None:
@@ -114,10 +114,10 @@ def allowed_order(order: FaultOrder, nodes: Sequence[NodeFault]) -> NodeFault:
             f"a lie is named, but the act is {order.act}", field="lie", fix='leave it out, or set act to "lie"'
         )
     allowed = _ALLOWED_STATES[order.act]
-    if found.state not in allowed:
+    if target.state not in allowed:
         raise Conflict(
-            f"node {order.node} is {found.state}: {order.act} needs a node that is {' or '.join(allowed)}",
+            f"node {order.node} is {target.state}: {order.act} needs a node that is {' or '.join(allowed)}",
             field="act",
             fix="heal it first",
         )
-    return found
+    return target

@@ -123,5 +123,5 @@ def span_id(task: bytes, stage: Stage, which: tuple[int, ...]) -> int:
 
 def parent_id(span: Span) -> int | None:
     """The id of the parent span; None for the root."""
-    above = PARENT[span.stage]
-    return None if above is None else span_id(span.task, above[0], span.which[: above[1]])
+    parent = PARENT[span.stage]
+    return None if parent is None else span_id(span.task, parent[0], span.which[: parent[1]])

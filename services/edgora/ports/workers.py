@@ -33,7 +33,7 @@ class Workers(Protocol):
         ...
 
 
-class _Here:
+class _InProcess:
     count = 1
 
     def run(self, task: Callable[[Item], Result], items: Sequence[Item]) -> Iterator[tuple[Item, Result | Lost]]:
@@ -41,5 +41,5 @@ class _Here:
             yield item, task(item)
 
 
-HERE: Workers = _Here()
+HERE: Workers = _InProcess()
 """Workers that compute the pieces in this process, one after the other, in order."""

@@ -37,7 +37,7 @@ class Absences:
             if member.market.version >= 2 and any(member.market.core.state.assigned):
                 for voter in (await self._consensus.status()).voters:
                     server = member.market.core.state.signers.get(voter.address)
-                    if server is not None and _away(voter):
+                    if server is not None and _is_absent(voter):
                         await self._report(Absent(server))
             await asyncio.sleep(LOOK_S)
 
@@ -49,5 +49,5 @@ class Absences:
         _log.warning("server is away", extra={"server": absent.server, "rule": code_name(receipt.code)})
 
 
-def _away(voter: VoterView) -> bool:
+def _is_absent(voter: VoterView) -> bool:
     return not voter.connected and voter.last_heard_ms is not None and voter.last_heard_ms > SILENT_MS

@@ -43,66 +43,66 @@ class Adverts:
         self, member: Member, chains: AuditChains, offered: AdvertSettings, measure: Callable[[], int]
     ) -> None:
         """`measure` returns the fuel/s that this server reaches for any module. It caps the advertised speed."""
-        self._member, self._chains, self._offered, self._measure = member, chains, offered, measure
+        self._member, self._chains, self._settings, self._measure = member, chains, offered, measure
         self.says = "not started"
-        self._rest_s = REST_S
-        self._alarm = member.follower.alarm(ServerNotLive, FactApplied, concerns=self._concerns)
+        self._backoff_s = REST_S
+        self._alarm = member.follower.alarm(ServerNotLive, FactApplied, concerns=self._is_relevant)
 
     async def run(self) -> None:
         """File an advert whenever one is due."""
         self.says = "measures how fast this server runs the slowest modules"
-        self._sell_at_most(await asyncio.to_thread(self._measure))
+        self._cap_speed(await asyncio.to_thread(self._measure))
         while True:
             self._alarm.clear()
             if not await self._file_if_due():
                 await within(LOOK_S, self._alarm.wait())
 
-    def _sell_at_most(self, speed: int) -> None:
-        if speed < self._offered.speed:
-            _log.info("we sell less speed than is set", extra={"fuel_per_s": speed, "set": self._offered.speed})
-            self._offered = self._offered.model_copy(update={"speed": speed})
+    def _cap_speed(self, speed: int) -> None:
+        if speed < self._settings.speed:
+            _log.info("we sell less speed than is set", extra={"fuel_per_s": speed, "set": self._settings.speed})
+            self._settings = self._settings.model_copy(update={"speed": speed})
 
-    def _concerns(self, event: Event) -> bool:
+    def _is_relevant(self, event: Event) -> bool:
         """Whether the event marks this server as not live, or applies a chain fact, which may be our registration."""
         if isinstance(event, ServerNotLive):
             return event.server == self._member.index
         return isinstance(event, FactApplied)
 
     async def _file_if_due(self) -> bool:
-        member, offered, own = self._member, self._offered, self._member.own
-        if own is None or not own.registered:
+        member, settings, server = self._member, self._settings, self._member.own
+        if server is None or not server.registered:
             self.says = "waits until the validators have seen our registration on the chain"
             return False
-        if own.leaving:
+        if server.leaving:
             self.says = "this server is leaving and sells nothing more"
             return False
-        now, tip = member.ledger_ms(), self._tip(own)
-        advert = Advert(*_sold(offered), now + offered.valid_ms, tip)
-        changed = own.advert is not None and _sold(own.advert) != _sold(offered)
-        if not (advert_due(member.market, member.index, now, offered.valid_ms // 2) or changed or tip):
-            self.says = f"live until {own.advert.until_ms if own.advert else 0}"
+        now, tip = member.ledger_ms(), self._tip(server)
+        advert = Advert(*_terms(settings), now + settings.valid_ms, tip)
+        changed = server.advert is not None and _terms(server.advert) != _terms(settings)
+        if not (advert_due(member.market, member.index, now, settings.valid_ms // 2) or changed or tip):
+            self.says = f"live until {server.advert.until_ms if server.advert else 0}"
             return False
         receipt = await member.file(Kind.ADVERT, advert)
         if receipt.code:
             self.says = f"refused: {refusal_sentence(receipt.code, refusal_numbers(receipt.output[2:]))}"
             _log.warning("advert refused", extra={"rule": code_name(receipt.code)})
-            await asyncio.sleep(self._rest_s)
-            self._rest_s = min(2 * self._rest_s, MOST_REST_S)
+            await asyncio.sleep(self._backoff_s)
+            self._backoff_s = min(2 * self._backoff_s, MOST_REST_S)
         else:
-            self._rest_s = REST_S
+            self._backoff_s = REST_S
             _log.info("advert filed", extra={"until_ms": advert.until_ms, "new_tip": tip is not None})
         return True
 
-    def _tip(self, own: Server) -> bytes | None:
+    def _tip(self, server: Server) -> bytes | None:
         """Return the audit chain tip for the next advert. None if the chain need not or cannot be replaced now."""
-        if own.tip is None:
+        if server.tip is None:
             return self._chains.tip
-        if self._chains.left(own.tip) >= FEW_DRAWS or waiting_for(self._member.market.core, own.id):
+        if self._chains.left(server.tip) >= FEW_DRAWS or waiting_for(self._member.market.core, server.id):
             return None
-        if self._chains.newest_has(own.tip):
+        if self._chains.newest_has(server.tip):
             self._chains.renew()
         return self._chains.tip
 
 
-def _sold(by: Advert | AdvertSettings) -> tuple[int, int, int, int, int, int]:
-    return by.speed, by.capacity, by.slots, by.ask, by.uplink, by.forward
+def _terms(advert: Advert | AdvertSettings) -> tuple[int, int, int, int, int, int]:
+    return advert.speed, advert.capacity, advert.slots, advert.ask, advert.uplink, advert.forward

@@ -44,7 +44,7 @@ class Draws:
     def __init__(self, member: Member, chains: AuditChains) -> None:
         self._member, self._chains = member, chains
         self.says = "no result waits for our draw"
-        self._alarm = member.follower.alarm(ResultFiled, AdvertFiled, concerns=self._concerns)
+        self._alarm = member.follower.alarm(ResultFiled, AdvertFiled, concerns=self._is_relevant)
 
     async def run(self) -> None:
         """File one DRAW for all waiting results. First wait up to an eighth of `draw_ms` for more results to arrive."""
@@ -53,11 +53,11 @@ class Draws:
             if draw_due(member.market, member.index):
                 await asyncio.sleep(min(GATHER_MS, member.genesis.market.draw_ms / 8) / 1_000)
             self._alarm.clear()
-            own, waiting = member.own, draw_due(member.market, member.index)
-            if own is None or own.tip is None or not waiting:
+            server, waiting = member.own, draw_due(member.market, member.index)
+            if server is None or server.tip is None or not waiting:
                 await self._alarm.wait()
                 continue
-            preimage = self._chains.preimage(own.tip)
+            preimage = self._chains.preimage(server.tip)
             if preimage is None:
                 self.says = "our audit chain is used up or its seed is lost; a new advert will renew it"
                 await self._alarm.wait()
@@ -65,7 +65,7 @@ class Draws:
             receipt = await member.file(Kind.DRAW, Draw(preimage, member.follower.height))
             self.says = f"drew for {len(waiting)} results: {code_name(receipt.code)}"
 
-    def _concerns(self, event: Event) -> bool:
+    def _is_relevant(self, event: Event) -> bool:
         """Whether the event is a result that needs our DRAW, or our own advert, which may commit a new audit chain."""
         if isinstance(event, ResultFiled):
             return event.witness == self._member.index
@@ -80,9 +80,9 @@ class Audits:
     def __init__(self, member: Member, bulk: Bulk, runner: TaskRunner) -> None:
         self._member, self._bulk, self._runner = member, bulk, runner
         self.says = "no audit to run"
-        self._alarm = member.follower.alarm(AuditDrawn, AuditMissed, Verdict, TaskEnded, concerns=self._concerns)
+        self._alarm = member.follower.alarm(AuditDrawn, AuditMissed, Verdict, TaskEnded, concerns=self._is_relevant)
         self._workers = Workers(_log, "audit failed", self._alarm.set)
-        self._ended: set[AuditDuty] = set()
+        self._finished: set[AuditDuty] = set()
 
     async def run(self) -> None:
         """Start the audits for which this server was drawn, and cancel those that are no longer needed."""
@@ -91,41 +91,43 @@ class Audits:
             while True:
                 self._alarm.clear()
                 owed = {duty.offer_id: duty for duty in audits_owed(member.market, member.index)}
-                self._ended.intersection_update(owed.values())
+                self._finished.intersection_update(owed.values())
                 self._workers.keep_only(owed)
                 for offer_id, duty in owed.items():
-                    if offer_id not in self._workers and duty not in self._ended:
-                        self._workers.start(offer_id, self._work(duty))
+                    if offer_id not in self._workers and duty not in self._finished:
+                        self._workers.start(offer_id, self._audit_and_file(duty))
                 self.says = f"{len(self._workers)} audits in progress" if self._workers else "no audit to run"
                 await self._alarm.wait()
         finally:
             await self._workers.stop()
 
-    def _concerns(self, event: Event) -> bool:
+    def _is_relevant(self, event: Event) -> bool:
         """Whether the event draws this server as an auditor, or concerns a task that this server is auditing."""
         if isinstance(event, AuditDrawn):
             return any(auditor.server == self._member.index for auditor in event.auditors)
         return isinstance(event, (AuditMissed, Verdict, TaskEnded)) and event.offer_id in self._workers
 
-    async def _work(self, duty: AuditDuty) -> None:
-        began, offer_id = self._member.clock.now_ms(), duty.offer_id
+    async def _audit_and_file(self, duty: AuditDuty) -> None:
+        began_ms, offer_id = self._member.clock.now_ms(), duty.offer_id
         try:
-            ran = await self._run_again(duty)
+            result = await self._run_again(duty)
         except Exception:
             await asyncio.sleep(RETRY_S)  # delay the retry: `run` restarts the audit as soon as this worker ends
             raise
-        code, fuel, index = ran.code.name, ran.fuel_used, self._member.index
-        self._member.over(offer_id, Stage.AUDIT, began, index, code=code, fuel_used=fuel, executor=duty.executor)
-        self._ended.add(duty)
-        if ran.code not in DETERMINISTIC_CODES and ran.code is not ResultCode.NO_KEY:
-            _log.warning("audit not filed", extra={"task": offer_id, "detail": ran.detail})
+        code, fuel, index = result.code.name, result.fuel_used, self._member.index
+        self._member.over(offer_id, Stage.AUDIT, began_ms, index, code=code, fuel_used=fuel, executor=duty.executor)
+        self._finished.add(duty)
+        if result.code not in DETERMINISTIC_CODES and result.code is not ResultCode.NO_KEY:
+            _log.warning("audit not filed", extra={"task": offer_id, "detail": result.detail})
             return
-        filing = ResultHash(offer_id, int(ran.code), ran.digest, ran.fuel_used)
-        if duty.proven and ran.sealed is not None and ran.key is not None:
-            proof = proof_of_run(ran.key, offer_id, index, self._member.genesis.ledger_domain())
-            filing = replace(filing, result_digest=audit_digest(ran.digest, ran.sealed.cipher_digest), held=(proof,))
+        filing = ResultHash(offer_id, int(result.code), result.digest, result.fuel_used)
+        if duty.proven and result.sealed is not None and result.key is not None:
+            proof = proof_of_run(result.key, offer_id, index, self._member.genesis.ledger_domain())
+            filing = replace(
+                filing, result_digest=audit_digest(result.digest, result.sealed.cipher_digest), held=(proof,)
+            )
         receipt = await self._member.file(Kind.RESULT_HASH, filing, offer_id=offer_id)
-        _log.info("audit filed", extra={"task": offer_id, "result": ran.code.name, "rule": code_name(receipt.code)})
+        _log.info("audit filed", extra={"task": offer_id, "result": result.code.name, "rule": code_name(receipt.code)})
 
     async def _run_again(self, duty: AuditDuty) -> Ran:
         member, offer = self._member, duty.offer
@@ -140,7 +142,7 @@ class Audits:
                 await asyncio.sleep(RETRY_S)
         module, servers = offer.module_digest, [*holders, *(s.id for s in member.market.servers())]
         wasm = None if self._runner.knows(module) else await self._bulk.module(module, servers)
-        ran = await self._runner.run(record, wasm, duty.by_ms - member.ledger_ms())
-        if ran.code is ResultCode.UNAVAILABLE and ran.digest == NO_DIGEST:
-            return Ran(ResultCode.NO_KEY, detail=ran.detail)
-        return ran
+        result = await self._runner.run(record, wasm, duty.by_ms - member.ledger_ms())
+        if result.code is ResultCode.UNAVAILABLE and result.digest == NO_DIGEST:
+            return Ran(ResultCode.NO_KEY, detail=result.detail)
+        return result

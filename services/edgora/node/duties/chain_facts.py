@@ -66,31 +66,31 @@ class ChainFacts:
         """For each block number, the block's hash and when we first saw it. Used on development chains only."""
         self._posted_ms = 0
         """When a task last asked for a Head."""
-        self._asked = asyncio.Event()
+        self._wake = asyncio.Event()
         self._by_age = confirmations is None and member.genesis.chain_id in DEV_CHAINS
         """Whether a block is attested by its age, as on a development chain, instead of by its depth."""
         self.memory = ChainMemory(journal, first_block, forgives=self._by_age)
-        self._depth = confirmations
+        self._confirmations = confirmations
         self.lag_s = SETTLED_MS // 1000
         """How long a fact is on the chain before it is attested."""
 
     async def look(self) -> None:
         """Wake the duty to file a Head now, because a task is waiting until the validators see the chain."""
         self._posted_ms = self._member.clock.now_ms()
-        self._asked.set()
+        self._wake.set()
 
     async def run(self) -> None:
         """Poll the chain and attest new facts, until cancelled."""
-        rest_s = BLOCK_S
+        delay_s = BLOCK_S
         while True:
-            self._asked.clear()
+            self._wake.clear()
             try:
                 await self.once()
-                rest_s = self._poll_delay_s()
+                delay_s = self._poll_delay_s()
             except EdgoraError as error:
                 self.says = f"the chain is unreachable: {error.detail}"
-                rest_s = min(2 * rest_s, MOST_REST_S)
-            await within(rest_s, self._asked.wait())
+                delay_s = min(2 * delay_s, MOST_REST_S)
+            await within(delay_s, self._wake.wait())
 
     async def once(self) -> None:
         """Poll the chain once and attest new facts. Raises Unavailable if the chain is unreachable."""
@@ -115,24 +115,24 @@ class ChainFacts:
     def _poll_delay_s(self) -> float:
         """Return the seconds until the next poll: the usual interval, or less if a block gets old enough sooner."""
         now = self._member.clock.now_ms()
-        waits = [seen + SETTLED_MS - now for _, seen in self._first_seen.values()]
-        usual = min(max(BLOCK_S, self._chain.block_ms / 2000), MOST_REST_S / 4)
-        return min([usual, *(wait / 1000 for wait in waits if wait > 0)])
+        waits_ms = [seen_ms + SETTLED_MS - now for _, seen_ms in self._first_seen.values()]
+        interval_s = min(max(BLOCK_S, self._chain.block_ms / 2000), MOST_REST_S / 4)
+        return min([interval_s, *(wait_ms / 1000 for wait_ms in waits_ms if wait_ms > 0)])
 
     # ---- Head
 
     async def _file_head_if_due(self, latest: ChainBlock) -> None:
         member, now = self._member, self._member.ledger_ms()
-        asked = self._member.clock.now_ms() - self._posted_ms < TASK_WAITS_MS
+        task_waits = self._member.clock.now_ms() - self._posted_ms < TASK_WAITS_MS
         heads = member.market.heads()
-        own = heads[member.index].filed_ms if member.index in heads else 0
-        newest = max((head.filed_ms for server, head in heads.items() if server != member.index), default=0)
-        every = member.genesis.market.margin_ms // 4
+        own_ms = heads[member.index].filed_ms if member.index in heads else 0
+        newest_ms = max((head.filed_ms for server, head in heads.items() if server != member.index), default=0)
+        interval_ms = member.genesis.market.margin_ms // 4
         due = head_due(member.market, member.index, now, posted_ms=self._posted_ms)
-        answer = newest - own >= every // 2
-        regular = due and now - own >= every
-        wanted = asked and not member.follower.chain_seen(now) and now - own >= ASKED_REST_MS
-        if wanted or answer or regular:
+        behind_others = newest_ms - own_ms >= interval_ms // 2
+        periodic = due and now - own_ms >= interval_ms
+        urgent = task_waits and not member.follower.chain_seen(now) and now - own_ms >= ASKED_REST_MS
+        if urgent or behind_others or periodic:
             fact = ChainFact(latest.hash, 0, 0, Head(latest.number, latest.time_s))
             await member.file(Kind.CHAIN_FACT, fact)
 
@@ -149,30 +149,32 @@ class ChainFacts:
             return
         rollback = await memory.log.rollback(self._chain)
         lost = () if rollback is None else rollback.lost
-        forgotten = await untrue(self._chain, lost)
-        if not self._by_age and (rollback is None or forgotten):
-            memory.trouble = f"the chain was rolled back and lost {forgotten or 'more than this node remembers'}"
+        lost_state = await untrue(self._chain, lost)
+        if not self._by_age and (rollback is None or lost_state):
+            memory.trouble = f"the chain was rolled back and lost {lost_state or 'more than this node remembers'}"
             memory.fix = (
                 "restore a state of the chain that has it, or begin a new consortium; until then nothing is paid"
             )
             return
-        undone = [fact for fact in map(opposite, lost) if fact is not None]
-        await self._attest_all([fact for fact in undone if not self._member.market.has_fact(fact, self._member.index)])
+        retractions = [fact for fact in map(opposite, lost) if fact is not None]
+        await self._attest_all(
+            [fact for fact in retractions if not self._member.market.has_fact(fact, self._member.index)]
+        )
         memory.go_back(rollback)
         _log.warning("the chain was rolled back", extra={"lost": len(lost), "missing": memory.log.missing})
 
     async def _attest_new_facts(self, latest: ChainBlock) -> None:
         """Attest the facts of all unread blocks that are now deep enough."""
-        upto = await self._deep_enough(latest)
+        confirmed = await self._deep_enough(latest)
         if not self._by_age:
-            self.lag_s = max(0, latest.number - upto) * self._chain.block_ms // 1000
-        while self.memory.read < upto:
-            last = min(self.memory.read + SPAN, upto)
-            found = await self._chain.events(self.memory.read + 1, last)
+            self.lag_s = max(0, latest.number - confirmed) * self._chain.block_ms // 1000
+        while self.memory.read < confirmed:
+            last = min(self.memory.read + SPAN, confirmed)
+            facts = await self._chain.events(self.memory.read + 1, last)
             await self._attest_all(
-                [item.fact for item in found if not self._member.market.has_fact(item.fact, self._member.index)]
+                [item.fact for item in facts if not self._member.market.has_fact(item.fact, self._member.index)]
             )
-            await self.memory.advance(self._chain, last, found)
+            await self.memory.advance(self._chain, last, facts)
 
     async def _attest_all(self, facts: Sequence[ChainFact]) -> None:
         for first in range(0, len(facts), IN_FLIGHT):
@@ -188,8 +190,8 @@ class ChainFacts:
         """Return the number of the highest block whose facts may be attested now."""
         if self._by_age:
             return await self._old_enough(latest)
-        if self._depth is not None:
-            return latest.number - self._depth
+        if self._confirmations is not None:
+            return latest.number - self._confirmations
         final = await self._chain.final()
         return latest.number - DEEP if final is None else final
 
@@ -197,16 +199,16 @@ class ChainFacts:
         """Return the number of the highest block that we saw at least SETTLED_MS ago and that is still canonical."""
         now = self._member.clock.now_ms()
         self._first_seen = {n: seen for n, seen in self._first_seen.items() if n > self.memory.read}
-        known = self._first_seen.get(latest.number)
-        if latest.number > self.memory.read and (known is None or known[0] != latest.hash):
+        sighting = self._first_seen.get(latest.number)
+        if latest.number > self.memory.read and (sighting is None or sighting[0] != latest.hash):
             self._first_seen[latest.number] = (latest.hash, now)
-        old = sorted(number for number, (_, seen) in self._first_seen.items() if now - seen >= SETTLED_MS)
-        upto = self.memory.read
-        near = {latest.number: latest.hash, latest.number - 1: latest.parent}  # known without a query
-        for number in reversed(old):
+        old_blocks = sorted(number for number, (_, seen) in self._first_seen.items() if now - seen >= SETTLED_MS)
+        confirmed = self.memory.read
+        known_hashes = {latest.number: latest.hash, latest.number - 1: latest.parent}  # known without a query
+        for number in reversed(old_blocks):
             seen = self._first_seen[number][0]
-            if seen == near.get(number) or ((block := await self._chain.block(number)) and seen == block.hash):
-                upto = number
+            if seen == known_hashes.get(number) or ((block := await self._chain.block(number)) and seen == block.hash):
+                confirmed = number
                 break
             del self._first_seen[number]
-        return min(upto, latest.number)
+        return min(confirmed, latest.number)

@@ -35,21 +35,21 @@ class Cleanup:
 
     async def sweep(self) -> int:
         """Delete the expired files, and return their number."""
-        gone = 0
+        deleted = 0
         for room in (Room.INPUTS, Room.RESULTS, Room.LOGS):
-            for stored in await asyncio.to_thread(self._list, room):
-                if self._expired(stored):
+            for stored in await asyncio.to_thread(self._list_blobs, room):
+                if self._is_expired(stored):
                     await self._storage.delete(room, stored.key)
-                    gone += 1
-        if gone:
-            self.says = f"{gone} inputs and results deleted at the last look"
-            _log.info("bulk deleted", extra={"count": gone})
-        return gone
+                    deleted += 1
+        if deleted:
+            self.says = f"{deleted} inputs and results deleted at the last look"
+            _log.info("bulk deleted", extra={"count": deleted})
+        return deleted
 
-    def _list(self, room: Room) -> list[Stored]:
+    def _list_blobs(self, room: Room) -> list[Stored]:
         return list(self._storage.blobs.all(room))
 
-    def _expired(self, stored: Stored) -> bool:
+    def _is_expired(self, stored: Stored) -> bool:
         member, now = self._member, self._member.ledger_ms()
         task, record = member.market.task(stored.key), member.follower.archive.tasks.peek(stored.key)
         keep_ms = member.genesis.market.keep_ms

@@ -43,10 +43,10 @@ class Duty(Protocol):
 
 async def keep(duty: Duty) -> None:
     """Run a duty forever, restarting it when it fails. Only Broken propagates, and then the node must stop."""
-    pause = FIRST_PAUSE_S
+    backoff_s = FIRST_PAUSE_S
     loop = asyncio.get_running_loop()
     while True:
-        begun = loop.time()
+        started_at = loop.time()
         try:
             await duty.run()
         except Broken:
@@ -57,19 +57,19 @@ async def keep(duty: Duty) -> None:
         except Exception as error:
             duty.says = f"failed: {type(error).__name__}; it is tried again"
             _log.exception("duty failed", extra={"duty": duty.name})
-        pause = FIRST_PAUSE_S if loop.time() - begun > LONGEST_PAUSE_S else min(2 * pause, LONGEST_PAUSE_S)
-        await asyncio.sleep(pause)
+        backoff_s = FIRST_PAUSE_S if loop.time() - started_at > LONGEST_PAUSE_S else min(2 * backoff_s, LONGEST_PAUSE_S)
+        await asyncio.sleep(backoff_s)
 
 
-async def hear(duty: Duty, bus: Bus, topic: str, node: int, heard: Callable[[bytes], None]) -> None:
-    """Call `heard` with every message of `topic`, until cancelled. Report an unreachable bus in `duty.says`."""
+async def hear(duty: Duty, bus: Bus, topic: str, node: int, on_message: Callable[[bytes], None]) -> None:
+    """Call `on_message` with every message of `topic`, until cancelled. Report an unreachable bus in `duty.says`."""
     while True:
         try:
-            taken = await bus.take(topic, BUS_GROUP, str(node), limit=BUS_TAKE, wait_ms=BUS_WAIT_MS)
-            for delivery in taken:
-                heard(delivery.data)
-            if taken:
-                await bus.ack(topic, BUS_GROUP, [delivery.id for delivery in taken])
+            deliveries = await bus.take(topic, BUS_GROUP, str(node), limit=BUS_TAKE, wait_ms=BUS_WAIT_MS)
+            for delivery in deliveries:
+                on_message(delivery.data)
+            if deliveries:
+                await bus.ack(topic, BUS_GROUP, [delivery.id for delivery in deliveries])
         except Unavailable as error:
             duty.says = f"the bus is unreachable: {error.detail}"
             await asyncio.sleep(BUS_RETRY_S)

@@ -40,33 +40,37 @@ class EvidenceDuty:
         self._member, self._consensus, self._chain = member, consensus, chain
         self.says = "no evidence is known"
         self._turns = Turns(member, STEP_MS)
-        self._fined: set[bytes] = set()
-        self._accused = lru_cache(_CACHE_SIZE)(self._convicted_by)
+        self._slashed: set[bytes] = set()
+        self._cached_offender = lru_cache(_CACHE_SIZE)(self._find_offender)
 
     async def run(self) -> None:
         """Poll the replica for evidence, file it and slash the offender, until cancelled."""
         while True:
-            for held in (await self._consensus.status()).evidence:
-                accused = self._accused(held.proof)
+            for evidence in (await self._consensus.status()).evidence:
+                accused = self._cached_offender(evidence.proof)
                 if accused is not None and accused != self._member.signer.address and self._member.market.version >= 2:
-                    await self._pursue(decode(held.proof, Evidence), accused)
+                    await self._file_or_slash(decode(evidence.proof, Evidence), accused)
             await asyncio.sleep(LOOK_S)
 
-    def _convicted_by(self, proof: bytes) -> bytes | None:
+    def _find_offender(self, proof: bytes) -> bytes | None:
         """Return the address of the validator that the evidence convicts, or None if the evidence is invalid."""
         return guilty(decode(proof, Evidence), self._member.genesis.ledger_domain(), recover)
 
-    async def _pursue(self, item: Evidence, accused: bytes) -> None:
-        who = f"0x{accused.hex()}"
+    async def _file_or_slash(self, evidence: Evidence, accused: bytes) -> None:
+        accused_hex = f"0x{accused.hex()}"
         if self._member.market.guilt(accused) is None:
             if self._turns.ours((accused, "file"), accused[-1]):
-                receipt = await self._member.file(Kind.EVIDENCE, item)
-                _log.warning("evidence filed", extra={"accused": who, "rule": code_name(receipt.code)})
-        elif isinstance(item.first, SignedVote) and isinstance(item.second, SignedVote) and accused not in self._fined:
-            self.says = f"validator {who} stands convicted"
-            fines = item.offence == Offence.DOUBLE_VOTE and not self._validator_change_pending
-            if fines and self._turns.ours((accused, "fine"), accused[-1], self._chain.block_ms):
-                await self._fine(accused, item.first, item.second)
+                receipt = await self._member.file(Kind.EVIDENCE, evidence)
+                _log.warning("evidence filed", extra={"accused": accused_hex, "rule": code_name(receipt.code)})
+        elif (
+            isinstance(evidence.first, SignedVote)
+            and isinstance(evidence.second, SignedVote)
+            and accused not in self._slashed
+        ):
+            self.says = f"validator {accused_hex} stands convicted"
+            can_slash = evidence.offence == Offence.DOUBLE_VOTE and not self._validator_change_pending
+            if can_slash and self._turns.ours((accused, "fine"), accused[-1], self._chain.block_ms):
+                await self._slash(accused, evidence.first, evidence.second)
 
     @property
     def _validator_change_pending(self) -> bool:
@@ -77,16 +81,16 @@ class EvidenceDuty:
         members = self._member.follower.executor.members
         return members.upcoming is not None or members.epoch > self._member.market.meta.chain_epoch
 
-    async def _fine(self, accused: bytes, first: SignedVote, second: SignedVote) -> None:
+    async def _slash(self, accused: bytes, first: SignedVote, second: SignedVote) -> None:
         server = await self._chain.server_of(accused)
-        found = None if server is None else await self._chain.server(server)
-        if found is None:
+        record = None if server is None else await self._chain.server(server)
+        if record is None:
             return  # the accused may register later
-        if found.stake:
+        if record.stake:
             try:
                 await self._chain.slash(self._member.signer, first, second)
             except RuleRefused as error:
                 _log.warning("slash reverted", extra={"server": server, "rule": error.rule})
                 return
-            _log.warning("stake slashed", extra={"server": server, "wei": found.stake})
-        self._fined.add(accused)
+            _log.warning("stake slashed", extra={"server": server, "wei": record.stake})
+        self._slashed.add(accused)

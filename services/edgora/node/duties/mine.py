@@ -54,7 +54,7 @@ class Mine:
         self._member, self._bus, self._params = member, bus, params
         self.says = "no work round yet"
         self._alarm = member.follower.alarm(WorkRoundOpened, WorkWon)
-        self._opened: asyncio.Queue[WorkRoundOpened] = asyncio.Queue(maxsize=4)
+        self._opened_rounds: asyncio.Queue[WorkRoundOpened] = asyncio.Queue(maxsize=4)
         self._proposals: asyncio.Queue[GrantsPayload] = asyncio.Queue(maxsize=4)
         member.follower.listen(self._on_step)
 
@@ -62,7 +62,7 @@ class Mine:
         """Queue the work rounds that `step` opens."""
         for item in step.events:
             if isinstance(item.event, WorkRoundOpened):
-                _put(self._opened, item.event)
+                _put_evicting(self._opened_rounds, item.event)
 
     async def run(self) -> None:
         """Mine, request grants from the allocators and file them, until cancelled."""
@@ -70,13 +70,13 @@ class Mine:
         async with asyncio.TaskGroup() as group:
             group.create_task(self._mine())
             group.create_task(self._request_grants())
-            group.create_task(self._propose())
+            group.create_task(self._file_grants())
             group.create_task(hear(self, self._bus, grants_topic(index), index, self._on_answer))
 
     # ---- mining
 
     async def _mine(self) -> None:
-        number, tried = 0, 0
+        number, next_nonce = 0, 0
         while True:
             self._alarm.clear()
             round_ = self._member.market.core.state.work_round
@@ -87,18 +87,18 @@ class Mine:
                 await within(IDLE_S, self._alarm.wait())
                 continue
             if round_.number != number:
-                number, tried = round_.number, 0
+                number, next_nonce = round_.number, 0
                 power = dict(round_.grants)[self._member.index]
                 self.says = f"mines in work round {number} with hash power {power}"
             stem = work_stem(self._proof(round_, 0))
-            passed_ms = max(0, self._member.clock.now_ms() - round_.opened_ms)
-            due = passed_ms * self._params.tries_per_s // 1_000 + 1 - tried
-            count = min(due, max(1, int(2 * STEP_S * self._params.tries_per_s)))
+            elapsed_ms = max(0, self._member.clock.now_ms() - round_.opened_ms)
+            tries_left = elapsed_ms * self._params.tries_per_s // 1_000 + 1 - next_nonce
+            count = min(tries_left, max(1, int(2 * STEP_S * self._params.tries_per_s)))
             if count > 0:
-                found = await asyncio.to_thread(search, stem, tried, count, target)
-                tried += count
-                if found is not None:
-                    await self._file(round_, found)
+                nonce = await asyncio.to_thread(search, stem, next_nonce, count, target)
+                next_nonce += count
+                if nonce is not None:
+                    await self._file(round_, nonce)
             await within(STEP_S, self._alarm.wait())
 
     def _proof(self, round_: WorkRound, nonce: int) -> WorkPayload:
@@ -128,7 +128,7 @@ class Mine:
     async def _request_grants(self) -> None:
         """Whenever a work round opens, ask the allocators to propose the grants for the next one."""
         while True:
-            opened = await self._opened.get()
+            opened = await self._opened_rounds.get()
             instance = GrantsInstance(opened.round + 1, self._params, opened.trusted)
             message = GrantsRequest(instance, self._member.genesis.market.solve_ms)
             try:
@@ -138,11 +138,11 @@ class Mine:
 
     def _on_answer(self, data: bytes) -> None:
         try:
-            _put(self._proposals, decode(data, GrantsAnswer).grants)
+            _put_evicting(self._proposals, decode(data, GrantsAnswer).grants)
         except WireError:
             _log.warning("an allocator's grants do not decode", extra={"octets": len(data)})
 
-    async def _propose(self) -> None:
+    async def _file_grants(self) -> None:
         """File each proposal of grants that the ledger would accept."""
         while True:
             proposal = await self._proposals.get()
@@ -152,7 +152,7 @@ class Mine:
             _log.info("grants", extra={"round": proposal.round, "policy": proposal.policy, "rule": code_name(code)})
 
 
-def _put(queue: "asyncio.Queue[T]", item: T) -> None:
+def _put_evicting(queue: "asyncio.Queue[T]", item: T) -> None:
     """Add `item` to the queue, dropping the oldest item if the queue is full."""
     if queue.full():
         queue.get_nowait()

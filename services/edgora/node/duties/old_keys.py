@@ -39,21 +39,23 @@ class OldKeys:
 
     async def look(self) -> None:
         """Delete the keys that no input needs."""
-        keys, own, now = self._keys, self._member.own, self._member.clock.now_ms()
+        keys, server, now = self._keys, self._member.own, self._member.clock.now_ms()
         self._used_ms |= dict.fromkeys(keys.used, now)
         keys.used.clear()
-        if not keys.retired or own is None or own.meta_hash != self._meta_hash:
+        if not keys.retired or server is None or server.meta_hash != self._meta_hash:
             return
-        inputs = await asyncio.to_thread(lambda: [stored.stored_ms for stored in self._blobs.all(Room.INPUTS)])
-        unused = {name for name in keys.retired if self._used_ms[name] < min([now - MAX_DEADLINE_MS, *inputs])}
+        input_times = await asyncio.to_thread(lambda: [stored.stored_ms for stored in self._blobs.all(Room.INPUTS)])
+        unused = {
+            digest for digest in keys.retired if self._used_ms[digest] < min([now - MAX_DEADLINE_MS, *input_times])
+        }
         for path in retired_keys(self._file) if unused else ():
-            name = read_sealing_key(path, "sealing_key_file").public.digest
-            if name in unused - keys.used:
+            digest = read_sealing_key(path, "sealing_key_file").public.digest
+            if digest in unused - keys.used:
                 try:
                     path.unlink()
                 except OSError as error:
                     self.says = f"{path} is not needed any more, and cannot be deleted: {error.strerror}"
                     return
-                del keys.retired[name]
+                del keys.retired[digest]
                 self.says = f"{len(keys.retired)} old sealing keys are kept"
                 _log.info("old sealing key deleted", extra={"path": str(path)})

@@ -72,8 +72,8 @@ class Pacing:
 
     def advertised(self) -> int:
         """Return the advertised speed of one slot, in fuel/s."""
-        own = self._member.own
-        return self._default_speed if own is None or own.advert is None else own.advert.speed
+        server = self._member.own
+        return self._default_speed if server is None or server.advert is None else server.advert.speed
 
     def share(self, ue: bytes) -> int | None:
         """Return the UE's share in fuel/s, or None if the UE has none or the shares have expired."""
@@ -97,14 +97,14 @@ class Pacing:
     def _on_shares(self, data: bytes) -> None:
         """Replace all shares with those in the message, unless the message is older. Duplicates are harmless."""
         try:
-            told = decode(data, Shares)
+            message = decode(data, Shares)
         except WireError as error:
             _log.warning("shares do not decode", extra={"octets": len(data), "detail": error.detail})
             return
-        if told.node != self._member.index or told.issued_ms < self._shares.issued_ms:
+        if message.node != self._member.index or message.issued_ms < self._shares.issued_ms:
             return
-        self._shares = told
-        self._speeds = {share.ue: share.speed for share in told.shares if share.speed}
+        self._shares = message
+        self._speeds = {share.ue: share.speed for share in message.shares if share.speed}
         self.says = (
-            f"{len(self._speeds)} UEs share this server: {sum(self._speeds.values()):,} fuel/s until {told.until_ms}"
+            f"{len(self._speeds)} UEs share this server: {sum(self._speeds.values()):,} fuel/s until {message.until_ms}"
         )

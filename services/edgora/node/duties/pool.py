@@ -55,10 +55,10 @@ class Pool:
         key, address = self._outbox.key, bytes(self._outbox.key.address)
         while True:
             account = self._member.market.account(address)
-            left = 0 if account is None else account.balance
-            if 2 * left < self._refill_wei:
+            balance = 0 if account is None else account.balance
+            if 2 * balance < self._refill_wei:
                 await self._chain.deposit_for(key, address, self._refill_wei)
-                while (account := self._member.market.account(address)) is None or account.balance <= left:
+                while (account := self._member.market.account(address)) is None or account.balance <= balance:
                     await self._member.moved_or(LOOK_S)
             if account is not None and account.cap < account.spent + account.balance:
                 voucher = pool_voucher(self._member, key, account.spent + account.balance)

@@ -25,7 +25,7 @@ MOST_REST_S = 60.0
 GWEI = 10**9
 
 
-def _fix(index: int) -> str:
+def _index_hint(index: int) -> str:
     return (
         f"a server that the genesis document does not name runs with `--index {index}`; else it is another deployment"
     )
@@ -40,15 +40,15 @@ class Registration:
         """`meta_hash` is the hash of our key document. The contract's code must hash to `code_hash`, if given."""
         self._member, self._chain, self._meta_hash, self._code_hash = member, chain, meta_hash, code_hash
         self.says = "not started"
-        self._doing = ""
+        self._refusal_prefix = ""
         self._failed = False
 
     async def run(self) -> None:
         """Wait for the contract, register when it is our turn, then idle until cancelled."""
-        rest_s = LOOK_S
+        delay_s = LOOK_S
         while not await self._try():
-            await asyncio.sleep(rest_s)
-            rest_s = min(2 * rest_s, MOST_REST_S) if self._failed else LOOK_S
+            await asyncio.sleep(delay_s)
+            delay_s = min(2 * delay_s, MOST_REST_S) if self._failed else LOOK_S
         await asyncio.Event().wait()
 
     async def _try(self) -> bool:
@@ -58,7 +58,7 @@ class Registration:
         except Unavailable as error:
             self.says = f"the chain is unreachable: {error.detail}"
         except Refused as error:
-            self.says = f"{self._doing}: {error.detail}" + (f"; {error.fix}" if error.fix else "")
+            self.says = f"{self._refusal_prefix}: {error.detail}" + (f"; {error.fix}" if error.fix else "")
             _log.warning("the contract or the chain refuses", extra={"detail": self.says})
         else:
             self._failed = False
@@ -71,49 +71,51 @@ class Registration:
         chain_id = await self._chain.chain_id()
         if chain_id != genesis.chain_id:
             raise Broken(f"the chain has id {chain_id}, the genesis document names {genesis.chain_id}")
-        found = await self._chain.code_hash(genesis.market_address)
-        if found is None:
+        code_hash = await self._chain.code_hash(genesis.market_address)
+        if code_hash is None:
             self.says = f"waits for the contract at 0x{genesis.market_address.hex()}"
             return False
-        if self._code_hash is not None and found != self._code_hash:
+        if self._code_hash is not None and code_hash != self._code_hash:
             raise Broken(
-                f"the contract's code hash is 0x{found.hex()}, the deployment says 0x{self._code_hash.hex()}: "
+                f"the contract's code hash is 0x{code_hash.hex()}, the deployment says 0x{self._code_hash.hex()}: "
                 "this is another contract or another version"
             )
         return True
 
     async def _registered(self) -> bool:
         chain, signer, index = self._chain, self._member.signer, self._member.index
-        number = await chain.server_of(signer.address)
-        if number is not None:
-            if number != index:
+        chain_index = await chain.server_of(signer.address)
+        if chain_index is not None:
+            if chain_index != index:
                 raise Broken(
-                    f"the chain knows our signer as server {number}, this node runs as {index}", fix=_fix(number)
+                    f"the chain knows our signer as server {chain_index}, this node runs as {index}",
+                    fix=_index_hint(chain_index),
                 )
-            self.says = f"registered as server {number}"
-            known = await chain.server(index)
-            if known is not None and known.meta_hash != self._meta_hash:
-                self._doing = f"registered as server {number}, but its new key document is refused"
-                if known.owner != signer.address:
-                    owner = f"only its owner 0x{known.owner.hex()} may name a new key document"
+            self.says = f"registered as server {chain_index}"
+            on_chain = await chain.server(index)
+            if on_chain is not None and on_chain.meta_hash != self._meta_hash:
+                self._refusal_prefix = f"registered as server {chain_index}, but its new key document is refused"
+                if on_chain.owner != signer.address:
+                    detail = f"only its owner 0x{on_chain.owner.hex()} may name a new key document"
                     fix = "have the owner run `edgora server meta`, or call"
-                    raise Refused(owner, fix=f"{fix} setMeta({index}, 0x{self._meta_hash.hex()})")
+                    raise Refused(detail, fix=f"{fix} setMeta({index}, 0x{self._meta_hash.hex()})")
                 await chain.set_meta(signer, index, self._meta_hash)
                 _log.info("told the contract of a new key document", extra={"server": index})
             return True
-        known_to_ledger = self._member.market.server(index)
-        if known_to_ledger is not None and known_to_ledger.registered:
+        on_ledger = self._member.market.server(index)
+        if on_ledger is not None and on_ledger.registered:
             self.says = "the ledger knows our registration and the chain does not: it was reset, rolled back or swapped"
             return False  # do not pay a second stake
-        self._doing = "our registration is refused"
+        self._refusal_prefix = "our registration is refused"
         stake = self._member.genesis.min_stake_gwei * GWEI
-        offered = await chain.id_for(signer.address, stake)
-        if offered > index:
+        offered_id = await chain.id_for(signer.address, stake)
+        if offered_id > index:
             raise Broken(
-                f"the contract offers id {offered} to us, server {index}: id taken by another", fix=_fix(offered)
+                f"the contract offers id {offered_id} to us, server {index}: id taken by another",
+                fix=_index_hint(offered_id),
             )
-        if offered < index:
-            self.says = f"waits for server {offered} to register first"
+        if offered_id < index:
+            self.says = f"waits for server {offered_id} to register first"
             return False
         await chain.register(signer, signer.address, self._meta_hash, stake)
         _log.info("registered", extra={"server": index})

@@ -31,7 +31,7 @@ ROUNDS = 1_024
 POLICIES = 16
 """The maximum number of policies per round in `Rounds.skipped`."""
 EVERY_POLICY = "*"
-_answers: msgspec.msgpack.Decoder[Answer] = msgspec.msgpack.Decoder(Answer)
+_answer_decoder: msgspec.msgpack.Decoder[Answer] = msgspec.msgpack.Decoder(Answer)
 
 
 class Rounds:
@@ -42,7 +42,7 @@ class Rounds:
     def __init__(self, member: Member, bus: Bus) -> None:
         self._member, self._bus = member, bus
         self.says = "no round yet"
-        self._opened: asyncio.Queue[RoundInstance] = asyncio.Queue(maxsize=8)
+        self._opened_rounds: asyncio.Queue[RoundInstance] = asyncio.Queue(maxsize=8)
         self._sending: set[asyncio.Task[None]] = set()
         self._proposed: tuple[int, set[bytes]] = (0, set())
         """The latest round for which we had proposals, and their payloads. Used to drop duplicates."""
@@ -62,9 +62,9 @@ class Rounds:
                     EVERY_POLICY, number, Reason("SEEN_LATE", EVERY_POLICY, (number, now - item.event.closes_ms))
                 )
                 continue
-            if self._opened.full():
-                self._opened.get_nowait()
-            self._opened.put_nowait(item.event.instance)
+            if self._opened_rounds.full():
+                self._opened_rounds.get_nowait()
+            self._opened_rounds.put_nowait(item.event.instance)
 
     async def run(self) -> None:
         """Publish rounds and collect the allocators' answers, until cancelled."""
@@ -76,7 +76,7 @@ class Rounds:
     async def _publish(self) -> None:
         member = self._member
         while True:
-            instance = await self._opened.get()
+            instance = await self._opened_rounds.get()
             message = RoundRequest(instance, member.clock.now_ms(), member.genesis.market.solve_ms)
             try:
                 await self._bus.publish(rounds_topic(member.index), encode(message))
@@ -87,7 +87,7 @@ class Rounds:
 
     def _on_answer(self, data: bytes) -> None:
         try:
-            answer = _answers.decode(data)
+            answer = _answer_decoder.decode(data)
         except (msgspec.DecodeError, UnicodeDecodeError):
             _log.warning("an allocator's answer does not decode", extra={"octets": len(data)})
             return
@@ -101,9 +101,9 @@ class Rounds:
 
     def _record_skip(self, policy: str, number: int, reason: Reason) -> None:
         """Record why `policy` made no proposal in round `number`."""
-        noted = self.skipped.setdefault(number, [])
-        if len(noted) < POLICIES and policy not in {known.policy for known in noted}:
-            noted.append(Skipped(self._member.index, policy, number, reason))
+        skips = self.skipped.setdefault(number, [])
+        if len(skips) < POLICIES and policy not in {skip.policy for skip in skips}:
+            skips.append(Skipped(self._member.index, policy, number, reason))
 
     def _propose(self, allocation: Allocation) -> None:
         """File a proposal, unless it is a duplicate, its round is over, or the ledger would refuse it."""
@@ -118,16 +118,16 @@ class Rounds:
         self._proposed = (number, proposed | {payload})
         outcome = member.advised(Kind.ALLOCATION, allocation)
         if outcome.code:
-            words = refusal_sentence(outcome.code, refusal_numbers(outcome.output))
-            self.says = f"a proposal of policy {policy} would be refused: {words}"
-            self._record_skip(policy, number, Reason("NOT_SENT", words, (number,)))
+            refusal = refusal_sentence(outcome.code, refusal_numbers(outcome.output))
+            self.says = f"a proposal of policy {policy} would be refused: {refusal}"
+            self._record_skip(policy, number, Reason("NOT_SENT", refusal, (number,)))
             _log.warning("proposal not sent", extra={"policy": policy, "rule": code_name(outcome.code)})
             return
-        task = asyncio.ensure_future(self._order(allocation))
+        task = asyncio.ensure_future(self._file_proposal(allocation))
         self._sending.add(task)
         task.add_done_callback(self._sending.discard)
 
-    async def _order(self, allocation: Allocation) -> None:
+    async def _file_proposal(self, allocation: Allocation) -> None:
         receipt = await self._member.file(Kind.ALLOCATION, allocation)
-        how = "accepted" if not receipt.code else f"refused ({code_name(receipt.code)})"
-        self.says = f"round {allocation.round}: the proposal of policy {allocation.policy} was {how}"
+        outcome = "accepted" if not receipt.code else f"refused ({code_name(receipt.code)})"
+        self.says = f"round {allocation.round}: the proposal of policy {allocation.policy} was {outcome}"

@@ -52,7 +52,7 @@ class Runs:
         self.says = "nothing assigned"
         self.progress: dict[bytes, Reason] = {}
         """What each current task is waiting for, by offer id. `why` shows it."""
-        self._alarm = member.follower.alarm(TaskAssigned, TaskReopened, TaskEnded, concerns=self._concerns)
+        self._alarm = member.follower.alarm(TaskAssigned, TaskReopened, TaskEnded, concerns=self._is_relevant)
         self._workers = Workers(_log, "task not served", self._alarm.set)
         self._filing: set[bytes] = set()
         """The tasks whose RESULT_HASH is being filed. Their workers must not be cancelled.
@@ -60,7 +60,7 @@ class Runs:
         Once the ledger has executed the RESULT_HASH, the task is no longer ours to run, but its worker still waits for
         the receipt.
         """
-        self._begun: dict[bytes, tuple[int, int]] = {}
+        self._starts: dict[bytes, tuple[int, int]] = {}
         """For each offer id, when the task was assigned and how many times we have started it since."""
 
     @property
@@ -75,29 +75,29 @@ class Runs:
                 self._alarm.clear()
                 owed = {duty.offer_id: duty for duty in runs_owed(member.market, member.index)}
                 self._workers.keep_only(owed.keys() | self._filing)
-                self._begun = {offer_id: begun for offer_id, begun in self._begun.items() if offer_id in owed}
+                self._starts = {offer_id: starts for offer_id, starts in self._starts.items() if offer_id in owed}
                 for offer_id, duty in owed.items():
-                    if offer_id not in self._workers and self._may_begin(duty):
-                        self._workers.start(offer_id, self._work(duty))
+                    if offer_id not in self._workers and self._claim_start(duty):
+                        self._workers.start(offer_id, self._serve_traced(duty))
                 self.says = f"{len(self._workers)} tasks in progress" if self._workers else "nothing assigned"
                 await self._alarm.wait()
         finally:
             await self._workers.stop()
 
-    def _concerns(self, event: Event) -> bool:
+    def _is_relevant(self, event: Event) -> bool:
         """Whether the event assigns a task to this server, or reopens or ends a task that this server is running."""
         if isinstance(event, TaskAssigned):
             return event.executor == self._member.index
         return isinstance(event, (TaskReopened, TaskEnded)) and event.offer_id in self._workers
 
-    def _may_begin(self, duty: RunDuty) -> bool:
-        assigned_ms, times = self._begun.get(duty.offer_id, (duty.assigned_ms, 0))
-        times = times if assigned_ms == duty.assigned_ms else 0
-        self._begun[duty.offer_id] = (duty.assigned_ms, times + 1)
-        return times < BEGINNINGS
+    def _claim_start(self, duty: RunDuty) -> bool:
+        assigned_ms, starts = self._starts.get(duty.offer_id, (duty.assigned_ms, 0))
+        starts = starts if assigned_ms == duty.assigned_ms else 0
+        self._starts[duty.offer_id] = (duty.assigned_ms, starts + 1)
+        return starts < BEGINNINGS
 
-    async def _work(self, duty: RunDuty) -> None:
-        began = self._member.clock.now_ms()
+    async def _serve_traced(self, duty: RunDuty) -> None:
+        began_ms = self._member.clock.now_ms()
         failure: str | None = "dropped: the task is no longer ours, or the node stops"
         try:
             failure = await self._serve(duty)
@@ -108,7 +108,7 @@ class Runs:
             failure = type(error).__name__
             raise
         finally:
-            self._record_span(duty, Stage.EXECUTE, began, error=failure)
+            self._record_span(duty, Stage.EXECUTE, began_ms, error=failure)
             self.progress.pop(duty.offer_id, None)
             self._filing.discard(duty.offer_id)
 
@@ -119,31 +119,33 @@ class Runs:
 
     async def _serve(self, duty: RunDuty) -> str | None:
         """Fetch, run, replicate and file one task. Return why the run is not paid, or None if it is paid."""
-        now_ms, began = self._member.clock.now_ms, self._member.clock.now_ms()
+        now_ms, began_ms = self._member.clock.now_ms, self._member.clock.now_ms()
         try:
             record, wasm = await self._fetch_with_retries(duty)
         except Unavailable as error:
-            self._record_span(duty, Stage.FETCH, began, error=error.detail)
+            self._record_span(duty, Stage.FETCH, began_ms, error=error.detail)
             await self._file(duty, Ran(ResultCode.UNAVAILABLE, detail=error.detail))
             return error.detail
-        fetched = now_ms()
-        self._member.work("transfer", fetched - began)
-        self._record_span(duty, Stage.FETCH, began, source=duty.offer.source)
+        fetched_ms = now_ms()
+        self._member.work("transfer", fetched_ms - began_ms)
+        self._record_span(duty, Stage.FETCH, began_ms, source=duty.offer.source)
 
-        ran = await self._paced_run(duty, record, wasm)
-        done = now_ms()
-        self._member.work("run", done - fetched)
-        if ran.sealed is None:
-            await self._file(duty, ran)
-            return _failure(ran)
+        outcome = await self._run_paced(duty, record, wasm)
+        done_ms = now_ms()
+        self._member.work("run", done_ms - fetched_ms)
+        if outcome.sealed is None:
+            await self._file(duty, outcome)
+            return _failure(outcome)
 
-        if ran.code is not ResultCode.OK or ran.log.stderr:
-            await self._bulk.keep_log(duty.offer_id, self._sealed_log(record, ran))
-        result = ResultRecord(duty.offer_id, int(ran.code), ran.digest, ran.sealed)
-        held = await self._bulk.spread(result, lambda have, need: self._set_progress(duty, "RESULT_HELD", have, need))
-        self._member.work("hold", now_ms() - done)
-        self._record_span(duty, Stage.HOLD, done, holders=len(held))
-        await self._file(duty, ran, ran.sealed.cipher_digest, held)
+        if outcome.code is not ResultCode.OK or outcome.log.stderr:
+            await self._bulk.keep_log(duty.offer_id, self._seal_log(record, outcome))
+        result_record = ResultRecord(duty.offer_id, int(outcome.code), outcome.digest, outcome.sealed)
+        held = await self._bulk.spread(
+            result_record, lambda have, need: self._set_progress(duty, "RESULT_HELD", have, need)
+        )
+        self._member.work("hold", now_ms() - done_ms)
+        self._record_span(duty, Stage.HOLD, done_ms, holders=len(held))
+        await self._file(duty, outcome, outcome.sealed.cipher_digest, held)
         return None
 
     def _set_progress(self, duty: RunDuty, code: str, *numbers: int) -> None:
@@ -166,43 +168,49 @@ class Runs:
         module = duty.offer.module_digest
         return record, None if self._runner.knows(module) else await self._bulk.module(module, servers)
 
-    async def _paced_run(self, duty: RunDuty, record: InputRecord, wasm: bytes | None) -> Ran:
-        began = self._member.clock.now_ms()
+    async def _run_paced(self, duty: RunDuty, record: InputRecord, wasm: bytes | None) -> Ran:
+        began_ms = self._member.clock.now_ms()
         pace = self._pacing.choose(duty)
         self.progress.pop(duty.offer_id, None)
         if pace.reason is not None:
             self.progress[duty.offer_id] = pace.reason
         wall_ms = duty.file_by_ms - self._member.ledger_ms() - FILE_LEAD_MS
-        ran = await self._runner.run(record, wasm, wall_ms, pace.speed)
+        outcome = await self._runner.run(record, wasm, wall_ms, pace.speed)
         self.progress.pop(duty.offer_id, None)
-        code, fuel, error = ran.code.name, ran.fuel_used, _failure(ran)
+        code, fuel, error = outcome.code.name, outcome.fuel_used, _failure(outcome)
         self._record_span(
-            duty, Stage.RUN, began, error=error, code=code, fuel_used=fuel, paced_to=pace.speed or "nothing"
+            duty, Stage.RUN, began_ms, error=error, code=code, fuel_used=fuel, paced_to=pace.speed or "nothing"
         )
-        return ran
+        return outcome
 
-    def _sealed_log(self, record: InputRecord, ran: Ran) -> Envelope:
+    def _seal_log(self, record: InputRecord, outcome: Ran) -> Envelope:
         """Seal the run's log so that only the task's owner can read it."""
         key, context = public_key(record.result_key), context_of(self._member.genesis, record.offer)
-        return seal(ran.log.pack(), [key], context, secrets.token_bytes)[0]
+        return seal(outcome.log.pack(), [key], context, secrets.token_bytes)[0]
 
     async def _file(
-        self, duty: RunDuty, ran: Ran, cipher_digest: bytes | None = None, held: tuple[HeldPart, ...] = ()
+        self, duty: RunDuty, outcome: Ran, cipher_digest: bytes | None = None, held: tuple[HeldPart, ...] = ()
     ) -> None:
-        began = self._member.clock.now_ms()
+        began_ms = self._member.clock.now_ms()
         self._filing.add(duty.offer_id)
         member = self._member
-        if ran.key is not None:
-            proof = proof_of_run(ran.key, duty.offer_id, member.index, member.genesis.ledger_domain())
+        if outcome.key is not None:
+            proof = proof_of_run(outcome.key, duty.offer_id, member.index, member.genesis.ledger_domain())
             held = (*held, proof)
-        filing = ResultHash(duty.offer_id, int(ran.code), ran.digest, ran.fuel_used, cipher_digest, held)
+        filing = ResultHash(duty.offer_id, int(outcome.code), outcome.digest, outcome.fuel_used, cipher_digest, held)
         receipt = await member.file(Kind.RESULT_HASH, filing, offer_id=duty.offer_id)
         rule = code_name(receipt.code)
-        self._record_span(duty, Stage.FILE, began, rule=rule)
-        detail = "" if ran.code in PAID_CODES else ran.detail
-        extra = {"task": duty.offer_id, "result": ran.code.name, "fuel": ran.fuel_used, "rule": rule, "detail": detail}
+        self._record_span(duty, Stage.FILE, began_ms, rule=rule)
+        detail = "" if outcome.code in PAID_CODES else outcome.detail
+        extra = {
+            "task": duty.offer_id,
+            "result": outcome.code.name,
+            "fuel": outcome.fuel_used,
+            "rule": rule,
+            "detail": detail,
+        }
         _log.info("result filed", extra=extra)
 
 
-def _failure(ran: Ran) -> str | None:
-    return None if ran.code in PAID_CODES else f"{ran.code.name} {ran.detail}"
+def _failure(outcome: Ran) -> str | None:
+    return None if outcome.code in PAID_CODES else f"{outcome.code.name} {outcome.detail}"

@@ -59,9 +59,9 @@ class Settle:
         The settlement is still resent until the ledger has learnt of the payment, because the chain may drop the block.
         A duplicate is refused before it costs gas.
         """
-        self._sent: dict[bytes | int, int] = {}
+        self._sent_ms: dict[bytes | int, int] = {}
         """When each batch (by id) and each refund (by lock key) was last sent to the chain."""
-        self._gas, self._asked_ms = 0, 0
+        self._gas_price, self._gas_queried_ms = 0, 0
         """The last known gas price in wei, and when it was queried."""
 
     async def run(self) -> None:
@@ -76,16 +76,16 @@ class Settle:
                 await self._certify(duty)
             else:
                 await self._settle(duty)
-            await self._refund()
+            await self._refund_expired()
             await within(LOOK_S, self._alarm.wait())
 
     async def _certify(self, duty: SettlementDuty) -> None:
-        number = duty.payload.batch_id
-        self.says = f"batch {number} is frozen and waits for its SETTLEMENT"
-        if not self._turns.ours((number, "frozen"), duty.first):
+        batch_id = duty.payload.batch_id
+        self.says = f"batch {batch_id} is frozen and waits for its SETTLEMENT"
+        if not self._turns.ours((batch_id, "frozen"), duty.first):
             return
         receipt = await self._member.file(Kind.SETTLEMENT, duty.payload)
-        _log.info("settlement filed", extra={"batch": number, "rule": code_name(receipt.code)})
+        _log.info("settlement filed", extra={"batch": batch_id, "rule": code_name(receipt.code)})
 
     async def _settle(self, duty: SettlementDuty) -> None:
         member, record = self._member, duty.batch.record
@@ -99,8 +99,8 @@ class Settle:
         if await self._gas_too_expensive(record, now):
             self._turns.clear()  # restart the turns once gas is cheaper, or all validators would settle at once
             return
-        ours = self._turns.ours((record.id, "certified"), duty.first, self._chain.block_ms)
-        if not ours or now - self._sent.get(record.id, 0) < AGAIN_MS:
+        our_turn = self._turns.ours((record.id, "certified"), duty.first, self._chain.block_ms)
+        if not our_turn or now - self._sent_ms.get(record.id, 0) < AGAIN_MS:
             return
         archived = member.follower.archive.batches.get(record.id)
         if archived is None or archived.settlement_tx is None:
@@ -115,7 +115,7 @@ class Settle:
     async def _send(self, record: BatchRecord, tasks: Sequence[bytes], proof: ReceiptProof, now: int) -> None:
         """Call `settle` on the contract to pay a batch."""
         member = self._member
-        self._sent[record.id] = now
+        self._sent_ms[record.id] = now
         try:
             mined = await self._chain.settle(member.signer, record.id, record.task_root, record.payload, proof)
         except RuleRefused as error:
@@ -126,33 +126,33 @@ class Settle:
         except Unknown as error:
             _log.warning("settle outcome unknown", extra={"batch": record.id, "detail": error.detail})
         except Unavailable as error:
-            del self._sent[record.id]
+            del self._sent_ms[record.id]
             self.says = f"the chain is unreachable: {error.detail}"
         else:
             self._last_paid = record.id
             self.gas_used[record.id] = mined.gas_used
-            which, gas, lines = (record.id, member.index), mined.gas_used, len(tasks)
+            span_key, gas, lines = (record.id, member.index), mined.gas_used, len(tasks)
             for task in tasks:
-                member.over(task, Stage.CHAIN, now, *which, batch=record.id, gas=gas, lines=lines)
+                member.over(task, Stage.CHAIN, now, *span_key, batch=record.id, gas=gas, lines=lines)
             _log.info("batch settled", extra={"batch": record.id, "gas": mined.gas_used, "chain_tx": mined.tx_hash})
 
     async def _gas_too_expensive(self, batch: BatchRecord, now: int) -> bool:
         """Whether the batch should wait because gas costs more than users pay for it."""
         params = self._member.genesis.market
-        paid = 1_000 * params.gas_price
-        if not paid or self._last_paid == batch.id or now - batch.frozen_ms > params.margin_ms // 2:
+        paid_price = 1_000 * params.gas_price
+        if not paid_price or self._last_paid == batch.id or now - batch.frozen_ms > params.margin_ms // 2:
             return False
-        if now - self._asked_ms >= ASK_MS:
+        if now - self._gas_queried_ms >= ASK_MS:
             with suppress(Unavailable):  # `_send` reports an unreachable chain
-                self._gas = await self._chain.gas_price()
-            self._asked_ms = now
-        if self._gas > paid:
-            self.says = f"batch {batch.id} waits until gas is cheaper: it costs {self._gas:,} wei, users pay {paid:,}"
-        return self._gas > paid
+                self._gas_price = await self._chain.gas_price()
+            self._gas_queried_ms = now
+        if self._gas_price > paid_price:
+            self.says = f"batch {batch.id} waits until gas is cheaper: it costs {self._gas_price:,} wei, users pay {paid_price:,}"
+        return self._gas_price > paid_price
 
     # ---- refunds
 
-    async def _refund(self) -> None:
+    async def _refund_expired(self) -> None:
         """Refund expired locks that can no longer pay for a task. Users who pay for gas must do this themselves."""
         latest = self._facts.latest
         if latest is None or self._member.genesis.market.gas_price:
@@ -162,13 +162,15 @@ class Settle:
         for lock in refundable_locks(member.market, chain_s):
             key = bytes(lock_key(lock.ue, lock.offer))
             first = int.from_bytes(key[:8], "big") % member.market.core.validators
-            if self._turns.ours(key, first, self._chain.block_ms) and now - self._sent.get(key, 0) >= AGAIN_MS:
-                self._sent[key] = now
-                await self._refund_one(lock)
-        if len(self._sent) > 1_024:
-            self._sent = {name: at for name, at in self._sent.items() if now - at < AGAIN_MS}
+            if self._turns.ours(key, first, self._chain.block_ms) and now - self._sent_ms.get(key, 0) >= AGAIN_MS:
+                self._sent_ms[key] = now
+                await self._refund_lock(lock)
+        if len(self._sent_ms) > 1_024:
+            self._sent_ms = {
+                sent_key: sent_ms for sent_key, sent_ms in self._sent_ms.items() if now - sent_ms < AGAIN_MS
+            }
 
-    async def _refund_one(self, lock: Lock) -> None:
+    async def _refund_lock(self, lock: Lock) -> None:
         try:
             await self._chain.refund(self._member.signer, lock.ue, lock.offer)
             _log.info("lock refunded", extra={"task": lock.offer})

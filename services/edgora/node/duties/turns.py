@@ -18,8 +18,8 @@ class Turns:
         self._member, self._step_ms = member, step_ms
         self._since: dict[Hashable, int] = {}
 
-    def ours(self, what: Hashable, first: int = 0, block_ms: int = 0) -> bool:
-        """Return whether our turn for the job `what` has come. The first call for a job starts its turns.
+    def ours(self, job: Hashable, first: int = 0, block_ms: int = 0) -> bool:
+        """Return whether our turn for the job `job` has come. The first call for a job starts its turns.
 
         `first` is the position of the validator that goes first. For a job on the chain, pass the chain's block
         interval as `block_ms`: a turn then lasts at least two blocks. A server that is not a validator never gets a
@@ -27,15 +27,15 @@ class Turns:
         """
         step_ms = min(max(self._step_ms, 2 * block_ms), MOST_STEP_MS)
         core, now = self._member.market.core, self._member.clock.now_ms()
-        place, begun = core.place_of(self._member.index), self._since.setdefault(what, now)
-        return place is not None and now - begun >= (place - first) % core.validators * step_ms
+        index, since_ms = core.place_of(self._member.index), self._since.setdefault(job, now)
+        return index is not None and now - since_ms >= (index - first) % core.validators * step_ms
 
-    def pause(self, what: Hashable) -> None:
-        """Restart the turns for `what` after a delay of `step_ms` per validator.
+    def pause(self, job: Hashable) -> None:
+        """Restart the turns for `job` after a delay of `step_ms` per validator.
 
         Call this after doing the job, because the ledger may not show the effect yet.
         """
-        self._since[what] = self._member.clock.now_ms() + self._member.market.core.validators * self._step_ms
+        self._since[job] = self._member.clock.now_ms() + self._member.market.core.validators * self._step_ms
 
     def clear(self) -> None:
         """Forget all jobs, so that their turns start again from the beginning."""

@@ -13,9 +13,9 @@ __all__ = ["Workers"]
 class Workers:
     """A duty's workers by offer id. A failed worker is logged and removed; the duty decides whether to retry."""
 
-    def __init__(self, log: logging.Logger, failure: str, ended: Callable[[], None]) -> None:
-        """`failure` is the log message for a failed worker. `ended` is called whenever a worker ends."""
-        self._log, self._failure, self._ended = log, failure, ended
+    def __init__(self, log: logging.Logger, failure_message: str, on_end: Callable[[], None]) -> None:
+        """`failure_message` is the log message for a failed worker. `on_end` is called whenever a worker ends."""
+        self._log, self._failure_message, self._on_end = log, failure_message, on_end
         self._tasks: dict[bytes, asyncio.Task[None]] = {}
 
     def __len__(self) -> int:
@@ -30,12 +30,14 @@ class Workers:
 
     def _done(self, offer_id: bytes, task: asyncio.Task[None]) -> None:
         del self._tasks[offer_id]
-        self._ended()
+        self._on_end()
         error = None if task.cancelled() else task.exception()
         if isinstance(error, EdgoraError):
-            self._log.warning(self._failure, extra={"task": offer_id, "code": error.code, "detail": error.detail})
+            self._log.warning(
+                self._failure_message, extra={"task": offer_id, "code": error.code, "detail": error.detail}
+            )
         elif error is not None:
-            self._log.error(self._failure, extra={"task": offer_id}, exc_info=error)
+            self._log.error(self._failure_message, extra={"task": offer_id}, exc_info=error)
 
     def keep_only(self, wanted: Container[bytes]) -> None:
         """Cancel every worker whose offer id is not in `wanted`."""
