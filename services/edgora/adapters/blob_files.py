@@ -66,7 +66,8 @@ class BlobFiles:
             for unfinished in room_folder.glob("*.*"):  # only unfinished files have a suffix
                 unfinished.unlink()
         # With two connections, a read never waits for a write's fsync.
-        self._writer, self._reader = (_Rows(folder / "small.sqlite") for _ in range(2))
+        self._writer = _Rows(folder / "small.sqlite")
+        self._reader = _Rows(folder / "small.sqlite")
 
     def _path(self, room: Room, key: bytes) -> Path:
         return self._folder / room / key.hex()

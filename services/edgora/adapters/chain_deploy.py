@@ -134,8 +134,8 @@ async def check_deployment(chain: Chain, deployment: Deployment) -> None:
         raise NotFound(f"no contract at {deployment.address}", field="address", fix="run the deploy command first")
     if "0x" + actual_hash.hex() != deployment.code_hash:
         raise Conflict(
-            f"the contract at {deployment.address} has code hash 0x{actual_hash.hex()} instead of {deployment.code_hash}: "
-            "other parameters or another version",
+            f"the contract at {deployment.address} has code hash 0x{actual_hash.hex()} instead of "
+            f"{deployment.code_hash}: other parameters or another version",
             field="code_hash",
         )
 

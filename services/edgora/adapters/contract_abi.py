@@ -62,11 +62,11 @@ class Interface:
         entry = self._events.get(log.topics[0]) if log.topics else None
         if entry is None:
             return None
-        types, indexed = get_abi_input_types(entry), [parameter["indexed"] for parameter in entry["inputs"]]
+        types = get_abi_input_types(entry)
+        indexed = [parameter["indexed"] for parameter in entry["inputs"]]
         topics = iter(log.topics[1:])
-        data_values = iter(
-            abi_decode([kind for kind, in_topic in zip(types, indexed, strict=True) if not in_topic], log.data)
-        )
+        data_types = [kind for kind, in_topic in zip(types, indexed, strict=True) if not in_topic]
+        data_values = iter(abi_decode(data_types, log.data))
         values = [
             abi_decode([kind], next(topics))[0] if in_topic else next(data_values)
             for kind, in_topic in zip(types, indexed, strict=True)
@@ -129,7 +129,6 @@ def facts(logs: Sequence[Log]) -> list[FoundFact]:
             case "ServerSlashed":
                 values = (values[0], values[2])  # the ledger does not need the reporter
         if (fact := _fact(name, values)) is not None:
-            found_facts.append(
-                FoundFact(log.block_number, ChainFact(log.block_hash, log.tx_index, log.log_index, fact))
-            )
+            chain_fact = ChainFact(log.block_hash, log.tx_index, log.log_index, fact)
+            found_facts.append(FoundFact(log.block_number, chain_fact))
     return found_facts

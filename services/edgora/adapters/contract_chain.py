@@ -115,9 +115,8 @@ class ContractChain(ABC):
         """Record the block interval since the last call, for `block_ms`. Return `latest`."""
         previous, self._last_block = self._last_block, latest
         if previous is not None and latest.number > previous.number:
-            self._intervals_ms.append(
-                1000 * max(0, latest.time_s - previous.time_s) // (latest.number - previous.number)
-            )
+            elapsed_ms = 1000 * max(0, latest.time_s - previous.time_s)
+            self._intervals_ms.append(elapsed_ms // (latest.number - previous.number))
         return latest
 
     async def final(self) -> int | None:
@@ -203,7 +202,7 @@ class ContractChain(ABC):
 
     async def slash(self, key: SigningKey, first: SignedVote, second: SignedVote) -> Mined:
         vote = first.vote
-        pair = (part for item in (first, second) for part in (item.vote.block_hash, item.signature))
+        pair = (first.vote.block_hash, first.signature, second.vote.block_hash, second.signature)
         return await self.transact(key, "slash", vote.phase, vote.epoch, vote.view, vote.height, *pair)
 
     async def advance_epoch(self, key: SigningKey, handover: Handover) -> Mined:

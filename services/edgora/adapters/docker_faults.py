@@ -32,9 +32,10 @@ __all__ = ["DockerFaults"]
 T = TypeVar("T")
 
 _NODE_SERVICE = re.compile(r"node([0-9]{1,2})")
-_PROJECT_LABEL, _SERVICE_LABEL, _ONE_OFF_LABEL, _NETWORK_LABEL = (
-    f"com.docker.compose.{label}" for label in ("project", "service", "oneoff", "network")
-)
+_PROJECT_LABEL = "com.docker.compose.project"
+_SERVICE_LABEL = "com.docker.compose.service"
+_ONE_OFF_LABEL = "com.docker.compose.oneoff"
+_NETWORK_LABEL = "com.docker.compose.network"
 _TIMEOUT_S = 30.0
 _SET_LIE = ("edgora", "node", "lie")
 _READ_LIE = ("cat", "/node/lie")
@@ -79,7 +80,8 @@ class DockerFaults:
             timeout=_TIMEOUT_S,
             trust_env=False,
         )
-        self._lock, self._load_lock = asyncio.Lock(), asyncio.Lock()
+        self._lock = asyncio.Lock()
+        self._load_lock = asyncio.Lock()
         self._lies: dict[int, Lie | None] = {}
         self._last_faults: dict[int, NodeFault] = {}
 

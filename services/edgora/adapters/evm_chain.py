@@ -166,13 +166,15 @@ class EvmChain(ContractChain):
                 applied.append((computation, receipt.gas_used - cumulative_gas))
                 cumulative_gas = receipt.gas_used
         self._backend.mine_blocks(1)
-        block, tx_indexes = self._newest(), itertools.count()
+        block = self._newest()
+        tx_indexes = itertools.count()
         outcomes: list[Mined | Refused] = []
         for tx, result in zip(batch, applied, strict=True):
             if isinstance(result, Refused):
                 outcomes.append(result)
                 continue
-            (computation, gas_used), tx_index = result, next(tx_indexes)
+            computation, gas_used = result
+            tx_index = next(tx_indexes)
             if computation.is_error:
                 outcomes.append(_refusal(computation))
             else:

@@ -49,9 +49,8 @@ class HttpRelay:
         self, method: str, url: str, headers: Mapping[str, str], body: AsyncIterator[bytes] | None
     ) -> AsyncIterator[Relayed]:
         """Forward a request and yield the response. Raises NoAnswer if the server does not respond."""
-        request_headers = {name: headers[name] for name in _REQUEST_HEADERS if name in headers} | {
-            "accept-encoding": "identity"
-        }
+        request_headers = {name: headers[name] for name in _REQUEST_HEADERS if name in headers}
+        request_headers["accept-encoding"] = "identity"
         request = self._http.build_request(method, url, headers=request_headers, content=body)
         try:
             response = await self._http.send(request, stream=True)

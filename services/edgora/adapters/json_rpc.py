@@ -81,7 +81,8 @@ def _revert_data(code: object, message: str, data: object) -> bytes | None:
     if isinstance(data, Mapping):
         data = data.get("data", data.get("result"))
     match = re.search(r"0x((?:[0-9a-f]{2})*)$", data, re.IGNORECASE) if isinstance(data, str) else None
-    if code != 3 and "revert" not in message.lower() and not (match and match[1]):
+    has_data = match and match[1]
+    if code != 3 and "revert" not in message.lower() and not has_data:  # geth reports a revert with code 3
         return None
     return bytes.fromhex(match[1]) if match else b""
 
@@ -98,7 +99,10 @@ def failure(method: str, error: Mapping[str, Any], status: int = 200) -> EdgoraE
     detail = f"the chain refused {method}: {message}"
     if _NO_FUNDS.search(message):
         return Refused(detail, field="sender", fix="send ether to the account that pays")
-    return next((kind(detail) for pattern, kind in _ERROR_PATTERNS if pattern.search(message)), Refused(detail))
+    for pattern, kind in _ERROR_PATTERNS:
+        if pattern.search(message):
+            return kind(detail)
+    return Refused(detail)
 
 
 class JsonRpc:

@@ -103,7 +103,9 @@ class EgressQueue:
 
     def take(self, traffic: TrafficClass, octets: int) -> bytes:
         """Remove and join the next frames of a class: as many as fit in `octets`, but at least one if any is queued."""
-        queue, batch, size = self._queues[traffic], list[bytes](), 0
+        queue = self._queues[traffic]
+        batch: list[bytes] = []
+        size = 0
         while queue and (not batch or size + len(queue[0]) <= octets):
             batch.append(queue.popleft())
             size += len(batch[-1])
@@ -116,7 +118,8 @@ class EgressQueue:
         All sync frames are dropped, because the peer that requested them has given up.
         """
         for traffic, queue in self._queues.items():
-            while queue and self._sizes[traffic] > (0 if traffic is TrafficClass.SYNC else keep):
+            limit = 0 if traffic is TrafficClass.SYNC else keep
+            while queue and self._sizes[traffic] > limit:
                 self._drop(traffic)
 
     def _drop(self, traffic: TrafficClass) -> None:

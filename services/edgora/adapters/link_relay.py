@@ -27,7 +27,10 @@ class Way:
 
     def set(self, *, cut: bool, delay_s: float = 0.0) -> None:
         self.delay_s = delay_s
-        (self._open.clear if cut else self._open.set)()
+        if cut:
+            self._open.clear()
+        else:
+            self._open.set()
 
     async def open(self) -> None:
         """Wait until this direction is not cut."""
@@ -77,7 +80,7 @@ async def _forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, d
     now = asyncio.get_running_loop().time
 
     async def read() -> None:
-        data = b"-"
+        data = b"-"  # not empty, so that the loop starts
         while data:
             try:
                 data = await reader.read(_CHUNK_OCTETS)

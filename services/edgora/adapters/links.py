@@ -201,7 +201,8 @@ class Links:
     # ---- sending -----------------------------------------------------------------------------------------------------
 
     def _push(self, peer: _Peer, traffic: TrafficClass, data: bytes) -> None:
-        fits, connection = peer.queue.push(traffic, data), peer.connections.get(traffic)
+        fits = peer.queue.push(traffic, data)
+        connection = peer.connections.get(traffic)
         if not peer.connections:
             peer.queue.clear(keep=_OFFLINE_OCTETS)
         elif connection is None:
@@ -313,9 +314,8 @@ class Links:
         connected = False
         try:
             async with asyncio.timeout(SILENCE_S):
-                peer, traffic = await (
-                    self._client_handshake(stream, *dialled) if dialled else self._server_handshake(stream)
-                )
+                handshake = self._client_handshake(stream, *dialled) if dialled else self._server_handshake(stream)
+                peer, traffic = await handshake
             connected = True
             connection = _Connection(stream, traffic, self._now())
             if traffic in peer.connections:

@@ -48,12 +48,10 @@ class MemoryBus:
         stale_ms: int = 5_000,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        self._max_entries, self._max_age_s, self._stale_s, self._clock = (
-            kept,
-            kept_ms / 1000.0,
-            stale_ms / 1000.0,
-            clock,
-        )
+        self._max_entries = kept
+        self._max_age_s = kept_ms / 1000.0
+        self._stale_s = stale_ms / 1000.0
+        self._clock = clock
         self._topics: dict[str, _Topic] = {}
         self._closed = False
 
@@ -63,6 +61,7 @@ class MemoryBus:
         now = self._clock()
         stream.last += 1
         stream.entries[stream.last] = now, data
+        # Drop the oldest entry while there are too many, or it is too old.
         while len(stream.entries) > self._max_entries or next(iter(stream.entries.values()))[0] < now - self._max_age_s:
             stream.entries.popitem(last=False)
         stream.arrival.set()
@@ -92,12 +91,13 @@ class MemoryBus:
             del state.pending[dropped]
         due = [number for number, delivered_at in state.pending.items() if now - delivered_at >= self._stale_s][:limit]
         for number in due:
-            del state.pending[number]
+            del state.pending[number]  # so that it moves to the end
             state.pending[number] = now
         return due
 
     def _take_new(self, stream: _Topic, state: _Group, limit: int) -> list[int]:
-        first = max(state.seen + 1, next(iter(stream.entries), stream.last + 1))
+        oldest = next(iter(stream.entries), stream.last + 1)
+        first = max(state.seen + 1, oldest)
         numbers = list(range(first, min(stream.last, first + limit - 1) + 1))
         if numbers:
             state.seen = numbers[-1]

@@ -132,7 +132,8 @@ class MemoryNetwork:
 
     def dial(self, caller: "_MemoryCarrier", peer: int) -> Stream:
         """Open a stream to `peer`. Raises ConnectionRefusedError if the link is cut or the peer is not listening."""
-        pair, callee = frozenset((caller.index, peer)), self.listening.get(peer)
+        pair = frozenset((caller.index, peer))
+        callee = self.listening.get(peer)
         if pair in self._cut_pairs or callee is None:
             raise ConnectionRefusedError(f"validator {peer} cannot be reached")
 
@@ -141,7 +142,8 @@ class MemoryNetwork:
 
         caller_end, callee_end = new_end(callee.key), new_end(caller.key)
         caller_end.other, callee_end.other = callee_end, caller_end
-        self._streams[pair] = [*(stream for stream in self._streams.get(pair, []) if not stream.closed), caller_end]
+        open_streams = [stream for stream in self._streams.get(pair, []) if not stream.closed]
+        self._streams[pair] = [*open_streams, caller_end]
         self._background.start(callee.accept(callee_end))
         return caller_end
 

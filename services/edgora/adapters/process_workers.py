@@ -36,7 +36,8 @@ class Processes:
         try:
             while waiting or busy:
                 while waiting and len(busy) < self.count:
-                    worker, (item, tries) = idle.pop() if idle else _Worker(), waiting.popleft()
+                    worker = idle.pop() if idle else _Worker()
+                    item, tries = waiting.popleft()
                     busy[worker.connection] = worker, item, tries
                     worker.give(task, item)
                 for ready in wait(list(busy)):
@@ -49,10 +50,8 @@ class Processes:
                         if tries < TRIES:
                             waiting.appendleft((item, tries + 1))
                         else:
-                            yield (
-                                item,
-                                Lost(f"{TRIES} processes that had this piece ended, the last one with {exit_status}"),
-                            )
+                            detail = f"{TRIES} processes that had this piece ended, the last one with {exit_status}"
+                            yield item, Lost(detail)
                     else:
                         idle.append(worker)
                         yield item, result

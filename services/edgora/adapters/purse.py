@@ -121,12 +121,14 @@ class Purse:
         return Bill(data, wei, self._max_fee(fields, fields, balance - wei), balance, fields)
 
     async def _resume_bill(self, sent: _SavedTx, tx: Mapping[str, Any] | None) -> Bill:
-        fields, fee = signed_fields(sent.raw), int(sent.fee)
+        fields = signed_fields(sent.raw)
+        fee = int(sent.fee)
         if tx is None or tx["blockNumber"] is None:
             with suppress(Unavailable):  # gas is above the cap: the transaction keeps waiting at its old fee
                 fees = await self.chain.fees()
                 if fields["gas"] * fees["maxFeePerGas"] > fee:
-                    fee = max(fee, self._max_fee(fields, fees, await self.chain.balance(self.address) - int(sent.wei)))
+                    spendable = await self.chain.balance(self.address) - int(sent.wei)
+                    fee = max(fee, self._max_fee(fields, fees, spendable))
         return Bill(sent.data, int(sent.wei), fee, int(sent.before), fields, sent)
 
     def _max_fee(self, fields: Fields, fees: Mapping[str, int], balance: int) -> int:
@@ -168,10 +170,12 @@ class Purse:
 
     async def _send_and_wait(self, bill: Bill, path: Path, tries: int = 4) -> Mapping[str, Any]:
         """Send or resume the bill's transaction. Return its receipt, or the receipt of its replacement."""
-        sent, max_price_wei = bill.sent, bill.fee // bill.fields["gas"]
+        sent = bill.sent
+        max_price_wei = bill.fee // bill.fields["gas"]
 
         def save(raw: bytes, fields: Fields) -> None:
-            amounts, earlier = (str(bill.wei), str(bill.fee), str(bill.before)), tuple(sending.hashes)
+            amounts = (str(bill.wei), str(bill.fee), str(bill.before))
+            earlier = tuple(sending.hashes)
             signed = _SavedTx(self.chain.market, bill.data, *amounts, fields["nonce"], raw, earlier)
             write_file(path, msgspec.json.encode(signed))
             if earlier:
@@ -199,10 +203,12 @@ class Purse:
 
     def _wei_received(self, receipt: Mapping[str, Any]) -> int:
         """Return the wei that the contract paid to this address in a transaction."""
-        gained, market = 0, int.from_bytes(self.chain.market, "big")
+        gained = 0
+        market = int.from_bytes(self.chain.market, "big")
         for log in receipt["logs"]:
             topics = tuple(bytes.fromhex(topic[2:]) for topic in log["topics"])
-            name, values = interface().event(Log(0, b"", 0, 0, topics, bytes.fromhex(log["data"][2:]))) or ("", ())
+            data = bytes.fromhex(log["data"][2:])
+            name, values = interface().event(Log(0, b"", 0, 0, topics, data)) or ("", ())  # the position is not needed
             if name in _PAYMENT_EVENTS and values[-2] == self.address:
                 gained += values[-1]
             elif name == "Deposited" and values[0] == self.address and int(log["address"], 16) != market:
@@ -210,9 +216,10 @@ class Purse:
         return gained
 
     def _check_balance(self, balance: int, wei: int, fee: int) -> None:
-        """Raise Refused if the balance `balance` does not cover a payment and its fee."""
+        """Raise Refused if `balance` does not cover a payment and its fee."""
         if balance < wei + fee:
-            address, missing = f"0x{self.address.hex()}", wei + fee - balance
+            address = f"0x{self.address.hex()}"
+            missing = wei + fee - balance
             raise Refused(
                 f"{address} has {ether(balance)}; {ether(wei)} and at most {ether(fee)} for gas are needed",
                 field="balance",

@@ -83,7 +83,9 @@ class _Cluster:
 
 def _remote_function() -> Callable[[bytes], tuple[bytes, str]]:
     """Return the function that workers run. It is nested, so Ray sends its code instead of a name to import."""
-    our_version, folder, import_paths = metadata.version("edgora"), Path.cwd(), list(sys.path)
+    our_version = metadata.version("edgora")
+    folder = Path.cwd()
+    import_paths = list(sys.path)
 
     def perform(data: bytes) -> tuple[bytes, str]:
         """Run a pickled task. Return the pickled result and an error message, one of which is empty."""
@@ -102,10 +104,8 @@ def _remote_function() -> Callable[[bytes], tuple[bytes, str]]:
         except metadata.PackageNotFoundError:
             worker_version = "none"
         if worker_version != our_version:
-            return (
-                b"",
-                f"{socket.gethostname()} has another Edgora than this machine: {worker_version}, not {our_version}",
-            )
+            host = socket.gethostname()
+            return b"", f"{host} has another Edgora than this machine: {worker_version}, not {our_version}"
         task, item = pickle.loads(data)  # noqa: S301 - from the user's own command
         return pickle.dumps(task(item)), ""
 
@@ -133,7 +133,8 @@ def _run_with_retries(
             start(item, 1)
         if not running:
             return
-        item, tries = running.pop(future := finished.get())
+        future = finished.get()
+        item, tries = running.pop(future)
         try:
             result = future.result()
         except lost as error:

@@ -25,7 +25,8 @@ async def connect(host: str, port: int, turn: int = 0) -> socket.socket:
 
     `turn` selects one of the host's addresses. Increase it with each retry, because IPv6 may fail where IPv4 works.
     """
-    loop, endpoint = asyncio.get_running_loop(), f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+    loop = asyncio.get_running_loop()
+    endpoint = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
     try:
         addresses = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError) as error:

@@ -63,7 +63,8 @@ class RpcChain(ContractChain):
         super().__init__(market)
         self._node = JsonRpc(url, timeout_s=call_timeout_s, sleep=sleep)
         self.rpc = self._node.call
-        self.most_fee_wei, self.sleep = most_fee_gwei * 10**9, sleep
+        self.most_fee_wei = most_fee_gwei * 10**9
+        self.sleep = sleep
         self._chain_id: int | None = None
         self._log_window = _MAX_LOG_WINDOW
         self.waiting: set[tuple[bytes, int]] = set()
@@ -95,7 +96,7 @@ class RpcChain(ContractChain):
             block = await self._block("finalized", tries=1)
         except (Behind, Refused):  # geth says "finalized block not found"; old clients lack the tag
             return None
-        return (block.number or None) if block else None
+        return block.number if block and block.number > 0 else None
 
     async def _block(self, tag: str, **options: int) -> ChainBlock | None:
         block = await self.rpc("eth_getBlockByNumber", tag, False, **options)
@@ -205,7 +206,8 @@ class RpcChain(ContractChain):
         """
         base, tip = await self._base_fee_and_tip()
         if base + tip > self.most_fee_wei:
-            price_gwei, max_gwei = (base + tip) / 1e9, self.most_fee_wei // 10**9
+            price_gwei = (base + tip) / 1e9
+            max_gwei = self.most_fee_wei // 10**9
             fix = "wait until gas is cheaper; a node's limit is EDGORA_CHAIN_MOST_FEE_GWEI"
             raise Unavailable(f"gas costs {price_gwei:.1f} gwei now, and we pay {max_gwei} at most", fix=fix)
         return {"maxFeePerGas": min(2 * base + tip, self.most_fee_wei), "maxPriorityFeePerGas": tip}

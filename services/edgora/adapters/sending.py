@@ -82,9 +82,8 @@ class Sending:
         try:
             await self._sign_and_send(self.fields)
         except Underpriced:  # this node's minimum tip is above the chain's median
-            higher_fees = {
-                name: self.fields[name] + _EXTRA_TIP_WEI for name in ("maxPriorityFeePerGas", "maxFeePerGas")
-            }
+            names = ("maxPriorityFeePerGas", "maxFeePerGas")
+            higher_fees = {name: self.fields[name] + _EXTRA_TIP_WEI for name in names}
             if higher_fees["maxFeePerGas"] > self._max_fee_wei:
                 raise
             await self._sign_and_send({**self.fields, **higher_fees})
@@ -107,18 +106,17 @@ class Sending:
         nonce_taken = blocked = False
         try:
             for attempt in range(BLOCK_S // _STUCK_S):
-                if receipt := await self._poll_receipt(0 if stuck and attempt == 0 else _STUCK_S):
+                timeout_s = 0 if stuck and attempt == 0 else _STUCK_S
+                if receipt := await self._poll_receipt(timeout_s):
                     return receipt
                 with suppress(Unavailable, Refused):  # an earlier attempt may still be mined
                     lowest_nonce = await self._chain.nonce(self._key.address, "latest")  # the lowest unmined nonce
                     nonce_taken = lowest_nonce > self.fields["nonce"]
                     if nonce_taken:
                         break
-                    abandoned = (
-                        lowest_nonce < self.fields["nonce"]
-                        and (self._key.address, lowest_nonce) not in self._chain.waiting
-                    )
-                    blocked = abandoned and self._save is not None
+                    awaited = (self._key.address, lowest_nonce) in self._chain.waiting
+                    abandoned = lowest_nonce < self.fields["nonce"] and not awaited
+                    blocked = abandoned and self._save is not None  # never cancel a person's transaction
                     if blocked:
                         continue
                     if abandoned:

@@ -76,11 +76,13 @@ class ShelfDb:
     def newest(
         self, room: Room, below: int | None, limit: int, labels: Mapping[str, int | bytes] = {}
     ) -> Sequence[tuple[int, bytes]]:
-        conditions, values = ["number < ?"], list[int | bytes]([2**63 - 1 if below is None else below])
+        conditions = ["number < ?"]
+        values: list[int | bytes] = [2**63 - 1 if below is None else below]
         for rank, label in enumerate(sorted(labels, key=_FILTER_LABELS.index)):
             columns = ("source", "executor") if label == "server" else (label,)
             plus = "+" if rank else ""  # a unary plus keeps SQLite from using a less selective label's index
-            conditions.append(f"({' OR '.join(f'{plus}{column} = ?' for column in columns)})")
+            any_column = " OR ".join(f"{plus}{column} = ?" for column in columns)
+            conditions.append(f"({any_column})")
             values += [labels[label]] * len(columns)
         query = f"SELECT number, data FROM {room} WHERE {' AND '.join(conditions)} ORDER BY number DESC LIMIT ?"
         return [(number, bytes(data)) for number, data in self._db.execute(query, (*values, limit))]

@@ -27,7 +27,8 @@ class SystemClock:
 
     def now_ms(self) -> Millis:
         steady = self._steady_ns()
-        elapsed_ns, self._read_at = steady - self._read_at, steady
+        elapsed_ns = steady - self._read_at
+        self._read_at = steady
         wall = self._wall_ns()
         if wall < self._now_ns + elapsed_ns:  # the system time was set back
             wall = max(wall, self._now_ns + elapsed_ns // 2)

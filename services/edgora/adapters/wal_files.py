@@ -10,6 +10,7 @@ import fcntl
 import os
 import threading
 from collections.abc import Sequence
+from itertools import pairwise
 from pathlib import Path
 
 from edgora.adapters.durable import reserve, sync, sync_directory, write_file
@@ -176,11 +177,7 @@ class WalFiles:
     def drop_before(self, index: int) -> None:
         with self._mutex:
             # A segment ends where the next one begins; the last one is always kept.
-            obsolete = [
-                first
-                for first, end in zip(self._segment_starts, self._segment_starts[1:], strict=False)
-                if end <= index
-            ]
+            obsolete = [first for first, end in pairwise(self._segment_starts) if end <= index]
             self._segment_starts = self._segment_starts[len(obsolete) :]
         for first in obsolete:
             self._path(first).unlink()

@@ -20,7 +20,8 @@ def wei_of(text: str, field: str) -> Wei:
         raise Refused(
             f"{text!r} is not an amount with a unit", field=field, fix="write it as 0.01ether, 5gwei or 1000wei"
         )
-    whole, fraction, unit = match[1], (match[2] or "").rstrip("0"), match[3]
+    whole, unit = match[1], match[3]
+    fraction = (match[2] or "").rstrip("0")
     if len(fraction) > _DECIMALS[unit]:
         raise Refused(f"{text!r} is not a whole number of wei", field=field, fix="leave out the last decimals")
     wei = int(whole + fraction.ljust(_DECIMALS[unit], "0"))

@@ -53,7 +53,8 @@ def _compile_packer(kind: type["Typed"]) -> Callable[["Typed"], bytes]:
     namespace: dict[str, object] = {"join": b"".join, "type_hash": kind.TYPE_HASH}
     expressions = ["type_hash"]
     fields = kind.TYPE[kind.TYPE.index("(") + 1 : -1].split(",")
-    for name, solidity_type in zip(kind.__struct_fields__, (field.split()[0] for field in fields), strict=True):
+    solidity_types = [field.split()[0] for field in fields]
+    for name, solidity_type in zip(kind.__struct_fields__, solidity_types, strict=True):
         if solidity_type.startswith("uint"):
             octets = int(solidity_type[4:]) // 8
             namespace[f"zeros{octets}"] = bytes(32 - octets)
@@ -61,7 +62,8 @@ def _compile_packer(kind: type["Typed"]) -> Callable[["Typed"], bytes]:
         else:
             namespace[solidity_type] = _word_encoder(solidity_type)
             expressions.append(f"{solidity_type}(s.{name})")
-    packer: Callable[[Typed], bytes] = eval(f"lambda s: join(({', '.join(expressions)}))", namespace)  # noqa: S307 - our own text
+    source = f"lambda s: join(({', '.join(expressions)}))"
+    packer: Callable[[Typed], bytes] = eval(source, namespace)  # noqa: S307 - our own text
     return packer
 
 

@@ -38,7 +38,7 @@ def task_gas(tasks: int, validators: int) -> int:
     `validators` is the number of validators in the genesis document.
     """
     shared_gas = GAS_BASE + GAS_VALIDATOR * max(0, validators - MIN_VALIDATORS) + GAS_SERVER * _SERVERS_PER_TASK
-    return -(-shared_gas // tasks) + GAS_SECTION + GAS_LINE * _LINES_PER_TASK
+    return -(-shared_gas // tasks) + GAS_SECTION + GAS_LINE * _LINES_PER_TASK  # the division rounds up
 
 
 def most_share(params: MarketParams, validators: int) -> Wei:

@@ -142,14 +142,16 @@ class Genesis(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
     def params_hash(self) -> Digest:
         """The hash of the consensus, market and work parameters, the WASM engine and the link keys."""
         work = work_params(self)
-        rules = [self.consensus, self.market, *([] if work is None else [work])]
+        rules: list[object] = [self.consensus, self.market]
+        if work is not None:
+            rules.append(work)
         return keccak(encode([rules, self.engine, [v.link_key for v in self.validators]]))
 
     @property
     def parameters(self) -> Parameters:
         """The parameters with which the contract is deployed."""
-        market, stake = self.market, self.min_stake_gwei * 10**9
-        terms = (market.lambda_bps, market.exit_delay_s, stake, self.unbond_delay_s)
+        stake_wei = self.min_stake_gwei * 10**9
+        terms = (self.market.lambda_bps, self.market.exit_delay_s, stake_wei, self.unbond_delay_s)
         return Parameters(self.addresses, self.consortium_id, self.id, *terms)
 
     @property

@@ -44,8 +44,8 @@ _MAGIC: Final = b"\x00asm\x01\x00\x00\x00"
 _CUSTOM, _TYPE, _IMPORT, _FUNCTION, _TABLE, _MEMORY, _GLOBAL, _EXPORT, _START = range(9)
 _ELEMENT, _CODE, _DATA, _DATA_COUNT = range(9, 13)
 _SECTION_ORDER: Final = {
-    kind: place
-    for place, kind in enumerate(
+    kind: position
+    for position, kind in enumerate(
         (_TYPE, _IMPORT, _FUNCTION, _TABLE, _MEMORY, _GLOBAL, _EXPORT, _START, _ELEMENT, _DATA_COUNT, _CODE, _DATA)
     )
 }
@@ -154,7 +154,8 @@ class _Reader:
 def _sections(wasm: bytes) -> Iterator[tuple[int, _Reader]]:
     if wasm[:8] != _MAGIC:
         raise BadModule("not a WebAssembly 1.0 binary: text and components are not supported")
-    reader, last_position = _Reader(wasm, 8, len(wasm)), -1
+    reader = _Reader(wasm, 8, len(wasm))
+    last_position = -1
     while reader.at < reader.end:
         kind, size = reader.octet(), reader.u32()
         start = reader.at

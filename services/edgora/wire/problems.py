@@ -49,9 +49,8 @@ def error_of(problem: Problem) -> EdgoraError:
         return RuleRefused(detail, rule=problem.rule, field=field, fix=fix)
     if problem.code == TooMany.code:
         return TooMany(detail, retry_after_s=problem.retry_after_s or 1, field=field, fix=fix)
-    return _ERROR_CLASSES.get(problem.code, Refused if problem.status < 500 else Unavailable)(
-        detail, field=field, fix=fix
-    )
+    kind = _ERROR_CLASSES.get(problem.code, Refused if problem.status < 500 else Unavailable)
+    return kind(detail, field=field, fix=fix)
 
 
 def error_in(status: int, body: bytes, what: str) -> EdgoraError:
@@ -62,5 +61,7 @@ def error_in(status: int, body: bytes, what: str) -> EdgoraError:
     try:
         return error_of(msgspec.json.decode(body, type=Problem))
     except (msgspec.DecodeError, UnicodeDecodeError):
-        kind = NotFound if status == NotFound.status else Refused if status < 500 else Unavailable
-        return kind(f"{what}: HTTP {status}")
+        detail = f"{what}: HTTP {status}"
+        if status == NotFound.status:
+            return NotFound(detail)
+        return Refused(detail) if status < 500 else Unavailable(detail)

@@ -161,7 +161,8 @@ NODE_CODES = ("NOT_ORDERED", "INPUT_NOT_FETCHED", "RESULT_HELD", "PACED", "PACED
 def sentence(reason: Reason) -> str:
     """Return the reason as a sentence."""
     code, numbers = reason.code, reason.numbers
-    template = SENTENCES.get(code) if numbers else STANDING.get(code) or SENTENCES.get(code)
+    # Some codes are in both tables. For those, STANDING applies if the reason has no numbers.
+    template = SENTENCES.get(code) if numbers else (STANDING.get(code) or SENTENCES.get(code))
     if template is not None:
         return _fill(template, reason)
     refusal = Code.__members__.get(code) or LedgerCode.__members__.get(code)

@@ -53,6 +53,7 @@ def region_code(shared: bytes, parameters: Parameters) -> bytes:
 def region_address(shared: bytes, parameters: Parameters) -> Address:
     """Return the address at which the shared contract creates the region, using CREATE2 with salt 0."""
     code = region_code(shared, parameters)
+    # PUSH2 with the length, then instructions that return the code that follows them.
     initcode = b"\x61" + len(code).to_bytes(2, "big") + bytes.fromhex("3d81600a3d39f3") + code
     return Address(keccak(b"\xff" + shared + bytes(32) + keccak(initcode))[12:])
 

@@ -130,7 +130,7 @@ def lock_key(ue: bytes, offer: bytes) -> Digest:
 
 def market_address(deployer: bytes) -> Address:
     """Return the address of the contract that the deployer's first transaction creates (CREATE with nonce 0)."""
-    return Address(keccak(b"\xd6\x94" + deployer + b"\x80")[12:])
+    return Address(keccak(b"\xd6\x94" + deployer + b"\x80")[12:])  # the RLP encoding of [deployer, 0]
 
 
 class TaskLeaf(NamedTuple):
@@ -245,12 +245,14 @@ def _pack(numbers: Sequence[int], widths: Sequence[int]) -> bytes:
 def encode_payload(payload: Payload) -> bytes:
     """Pack a payload for the contract. Raises ValueError or OverflowError if a field does not fit."""
     servers, sections, locks, penalties = payload
+    # `line[:2]` is the receiver and the executor, as indexes into the server table.
     indexes = [index for section in sections for line in section.lines for index in line[:2]]
     indexes += [index for lock in locks for index in lock.line[:2]]
     indexes += [penalty.beneficiary for penalty in penalties if penalty.beneficiary != BURN]
     if max(indexes, default=-1) >= len(servers):
         raise ValueError(f"place {max(indexes)} is beyond the table of {len(servers)} servers")
-    parts = [_pack([len(part) for part in payload], _HEAD), *(_pack(row, _SERVER) for row in servers)]
+    parts = [_pack([len(part) for part in payload], _HEAD)]
+    parts += [_pack(row, _SERVER) for row in servers]
     for signature, cap, valid_until, lines in sections:
         if len(signature) != _SIGNATURE_OCTETS:
             raise ValueError(f"a signature has {_SIGNATURE_OCTETS} octets, this one {len(signature)}")
@@ -265,7 +267,7 @@ def encode_payload(payload: Payload) -> bytes:
 
 
 class _Reader:
-    """A cursor over a packed payload. `places` in its methods is the number of rows in the server table."""
+    """A cursor over a packed payload. `rows` in its methods is the number of rows in the server table."""
 
     def __init__(self, data: bytes) -> None:
         self.data = data
@@ -286,14 +288,16 @@ class _Reader:
         return (int.from_bytes(self.octets(width), "big") for width in widths)
 
     def line(self, rows: int) -> Line:
-        start, line = self.at, Line(*self.numbers(_LINE))
+        start = self.at
+        line = Line(*self.numbers(_LINE))
         if max(line[:2]) >= rows:
             raise BadPayload(start, f"place {max(line[:2])} of {rows} servers")
         return line
 
     def section(self, rows: int) -> Section:
         start = self.due(_SECTION_OCTETS)
-        signature, (cap, valid_until, count) = self.octets(_SIGNATURE_OCTETS), self.numbers(_VOUCHER)
+        signature = self.octets(_SIGNATURE_OCTETS)
+        cap, valid_until, count = self.numbers(_VOUCHER)
         if count * sum(_LINE) > len(self.data) - self.at:
             raise BadPayload(start, f"cut off within the section's {count} lines")
         return Section(signature, cap, valid_until, tuple(self.line(rows) for _ in range(count)))

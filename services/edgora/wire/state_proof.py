@@ -59,7 +59,8 @@ class StateProof(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fi
 
     def included(self) -> bool:
         """Whether bucket and path lead to the first header's state root; `crypto.proof` checks the rest."""
-        keys, first = [key for key, _ in self.pairs], self.headers[0]
+        keys = [key for key, _ in self.pairs]
+        first = self.headers[0]
         well_formed = len(self.path) == DEPTH and keys == sorted(set(keys)) and first.exec_height == self.height
         return well_formed and self.root() == first.state_root
 

@@ -137,7 +137,8 @@ class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def memory_pages(self, data_octets: int, values: Mapping[str, Value]) -> int:
         """Return an upper bound on the memory, in pages of 64 KiB."""
-        return -(-self.memory.at(self.arguments_octets + data_octets, self._all(values)) // _PAGE_OCTETS)
+        octets = self.memory.at(self.arguments_octets + data_octets, self._all(values))
+        return -(-octets // _PAGE_OCTETS)  # rounds up
 
     def _all(self, values: Mapping[str, Value]) -> dict[str, Value]:
         defaults = {argument.name: argument.default for argument in self.arguments if argument.default is not None}
