@@ -74,12 +74,12 @@ class DeepQ(Learner):
     def start(self) -> None:
         options, params = self.options, self.params
         self._double, self._ablation = self.algo.startswith("ddqn"), self.algo.partition("dqn-")[2]
-        own = {name: getattr(params, name) for name in ("U", "M", "profile", "obs")}
-        self.header = {"form": "flat", "algo": self.algo, "ablation": self._ablation, **own}
+        trained_for = {name: getattr(params, name) for name in ("U", "M", "profile", "obs")}
+        self.header = {"form": "flat", "algo": self.algo, "ablation": self._ablation, **trained_for}
         self._network = Trainable(network(params, options.hidden, self.rng), options.polyak)
         self._memory = Memory(params, min(options.memory, options.slots + options.copies))
         self.parts |= {"network": self._network, "memory": self._memory}
-        self._warm = self.tables["warm"] = np.array([0.0, 0.0, np.inf, -np.inf])
+        self._warmup_stats = self.tables["warm"] = np.array([0.0, 0.0, np.inf, -np.inf])
         """The count, sum, minimum and maximum of the rewards during warm-up."""
 
     def learned(self) -> Arrays:
@@ -93,25 +93,25 @@ class DeepQ(Learner):
         options = self.options
         self._memory.remember(step.slots, step.outcome, step.choice.request, step.after)
         if step.before < options.warm_slots:
-            reward, (count, total, least, most) = step.outcome.reward, self._warm
-            self._warm[:] = count + len(reward), total + reward.sum(), min(least, *reward), max(most, *reward)
+            reward, (count, total, low, high) = step.outcome.reward, self._warmup_stats
+            self._warmup_stats[:] = count + len(reward), total + reward.sum(), min(low, *reward), max(high, *reward)
         if step.done < options.warm_slots:
             return
         for _ in range(step.due(options.updates_per_slot or (1.0 if options.copies == 1 else 0.1))):
-            seen = self._memory.transitions(self.rng, options.batch)
-            after = flat_features(seen.after)
-            judged = self._network.target(after)
-            judge = self._network(after) if self._double else judged
-            assign, level = greedy_heads(judge, seen.after, self._ablation, self.rng)
-            future = self._value(judged, self._head_mask(assign, level))
-            goal = self._scaled(seen.reward) + options.gamma * future
-            x, chosen = flat_features(seen.slots), self._head_mask(seen.assign, np.searchsorted(LEVELS, seen.power))
-            answer = self._value(self._network(x), chosen)
-            slope = 2.0 * (answer - goal) / options.batch
+            batch = self._memory.transitions(self.rng, options.batch)
+            next_x = flat_features(batch.after)
+            target_heads = self._network.target(next_x)
+            selector_heads = self._network(next_x) if self._double else target_heads
+            assign, level = greedy_heads(selector_heads, batch.after, self._ablation, self.rng)
+            next_value = self._q_value(target_heads, self._head_mask(assign, level))
+            target = self._scale_rewards(batch.reward) + options.gamma * next_value
+            x, mask = flat_features(batch.slots), self._head_mask(batch.assign, np.searchsorted(LEVELS, batch.power))
+            predicted = self._q_value(self._network(x), mask)
+            slope = 2.0 * (predicted - target) / options.batch
             if options.output == "sigmoid":
-                slope *= answer * (1.0 - answer)
-            self._network.descend(x, slope[:, None] * chosen, options.rate)
-            self.note(loss=np.square(answer - goal))
+                slope *= predicted * (1.0 - predicted)
+            self._network.descend(x, slope[:, None] * mask, options.rate)
+            self.note(loss=np.square(predicted - target))
             self.updates += 1
 
     def _head_mask(self, assign: Ints, level: Ints) -> Floats32:
@@ -122,19 +122,19 @@ class DeepQ(Learner):
         heads = (np.ones((len(assign), 1)), q.reshape(-1, U * M), h.reshape(-1, M * len(LEVELS)))
         return np.concatenate(heads, axis=1, dtype=np.float32)
 
-    def _value(self, heads: Floats32, chosen: Floats32) -> Floats:
+    def _q_value(self, heads: Floats32, mask: Floats32) -> Floats:
         """Return Q(s, a) for each row of the batch."""
-        total: Floats = np.vecdot(heads, chosen)
+        total: Floats = np.vecdot(heads, mask)
         if self.options.output == "sigmoid":
             total = 1.0 / (1.0 + np.exp(-total))
         return total
 
-    def _scaled(self, reward: Floats) -> Floats:
+    def _scale_rewards(self, reward: Floats) -> Floats:
         """Centre the rewards, or rescale them for the sigmoid output."""
-        count, total, least, most = self._warm.tolist()
+        count, total, low, high = self._warmup_stats.tolist()
         scaled: Floats = reward - total / count
         if self.options.output == "sigmoid":  # twice the range, because later rewards may exceed those of the warm-up
-            scaled = (1.0 - self.options.gamma) * (reward - least) / (2.0 * (most - least or 1.0))
+            scaled = (1.0 - self.options.gamma) * (reward - low) / (2.0 * (high - low or 1.0))
         return scaled
 
 

@@ -55,8 +55,8 @@ class BaaSVectorEnv(VectorEnv[Observation, Action, NDArray[Any]]):
     def __init__(self, num_envs: int = 1, action: Form = "dict", **settings: object) -> None:
         """`settings` are fields of `Params`. Raises Refused for an invalid setting."""
         self.params, self.num_envs = read_params(settings, ID), num_envs
-        seen = _observation_space(self.params)
-        self.single_observation_space, self._observation_keys = seen, tuple(seen)
+        space = _observation_space(self.params)
+        self.single_observation_space, self._observation_keys = space, tuple(space)
         self.single_action_space = _action_space(self.params, action)
         self.observation_space = batch_space(self.single_observation_space, num_envs)
         self.action_space = batch_space(self.single_action_space, num_envs)
@@ -68,7 +68,7 @@ class BaaSVectorEnv(VectorEnv[Observation, Action, NDArray[Any]]):
         """Start an episode. An integer seeds one generator for all copies; a list seeds one generator per copy."""
         super().reset(seed=None if isinstance(seed, list) else seed, options=options)
         if self._batch is None or seed is not None:
-            self._batch = Batch(self._source(seed))
+            self._batch = Batch(self._random_source(seed))
         elif self._batch.clock > 0:  # at clock 0 a new episode has already started
             self._batch.reset()
         return self._observe(self._batch.slots), {}
@@ -76,19 +76,19 @@ class BaaSVectorEnv(VectorEnv[Observation, Action, NDArray[Any]]):
     def step(self, actions: Action) -> tuple[Observation, NDArray[Any], NDArray[Any], NDArray[Any], dict[str, Any]]:
         if self._batch is None:
             raise gymnasium.error.ResetNeeded("call reset before step")
-        outcome = self._batch.step(self._choice(actions))
+        outcome = self._batch.step(self._parse_action(actions))
         info = {name: getattr(outcome, name) for name in ("revenue", "mining", "ecl", "served", "assign", "hash")}
-        ended = np.full(self.num_envs, self._batch.final is not None)
+        truncated = np.full(self.num_envs, self._batch.final is not None)
         if self._batch.final is not None:
-            last = self._observe(self._batch.final)
-            rows = [{name: values[copy] for name, values in last.items()} for copy in range(self.num_envs)]
-            info |= {"final_obs": np.array(rows, dtype=object), "_final_obs": ended}
-        return self._observe(self._batch.slots), outcome.reward, np.zeros_like(ended), ended, info
+            final_obs = self._observe(self._batch.final)
+            rows = [{name: values[copy] for name, values in final_obs.items()} for copy in range(self.num_envs)]
+            info |= {"final_obs": np.array(rows, dtype=object), "_final_obs": truncated}
+        return self._observe(self._batch.slots), outcome.reward, np.zeros_like(truncated), truncated, info
 
-    def _source(self, seed: int | list[int | None] | None) -> Source:
+    def _random_source(self, seed: int | list[int | None] | None) -> Source:
         if not isinstance(seed, list):
             return Stream(self.params, self.np_random, self.num_envs)
-        seeds = [one for one in seed if one is not None]
+        seeds = [entry for entry in seed if entry is not None]
         if len(seeds) != self.num_envs or len(seed) != self.num_envs:
             raise Refused(f"seed must be one integer or {self.num_envs} of them", field="seed")
         return Streams(self.params, seeds)
@@ -97,17 +97,17 @@ class BaaSVectorEnv(VectorEnv[Observation, Action, NDArray[Any]]):
         """Return the observation. It shares its arrays with the environment, so do not modify them."""
         return {name: getattr(slots, name) for name in self._observation_keys}
 
-    def _choice(self, action: Action) -> Choice:
+    def _parse_action(self, action: Action) -> Choice:
         U, M = self.params.U, self.params.M
         if isinstance(action, dict):
             assign = np.asarray(action["assign"], dtype=np.int64).reshape(-1, M)
             choice = Choice(assign, np.asarray(action["request"], dtype=np.float64).reshape(-1, M))
         else:
-            both = np.asarray(action, dtype=np.int64).reshape(-1, 2 * M)
-            levels = both[:, M:]
+            entries = np.asarray(action, dtype=np.int64).reshape(-1, 2 * M)
+            levels = entries[:, M:]
             if levels.min() < 0 or levels.max() >= len(LEVELS):
                 raise Refused(f"a level must be within 0..{len(LEVELS) - 1}", field="action")
-            choice = Choice(both[:, :M] - 1, np.asarray(LEVELS)[levels])
+            choice = Choice(entries[:, :M] - 1, np.asarray(LEVELS)[levels])
         low, high = choice.assign.min(), choice.assign.max()
         if low < IDLE or high >= U:
             detail = f"users are {low}..{high}: must be within 0..{U - 1}, or {IDLE} for an idle server"
@@ -135,21 +135,21 @@ class BaaSEnv(gymnasium.Env[Observation, Action]):
         self, *, seed: int | None = None, options: dict[str, Any] | None = None
     ) -> tuple[Observation, dict[str, Any]]:
         super().reset(seed=seed, options=options)
-        seen, _ = self._one.reset(seed=seed)
-        return _first(seen), {}
+        observation, _ = self._one.reset(seed=seed)
+        return _unbatch(observation), {}
 
     def step(self, action: Action) -> tuple[Observation, float, bool, bool, dict[str, Any]]:
-        seen, reward, _, ended, info = self._one.step(action)
-        if ended[0]:
-            seen = {name: values[None] for name, values in info.pop("final_obs")[0].items()}
+        observation, reward, _, truncated, info = self._one.step(action)
+        if truncated[0]:
+            observation = {name: values[None] for name, values in info.pop("final_obs")[0].items()}
             del info["_final_obs"]
-        return _first(seen), float(reward[0]), False, bool(ended[0]), _first(info)
+        return _unbatch(observation), float(reward[0]), False, bool(truncated[0]), _unbatch(info)
 
 
 def _observation_space(params: Params) -> spaces.Dict:
     """Build the observation space. Its keys are attribute names of `Slots`."""
     U, M = (params.U,), (params.M,)
-    seen = {
+    boxes = {
         "d": (params.d_lo, params.d_hi, U),
         "xi": (params.xi_lo, params.xi_hi, U),
         "tau": (params.tau_lo, params.tau_hi, U),
@@ -160,9 +160,9 @@ def _observation_space(params: Params) -> spaces.Dict:
         "rate": (0.0, np.inf, U + M),
     }
     if params.profile == "paper":
-        del seen["rate"]
-    names = ("xi", "Y") if params.obs == "paper" else tuple(seen)
-    return spaces.Dict({name: spaces.Box(*seen[name], np.float64) for name in names})
+        del boxes["rate"]
+    names = ("xi", "Y") if params.obs == "paper" else tuple(boxes)
+    return spaces.Dict({name: spaces.Box(*boxes[name], np.float64) for name in names})
 
 
 def _action_space(params: Params, form: Form) -> spaces.Space[Any]:
@@ -175,7 +175,7 @@ def _action_space(params: Params, form: Form) -> spaces.Space[Any]:
     return spaces.Dict({"assign": assign, "request": spaces.Box(P_MIN, P_MAX, (M,), np.float64)})
 
 
-def _first(batched: dict[str, NDArray[Any]]) -> dict[str, Any]:
+def _unbatch(batched: dict[str, NDArray[Any]]) -> dict[str, Any]:
     """Return the arrays of the first environment in the batch, copied.
 
     Speeds and rates are fixed for an episode, so without copying, successive observations would share those arrays.

@@ -71,10 +71,10 @@ class _BaaSEpisode(Episode):
         """
         user, free = self._order[self._position], self.allowed()
         desired = self._slots.tau[0, user]
-        spare = (desired - self._seconds[user]) / (desired + self._seconds[user])
+        slack = (desired - self._seconds[user]) / (desired + self._seconds[user])
         value = self._worth[user] / max(self._worth.max(), _MIN_WORTH_SCALE)
-        each = np.stack((value * free, spare * free, self._slots.Y[0] / 2.0, free), axis=1)
-        return each, np.array((self._position / len(self._order), free.mean()))
+        per_server = np.stack((value * free, slack * free, self._slots.Y[0] / 2.0, free), axis=1)
+        return per_server, np.array((self._position / len(self._order), free.mean()))
 
     def allowed(self) -> Bools:
         free: Bools = self._plan.assign[self._slot] == IDLE

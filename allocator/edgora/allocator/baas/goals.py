@@ -26,33 +26,33 @@ def measure(note: Note) -> Iterator[Measured]:
     """Measure every goal, the cheapest first."""
     note("baas: exact, priced")
     exact, priced = (SOLVERS[name]().policy(0) for name in ("exact", "priced"))
-    score, more = _worst([exact]), _worst([priced])
-    yield _figure("2 exact", "score, hetero 20 x 10", score, "", 0.955, least=True)
-    yield _figure("2 priced", "score, hetero 20 x 10", more, "", 0.962, least=True)
-    yield _figure("2 priced", "score above exact's", more - score, "", 0.004, least=True)
-    scorers: list[Policy] = []
-    for algo, slots, least, seconds in (
+    exact_score, priced_score = _worst_score([exact]), _worst_score([priced])
+    yield _figure("2 exact", "score, hetero 20 x 10", exact_score, "", 0.955, least=True)
+    yield _figure("2 priced", "score, hetero 20 x 10", priced_score, "", 0.962, least=True)
+    yield _figure("2 priced", "score above exact's", priced_score - exact_score, "", 0.004, least=True)
+    pair_q_policies: list[Policy] = []
+    for algo, slots, min_score, max_cpu_s in (
         ("pair-q", 1_000, 0.94, 5.0),
         ("struct-ddqn", 5_000, 0.90, 15.0),
         ("struct-ddqn", 10_000, 0.92, 30.0),
     ):
-        policies, cpu = _trained(algo, slots, note)
-        scorers = scorers or policies
-        what = f"score after {slots:,} slots, worst of 5 seeds"
-        yield _figure(f"2 {algo}", what, _worst(policies), "", least, least=True)
-        yield _figure(f"2 {algo}", f"training CPU, {slots:,} slots, worst of 5 seeds", cpu, "s", seconds)
-    for params, seeds, slots, least in ((_MEDIUM, SCORE_SEEDS, 200, 0.94), (_LARGE, SCORE_SEEDS[:4], 10, 0.98)):
+        policies, cpu_s = _train_policies(algo, slots, note)
+        pair_q_policies = pair_q_policies or policies
+        label = f"score after {slots:,} slots, worst of 5 seeds"
+        yield _figure(f"2 {algo}", label, _worst_score(policies), "", min_score, least=True)
+        yield _figure(f"2 {algo}", f"training CPU, {slots:,} slots, worst of 5 seeds", cpu_s, "s", max_cpu_s)
+    for params, seeds, slots, min_score in ((_MEDIUM, SCORE_SEEDS, 200, 0.94), (_LARGE, SCORE_SEEDS[:4], 10, 0.98)):
         note(f"baas pair-q: the same weights at {params.U} x {params.M}")
-        what = f"score of the same weights, {len(seeds)} layouts of {slots} slots, worst of 5 seeds"
-        worst = _worst(scorers, params, seeds, slots)
-        yield _figure(f"2 pair-q {params.U} x {params.M}", what, worst, "", least, least=True)
+        label = f"score of the same weights, {len(seeds)} layouts of {slots} slots, worst of 5 seeds"
+        worst = _worst_score(pair_q_policies, params, seeds, slots)
+        yield _figure(f"2 pair-q {params.U} x {params.M}", label, worst, "", min_score, least=True)
     for params, limits in ((_MEDIUM, (0.3, 2.0)), (_LARGE, (8.0, 15.0))):
-        for name, policy, limit in zip(("exact", "learned"), (exact, scorers[0]), limits, strict=True):
-            took = play(params, policy, range(1), 40).decision_ms
-            yield _figure(f"2 {name} decision", f"CPU at {params.U} x {params.M}, mean of 40", took, "ms", limit)
+        for name, policy, max_ms in zip(("exact", "learned"), (exact, pair_q_policies[0]), limits, strict=True):
+            took_ms = play(params, policy, range(1), 40).decision_ms
+            yield _figure(f"2 {name} decision", f"CPU at {params.U} x {params.M}, mean of 40", took_ms, "ms", max_ms)
 
 
-def _trained(algo: str, slots: int, note: Note) -> tuple[list[Policy], float]:
+def _train_policies(algo: str, slots: int, note: Note) -> tuple[list[Policy], float]:
     """Train with five seeds. Return the policies and the longest CPU time."""
     policies, times = list[Policy](), list[float]()
     for seed in range(5):
@@ -63,7 +63,7 @@ def _trained(algo: str, slots: int, note: Note) -> tuple[list[Policy], float]:
     return policies, max(times)
 
 
-def _worst(
+def _worst_score(
     policies: Sequence[Policy], params: Params | None = None, seeds: range = SCORE_SEEDS, slots: int = 200
 ) -> float:
     """Return the lowest score among the policies."""

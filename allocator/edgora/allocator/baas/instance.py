@@ -93,11 +93,11 @@ class Stream:
     def slot(self) -> Drawn:
         params = self.params
 
-        def drawn(name: str, width: int) -> Floats:
+        def uniform(name: str, width: int) -> Floats:
             low, high = getattr(params, f"{name}_lo"), getattr(params, f"{name}_hi")
             return self.rng.uniform(low, high, (self.copies, width))
 
-        return Drawn(drawn("d", params.U), drawn("xi", params.U), drawn("tau", params.U), drawn("b", params.M))
+        return Drawn(uniform("d", params.U), uniform("xi", params.U), uniform("tau", params.U), uniform("b", params.M))
 
 
 class Streams:
@@ -145,21 +145,21 @@ class Batch:
         """Start an episode with a new layout and no reputation history."""
         self.clock, self.final = np.zeros((), np.int64), None
         A, B = np.zeros((2, self.source.copies, self.params.M))
-        self.slots = self._drawn(self.source.layout(), A, B)
+        self.slots = self._draw_slots(self.source.layout(), A, B)
         return self.slots
 
     def step(self, choice: Choice) -> SlotResult:
         """Play one slot. If that ends the episode, reset: `slots` is then the first slot of the next episode."""
         outcome = settle(self.slots, choice)
         self.clock, self.final = np.asarray(self.clock + 1), None
-        self.slots = self._drawn(Layout(self.slots.f, self.slots.rate), outcome.A, outcome.B)
+        self.slots = self._draw_slots(Layout(self.slots.f, self.slots.rate), outcome.A, outcome.B)
         if self.clock == self.params.horizon:
-            ended = self.slots
+            final = self.slots
             self.reset()
-            self.final = ended
+            self.final = final
         return outcome
 
-    def _drawn(self, layout: Layout, A: Floats, B: Floats) -> Slots:
+    def _draw_slots(self, layout: Layout, A: Floats, B: Floats) -> Slots:
         return Slots(self.params, *self.source.slot(), layout.f, A, B, layout.rate)
 
     def arrays(self) -> dict[str, Any]:
@@ -186,8 +186,8 @@ _ARRAYS: Mapping[str, Field] = {
 _slot: list[Any] = [
     (name, (list[float] if len(rule.shape) == 1 else list[list[float]]) | None, None) for name, rule in _ARRAYS.items()
 ]
-_strict: Any = {"frozen": True, "forbid_unknown_fields": True, "omit_defaults": True}
-_SlotFile: Any = msgspec.defstruct("SlotFile", _slot, **_strict)
+_struct_options: Any = {"frozen": True, "forbid_unknown_fields": True, "omit_defaults": True}
+_SlotFile: Any = msgspec.defstruct("SlotFile", _slot, **_struct_options)
 _head: list[Any] = [
     ("problem", Literal["baas"]),
     ("version", Literal[1]),
@@ -196,7 +196,7 @@ _head: list[Any] = [
     ("params", Params),  # only the values that differ from the defaults
 ]
 _InstanceFile: Any = msgspec.defstruct(
-    "InstanceFile", [*_head, *_slot, ("slots", list[_SlotFile] | None, None)], **_strict
+    "InstanceFile", [*_head, *_slot, ("slots", list[_SlotFile] | None, None)], **_struct_options
 )
 """The JSON document. It holds either the arrays of one slot or a list `slots`."""
 
@@ -240,10 +240,10 @@ class Instance:
 
     def slot(self, t: int, A: Floats, B: Floats) -> Slots:
         """Return the state of slot t, given the reputation history `A` and `B`, each (M,)."""
-        one = slice(t, t + 1)
-        drawn = {name: getattr(self, name)[one] for name in ("d", "xi", "tau", "b", "f")}
-        rate = None if self.rate is None else self.rate[one]
-        return Slots(params=self.params, A=A[None, :], B=B[None, :], rate=rate, **drawn)
+        row = slice(t, t + 1)
+        arrays = {name: getattr(self, name)[row] for name in ("d", "xi", "tau", "b", "f")}
+        rate = None if self.rate is None else self.rate[row]
+        return Slots(params=self.params, A=A[None, :], B=B[None, :], rate=rate, **arrays)
 
     @property
     def first(self) -> Slots:
@@ -267,27 +267,27 @@ class Instance:
 
 def of_slots(slots: Slots, seed: int | None = None) -> Instance:
     """Wrap the state of a single copy as a one-slot instance, without validation."""
-    drawn = (slots.d, slots.xi, slots.tau, slots.b, slots.f)
-    return Instance(seed, slots.params, *drawn, slots.A[0], slots.B[0], slots.rate, listed=False)
+    arrays = (slots.d, slots.xi, slots.tau, slots.b, slots.f)
+    return Instance(seed, slots.params, *arrays, slots.A[0], slots.B[0], slots.rate, listed=False)
 
 
 def draw(seed: int, settings: Settings | None = None) -> Instance:
     """Draw the first slots of the episode for `seed`. Raises Refused for an invalid setting."""
     number("seed", seed, 0, 2**63 - 1)
-    given = dict(settings or {})
-    listed = {"slots": given.pop("slots")} if "slots" in given else {}
-    params = read_params(given, "baas draw")
-    asked = read_settings(listed, DrawSettings, "baas draw").slots
-    T = asked or 1
+    remaining = dict(settings or {})
+    draw_settings = {"slots": remaining.pop("slots")} if "slots" in remaining else {}
+    params = read_params(remaining, "baas draw")
+    slot_count = read_settings(draw_settings, DrawSettings, "baas draw").slots
+    T = slot_count or 1
     if params.horizon < T:
         raise Refused(f"slots is {T}: an episode has {params.horizon} (horizon)", field="slots")
-    _expect_bounded(params, T)
+    _check_size(params, T)
     stream = Stream(params, np.random.default_rng(seed), 1)
     f, rate = stream.layout()
     d, xi, tau, b = map(np.concatenate, zip(*(stream.slot() for _ in range(T)), strict=True))
     rates = None if rate is None else np.repeat(rate, T, axis=0)
     A, B = np.zeros(params.M), np.zeros(params.M)
-    return _frozen(Instance(seed, params, d, xi, tau, b, np.repeat(f, T, axis=0), A, B, rates, asked is not None))
+    return _freeze(Instance(seed, params, d, xi, tau, b, np.repeat(f, T, axis=0), A, B, rates, slot_count is not None))
 
 
 def load(data: bytes) -> Instance:
@@ -298,37 +298,37 @@ def load(data: bytes) -> Instance:
         raise Refused(detail, field="params.profile")
     params = check(msgspec.structs.replace(document.params, profile=document.profile), "params.")
     listed = document.slots is not None
-    files = document.slots if listed else [document]
+    entries = document.slots if listed else [document]
     if listed:
         for name in _ARRAYS:
             if getattr(document, name) is not None:
                 raise Refused(f"baas instance: {name} stands beside slots: use one or the other", field=name)
-        if not 1 <= len(files) <= params.horizon:
-            detail = f"slots has {len(files)} entries: must have 1..{params.horizon}, an episode (params.horizon)"
+        if not 1 <= len(entries) <= params.horizon:
+            detail = f"slots has {len(entries)} entries: must have 1..{params.horizon}, an episode (params.horizon)"
             raise Refused(detail, field="slots")
-    _expect_bounded(params, len(files))
-    rows = [_arrays(file, params, t, f"slots[{t}]." if listed else "") for t, file in enumerate(files)]
+    _check_size(params, len(entries))
+    rows = [_read_arrays(entry, params, t, f"slots[{t}]." if listed else "") for t, entry in enumerate(entries)]
     stacked: dict[str, Any] = {name: np.stack([row[name] for row in rows]) for name in rows[-1]}
     history = {"A": rows[0]["A"], "B": rows[0]["B"]}
-    return _frozen(Instance(document.seed, params, **{"rate": None, **stacked, **history}, listed=listed))
+    return _freeze(Instance(document.seed, params, **{"rate": None, **stacked, **history}, listed=listed))
 
 
-def _arrays(file: Any, params: Params, t: int, at: str) -> dict[str, Floats]:
-    """Validate and return the arrays of slot t. Error messages put the prefix `at` before field names."""
-    sizes, found = {"U": params.U, "M": params.M}, dict[str, Floats]()
+def _read_arrays(entry: Any, params: Params, t: int, prefix: str) -> dict[str, Floats]:
+    """Validate and return the arrays of slot t. Error messages put the prefix `prefix` before field names."""
+    sizes, arrays = {"U": params.U, "M": params.M}, dict[str, Floats]()
     unwanted = {"A": "only slot 0 carries a history", "B": "only slot 0 carries a history"} if t else {}
     if params.profile == "paper":
         unwanted["rate"] = "profile paper has no rates"
     for name, rule in _ARRAYS.items():
-        values, place = getattr(file, name), f"{at}{name}"
+        values, path = getattr(entry, name), f"{prefix}{name}"
         if name in unwanted:
             if values is not None:
-                raise Refused(f"{place}: {unwanted[name]}", field=place)
+                raise Refused(f"{path}: {unwanted[name]}", field=path)
             continue
         if values is None:
-            raise Refused(f"baas instance: {place} is missing", field=place)
-        found[name] = checked(place, values, rule, sizes)
-    return found
+            raise Refused(f"baas instance: {path} is missing", field=path)
+        arrays[name] = checked(path, values, rule, sizes)
+    return arrays
 
 
 def dump(instance: Instance) -> bytes:
@@ -343,7 +343,7 @@ def dump(instance: Instance) -> bytes:
     return write_json(_InstanceFile("baas", 1, instance.seed, instance.params.profile, params, **body))
 
 
-def _frozen(instance: Instance) -> Instance:
+def _freeze(instance: Instance) -> Instance:
     for name in _ARRAYS:
         array = getattr(instance, name)
         if array is not None:
@@ -351,7 +351,7 @@ def _frozen(instance: Instance) -> Instance:
     return instance
 
 
-def _expect_bounded(params: Params, T: int) -> None:
+def _check_size(params: Params, T: int) -> None:
     if T > 1 and T * params.U * params.M > MAX_NUMBERS:
         detail = f"{T} slots of {params.U} x {params.M} pairs: at most {MAX_NUMBERS} together (and {MAX_PAIRS} in one)"
         raise Refused(detail, field="slots")

@@ -44,7 +44,7 @@ SCORE_SEEDS = range(2000, 2064)
 """The seeds on which the goals are scored. Each of the 64 seeds is one layout, played for 200 slots."""
 REPLAYS = 10
 """Number of runs of the random policy per seed. Their mean reward is score 0."""
-_GROUP_PAIRS = 400_000
+_MAX_GROUP_PAIRS = 400_000
 """Seeds are played in batches. A batch has at most this many UE-server pairs, but at least one seed."""
 
 METRICS = {
@@ -100,56 +100,56 @@ def play(
 ) -> Rollout:
     """Play `slots` slots for each seed. `progress` is called with the total number of slots played so far."""
     groups: list[dict[str, NDArray[Any]]] = []
-    cpu, done = 0.0, 0
-    for group in _groups(params, seeds):
+    cpu_s, done = 0.0, 0
+    for group in _seed_groups(params, seeds):
         batch = Batch(Streams(params, group))
         rows = []
         for _ in range(slots):
-            before, start = batch.slots, batch.clock == 0
+            state, episode_start = batch.slots, batch.clock == 0
             began = time.process_time()
-            choice = policy.decide(before)
-            cpu += time.process_time() - began
+            choice = policy.decide(state)
+            cpu_s += time.process_time() - began
             outcome = batch.step(choice)
             row = {name: getattr(outcome, name) for name in METRICS.values()}
             if trace:
-                row |= {name: getattr(before, name) for name in ("d", "xi", "tau", "b", "f")}
-                row |= {"hash": outcome.hash, "assign": outcome.assign, "start": np.full(before.copies, start)}
-                row |= {} if before.rate is None else {"rate": before.rate}
+                row |= {name: getattr(state, name) for name in ("d", "xi", "tau", "b", "f")}
+                row |= {"hash": outcome.hash, "assign": outcome.assign, "start": np.full(state.copies, episode_start)}
+                row |= {} if state.rate is None else {"rate": state.rate}
             rows.append(row)
-            done += before.copies
+            done += state.copies
             progress(done)
         groups.append({name: np.stack([row[name] for row in rows], axis=1) for name in rows[0]})
-    found = {name: np.concatenate([group[name] for group in groups]) for name in groups[0]}
-    metrics = {name: found[of].reshape(len(seeds), slots, -1).mean(axis=2) for name, of in METRICS.items()}
+    columns = {name: np.concatenate([group[name] for group in groups]) for name in groups[0]}
+    metrics = {name: columns[field].reshape(len(seeds), slots, -1).mean(axis=2) for name, field in METRICS.items()}
     untraced = {"ecl", "revenue", "mining", "served"}
-    told = {name: array.reshape(-1, *array.shape[2:]) for name, array in found.items() if name not in untraced}
-    return Rollout(metrics, cpu, told if trace else None)
+    traces = {name: array.reshape(-1, *array.shape[2:]) for name, array in columns.items() if name not in untraced}
+    return Rollout(metrics, cpu_s, traces if trace else None)
 
 
 @cache
 def scale(params: Params, seeds: range, slots: int) -> Scale:
     """Compute the rewards for score 0 and score 1, on the same slots that `play` uses."""
     policy, floors, bounds = Random(1), [], []
-    for group in _groups(params, seeds):
-        world, floor, best = Batch(Streams(params, group)), np.zeros(len(group)), np.zeros(len(group))
-        each = np.tile(np.arange(len(group)), REPLAYS)  # actions do not affect draws, so all replays share them
+    for group in _seed_groups(params, seeds):
+        batch, floor, ceiling = Batch(Streams(params, group)), np.zeros(len(group)), np.zeros(len(group))
+        copy_index = np.tile(np.arange(len(group)), REPLAYS)  # actions do not affect draws, so all replays share them
         for _ in range(slots):
-            if world.clock == 0:
-                A = B = np.zeros((len(each), params.M))
-            best += bound(world.slots)
-            crowd = replace(world.slots.of(each), A=A, B=B)
-            outcome = settle(crowd, policy.decide(crowd))
+            if batch.clock == 0:
+                A = B = np.zeros((len(copy_index), params.M))
+            ceiling += bound(batch.slots)
+            replays = replace(batch.slots.of(copy_index), A=A, B=B)
+            outcome = settle(replays, policy.decide(replays))
             A, B = outcome.A, outcome.B
             floor += outcome.reward.reshape(REPLAYS, -1).mean(axis=0)
-            world.step(Choice(outcome.assign[: len(group)], outcome.hash[: len(group)]))
+            batch.step(Choice(outcome.assign[: len(group)], outcome.hash[: len(group)]))
         floors.append(floor / slots)
-        bounds.append(best / slots)
+        bounds.append(ceiling / slots)
     return Scale(np.concatenate(floors), np.concatenate(bounds))
 
 
-def _groups(params: Params, seeds: range) -> list[range]:
-    size = max(1, _GROUP_PAIRS // (params.U * params.M))
-    return [seeds[at : at + size] for at in range(0, len(seeds), size)]
+def _seed_groups(params: Params, seeds: range) -> list[range]:
+    size = max(1, _MAX_GROUP_PAIRS // (params.U * params.M))
+    return [seeds[start : start + size] for start in range(0, len(seeds), size)]
 
 
 ALGORITHMS = LEARNERS  # released name
@@ -174,10 +174,10 @@ class BaasLearning:
         if algo not in LEARNERS:
             raise NotFound(f"baas trains no {algo!r}: use one of {', '.join(self.algorithms)}", field="--algo")
         number("seed", seed, 0, 2**63 - 1)
-        mine, theirs = split(settings)
-        params = read_params(mine, f"baas train {algo}")
+        model_settings, algo_settings = split(settings)
+        params = read_params(model_settings, f"baas train {algo}")
         module: Any = importlib.import_module(f"edgora.allocator.baas.{LEARNERS[algo]}")
-        arguments = read_settings(theirs, module.Arguments, f"baas algorithm {algo}")
+        arguments = read_settings(algo_settings, module.Arguments, f"baas algorithm {algo}")
         trained: Trained = module.train(algo, params, arguments, seed, out, note, stopped)
         return trained
 
@@ -185,7 +185,7 @@ class BaasLearning:
         self, policy: str | Proposer, seeds: range, settings: Settings, trace: Path | None, note: Note
     ) -> Evaluation:
         began = time.process_time()
-        params, slots, name, player = _evaluation(policy, seeds, settings)
+        params, slots, name, player = _prepare_evaluation(policy, seeds, settings)
 
         def progress(done: int) -> None:
             note(Progress(done, len(seeds) * slots, {}))
@@ -198,7 +198,7 @@ class BaasLearning:
             raise Refused(f"policy {name} raised {type(error).__name__}: {error}", field="--policy") from error
         if trace is not None and rollout.trace is not None:
             write_trace(trace, params, rollout.trace)
-        measure = scale(params, seeds, slots)
+        score_scale = scale(params, seeds, slots)
         return Evaluation(
             problem="baas",
             policy=name,
@@ -206,40 +206,40 @@ class BaasLearning:
             slots=slots,
             settings=dict(settings),
             metrics=rollout.statistics(),
-            score=measure.score(rollout),
-            scale={"random": float(measure.random.mean()), "bound": float(measure.bound.mean())},
+            score=score_scale.score(rollout),
+            scale={"random": float(score_scale.random.mean()), "bound": float(score_scale.bound.mean())},
             decision_ms=rollout.decision_ms,
             cpu_s=round(time.process_time() - began, 3),
             trace=None if trace is None else str(trace),
         )
 
     def check_evaluation(self, policy: str | Proposer, seeds: range, settings: Settings) -> None:
-        _evaluation(policy, seeds, settings)
+        _prepare_evaluation(policy, seeds, settings)
 
     def trial(self, settings: Settings) -> Trial:
-        mine, _ = split(settings)
-        params = read_params(mine, "baas trial")
+        model_settings, _ = split(settings)
+        params = read_params(model_settings, "baas trial")
         data = f"{params.U} users and {params.M} servers, drawn as {params.profile}"
-        return Trial(data, "greedy", range(2000, 2016), mine)
+        return Trial(data, "greedy", range(2000, 2016), model_settings)
 
 
-def _evaluation(policy: str | Proposer, seeds: range, settings: Settings) -> tuple[Params, int, str, Policy]:
+def _prepare_evaluation(policy: str | Proposer, seeds: range, settings: Settings) -> tuple[Params, int, str, Policy]:
     """Validate an evaluation request. Return the params, the slots per seed, the policy's name and the policy."""
-    mine, theirs = split(settings)
-    params = read_params(mine, "baas evaluate")
-    asked = read_settings(theirs, EvaluateSettings, "baas evaluate")
+    model_settings, other_settings = split(settings)
+    params = read_params(model_settings, "baas evaluate")
+    options = read_settings(other_settings, EvaluateSettings, "baas evaluate")
     if not len(seeds) or seeds.start < 0:
         raise Refused(f"seeds are {seeds.start}..{seeds.stop - 1}: must be a range of integers >= 0", field="--seeds")
-    slots = asked.slots or params.horizon
+    slots = options.slots or params.horizon
     if not isinstance(policy, str):
         return params, slots, f"{type(policy).__module__}:{type(policy).__qualname__}", Foreign(policy, lambda: 1.0)
     if policy in SOLVERS:
-        return params, slots, policy, SOLVERS[policy]().policy(asked.policy_seed)
+        return params, slots, policy, SOLVERS[policy]().policy(options.policy_seed)
     path = Path(policy)
     if path.suffix != ".npz" and not path.exists():
-        known = ", ".join(sorted(SOLVERS))
-        raise NotFound(f"no policy {policy!r}: use a policy.npz, module:object, or one of {known}", field="--policy")
-    loaded = load_policy(path, asked.policy_seed)
+        solvers = ", ".join(sorted(SOLVERS))
+        raise NotFound(f"no policy {policy!r}: use a policy.npz, module:object, or one of {solvers}", field="--policy")
+    loaded = load_policy(path, options.policy_seed)
     return params, slots, loaded.name, loaded
 
 

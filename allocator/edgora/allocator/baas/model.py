@@ -151,8 +151,8 @@ def read(settings: Settings, what: str) -> Params:
 
 def split(settings: Settings) -> tuple[dict[str, object], dict[str, object]]:
     """Split the settings into those that are fields of `Params` and the rest."""
-    mine = {key: value for key, value in settings.items() if key in Params.__struct_fields__}
-    return mine, {key: value for key, value in settings.items() if key not in mine}
+    model_settings = {key: value for key, value in settings.items() if key in Params.__struct_fields__}
+    return model_settings, {key: value for key, value in settings.items() if key not in model_settings}
 
 
 IDLE = -1
@@ -289,8 +289,8 @@ def grant(params: Params, request: Floats, cap: Floats) -> Floats:
     by a common factor.
     """
     extra: Floats = np.minimum(np.maximum(request, P_MIN), cap) - P_MIN
-    room = params.H - P_MIN * params.M
-    extra *= (room / np.maximum(_sum(extra), max(room, 1e-300)))[..., None]
+    max_extra = params.H - P_MIN * params.M
+    extra *= (max_extra / np.maximum(_sum(extra), max(max_extra, 1e-300)))[..., None]
     return P_MIN + extra
 
 
@@ -301,11 +301,11 @@ def execute(assign: Ints) -> Ints:
     """
     copies, M = assign.shape
     width = int(assign.max(initial=IDLE)) + 2  # one entry per UE, and one for IDLE
-    place = (assign + (1 + width * np.arange(copies))[:, None]).ravel()
-    server = np.arange(copies * M)
-    first = np.empty(copies * width, dtype=np.int64)
-    first[place[::-1]] = server[::-1]  # written in reverse, so the lowest server index wins
-    return np.where((first[place] == server).reshape(copies, M), assign, IDLE)
+    cell = (assign + (1 + width * np.arange(copies))[:, None]).ravel()
+    server_ids = np.arange(copies * M)
+    first_server = np.empty(copies * width, dtype=np.int64)
+    first_server[cell[::-1]] = server_ids[::-1]  # written in reverse, so the lowest server index wins
+    return np.where((first_server[cell] == server_ids).reshape(copies, M), assign, IDLE)
 
 
 def settle(slots: Slots, choice: Choice) -> SlotResult:
@@ -313,29 +313,29 @@ def settle(slots: Slots, choice: Choice) -> SlotResult:
     params = slots.params
     assign = execute(choice.assign)
     served = assign != IDLE
-    at = np.maximum(assign, 0) + params.U * np.arange(slots.copies)[:, None]
-    data = slots.d.take(at) * served
-    work = slots.xi.take(at) * data
+    task_index = np.maximum(assign, 0) + params.U * np.arange(slots.copies)[:, None]
+    data = slots.d.take(task_index) * served
+    work = slots.xi.take(task_index) * data
     seconds = work / slots.f
     if slots.rate is not None:
-        seconds += data / slots.rate.take(at * params.M + np.arange(params.M))
+        seconds += data / slots.rate.take(task_index * params.M + np.arange(params.M))
     granted = grant(params, choice.request, slots.cap)
     income = mining_value(params, slots.b) * granted / params.H
-    pair = params.mu * work - params.k_T * seconds
+    pair_worth = params.mu * work - params.k_T * seconds
     mining = _sum(income)
     return SlotResult(
         assign=assign,
         rep=slots.Y,
         hash=granted,
-        worth=pair,
+        worth=pair_worth,
         seconds=seconds,
         income=income,
         revenue=params.mu * _sum(work),
         mining=mining,
         ecl=_sum(seconds),
         served=np.count_nonzero(served, axis=1),
-        reward=mining + _sum(pair),
-        A=params.lambda_r * slots.A + slots.tau.take(at) * served,
+        reward=mining + _sum(pair_worth),
+        A=params.lambda_r * slots.A + slots.tau.take(task_index) * served,
         B=params.lambda_r * slots.B + seconds,
     )
 

@@ -61,13 +61,13 @@ class PairQ(Learner):
             fields = {"x": ((inputs,), float32), "y": ((outputs,), float32)}
             self._outcomes[name] = Replay(min(options.memory, options.slots * self.params.M), fields)
             self.parts |= {name: self._networks[name], f"{name}.outcomes": self._outcomes[name]}
-        self._unit = self.tables["unit"] = np.zeros(2)
+        self._block_stats = self.tables["unit"] = np.zeros(2)
         """Mean and standard deviation of the block values in the first step, used to standardise the labels."""
 
     def learned(self) -> Arrays:
         pair, block = (network.weights for network in self._networks.values())
-        answers = {name: (pair[name].T * SECONDS).T for name in ("1.weight", "1.bias", "skip")}
-        return named("pair", {**pair, **answers}) | named("block", block)
+        output_layer = {name: (pair[name].T * SECONDS).T for name in ("1.weight", "1.bias", "skip")}
+        return named("pair", {**pair, **output_layer}) | named("block", block)
 
     def decide(self, slots: Slots, epsilon: float, rng: np.random.Generator) -> Choice:
         return explored(slots, PairPolicy(self.learned(), self.header).decide(slots), rng, epsilon)
@@ -75,14 +75,14 @@ class PairQ(Learner):
     def learn(self, step: Step) -> None:
         options, slots, outcome = self.options, step.slots, step.outcome
         copies, servers = np.nonzero(outcome.assign >= 0)
-        served = pair_features(slots)[copies, outcome.assign[copies, servers], servers]
-        took = np.stack((outcome.worth, outcome.seconds), axis=-1)[copies, servers] / SECONDS
-        self._outcomes["pair"].add(x=served, y=took)
+        served_features = pair_features(slots)[copies, outcome.assign[copies, servers], servers]
+        labels = np.stack((outcome.worth, outcome.seconds), axis=-1)[copies, servers] / SECONDS
+        self._outcomes["pair"].add(x=served_features, y=labels)
         values = (outcome.income * slots.params.H / outcome.hash).reshape(-1, 1)
-        if not self._unit.any():
-            self._unit[:] = values.mean(), max(float(values.std()), 1e-9)
+        if not self._block_stats.any():
+            self._block_stats[:] = values.mean(), max(float(values.std()), 1e-9)
         blocks = block_features(slots).reshape(-1, BLOCK)
-        self._outcomes["block"].add(x=blocks, y=(values - self._unit[0]) / self._unit[1])
+        self._outcomes["block"].add(x=blocks, y=(values - self._block_stats[0]) / self._block_stats[1])
         rate = options.rate * (1.0 - 0.9 * (step.before / options.slots))
         for _ in range(step.due(options.updates_per_slot)):
             for name, network in self._networks.items():

@@ -70,11 +70,11 @@ def pair_features(slots: Slots) -> Floats32:
     and the upload time. Each feature is contiguous in memory, which halves the networks' run time for many pairs.
     """
     work, rate = slots.d * slots.xi, np.inf if slots.rate is None else slots.rate
-    of_ue = (values[:, :, None] for values in (work / 25.0, slots.d / 25.0, slots.tau / 10.0))
-    of_server = (values[:, None] for values in (slots.f / 5.0, slots.Y))
+    per_ue = (values[:, :, None] for values in (work / 25.0, slots.d / 25.0, slots.tau / 10.0))
+    per_server = (values[:, None] for values in (slots.f / 5.0, slots.Y))
     times = (work / 5.0)[:, :, None] / slots.f[:, None], (slots.d / 5.0)[:, :, None] / rate
     planes = np.empty((PAIR, *slots.d.shape, slots.params.M), dtype=np.float32)
-    for plane, values in zip(planes, (*of_ue, *of_server, *times), strict=True):
+    for plane, values in zip(planes, (*per_ue, *per_server, *times), strict=True):
         plane[...] = values
     return np.moveaxis(planes, 0, -1)
 
@@ -168,14 +168,14 @@ class PairPolicy:
 
 def _from_old_format(arrays: Arrays) -> Arrays:
     """Convert weights saved by release 398c6e2, where the last rows of the first matrix are the skip connection."""
-    found: dict[str, NDArray[Any]] = {}
+    converted: dict[str, NDArray[Any]] = {}
     for name, parts in (("pair", ("ue", "server", "pair")), ("block", ("in",))):
-        first = np.concatenate([arrays[f"{name}.{part}"] for part in parts], axis=1)
-        bias, last = arrays[f"{name}.bias"], arrays[f"{name}.out"]
-        (units, skip), (hidden, answer) = (np.split(array, [last.shape[1]]) for array in (first, bias))
-        layers = {"0.weight": units, "0.bias": hidden, "1.weight": last, "1.bias": answer, "skip": skip}
-        found |= {f"{name}.{key}": array for key, array in layers.items()}
-    return found
+        stacked = np.concatenate([arrays[f"{name}.{part}"] for part in parts], axis=1)
+        bias, weight1 = arrays[f"{name}.bias"], arrays[f"{name}.out"]
+        (weight0, skip), (bias0, bias1) = (np.split(array, [weight1.shape[1]]) for array in (stacked, bias))
+        layers = {"0.weight": weight0, "0.bias": bias0, "1.weight": weight1, "1.bias": bias1, "skip": skip}
+        converted |= {f"{name}.{key}": array for key, array in layers.items()}
+    return converted
 
 
 # ---- flat ------------------------------------------------------------------------------------------------------------
@@ -187,17 +187,17 @@ class FlatPolicy:
     def __init__(self, arrays: Arrays, header: Mapping[str, Any], seed: int = 0) -> None:
         """`seed` seeds the random matching of the `no-select` ablation."""
         self.name, self._ablation = str(header["algo"]), str(header["ablation"])
-        self._shape = (int(header["U"]), int(header["M"]), str(header["profile"]), str(header["obs"]))
+        self._trained_for = (int(header["U"]), int(header["M"]), str(header["profile"]), str(header["obs"]))
         self.network = Perceptron.of(arrays, "net")
-        U, M = self._shape[:2]
+        U, M = self._trained_for[:2]
         if self.network.outputs != 1 + U * M + M * len(LEVELS):
             raise ValueError(f"{self.network.outputs} outputs do not fit U={U} M={M}")
         self._rng = np.random.default_rng(seed)
 
     def decide(self, slots: Slots) -> Choice:
         params = slots.params
-        if (params.U, params.M, params.profile, params.obs) != self._shape:
-            trained = "U={} M={} profile={} obs={}".format(*self._shape)
+        if (params.U, params.M, params.profile, params.obs) != self._trained_for:
+            trained = "U={} M={} profile={} obs={}".format(*self._trained_for)
             detail = f"{self.name} was trained for {trained}: a flat network fits no other"
             raise Refused(detail, field="policy")
         heads = self.network(flat_features(slots))
@@ -255,9 +255,9 @@ def table_choice(slots: Slots, actions: Ints) -> Choice:
     rows = np.arange(slots.copies)
     for m in range(min(slots.params.M, slots.params.U)):  # every server takes one, so U - m are free in every copy
         lightest_first = np.argsort(demand, axis=1, kind="stable")
-        free = slots.params.U - m
-        place = np.ceil(free * (fifth[:, m] + 1) / FIFTHS).astype(np.int64) - 1
-        assign[:, m] = lightest_first[rows, place]
+        free_count = slots.params.U - m
+        rank = np.ceil(free_count * (fifth[:, m] + 1) / FIFTHS).astype(np.int64) - 1
+        assign[:, m] = lightest_first[rows, rank]
         demand[rows, assign[:, m]] = np.inf  # a taken UE sorts after all free ones
     return Choice(assign, np.asarray(LEVELS)[level])
 
@@ -345,17 +345,17 @@ class LearnedSolver(Solver, frozen=True):
     """A policy.npz written by `edgora train`. Null uses the weights that ship with the package, if there are any."""
 
     def policy(self, seed: int) -> LearnedPolicy:
-        shipped = WEIGHTS / f"{self.algo}.npz"
-        if self.file is None and not shipped.exists():
+        shipped_path = WEIGHTS / f"{self.algo}.npz"
+        if self.file is None and not shipped_path.exists():
             raise Refused(
                 f"{self.algo} ships no weights: train it, and name its policy.npz",
                 field="file",
                 fix=f"edgora train baas --algo {self.algo} --out DIR, then --set file=DIR/policy.npz",
             )
-        found = load_policy(shipped if self.file is None else Path(self.file), seed)
-        if found.name != self.algo:
-            raise Refused(f"file {self.file} holds a policy of {found.name}, not of {self.algo}", field="file")
-        return found
+        loaded = load_policy(shipped_path if self.file is None else Path(self.file), seed)
+        if loaded.name != self.algo:
+            raise Refused(f"file {self.file} holds a policy of {loaded.name}, not of {self.algo}", field="file")
+        return loaded
 
 
 LEARNERS = {
@@ -367,9 +367,9 @@ LEARNERS = {
 """Maps each learning algorithm to the module in this package that trains it."""
 
 
-def _learned(algo: str) -> type[Solver]:
-    made: type[Any] = msgspec.defstruct(algo, [], bases=(LearnedSolver,), namespace={"algo": algo}, frozen=True)
-    return made
+def _learned_solver(algo: str) -> type[Solver]:
+    solver_class: type[Any] = msgspec.defstruct(algo, [], bases=(LearnedSolver,), namespace={"algo": algo}, frozen=True)
+    return solver_class
 
 
 SOLVERS: dict[str, type[Solver]] = {
@@ -378,6 +378,6 @@ SOLVERS: dict[str, type[Solver]] = {
     "ga": GaSolver,
     "exact": ExactSolver,
     "priced": PricedSolver,
-    **{algo: _learned(algo) for algo in LEARNERS},
+    **{algo: _learned_solver(algo) for algo in LEARNERS},
 }
 """All solvers by name."""

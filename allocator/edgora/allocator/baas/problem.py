@@ -52,36 +52,36 @@ class BaasProblem(TracedProblem):
 
     def search(self, solver: Traced, instance: object, search: Search) -> Found:
         """Decide the slots in order, carrying reputation over. If time runs out, the remaining slots stay idle."""
-        own: Instance = self.own(instance)
-        policy, plan = solver.solver.policy(search.seed), _idle(own)
+        baas: Instance = self.own(instance)
+        policy, plan = solver.solver.policy(search.seed), _idle_plan(baas)
         status: Status = "done"
-        for t, _ in enumerate(_played(own, plan, policy.decide), start=1):
-            if t < own.T and search.over():
+        for t, _ in enumerate(_play_and_record(baas, plan, policy.decide), start=1):
+            if t < baas.T and search.over():
                 status = search.status()
                 break
         bound = None
         if isinstance(solver.solver, ExactSolver) and status == "done":
-            most = optimum if own.T == 1 else slot_bound  # with several slots, the bound holds for any history
-            bound = sum(float(most(own.slot(t, own.A, own.B))[0]) for t in range(own.T)) / own.T
-            status = "optimal" if own.T == 1 else "done"
+            max_reward = optimum if baas.T == 1 else slot_bound  # with several slots, the bound holds for any history
+            bound = sum(float(max_reward(baas.slot(t, baas.A, baas.B))[0]) for t in range(baas.T)) / baas.T
+            status = "optimal" if baas.T == 1 else "done"
         info: dict[str, object] = {}
         if solver.trace is not None:
-            _traced(own, plan, solver.trace)
+            _trace_plan(baas, plan, solver.trace)
             info["trace"] = str(solver.trace)
         return Found(plan, bound=bound, status=status, info=info)
 
     def nothing(self, instance: object) -> Found:
         """Return the fallback plan, in which all servers are idle and request 60 MHash/s."""
-        return Found(_idle(self.own(instance)), status="interrupted")
+        return Found(_idle_plan(self.own(instance)), status="interrupted")
 
     def ask(self, policy: Proposer, instance: object, budget_s: float) -> object:
         """Run a user's policy one slot at a time. Each slot has the reputation history of its earlier decisions."""
-        own: Instance = self.own(instance)
-        if not own.listed:
-            return policy.propose(own, budget_s)
+        baas: Instance = self.own(instance)
+        if not baas.listed:
+            return policy.propose(baas, budget_s)
 
-        plan = _idle(own)
-        for _ in _played(own, plan, Foreign(policy, lambda: budget_s / own.T, own.seed).decide):
+        plan = _idle_plan(baas)
+        for _ in _play_and_record(baas, plan, Foreign(policy, lambda: budget_s / baas.T, baas.seed).decide):
             pass
         return plan
 
@@ -91,29 +91,29 @@ class BaasProblem(TracedProblem):
         The answer has `assign` and `request` as attributes or keys, either directly or inside a `plan`. It may also
         have a `bound`.
         """
-        own: Instance = self.own(instance)
-        inner, limit = answered(answer)
-        return Found(plan(inner, own), limit)
+        baas: Instance = self.own(instance)
+        raw_plan, bound = answered(answer)
+        return Found(plan(raw_plan, baas), bound)
 
 
-def _idle(instance: Instance) -> Plan:
+def _idle_plan(instance: Instance) -> Plan:
     """Return a plan in which all servers are idle and request 60 MHash/s, the default mean hash power."""
     shape = (instance.T, instance.params.M)
     return Plan(np.full(shape, IDLE, dtype=np.int64), np.full(shape, 60.0))
 
 
-def _played(instance: Instance, plan: Plan, decide: Callable[[Slots], Choice]) -> Iterator[SlotResult]:
+def _play_and_record(instance: Instance, plan: Plan, decide: Callable[[Slots], Choice]) -> Iterator[SlotResult]:
     """Play the slots in order, and record each decision in `plan`."""
 
-    def noted(t: int, slots: Slots) -> Choice:
+    def decide_and_record(t: int, slots: Slots) -> Choice:
         choice = decide(slots)
         plan.assign[t], plan.request[t] = choice.assign[0], choice.request[0]
         return choice
 
-    return instance.play(noted)
+    return instance.play(decide_and_record)
 
 
-def _traced(instance: Instance, plan: Plan, path: Path) -> None:
+def _trace_plan(instance: Instance, plan: Plan, path: Path) -> None:
     outcomes = play(instance, plan)
     trace = {name: np.concatenate([getattr(o, name) for o in outcomes]) for name in ("rep", "hash", "assign", "reward")}
     for name in ("d", "xi", "tau", "b", "f", "rate"):

@@ -48,16 +48,19 @@ class TableQ(Learner):
     def decide(self, slots: Slots, epsilon: float, rng: np.random.Generator) -> Choice:
         """Choose epsilon-greedily. Each server explores independently."""
         self._actions = self._table[table_states(slots)].argmax(axis=2)
-        random = rng.random(self._actions.shape) < epsilon
-        self._actions[random] = rng.integers(0, ACTIONS, int(random.sum()))
+        explores = rng.random(self._actions.shape) < epsilon
+        self._actions[explores] = rng.integers(0, ACTIONS, int(explores.sum()))
         return table_choice(slots, self._actions)
 
     def learn(self, step: Step) -> None:
         """Move every visited cell towards the mean of its TD targets."""
-        ahead = self._table[table_states(step.after)].max(axis=2)
-        seen = step.outcome.worth + step.outcome.income + self.options.gamma * ahead
-        cells, cell = np.unique(table_states(step.slots) * ACTIONS + self._actions, return_inverse=True)
-        error = np.bincount(cell.ravel(), weights=seen.ravel()) / np.bincount(cell.ravel()) - self._table.flat[cells]
+        next_value = self._table[table_states(step.after)].max(axis=2)
+        targets = step.outcome.worth + step.outcome.income + self.options.gamma * next_value
+        cells, cell_index = np.unique(table_states(step.slots) * ACTIONS + self._actions, return_inverse=True)
+        error = (
+            np.bincount(cell_index.ravel(), weights=targets.ravel()) / np.bincount(cell_index.ravel())
+            - self._table.flat[cells]
+        )
         self._table.flat[cells] += self.options.alpha * error
         self.note(loss=np.square(error))
         self.updates += 1

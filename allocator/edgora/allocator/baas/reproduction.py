@@ -28,8 +28,8 @@ __all__ = ["fig4", "fig5", "fig6", "fig7", "table2", "table3"]
 
 PAPERS = {"ga": "GA", "qlearning": "Q-learning", "dqn": "DQN", "ddqn": "double DQN"}
 """Maps the solver name of each of the paper's schemes to its name in the paper."""
-_ALL = ("random", *PAPERS, "pair-q", "exact")
-_WINDOW = 50
+_ALL_SCHEMES = ("random", *PAPERS, "pair-q", "exact")
+_WINDOW_SLOTS = 50
 """Number of slots averaged into one point of Fig. 4."""
 
 
@@ -54,21 +54,25 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
     slots, seeds = (400, range(1)) if setting.quick else (2_000, range(5))
     params, rows = Params(profile="paper"), []
     for scheme in ("qlearning", "dqn", "ddqn", "pair-q"):
-        options = {"copies": 1, "log_slots": _WINDOW, "slots": slots} | ({"warm_slots": 128} if "dqn" in scheme else {})
-        logs: dict[int, list[float]] = {}
+        options = {"copies": 1, "log_slots": _WINDOW_SLOTS, "slots": slots} | (
+            {"warm_slots": 128} if "dqn" in scheme else {}
+        )
+        curve: dict[int, list[float]] = {}
         for seed in seeds:
             note(f"baas.fig4: {scheme}, seed {seed}")
-            heard: list[Progress] = []
-            _trained(scheme, params, options, seed, heard.append)
-            for line in heard:
-                logs.setdefault(line.done, []).append(line.figures["reward"])
-        rows += [(scheme, slot, float(np.mean(seen)), float(np.std(seen))) for slot, seen in logs.items()]
-    best = play(params, SOLVERS["exact"]().policy(0), range(2000, 2004), 50).metrics["utility"].mean()
-    ends = {name: f"ends at {mean:.2f} +- {std:.2f} of {best:.2f}" for name, _, mean, std in rows}  # the last row wins
+            log: list[Progress] = []
+            _train_policy(scheme, params, options, seed, log.append)
+            for line in log:
+                curve.setdefault(line.done, []).append(line.figures["reward"])
+        rows += [(scheme, slot, float(np.mean(rewards)), float(np.std(rewards))) for slot, rewards in curve.items()]
+    optimum = play(params, SOLVERS["exact"]().policy(0), range(2000, 2004), 50).metrics["utility"].mean()
+    endings = {
+        name: f"ends at {mean:.2f} +- {std:.2f} of {optimum:.2f}" for name, _, mean, std in rows
+    }  # the last row wins
     return Reproduction(
         title="Convergence: utility over slots of training",
         how=f"Profile paper, U = 20, M = 10, {len(seeds)} seeds, one environment, one update a slot, epsilon 1 to 0.05 "
-        f"over the first 40 %. Means of {_WINDOW} slots, with the deviation over seeds.",
+        f"over the first 40 %. Means of {_WINDOW_SLOTS} slots, with the deviation over seeds.",
         columns=("scheme", "slot", "utility", "std_over_seeds"),
         rows=rows,
         paragraph="The gap between double and plain DQN does not return. Rewards are additive and nearly myopic, so "
@@ -76,12 +80,14 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
         "network cannot learn that fast from one slot at a time; the paper trains on 100,000 prepared samples. pair-q, "
         "a scorer that all pairs share, gets there from what the ledger records of each served pair.",
         figure=lines(
-            ((f"per-slot optimum: {best:.2f}", name, at) for name, *at in rows), "slots of training", "utility, token"
+            ((f"per-slot optimum: {optimum:.2f}", name, xy) for name, *xy in rows),
+            "slots of training",
+            "utility, token",
         ),
         printed=[
-            Printed("ddqn is flat after", "about 250 slots", ends["ddqn"]),
-            Printed("dqn is flat after", "about 400 slots, lower", ends["dqn"]),
-            Printed("Q-learning", "slowest and lowest", ends["qlearning"]),
+            Printed("ddqn is flat after", "about 250 slots", endings["ddqn"]),
+            Printed("dqn is flat after", "about 400 slots, lower", endings["dqn"]),
+            Printed("Q-learning", "slowest and lowest", endings["qlearning"]),
         ],
     )
 
@@ -89,12 +95,12 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
 def fig5(setting: Setting, note: Note) -> Reproduction:
     """Fig. 5: utility against the number of users."""
     users = (5, 20) if setting.quick else (5, 10, 15, 20, 25, 30)
-    rows = _played(
-        "fig5", [(u, Params(profile=p, U=u)) for p in ("paper", "hetero") for u in users], _ALL, setting, note
+    rows = _evaluate_schemes(
+        "fig5", [(u, Params(profile=p, U=u)) for p in ("paper", "hetero") for u in users], _ALL_SCHEMES, setting, note
     )
     means = {scheme: np.mean([row.utility for row in rows if row.scheme == scheme]) for scheme in PAPERS}
     order = sorted(PAPERS, key=means.__getitem__)
-    return _sweep(
+    return _sweep_reproduction(
         "Utility over the number of users",
         "users U",
         rows,
@@ -104,7 +110,7 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
         "above every flat network. Those read one long vector, so they learn the same thing U M times. The shared "
         "table of Q-learning is above them too: it looks at demand alone, and soon sees that heavy tasks pay.",
         [
-            Printed("utility over U = 5..30", "rises for all", _ends(rows)),
+            Printed("utility over U = 5..30", "rises for all", _describe_ends(rows)),
             Printed("from lowest to highest", "GA, ..., double DQN", ", ".join(PAPERS[scheme] for scheme in order)),
         ],
     )
@@ -114,8 +120,8 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
     """Fig. 6: utility against the work per Mbit of task data."""
     demands = (0.6, 1.6) if setting.quick else (0.6, 0.8, 1.0, 1.2, 1.4, 1.6)
     points = [(xi, Params(profile="paper", xi_lo=xi, xi_hi=xi)) for xi in demands]
-    rows = _played("fig6", points, _ALL, setting, note)
-    return _sweep(
+    rows = _evaluate_schemes("fig6", points, _ALL_SCHEMES, setting, note)
+    return _sweep_reproduction(
         "Utility over the demand of tasks",
         "work for each data xi, Gcycle/Mbit",
         rows,
@@ -123,7 +129,7 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
         "Utility rises with demand for every scheme, because a served task is worth mu - k_T / f = 0.05 token for each "
         "Gcycle. Equation 11 adds tokens and seconds with weight 1. With that weight a task would be worth 0.15 - 0.2 "
         "token, the best policy would serve nobody, and the figure could not rise (`k_T=1` shows it).",
-        [Printed("utility over xi = 0.6..1.6", "rises", _ends(rows))],
+        [Printed("utility over xi = 0.6..1.6", "rises", _describe_ends(rows))],
     )
 
 
@@ -132,9 +138,9 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
     sizes = (2.0, 10.0) if setting.quick else (1.0, 4.0, 7.0, 10.0)
     schemes = ("ddqn", "ddqn-no-alloc", "ddqn-no-select", "dqn", "dqn-no-alloc", "dqn-no-select", "exact")
     points = [(b, Params(profile="paper", b_lo=0.5 * b, b_hi=1.5 * b)) for b in sizes]
-    rows = _played("fig7", points, schemes, setting, note)
+    rows = _evaluate_schemes("fig7", points, schemes, setting, note)
     means = {scheme: np.mean([row.utility for row in rows if row.scheme == scheme]) for scheme in schemes}
-    return _sweep(
+    return _sweep_reproduction(
         "Utility over the size of blocks, and the ablations",
         "block size b, KB (b_m uniform in [0.5 b, 1.5 b])",
         rows,
@@ -143,10 +149,10 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
         "must be part of a block's reward. The full scheme gains little over its halves. What hash power can gain "
         "depends on how much blocks differ: with equal blocks and all of H spent, income would not depend on the split "
         "at all. Double and plain DQN lie within the noise of training.",
-        [Printed("utility over b = 1..10", "rises", _ends(rows))]
+        [Printed("utility over b = 1..10", "rises", _describe_ends(rows))]
         + [
-            Printed(f"joint against {half}", "higher", f"{means['ddqn'] - means[f'ddqn-{half}']:+.2f} token")
-            for half in ("no-alloc", "no-select")
+            Printed(f"joint against {ablation}", "higher", f"{means['ddqn'] - means[f'ddqn-{ablation}']:+.2f} token")
+            for ablation in ("no-alloc", "no-select")
         ],
     )
 
@@ -154,21 +160,21 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
 def table2(setting: Setting, note: Note) -> Reproduction:
     """Table II: latency and running time of the schemes."""
     points = [(u, Params(profile=profile, U=u)) for profile in ("paper", "hetero") for u in (10, 20, 30)]
-    rows = _played("table2", points, _ALL, setting, note)
+    rows = _evaluate_schemes("table2", points, _ALL_SCHEMES, setting, note)
     printed = [
         Printed(
-            f"{PAPERS[scheme]}, {profile}: {what} at N = 10 / 20 / 30",
-            theirs,
-            " / ".join(f"{row[at]:.2f}" for row in rows if (row.profile, row.scheme) == (profile, scheme)),
+            f"{PAPERS[scheme]}, {profile}: {quantity} at N = 10 / 20 / 30",
+            paper_values,
+            " / ".join(f"{row[column]:.2f}" for row in rows if (row.profile, row.scheme) == (profile, scheme)),
         )
-        for what, at, profile, table in (
-            ("latency, s", Row._fields.index("ecl"), "paper", _LATENCIES),
-            ("latency, s", Row._fields.index("ecl"), "hetero", _LATENCIES),
-            ("running time, s", Row._fields.index("cpu_s"), "paper", _TIMES),
+        for quantity, column, profile, table in (
+            ("latency, s", Row._fields.index("ecl"), "paper", _PAPER_LATENCIES),
+            ("latency, s", Row._fields.index("ecl"), "hetero", _PAPER_LATENCIES),
+            ("running time, s", Row._fields.index("cpu_s"), "paper", _PAPER_TIMES),
         )
-        for scheme, theirs in table.items()
+        for scheme, paper_values in table.items()
     ]
-    return _sweep(
+    return _sweep_reproduction(
         "Latency and running time of the schemes (Table II)",
         "users N",
         rows,
@@ -185,14 +191,14 @@ def table2(setting: Setting, note: Note) -> Reproduction:
     )
 
 
-_LATENCIES = {
+_PAPER_LATENCIES = {
     "ga": "63.03 / 89.05 / 145.97",
     "qlearning": "61.54 / 84.21 / 119.34",
     "dqn": "59.67 / 80.90 / 110.38",
     "ddqn": "53.42 / 74.09 / 99.05",
 }
 """The latencies in the paper's Table II for 10, 20 and 30 users, s."""
-_TIMES = {
+_PAPER_TIMES = {
     "ga": "12804 / 18048 / 26889",
     "qlearning": "29.12 / 131.02 / 538.33",
     "dqn": "26.09 / 127.71 / 478.19",
@@ -201,71 +207,73 @@ _TIMES = {
 """The running times in the paper's Table II for 10, 20 and 30 users, s."""
 
 
-def _played(
+def _evaluate_schemes(
     item: str, points: Sequence[tuple[float, Params]], schemes: Sequence[str], setting: Setting, note: Note
 ) -> list[Row]:
     """Evaluate every scheme at every point on the same held-out layouts. Learners are trained first."""
-    experience, (seeds, slots) = (640, (4, 20)) if setting.quick else (8_000, (16, 60))
+    train_slots, (seeds, slots) = (640, (4, 20)) if setting.quick else (8_000, (16, 60))
     rows = []
     for point, params in points:
         for scheme in schemes:
             note(f"baas.{item}: {params.profile}, {point:g}, {scheme}")
             began = time.process_time()
             if scheme in LEARNERS:
-                policy = _trained(scheme, params, {"slots": 1_000 if scheme == "pair-q" else experience}, 0, silent)
+                policy = _train_policy(
+                    scheme, params, {"slots": 1_000 if scheme == "pair-q" else train_slots}, 0, silent
+                )
             else:
                 policy = SOLVERS[scheme]().policy(0)
-            found = play(params, policy, range(2000, 2000 + seeds), slots).statistics()
-            spent, utility = time.process_time() - began, found["utility"]
-            half = utility.mean - (utility.low or utility.mean)
-            means = (utility.mean, half, found["ecl"].mean, found["served"].mean)
-            rows.append(Row(params.profile, point, scheme, *means, spent))
+            statistics = play(params, policy, range(2000, 2000 + seeds), slots).statistics()
+            cpu_s, utility = time.process_time() - began, statistics["utility"]
+            half_width = utility.mean - (utility.low or utility.mean)
+            means = (utility.mean, half_width, statistics["ecl"].mean, statistics["served"].mean)
+            rows.append(Row(params.profile, point, scheme, *means, cpu_s))
     return rows
 
 
-def _trained(scheme: str, params: Params, options: Mapping[str, object], seed: int, heard: Heard) -> Policy:
+def _train_policy(scheme: str, params: Params, options: Mapping[str, object], seed: int, on_progress: Heard) -> Policy:
     settings = {**msgspec.to_builtins(params), **options}
     with tempfile.TemporaryDirectory() as folder:
-        trained = LEARNING.train(scheme, Path(folder), seed, settings, heard, never)
+        trained = LEARNING.train(scheme, Path(folder), seed, settings, on_progress, never)
         return load_policy(Path(str(trained.policy)), seed)
 
 
-def _sweep(
+def _sweep_reproduction(
     title: str,
     xlabel: str,
     rows: Sequence[Row],
     setting: Setting,
     paragraph: str,
     printed: Sequence[Printed],
-    measure: str = "utility",
+    metric: str = "utility",
 ) -> Reproduction:
     """Build a reproduction that plots the rows, with one curve per scheme and one panel per profile."""
     points = (
         (
             row.profile,
             row.scheme,
-            (row.point, getattr(row, measure), *([row.half_width_95] if measure == "utility" else [])),
+            (row.point, getattr(row, metric), *([row.half_width_95] if metric == "utility" else [])),
         )
         for row in rows
     )
-    played = (
+    run_sizes = (
         "640 slots of 32 environments; 4 layouts of 20"
         if setting.quick
         else "8,000 slots of 32 environments; 16 layouts of 60"
     )
     return Reproduction(
         title=title,
-        how=f"Learners: one training seed, {played} slots that no training saw, the same for all. Intervals of 95 % "
+        how=f"Learners: one training seed, {run_sizes} slots that no training saw, the same for all. Intervals of 95 % "
         "over layouts.",
         columns=Row._fields,
         rows=rows,
         paragraph=paragraph,
-        figure=lines(points, xlabel, {"utility": "utility, token/slot", "ecl": "latency, s/slot"}[measure]),
+        figure=lines(points, xlabel, {"utility": "utility, token/slot", "ecl": "latency, s/slot"}[metric]),
         printed=printed,
     )
 
 
-def _ends(rows: Sequence[Row]) -> str:
+def _describe_ends(rows: Sequence[Row]) -> str:
     """Describe each scheme's utility at the first and the last point of the sweep, for the last profile."""
     curves: dict[str, list[float]] = {}
     for row in rows:
@@ -274,11 +282,11 @@ def _ends(rows: Sequence[Row]) -> str:
     return ", ".join(f"{scheme} {curve[0]:.2f} to {curve[-1]:.2f}" for scheme, curve in curves.items())
 
 
-_PRINTED = {"CreationTrade": (170_948, 0.6630), "Trading": (3_904_827, 15.2275)}
+_PAPER_COSTS = {"CreationTrade": (170_948, 0.6630), "Trading": (3_904_827, 15.2275)}
 """The gas and the cost in USD of each function in the paper's Table III."""
-_ETHER = 20e-9
+_ETHER_PER_GAS = 20e-9
 """Ether per unit of gas (20 gwei)."""
-_USD = 195.0
+_USD_PER_ETHER = 195.0
 """USD per ether."""
 
 
@@ -287,15 +295,15 @@ def table3(setting: Setting, note: Note) -> Reproduction:
     note("baas.table3: anvil")
     from edgora.gas.measure import measure_on_fresh_anvil  # only this table needs the chain libraries
 
-    written = dict(zip(_PRINTED, measure_paper_trading(), strict=True))
+    plain_gas = dict(zip(_PAPER_COSTS, measure_paper_trading(), strict=True))
     table = gas_table() if setting.quick else measure_on_fresh_anvil()
-    printed, plain = sum(gas for gas, _ in _PRINTED.values()), sum(written.values())
+    paper_total, plain_total = sum(gas for gas, _ in _PAPER_COSTS.values()), sum(plain_gas.values())
     lock, voucher = table["open"] + table["settle_100_locks"] / 100, table["settle_1000x10"] / 1000
     trades = {
-        **{f"{name}, printed": gas for name, (gas, _) in _PRINTED.items()},
-        "total, printed": printed,
-        **{f"{name}, written plainly": gas for name, gas in written.items()},
-        "total, written plainly": plain,
+        **{f"{name}, printed": gas for name, (gas, _) in _PAPER_COSTS.items()},
+        "total, printed": paper_total,
+        **{f"{name}, written plainly": gas for name, gas in plain_gas.items()},
+        "total, written plainly": plain_total,
         "payment by lock, a batch of 100": lock,
         "payment by voucher, 100 tasks of 100 users": table["settle_100x100"] / 100,
         "payment by voucher, 100 tasks of 10 users": table["settle_100x10"] / 100,
@@ -303,27 +311,34 @@ def table3(setting: Setting, note: Note) -> Reproduction:
     }
     figure = Figure(figsize=(8, 4.2), layout="constrained")
     axis: Any = figure.subplots()
-    bars = {name: gas for name, gas in trades.items() if name.partition(",")[0] not in _PRINTED}
+    bars = {name: gas for name, gas in trades.items() if name.partition(",")[0] not in _PAPER_COSTS}
     axis.barh(list(bars), list(bars.values()), color="tab:blue")
     axis.set(xscale="log", xlabel="gas of a trade")
     axis.invert_yaxis()
-    creation, trading = written.values()
+    creation, trading = plain_gas.values()
     return Reproduction(
         title="Gas of a trade (Table III)",
         how="Receipts of transactions on anvil; 20 gwei for a gas, 195 USD for an ether."
         + (" Our contract's row from its reviewed gas table." if setting.quick else ""),
         columns=("trade", "gas", "ether", "usd", "times_less_than_printed", "times_less_than_plain"),
         rows=[
-            (name, float(gas), gas * _ETHER, gas * _ETHER * _USD, printed / gas, plain / gas)
+            (
+                name,
+                float(gas),
+                gas * _ETHER_PER_GAS,
+                gas * _ETHER_PER_GAS * _USD_PER_ETHER,
+                paper_total / gas,
+                plain_total / gas,
+            )
             for name, gas in trades.items()
         ],
-        paragraph=f"The arithmetic of the table carries over: {printed:,} gas at 20 gwei and 195 USD are "
-        f"{printed * _ETHER:.4f} ether and {printed * _ETHER * _USD:.4f} USD, as printed. Its two rows add up to "
-        f"{sum(usd for _, usd in _PRINTED.values()):.4f} only, because the first was computed from a rounded 0.0034 "
+        paragraph=f"The arithmetic of the table carries over: {paper_total:,} gas at 20 gwei and 195 USD are "
+        f"{paper_total * _ETHER_PER_GAS:.4f} ether and {paper_total * _ETHER_PER_GAS * _USD_PER_ETHER:.4f} USD, as printed. Its two rows add up to "
+        f"{sum(usd for _, usd in _PAPER_COSTS.values()):.4f} only, because the first was computed from a rounded 0.0034 "
         "ether. The gas does not carry over. The paper's two functions written plainly, one stored record and one "
         f"payment, cost {creation:,.0f} and {trading:,.0f}, so the printed Trading must hold more than a payment. In "
-        f"our contract a trade that is paid by lock costs {lock:,.0f} in all: {printed / lock:.0f} times less than "
-        f"printed, and {plain / lock:.1f} times less than written plainly. Repeat users, who pay by voucher, pay "
+        f"our contract a trade that is paid by lock costs {lock:,.0f} in all: {paper_total / lock:.0f} times less than "
+        f"printed, and {plain_total / lock:.1f} times less than written plainly. Repeat users, who pay by voucher, pay "
         f"{voucher:,.0f} for each task of a batch of 1,000, with deposit, exit and withdrawal apart.",
         figure=figure,
         printed=[
@@ -331,13 +346,13 @@ def table3(setting: Setting, note: Note) -> Reproduction:
                 Printed(
                     name,
                     f"{gas:,} gas, {usd:.4f} USD",
-                    f"{written[name]:,.0f} gas, {written[name] * _ETHER * _USD:.4f} USD, written plainly",
+                    f"{plain_gas[name]:,.0f} gas, {plain_gas[name] * _ETHER_PER_GAS * _USD_PER_ETHER:.4f} USD, written plainly",
                 )
-                for name, (gas, usd) in _PRINTED.items()
+                for name, (gas, usd) in _PAPER_COSTS.items()
             ),
             Printed(
                 "total",
-                f"{printed:,} gas, 15.8955 USD, 3.1791 USD a user for five users",
+                f"{paper_total:,} gas, 15.8955 USD, 3.1791 USD a user for five users",
                 f"{lock:,.0f} gas in our contract, paid by lock",
             ),
         ],

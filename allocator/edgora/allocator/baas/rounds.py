@@ -63,7 +63,7 @@ class BaasRounds:
         policy = solver.policy(search.seed)  # type: ignore[attr-defined]  # a solver of baas.policies
         if isinstance(instance, GrantsInstance):
             return Found(powers(instance, policy))
-        plan, status = _build_plan(_round(instance), policy, search)
+        plan, status = _build_plan(_expect_round(instance), policy, search)
         return Found(plan, status=status)
 
     def ask(self, policy: Proposer, instance: object, budget_s: float) -> object:
@@ -72,7 +72,7 @@ class BaasRounds:
             return powers(instance, Foreign(policy, lambda: budget_s))
         search = Search(0)
         search.deadline = search.clock() + budget_s
-        return _build_plan(_round(instance), Foreign(policy, search.left_s), search)[0]
+        return _build_plan(_expect_round(instance), Foreign(policy, search.left_s), search)[0]
 
     def foreign(self, answer: object, instance: object) -> Found:  # noqa: ARG002  # `ask` has looked at every slot
         return Found(answer)
@@ -81,21 +81,21 @@ class BaasRounds:
 def _build_plan(live: LiveRound, policy: Policy, search: Search) -> tuple[Plan, Status]:
     """Build a plan slot by slot. Return the plan and the reason for stopping."""
     table = live.table
-    plan, left = table.rejected(), table.room.copy()
+    plan, room = table.rejected(), table.room.copy()
     weight = table.weights()
     while True:
-        fits = table.feasible & (weight <= left[:, None])
+        fits = table.feasible & (weight <= room[:, None])
         tasks = np.flatnonzero((plan == REJECTED) & fits.any(axis=0))
         if not len(tasks):
             return plan, "done"
         if search.over():
             return plan, search.status()
         added = 0
-        for server, place in enumerate(policy.decide(slot_of(live, tasks, fits)).assign[0].tolist()):
-            if place == IDLE or plan[tasks[place]] != REJECTED or not fits[server, tasks[place]]:
+        for server, ue in enumerate(policy.decide(slot_of(live, tasks, fits)).assign[0].tolist()):
+            if ue == IDLE or plan[tasks[ue]] != REJECTED or not fits[server, tasks[ue]]:
                 continue
-            plan[tasks[place]] = server
-            left[server] -= weight[server, tasks[place]]
+            plan[tasks[ue]] = server
+            room[server] -= weight[server, tasks[ue]]
             added += 1
         if not added:
             return plan, "done"
@@ -103,20 +103,20 @@ def _build_plan(live: LiveRound, policy: Policy, search: Search) -> tuple[Plan, 
 
 def slot_of(live: LiveRound, tasks: Ints, fits: Bools) -> Slots:
     """Convert `tasks` and all servers to one slot. A pair that `fits` excludes gets a very long upload time."""
-    chosen, servers = [live.instance.tasks[j] for j in tasks], live.instance.servers
+    open_tasks, servers = [live.instance.tasks[j] for j in tasks], live.instance.servers
     fuel, octets, speed = (
         np.maximum([getattr(row, name) for row in rows], 1).astype(np.float64)
-        for rows, name in ((chosen, "fuel_limit"), (chosen, "input_octets"), (servers, "speed"))
+        for rows, name in ((open_tasks, "fuel_limit"), (open_tasks, "input_octets"), (servers, "speed"))
     )
     work, d, f = (
         values * (mean / values.mean()) for values, mean in zip((fuel, octets, speed), _TRAINING_MEANS, strict=True)
     )
-    second = work[0] / fuel[0] * speed[0] / f[0]
+    time_scale = work[0] / fuel[0] * speed[0] / f[0]
     """The factor that converts seconds of the round to seconds of the slot."""
     computing = work[:, None] / f
-    upload = np.maximum(second * live.time_ms[:, tasks].T / 1000.0 - computing, _MIN_TIME_S)
+    upload = np.maximum(time_scale * live.time_ms[:, tasks].T / 1000.0 - computing, _MIN_TIME_S)
     upload[~fits[:, tasks].T] = _REFUSED_UPLOAD_FACTOR * max(float(computing.mean()), _MIN_TIME_S)
-    desired = second * np.array([task.desired_ms / 1000.0 for task in chosen])
+    desired = time_scale * np.array([task.desired_ms / 1000.0 for task in open_tasks])
     A, B = np.zeros((2, 1, len(f)))
     return Slots(
         params=Params(U=len(tasks), M=len(f)),
@@ -131,7 +131,7 @@ def slot_of(live: LiveRound, tasks: Ints, fits: Bools) -> Slots:
     )
 
 
-def _round(instance: object) -> LiveRound:
+def _expect_round(instance: object) -> LiveRound:
     if not isinstance(instance, LiveRound):
         raise Refused(f"{PREFIX}... proposes in live rounds, not for a {type(instance).__name__}", field="solver")
     return instance
@@ -140,7 +140,7 @@ def _round(instance: object) -> LiveRound:
 BAAS_ROUNDS = BaasRounds()
 
 
-_LARGEST_KB = 10.0
+_MAX_BLOCK_KB = 10.0
 """The block size of the server with the highest reputation in a work round."""
 
 
@@ -148,18 +148,23 @@ def work_slot(instance: GrantsInstance) -> Slots:
     """Convert a work round to a slot. The slot has one dummy UE, which no server would profit from serving."""
     params = instance.params
     Y = np.array([[trust / PPM for _, trust in instance.trusted]])
-    mean = (params.mean - params.least) / max(params.greatest - params.least, 1)
-    model = Params(
-        profile="paper", U=1, M=Y.shape[1], k_T=1e6, p_mean=P_MIN + (P_MAX - P_MIN) * mean, Y_star=params.best_ppm / PPM
+    share = (params.mean - params.least) / max(params.greatest - params.least, 1)
+    model_params = Params(
+        profile="paper",
+        U=1,
+        M=Y.shape[1],
+        k_T=1e6,
+        p_mean=P_MIN + (P_MAX - P_MIN) * share,
+        Y_star=params.best_ppm / PPM,
     )
-    c = model.c_r
-    one = np.ones((1, 1))
+    c = model_params.c_r
+    ones = np.ones((1, 1))
     return Slots(
-        params=model,
-        d=8.0 * one,
-        xi=one,
-        tau=4.0 * one,
-        b=_LARGEST_KB * Y / max(float(Y.max()), 1e-9),
+        params=model_params,
+        d=8.0 * ones,
+        xi=ones,
+        tau=4.0 * ones,
+        b=_MAX_BLOCK_KB * Y / max(float(Y.max()), 1e-9),
         f=np.full_like(Y, 5.0),
         A=c * np.maximum(Y - 1.0, 0.0),  # so that (A + c) / (B + c) = Y
         B=c * np.maximum(1.0 / np.maximum(Y, 1e-9) - 1.0, 0.0),
@@ -172,5 +177,5 @@ def powers(instance: GrantsInstance, policy: Policy) -> tuple[int, ...]:
     params, slots = instance.params, work_slot(instance)
     granted = grant(slots.params, policy.decide(slots).request, slots.cap)[0]
     share = (granted - P_MIN) / (P_MAX - P_MIN)
-    whole = np.floor(share * (params.greatest - params.least) + 1e-6).astype(np.int64)
-    return tuple(params.least + power for power in whole.tolist())
+    extras = np.floor(share * (params.greatest - params.least) + 1e-6).astype(np.int64)
+    return tuple(params.least + extra for extra in extras.tolist())

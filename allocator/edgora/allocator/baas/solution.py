@@ -105,12 +105,12 @@ def plan(source: object, instance: Instance) -> Plan:
 def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: float, cpu_s: float) -> Solution:
     """Play the plan and return a solution that records the results."""
     outcomes, request = play(instance, found.plan), found.plan.request
-    allowed = ((request >= P_MIN) & (request <= P_MAX)).all()
-    objective = float(np.mean([outcome.reward for outcome in outcomes])) if allowed else None
+    in_range = ((request >= P_MIN) & (request <= P_MAX)).all()
+    objective = float(np.mean([outcome.reward for outcome in outcomes])) if in_range else None
     bound, info = proven(found, objective, _TOLERANCE)
-    claims = {"objective": objective, "bound": bound, **_body(instance, found.plan, outcomes), "info": info}
-    head = {"problem": "baas", "version": 1, "solver": solver, "seed": seed, "wall_s": wall_s, "cpu_s": cpu_s}
-    return msgspec.convert({**head, **claims}, Solution)
+    results = {"objective": objective, "bound": bound, **_slot_fields(instance, found.plan, outcomes), "info": info}
+    header = {"problem": "baas", "version": 1, "solver": solver, "seed": seed, "wall_s": wall_s, "cpu_s": cpu_s}
+    return msgspec.convert({**header, **results}, Solution)
 
 
 def load(data: bytes, instance: Instance) -> Solution:
@@ -120,31 +120,31 @@ def load(data: bytes, instance: Instance) -> Solution:
         wanted = instance.listed if name == "slots" else not instance.listed
         if wanted != (getattr(solution, name) is not None):
             form = "lists slots" if instance.listed else "is one slot"
-            what = "is missing" if wanted else "is not wanted"
-            raise Refused(f"baas solution: {name} {what}, the instance {form}", field=name)
+            complaint = "is missing" if wanted else "is not wanted"
+            raise Refused(f"baas solution: {name} {complaint}, the instance {form}", field=name)
     if solution.slots is not None and len(solution.slots) != instance.T:
         raise Refused(f"slots has {len(solution.slots)} entries: must have {instance.T}", field="slots")
-    _plan_of(solution, instance)
+    _read_plan(solution, instance)
     return solution
 
 
 def score(instance: Instance, solution: Solution) -> Score:
     """Play the plan again and check every constraint and claim."""
-    chosen, params = _plan_of(solution, instance), instance.params
-    outcomes = play(instance, chosen)
+    stored_plan, params = _read_plan(solution, instance), instance.params
+    outcomes = play(instance, stored_plan)
     names = ("assign", "hash", "rep", "reward", "revenue", "mining", "ecl", "served")
-    found = {name: np.concatenate([getattr(outcome, name) for outcome in outcomes]) for name in names}
+    results = {name: np.concatenate([getattr(outcome, name) for outcome in outcomes]) for name in names}
     slack = {
-        "once": np.where(found["assign"] == chosen.assign, 0.0, -1.0),
-        "request": np.minimum(chosen.request - P_MIN, P_MAX - chosen.request),
-        "cap": caps(params, found["rep"]) - found["hash"],
-        "chain": params.H - found["hash"].sum(axis=1),
+        "once": np.where(results["assign"] == stored_plan.assign, 0.0, -1.0),
+        "request": np.minimum(stored_plan.request - P_MIN, P_MAX - stored_plan.request),
+        "cap": caps(params, results["rep"]) - results["hash"],
+        "chain": params.H - results["hash"].sum(axis=1),
     }
     tolerance = {"once": 0.0, "request": 1e-9, "cap": 1e-9, "chain": 1e-6 * params.H}
     problems = [f"{name}: least slack is {s.min():.6g}" for name, s in slack.items() if s.min() < -tolerance[name]]
-    objective = None if problems else float(found["reward"].mean())
-    true = {"objective": objective, **_body(instance, chosen, outcomes)}
-    problems += differences(msgspec.to_builtins(solution), true, _TOLERANCE)
+    objective = None if problems else float(results["reward"].mean())
+    recomputed = {"objective": objective, **_slot_fields(instance, stored_plan, outcomes)}
+    problems += differences(msgspec.to_builtins(solution), recomputed, _TOLERANCE)
     bound = solution.bound
     if bound is not None and objective is not None and bound < objective - _TOLERANCE * max(1.0, abs(objective)):
         problems.append(f"bound is claimed {bound:.12g}, but the plan reaches {objective:.12g}")
@@ -155,23 +155,23 @@ def score(instance: Instance, solution: Solution) -> Score:
         holds=not problems,
         objective=objective,
         bound=bound,
-        **{name: float(found[name].mean()) for name in ("revenue", "mining", "ecl", "served")},
-        mean_Y=float(found["rep"].mean()),
+        **{name: float(results[name].mean()) for name in ("revenue", "mining", "ecl", "served")},
+        mean_Y=float(results["rep"].mean()),
         slack={name: values.ravel().tolist() for name, values in slack.items()},
         problems=problems,
     )
 
 
-def _body(instance: Instance, plan: Plan, outcomes: Sequence[SlotResult]) -> dict[str, Any]:
+def _slot_fields(instance: Instance, plan: Plan, outcomes: Sequence[SlotResult]) -> dict[str, Any]:
     """Return the fields of the solution file that describe the slots."""
     rows = [
-        {"request": asked.tolist()} | {name: getattr(outcome, name)[0].tolist() for name in _RESULT_FIELDS}
-        for outcome, asked in zip(outcomes, plan.request, strict=True)
+        {"request": request.tolist()} | {name: getattr(outcome, name)[0].tolist() for name in _RESULT_FIELDS}
+        for outcome, request in zip(outcomes, plan.request, strict=True)
     ]
     return {"slots": rows} if instance.listed else rows[0]
 
 
-def _plan_of(solution: Solution, instance: Instance) -> Plan:
+def _read_plan(solution: Solution, instance: Instance) -> Plan:
     if solution.slots is None:
         return plan(solution, instance)
     return plan({name: [getattr(row, name) for row in solution.slots] for name in ("assign", "request")}, instance)

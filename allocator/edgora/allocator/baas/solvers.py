@@ -64,7 +64,7 @@ def matching(worth: NDArray[np.floating]) -> Ints:
 
 def match(worth: NDArray[np.floating]) -> Ints:
     """Apply `matching` to each copy: (B,U,M) -> (B,M)."""
-    return np.stack([matching(one) for one in worth])
+    return np.stack([matching(matrix) for matrix in worth])
 
 
 def fill(value: Floats, cap: Floats, total: float) -> Floats:
@@ -74,10 +74,10 @@ def fill(value: Floats, cap: Floats, total: float) -> Floats:
     spent.
     """
     order = np.argsort(-value, axis=-1, kind="stable")
-    room = np.take_along_axis(cap, order, axis=-1) - P_MIN
-    before = np.cumsum(room, axis=-1) - room
-    power: Floats = np.empty_like(room)
-    np.put_along_axis(power, order, np.clip(total - P_MIN * value.shape[-1] - before, 0.0, room), axis=-1)
+    headroom = np.take_along_axis(cap, order, axis=-1) - P_MIN
+    spent_before = np.cumsum(headroom, axis=-1) - headroom
+    power: Floats = np.empty_like(headroom)
+    np.put_along_axis(power, order, np.clip(total - P_MIN * value.shape[-1] - spent_before, 0.0, headroom), axis=-1)
     return power + P_MIN
 
 
@@ -96,8 +96,8 @@ def optimum(slots: Slots) -> Floats:
 
 def bound(slots: Slots) -> Floats:
     """Return the maximum reward of the slot if every cap were 100 MHash/s (B,)."""
-    trusted = np.full_like(slots.A, slots.params.Y_star * slots.params.c_r)  # enough to lift every cap to P_MAX
-    return optimum(replace(slots, A=trusted, B=np.zeros_like(slots.B)))
+    ample_history = np.full_like(slots.A, slots.params.Y_star * slots.params.c_r)  # enough to lift every cap to P_MAX
+    return optimum(replace(slots, A=ample_history, B=np.zeros_like(slots.B)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,14 +124,14 @@ class Greedy:
 
     def decide(self, slots: Slots) -> Choice:
         params, Y = slots.params, slots.Y
-        free = worth(slots)
+        free_worth = worth(slots)
         assign = np.full((slots.copies, params.M), IDLE, dtype=np.int64)
         rows = np.arange(slots.copies)
         for m in range(params.M):
-            ue = free[:, :, m].argmax(axis=1)
-            takes = free[rows, ue, m] > 0.0
-            assign[takes, m] = ue[takes]
-            free[rows[takes], ue[takes], :] = -np.inf
+            ue = free_worth[:, :, m].argmax(axis=1)
+            profitable = free_worth[rows, ue, m] > 0.0
+            assign[profitable, m] = ue[profitable]
+            free_worth[rows[profitable], ue[profitable], :] = -np.inf
         return Choice(assign, np.clip(params.H * Y / Y.sum(axis=1, keepdims=True), P_MIN, P_MAX))
 
 
@@ -157,8 +157,8 @@ def random_matching(rng: np.random.Generator, copies: int, U: int, M: int) -> In
 def explored(slots: Slots, choice: Choice, rng: np.random.Generator, epsilon: float) -> Choice:
     """Epsilon-greedy exploration: replace each copy's choice with a random one with probability `epsilon`."""
     explores = (rng.random(slots.copies) < epsilon)[:, None]
-    drawn = Random(int(rng.integers(2**63))).decide(slots)
-    return Choice(np.where(explores, drawn.assign, choice.assign), np.where(explores, drawn.request, choice.request))
+    random = Random(int(rng.integers(2**63))).decide(slots)
+    return Choice(np.where(explores, random.assign, choice.assign), np.where(explores, random.request, choice.request))
 
 
 class Genetic:
@@ -178,12 +178,12 @@ class Genetic:
 
     def decide(self, slots: Slots) -> Choice:
         rng, copies, M = self._rng, np.arange(slots.copies)[:, None], slots.params.M
-        crowd = slots.of(copies.repeat(self._population))
+        repeated_slots = slots.of(copies.repeat(self._population))
         shape, limits = (slots.copies, self._population, M, 2), ((IDLE, 0), (slots.params.U, len(LEVELS)))
         genes = rng.integers(*limits, shape)  # a UE and a level for each server
         for generation in range(self._generations + 1):
             ue, level = np.moveaxis(genes.reshape(-1, M, 2), 2, 0)
-            fitness = settle(crowd, Choice(ue, np.asarray(LEVELS)[level])).reward.reshape(shape[:2])
+            fitness = settle(repeated_slots, Choice(ue, np.asarray(LEVELS)[level])).reward.reshape(shape[:2])
             fittest = genes[copies, fitness.argmax(axis=1)[:, None]]
             if generation < self._generations:
                 mother, father = (genes[copies, self._tournament(fitness)] for _ in range(2))

@@ -83,9 +83,9 @@ class StructQ(Learner):
         return named("pair", self._target["pair"].weights) | named("block", self._target["block"].weights)
 
     def decide(self, slots: Slots, epsilon: float, rng: np.random.Generator) -> Choice:
-        return explored(slots, self._best(slots), rng, epsilon)
+        return explored(slots, self._greedy_choice(slots), rng, epsilon)
 
-    def _best(self, slots: Slots) -> Choice:
+    def _greedy_choice(self, slots: Slots) -> Choice:
         arrays = named("pair", self._online["pair"].weights) | named("block", self._online["block"].weights)
         return PairPolicy(arrays, self.header).decide(slots)
 
@@ -97,45 +97,49 @@ class StructQ(Learner):
         if step.done < options.warm_slots:
             return
         for _ in range(step.due(options.updates_per_slot)):
-            seen = self._memory.transitions(self.rng, options.batch)
-            chosen = self._best(seen.after)
-            future = _value(self._target, seen.after, chosen.assign, chosen.request)
+            batch = self._memory.transitions(self.rng, options.batch)
+            next_choice = self._greedy_choice(batch.after)
+            next_value = _q_value(self._target, batch.after, next_choice.assign, next_choice.request)
             if options.common_draws:
-                future -= _without_history(self._target, seen.after, chosen.assign)
-            goal = seen.reward - self._centre + options.gamma * future
-            error = _value(self._online, seen.slots, seen.assign, seen.power) - goal
+                next_value -= _q_without_history(self._target, batch.after, next_choice.assign)
+            target = batch.reward - self._centre + options.gamma * next_value
+            error = _q_value(self._online, batch.slots, batch.assign, batch.power) - target
             slope = (2.0 * error / len(error))[:, None]
-            slopes = {"pair": slope * (seen.assign >= 0), "block": slope * _relative_power(seen.power), "state": slope}
+            slopes = {
+                "pair": slope * (batch.assign >= 0),
+                "block": slope * _relative_power(batch.power),
+                "state": slope,
+            }
             rate = options.rate * (1.0 - 0.9 * (step.before / options.slots))
-            for name, x in _inputs(seen.slots, seen.assign).items():
+            for name, x in _network_inputs(batch.slots, batch.assign).items():
                 self._online[name].descend(x.reshape(-1, x.shape[-1]), slopes[name].reshape(-1, 1), rate)
             self.note(loss=np.square(error))
             self.updates += 1
 
 
-def _inputs(slots: Slots, assign: Ints) -> dict[str, Floats32]:
+def _network_inputs(slots: Slots, assign: Ints) -> dict[str, Floats32]:
     """Return the input of each network: features of the served pairs, of the servers, and of the whole slot."""
     pairs = pair_features(slots)
     copies, servers = np.ogrid[: len(assign), : slots.params.M]
-    totals = np.concatenate((pairs.mean((1, 2)), pairs.std((1, 2))), axis=1)
-    return {"pair": pairs[copies, assign, servers], "block": block_features(slots), "state": totals}
+    summary = np.concatenate((pairs.mean((1, 2)), pairs.std((1, 2))), axis=1)
+    return {"pair": pairs[copies, assign, servers], "block": block_features(slots), "state": summary}
 
 
-def _value(networks: Mapping[str, Perceptron], slots: Slots, assign: Ints, power: Floats) -> Floats:
+def _q_value(networks: Mapping[str, Perceptron], slots: Slots, assign: Ints, power: Floats) -> Floats:
     """Return Q(s, a) for each row of the batch."""
-    q, v, V = (networks[name](x)[..., 0] for name, x in _inputs(slots, assign).items())
+    q, v, V = (networks[name](x)[..., 0] for name, x in _network_inputs(slots, assign).items())
     total: Floats = V + (q * (assign >= 0)).sum(axis=1) + (v * _relative_power(power)).sum(axis=1)
     return total
 
 
-def _without_history(networks: Mapping[str, Perceptron], slots: Slots, assign: Ints) -> Floats:
+def _q_without_history(networks: Mapping[str, Perceptron], slots: Slots, assign: Ints) -> Floats:
     """Return Q for the same slot and assignment, but with the reputation history cleared.
 
     Hash power is split again, under the caps that apply without a history.
     """
-    fresh = replace(slots, A=np.zeros_like(slots.A), B=np.zeros_like(slots.B))
-    v = networks["block"](block_features(fresh))[..., 0].astype(np.float64)
-    return _value(networks, fresh, assign, fill(v, fresh.cap, slots.params.H))
+    cleared = replace(slots, A=np.zeros_like(slots.A), B=np.zeros_like(slots.B))
+    v = networks["block"](block_features(cleared))[..., 0].astype(np.float64)
+    return _q_value(networks, cleared, assign, fill(v, cleared.cap, slots.params.H))
 
 
 def _relative_power(power: Floats) -> Floats:

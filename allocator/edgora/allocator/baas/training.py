@@ -134,27 +134,31 @@ class Memory(Replay):
 
     def __init__(self, params: Params, capacity: int) -> None:
         self._params, U, M = params, (params.U,), (params.M,)
-        self._drawn = {"d": U, "xi": U, "tau": U, "b": M, "A": M, "B": M}
-        self._kept = {"f": M} | ({"rate": U + M} if params.profile == "hetero" else {})
-        shapes = self._kept | self._drawn | {f"next.{name}": shape for name, shape in self._drawn.items()}
-        whole: dict[str, tuple[tuple[int, ...], DTypeLike]] = {
+        self._slot_shapes = {"d": U, "xi": U, "tau": U, "b": M, "A": M, "B": M}
+        self._layout_shapes = {"f": M} | ({"rate": U + M} if params.profile == "hetero" else {})
+        shapes = (
+            self._layout_shapes
+            | self._slot_shapes
+            | {f"next.{name}": shape for name, shape in self._slot_shapes.items()}
+        )
+        fields: dict[str, tuple[tuple[int, ...], DTypeLike]] = {
             name: (shape, np.float32) for name, shape in shapes.items()
         }
-        whole |= {"assign": (M, np.int64), "power": (M, np.float64), "reward": ((), np.float64)}
-        super().__init__(capacity, whole)
+        fields |= {"assign": (M, np.int64), "power": (M, np.float64), "reward": ((), np.float64)}
+        super().__init__(capacity, fields)
 
     def remember(self, slots: Slots, outcome: SlotResult, power: Floats, after: Slots) -> None:
         """Add one transition for each copy."""
-        seen = {name: getattr(slots, name) for name in (*self._kept, *self._drawn)}
-        then = {f"next.{name}": getattr(after, name) for name in self._drawn}
-        self.add(**seen, **then, assign=outcome.assign, power=power, reward=outcome.reward)
+        state = {name: getattr(slots, name) for name in (*self._layout_shapes, *self._slot_shapes)}
+        next_state = {f"next.{name}": getattr(after, name) for name in self._slot_shapes}
+        self.add(**state, **next_state, assign=outcome.assign, power=power, reward=outcome.reward)
 
     def transitions(self, rng: np.random.Generator, size: int) -> Transitions:
         """Sample `size` transitions uniformly, with replacement."""
-        found = self.sample(rng, size)
-        kept: dict[str, Any] = {"rate": None} | {name: found[name] for name in self._kept}
+        rows = self.sample(rng, size)
+        layout: dict[str, Any] = {"rate": None} | {name: rows[name] for name in self._layout_shapes}
         slots, after = (
-            Slots(params=self._params, **kept, **{name: found[side + name] for name in self._drawn})
-            for side in ("", "next.")
+            Slots(params=self._params, **layout, **{name: rows[prefix + name] for name in self._slot_shapes})
+            for prefix in ("", "next.")
         )
-        return Transitions(slots, found["assign"], found["power"], found["reward"], after)
+        return Transitions(slots, rows["assign"], rows["power"], rows["reward"], after)

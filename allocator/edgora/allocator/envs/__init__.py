@@ -23,11 +23,11 @@ IDS = {
 }
 """The environment class for each Gymnasium id."""
 
-_VECTORS = {
+_VECTOR_ENVS = {
     "edgora/BaaS-v0": "edgora.allocator.baas.env:BaaSVectorEnv",
     "edgora/Privacy-v0": "edgora.allocator.privacy.env:PrivacyVectorEnv",
 }
 """The vectorised environment class for each id that has one."""
 
-for _id, _place in IDS.items():
-    gymnasium.register(_id, entry_point=_place, vector_entry_point=_VECTORS.get(_id))
+for _id, _entry_point in IDS.items():
+    gymnasium.register(_id, entry_point=_entry_point, vector_entry_point=_VECTOR_ENVS.get(_id))

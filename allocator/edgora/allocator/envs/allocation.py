@@ -30,7 +30,7 @@ Floats32 = NDArray[np.float32]
 Agent = Callable[[Floats32, Bools], Any]
 """A function that maps an observation and its action mask to an action."""
 
-_LARGEST_SEED = 2**31 - 1
+_MAX_SEED = 2**31 - 1
 
 
 class Episode(ABC):
@@ -78,10 +78,10 @@ class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
         if self._episode.over:
             raise Refused("an instance without tasks leaves nothing to decide", field="settings")
         self.servers = self._episode.servers
-        self._actions = self.servers + self.optional
-        each, rest = self._episode.figures()
-        self.observation_space = spaces.Box(-1.0, 1.0, (each.size + rest.size,), np.float32)
-        self.action_space = spaces.Discrete(self._actions)
+        self._action_count = self.servers + self.optional
+        per_server, general = self._episode.figures()
+        self.observation_space = spaces.Box(-1.0, 1.0, (per_server.size + general.size,), np.float32)
+        self.action_space = spaces.Discrete(self._action_count)
 
     @abstractmethod
     def draw(self, seed: int, settings: dict[str, object]) -> Any:
@@ -96,22 +96,22 @@ class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
     ) -> tuple[Floats32, dict[str, Any]]:
         """Start an episode on `options["instance"]` if given, else on the instance of `seed`, else on a random one."""
         super().reset(seed=seed)
-        given = (options or {}).get("instance")
-        if given is None:
-            given = self.draw(int(self.np_random.integers(_LARGEST_SEED)) if seed is None else seed, self._settings)
-        self._episode = self._new_episode(given)
+        instance = (options or {}).get("instance")
+        if instance is None:
+            instance = self.draw(int(self.np_random.integers(_MAX_SEED)) if seed is None else seed, self._settings)
+        self._episode = self._new_episode(instance)
         return self._observation(self._episode), {"action_mask": self.action_masks()}
 
     def step(self, action: Any) -> tuple[Floats32, float, bool, bool, dict[str, Any]]:
         episode = self._episode
         if episode.over:
             raise gymnasium.error.ResetNeeded("every task is decided: call reset")
-        reward = self._give(episode, action)
+        reward = self._apply_action(episode, action)
         return self._observation(episode), reward, episode.over, False, {"action_mask": self.action_masks()}
 
     def action_masks(self) -> Bools:
         """Return the mask of allowed actions. Once the episode is over, the mask is all True."""
-        return self._allowed(self._episode)
+        return self._action_mask(self._episode)
 
     def plan(self, instance: Any, agent: Agent) -> Any:
         """Run `agent` on an instance (drawn, read from a file, or a live round) and return its plan.
@@ -120,7 +120,7 @@ class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
         """
         episode = self._new_episode(instance)
         while not episode.over:
-            self._give(episode, agent(self._observation(episode), self._allowed(episode)))
+            self._apply_action(episode, agent(self._observation(episode), self._action_mask(episode)))
         return episode.plan()
 
     def _new_episode(self, instance: Any) -> Episode:
@@ -130,25 +130,25 @@ class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
             raise Refused(detail, field="instance")
         return episode
 
-    def _allowed(self, episode: Episode) -> Bools:
-        mask = np.ones(self._actions, dtype=np.bool_)
+    def _action_mask(self, episode: Episode) -> Bools:
+        mask = np.ones(self._action_count, dtype=np.bool_)
         if not episode.over:
             mask[: self.servers] = False
             mask[: episode.servers] = episode.allowed()
         return mask
 
-    def _give(self, episode: Episode, action: Any) -> float:
-        mask, chosen = self._allowed(episode), int(action)
-        if not 0 <= chosen < self._actions:
-            raise Refused(f"action is {chosen}: must be within 0..{self._actions - 1}", field="action")
+    def _apply_action(self, episode: Episode, action: Any) -> float:
+        mask, chosen = self._action_mask(episode), int(action)
+        if not 0 <= chosen < self._action_count:
+            raise Refused(f"action is {chosen}: must be within 0..{self._action_count - 1}", field="action")
         if not mask[chosen]:
             chosen = int(np.flatnonzero(mask)[-1])
         return float(episode.give(None if chosen == self.servers else chosen))
 
     def _observation(self, episode: Episode) -> Floats32:
-        seen = np.zeros(self.observation_space.shape or (), dtype=np.float32)
+        observation = np.zeros(self.observation_space.shape or (), dtype=np.float32)
         if not episode.over:
-            each, rest = episode.figures()
-            seen[: each.size] = each.ravel()
-            seen[len(seen) - rest.size :] = rest
-        return np.clip(seen, -1.0, 1.0, out=seen)
+            per_server, general = episode.figures()
+            observation[: per_server.size] = per_server.ravel()
+            observation[len(observation) - general.size :] = general
+        return np.clip(observation, -1.0, 1.0, out=observation)

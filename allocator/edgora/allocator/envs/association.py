@@ -33,17 +33,19 @@ class Radio(NamedTuple):
     """The trust score of each server, within 0..1 (M,)."""
 
 
-class _Users(Episode):
+class _AssociationEpisode(Episode):
     def __init__(self, env: "AssociationEnv", instance: Any) -> None:
         self._env, self._instance, radio = env, instance, env.radio(instance)
-        (N, self.servers), self._at = radio.snr.shape, 0
-        self._bits, self._data = np.log2(1.0 + radio.snr) / _EFFICIENCY_SCALE, radio.data / radio.data.sum()
-        self._fixed = np.stack((radio.band / radio.band.max(), radio.clock / radio.clock.max(), radio.trust), axis=1)
+        (N, self.servers), self._position = radio.snr.shape, 0
+        self._efficiency, self._data = np.log2(1.0 + radio.snr) / _EFFICIENCY_SCALE, radio.data / radio.data.sum()
+        self._server_features = np.stack(
+            (radio.band / radio.band.max(), radio.clock / radio.clock.max(), radio.trust), axis=1
+        )
         self._order, self._assoc = np.argsort(-radio.data, kind="stable"), np.full(N, -1)
 
     @property
     def over(self) -> bool:
-        return self._at >= len(self._order)
+        return self._position >= len(self._order)
 
     def figures(self) -> tuple[Floats, Floats]:
         """Return the features of each server and of the current user.
@@ -51,24 +53,24 @@ class _Users(Episode):
         Per server: the link's spectral efficiency, the shares of all users and of all data assigned to it so far, its
         bandwidth, clock rate and trust. For the user: its relative data size, and the share of users already assigned.
         """
-        user, given = self._order[self._at], self._order[: self._at]
-        there = self._assoc[given]
-        users = np.bincount(there, minlength=self.servers) / len(self._order)
-        data = np.bincount(there, self._data[given], self.servers)
-        each = np.column_stack((self._bits[user], users, data, self._fixed))
+        user, assigned = self._order[self._position], self._order[: self._position]
+        their_servers = self._assoc[assigned]
+        user_share = np.bincount(their_servers, minlength=self.servers) / len(self._order)
+        data_share = np.bincount(their_servers, self._data[assigned], self.servers)
+        per_server = np.column_stack((self._efficiency[user], user_share, data_share, self._server_features))
         size = len(self._order) * self._data[user]
-        return each, np.array((size / (1.0 + size), self._at / len(self._order)))
+        return per_server, np.array((size / (1.0 + size), self._position / len(self._order)))
 
     def allowed(self) -> Bools:
         return np.ones(self.servers, dtype=np.bool_)
 
     def give(self, server: int | None) -> float:
-        self._assoc[self._order[self._at]] = server
-        self._at += 1
+        self._assoc[self._order[self._position]] = server
+        self._position += 1
         if not self.over:
             return 0.0
-        self._plan, worth = self._env.shared(self._instance, self._assoc)
-        return worth
+        self._plan, objective = self._env.shared(self._instance, self._assoc)
+        return objective
 
     def plan(self) -> Any:
         return self._plan
@@ -86,5 +88,5 @@ class AssociationEnv(AllocationEnv):
     def shared(self, instance: Any, assoc: Ints) -> tuple[Any, float]:
         """Optimise the resource shares for the association `assoc`. Return the decision and its objective."""
 
-    def begin(self, instance: Any) -> _Users:
-        return _Users(self, instance)
+    def begin(self, instance: Any) -> _AssociationEpisode:
+        return _AssociationEpisode(self, instance)

@@ -66,9 +66,9 @@ class Plan:
                 raise Refused(f"{name} is both set and swept", field=name, fix=f"leave out --set {name}")
             if not values:
                 raise Refused(f"--sweep {name} has no value", field=name, fix=f"--sweep {name}=1,2,3")
-            twice = next((value for at, value in enumerate(values) if value in values[:at]), None)
-            if twice is not None:
-                raise Refused(f"--sweep {name} has {twice!r} twice", field=name, fix="name each value once")
+            duplicate = next((value for index, value in enumerate(values) if value in values[:index]), None)
+            if duplicate is not None:
+                raise Refused(f"--sweep {name} has {duplicate!r} twice", field=name, fix="name each value once")
         if "seed" in {*self.fixed, *self.swept}:
             raise Refused("seed is not a setting here", field="seed", fix="--seeds A..B")
         if len(self) > MOST:
@@ -163,68 +163,68 @@ def run(
     """
     points = plan.points()
     keys = [key_of(work.given(point)) for point in points]
-    _seen.update(keys)
-    kept = _PieceStore(out)
-    ended: dict[tuple[int, int], Piece] = {
-        (at, seed): msgspec.structs.replace(kept.found[f"{key}-{seed}"], settings=points[at])
-        for at, key in enumerate(keys)
+    _verified_keys.update(keys)
+    store = _PieceStore(out)
+    completed: dict[tuple[int, int], Piece] = {
+        (index, seed): msgspec.structs.replace(store.found[f"{key}-{seed}"], settings=points[index])
+        for index, key in enumerate(keys)
         for seed in plan.seeds
-        if f"{key}-{seed}" in kept.found
+        if f"{key}-{seed}" in store.found
     }
-    asked = [
-        _PendingPiece(at, seed, point, keys[at])
+    pending = [
+        _PendingPiece(index, seed, point, keys[index])
         for seed in plan.seeds
-        for at, point in enumerate(points)
-        if (at, seed) not in ended
+        for index, point in enumerate(points)
+        if (index, seed) not in completed
     ]
     failed: dict[tuple[int, int], str] = {}
-    before, finished = len(ended), False
-    took_s = sum(known.took_s for known in ended.values())
+    stored_count, finished = len(completed), False
+    took_s = sum(stored.took_s for stored in completed.values())
     try:
-        for (at, seed, _, _), found in workers.run(partial(_run_piece, work), asked):
-            piece, one_s = (found.detail, 0.0) if isinstance(found, Lost) else found
-            took_s += one_s
+        for (index, seed, _, _), result in workers.run(partial(_run_piece, work), pending):
+            piece, piece_s = (result.detail, 0.0) if isinstance(result, Lost) else result
+            took_s += piece_s
             if isinstance(piece, Piece):
-                kept.add(piece)
-                ended[at, seed] = piece
+                store.add(piece)
+                completed[index, seed] = piece
             else:
-                failed[seed, at] = piece
-            done = len(ended) + len(failed)
+                failed[seed, index] = piece
+            done = len(completed) + len(failed)
             note(Moment(done, len(plan), took_s / done * (len(plan) - done) / workers.count))
         finished = True
     except KeyboardInterrupt:
         pass
     return SweepResult(
-        [ended[place] for place in sorted(ended)],
-        [(points[at], seed, failed[seed, at]) for seed, at in sorted(failed)],
-        len(ended) - before,
+        [completed[position] for position in sorted(completed)],
+        [(points[index], seed, failed[seed, index]) for seed, index in sorted(failed)],
+        len(completed) - stored_count,
         finished,
     )
 
 
-_seen: set[str] = set()
+_verified_keys: set[str] = set()
 """The keys that this process has computed itself. A worker need not check the files behind these keys again."""
 
 
-def _run_piece(work: Work, asked: _PendingPiece) -> tuple[Piece | str, float]:
+def _run_piece(work: Work, pending: _PendingPiece) -> tuple[Piece | str, float]:
     """Run one piece on a worker. Return the piece or an error message, and the seconds that it took."""
-    begun = time.perf_counter()
+    began = time.perf_counter()
     try:
-        if asked.key not in _seen:
-            if key_of(work.given(asked.settings)) != asked.key:
+        if pending.key not in _verified_keys:
+            if key_of(work.given(pending.settings)) != pending.key:
                 raise Refused(f"files that these settings name are not the same at {socket.gethostname()}")
-            _seen.add(asked.key)
-            begun = time.perf_counter()
-        figures = dict(work.run(asked.settings, asked.seed))
+            _verified_keys.add(pending.key)
+            began = time.perf_counter()
+        metrics = dict(work.run(pending.settings, pending.seed))
     except Exception as error:  # one failed piece must not end the whole sweep
-        said = error.detail if isinstance(error, EdgoraError) else f"{type(error).__name__}: {error}"
-        return said, time.perf_counter() - begun
+        message = error.detail if isinstance(error, EdgoraError) else f"{type(error).__name__}: {error}"
+        return message, time.perf_counter() - began
     piece = Piece(
-        key=f"{asked.key}-{asked.seed}",
-        settings=asked.settings,
-        seed=asked.seed,
-        figures=figures,
-        took_s=round(time.perf_counter() - begun, 3),
+        key=f"{pending.key}-{pending.seed}",
+        settings=pending.settings,
+        seed=pending.seed,
+        figures=metrics,
+        took_s=round(time.perf_counter() - began, 3),
         ended=time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()),
         version=versions(())["edgora"],
         commit=commit(),
@@ -262,20 +262,20 @@ class _PieceStore:
 # ---- what decides an outcome -----------------------------------------------------------------------------------------
 
 
-def key_of(given: object) -> str:
+def key_of(inputs: object) -> str:
     """Return a digest of a piece's settings, the contents of the files that they name, and the release."""
-    plain = msgspec.to_builtins(given)
-    files = [hashlib.sha256(file.read_bytes()).hexdigest() for file in _files(plain)]
+    plain = msgspec.to_builtins(inputs)
+    files = [hashlib.sha256(file.read_bytes()).hexdigest() for file in _named_files(plain)]
     return hashlib.sha256(json.dumps([versions(()), plain, files], sort_keys=True).encode()).hexdigest()[:32]
 
 
-def _files(value: object) -> Iterator[Path]:
+def _named_files(value: object) -> Iterator[Path]:
     """Yield the files that the strings in a JSON value refer to, either as a path or as `module:object`."""
     if isinstance(value, Mapping):
         value = list(value.values())
     if isinstance(value, list | tuple):
         for part in value:
-            yield from _files(part)
+            yield from _named_files(part)
     elif isinstance(value, str):
         with suppress(OSError, ValueError, ImportError):
             if Path(value).is_file():
@@ -292,14 +292,14 @@ def commit() -> str | None:
 
     A release may be installed inside another project's repository, so this file itself must be tracked by git.
     """
-    here = Path(__file__)
-    tracked = ("ls-files", "--error-unmatch", here.name)
-    described = ("describe", "--always", "--dirty", "--abbrev=12", "--exclude=*")
-    found = ""
-    for command in (tracked, described):
+    source = Path(__file__)
+    check_tracked = ("ls-files", "--error-unmatch", source.name)
+    describe = ("describe", "--always", "--dirty", "--abbrev=12", "--exclude=*")
+    output = ""
+    for command in (check_tracked, describe):
         try:
-            done = subprocess.run(["git", *command], cwd=here.parent, capture_output=True, text=True, check=True)
+            process = subprocess.run(["git", *command], cwd=source.parent, capture_output=True, text=True, check=True)
         except (OSError, subprocess.CalledProcessError):
             return None
-        found = done.stdout.strip()
-    return found
+        output = process.stdout.strip()
+    return output

@@ -57,19 +57,21 @@ class ProblemWork:
         return registry.problem(self.name)
 
     def given(self, settings: Settings) -> object:
-        solver, own, limit_s, draw = _parts(self._problem, settings)
-        registry.policy(self.name, solver, settings=own)
+        solver, options, limit_s, draw = _split_solver_settings(self._problem, settings)
+        registry.policy(self.name, solver, settings=options)
         registry.draw(self._problem, 0, draw, self._places)
-        given = {"problem": self.name, "solver": solver, "own": own, "time_limit_s": limit_s, "draw": draw}
-        return given if self._places is None else {**given, "data": [one.sha256 for one in self._places.sources]}
+        inputs = {"problem": self.name, "solver": solver, "own": options, "time_limit_s": limit_s, "draw": draw}
+        return (
+            inputs if self._places is None else {**inputs, "data": [source.sha256 for source in self._places.sources]}
+        )
 
     def run(self, settings: Settings, seed: int) -> Mapping[str, Cell]:
-        solver, own, limit_s, draw = _parts(self._problem, settings)
+        solver, options, limit_s, draw = _split_solver_settings(self._problem, settings)
         instance = registry.draw(self._problem, seed, draw, self._places)
-        solution = registry.solve(self.name, solver, instance, seed=seed, time_limit_s=limit_s, settings=own)
+        solution = registry.solve(self.name, solver, instance, seed=seed, time_limit_s=limit_s, settings=options)
         document = msgspec.to_builtins(solution)
-        told = {"status": None, **(document.pop("info", None) or {}), **document}
-        return {name: value for name, value in told.items() if name not in _INPUT_FIELDS and _is_cell(name, value)}
+        fields = {"status": None, **(document.pop("info", None) or {}), **document}
+        return {name: value for name, value in fields.items() if name not in _INPUT_FIELDS and _is_cell(name, value)}
 
 
 def _is_cell(name: str, value: object) -> bool:
@@ -77,7 +79,7 @@ def _is_cell(name: str, value: object) -> bool:
     return value is None or isinstance(value, int | float) or name == "status"
 
 
-def _parts(
+def _split_solver_settings(
     problem: registry.Problem, settings: Settings
 ) -> tuple[str, dict[str, object], float | None, dict[str, object]]:
     """Split the settings into the solver's name, its options, its time limit, and the instance's settings."""
@@ -88,13 +90,15 @@ def _parts(
         raise Refused("no solver is named" if solver is None else f"solver is {solver!r}", field="solver", fix=fix)
     if limit_s is not None and (isinstance(limit_s, bool) or not isinstance(limit_s, int | float) or limit_s <= 0):
         raise Refused(f"time_limit_s is {limit_s!r}", field="time_limit_s", fix="give seconds above 0")
-    own = {name.removeprefix(_SOLVER_PREFIX): draw.pop(name) for name in settings if name.startswith(_SOLVER_PREFIX)}
-    return solver, own, limit_s, draw
+    options = {
+        name.removeprefix(_SOLVER_PREFIX): draw.pop(name) for name in settings if name.startswith(_SOLVER_PREFIX)
+    }
+    return solver, options, limit_s, draw
 
 
 UNSEEN = range(2000, 2016)
 """The environment seeds on which every trained policy is evaluated."""
-_ALGO, _PLAY = "algo.", "play."
+_ALGO_PREFIX, _PLAY_PREFIX = "algo.", "play."
 
 
 class TrainingWork:
@@ -118,35 +122,35 @@ class TrainingWork:
 
     def given(self, settings: Settings) -> object:
         """Validate the settings before any long work, by starting a training and stopping it at once."""
-        algo, own, play = _training_parts(settings)
+        algo, train_settings, play_settings = _split_training_settings(settings)
         with tempfile.TemporaryDirectory() as folder:
-            self._learning.train(algo, Path(folder), 0, own, silent, lambda: True)
-        self._learning.check_evaluation("random", UNSEEN, play)
-        return {"problem": self.name, "algo": algo, "own": own, "play": play}
+            self._learning.train(algo, Path(folder), 0, train_settings, silent, lambda: True)
+        self._learning.check_evaluation("random", UNSEEN, play_settings)
+        return {"problem": self.name, "algo": algo, "own": train_settings, "play": play_settings}
 
     def run(self, settings: Settings, seed: int) -> Mapping[str, Cell]:
-        algo, own, play = _training_parts(settings)
-        folder = self._out / "policies" / f"{key_of([self.name, algo, own])}-{seed}"
-        trained = self._learning.train(algo, folder, seed, own, silent, lambda: False)
-        found = self._learning.evaluate(str(trained.policy), UNSEEN, play, None, silent)
-        means = {name: value.mean for name, value in found.metrics.items()}
+        algo, train_settings, play_settings = _split_training_settings(settings)
+        folder = self._out / "policies" / f"{key_of([self.name, algo, train_settings])}-{seed}"
+        trained = self._learning.train(algo, folder, seed, train_settings, silent, lambda: False)
+        evaluation = self._learning.evaluate(str(trained.policy), UNSEEN, play_settings, None, silent)
+        means = {name: value.mean for name, value in evaluation.metrics.items()}
         return {
             **means,
-            "score": None if found.score is None else found.score.mean,
+            "score": None if evaluation.score is None else evaluation.score.mean,
             "train_cpu_s": trained.cpu_s,
-            "decision_ms": found.decision_ms,
+            "decision_ms": evaluation.decision_ms,
             "policy": str(trained.policy),
         }
 
 
-def _training_parts(settings: Settings) -> tuple[str, dict[str, object], dict[str, object]]:
+def _split_training_settings(settings: Settings) -> tuple[str, dict[str, object], dict[str, object]]:
     """Split the settings into the learner's name, the training settings, and the evaluation settings."""
-    world = {name: value for name, value in settings.items() if not name.startswith((_ALGO, _PLAY))}
-    algo = world.pop("algo")
+    shared = {name: value for name, value in settings.items() if not name.startswith((_ALGO_PREFIX, _PLAY_PREFIX))}
+    algo = shared.pop("algo")
     if not isinstance(algo, str):
         raise Refused(f"algo is {msgspec.json.encode(algo).decode()}", field="algo", fix="name a learner")
-    own, play = (
+    algo_options, play_options = (
         {name.removeprefix(prefix): value for name, value in settings.items() if name.startswith(prefix)}
-        for prefix in (_ALGO, _PLAY)
+        for prefix in (_ALGO_PREFIX, _PLAY_PREFIX)
     )
-    return algo, {**world, **own}, {**world, **play}
+    return algo, {**shared, **algo_options}, {**shared, **play_options}

@@ -58,46 +58,46 @@ class Results:
 
     def figures(self) -> list[str]:
         """Names of all figures that are numbers."""
-        found = {name: None for piece in self._pieces for name, value in piece.figures.items() if _is_number(value)}
-        return list(found)
+        names = {name: None for piece in self._pieces for name, value in piece.figures.items() if _is_number(value)}
+        return list(names)
 
     def lines(self, shown: Sequence[str]) -> list[Line]:
         """Return the means of the `shown` figures with 95 % confidence intervals, in the plan's order.
 
         Raises Refused for a figure that no piece has.
         """
-        known = self.figures()
+        available = self.figures()
         for name in shown:
-            if self._pieces and name not in known:
-                raise Refused(f"no piece has a figure {name}", field="--show", fix=f"there are {', '.join(known)}")
+            if self._pieces and name not in available:
+                raise Refused(f"no piece has a figure {name}", field="--show", fix=f"there are {', '.join(available)}")
         by_point: dict[str, list[Piece]] = {}
         for piece in self._pieces:
             by_point.setdefault(json.dumps(piece.settings), []).append(piece)
         lines = []
-        for mine in by_point.values():
-            swept = {name: mine[0].settings[name] for name in self._plan.swept}
+        for point_pieces in by_point.values():
+            swept = {name: point_pieces[0].settings[name] for name in self._plan.swept}
             for name in shown:
-                values = [value for piece in mine if _is_number(value := piece.figures.get(name))]
+                values = [value for piece in point_pieces if _is_number(value := piece.figures.get(name))]
                 if values:
                     lines.append(Line(settings=swept, figure=name, value=mean(values), seeds=len(values)))
         return lines
 
-    def write(self, out: Path, told: Mapping[str, object]) -> str:
-        """Write `results.parquet` into `out` and return its name. `told` is stored as the file's metadata."""
+    def write(self, out: Path, metadata: Mapping[str, object]) -> str:
+        """Write `results.parquet` into `out` and return its name. `metadata` is stored as the file's metadata."""
         arrow = needed()
         names = list(dict.fromkeys(name for piece in self._pieces for name in piece.figures))
         settings = [*self._plan.swept, *self._plan.fixed]
         columns = {name: [piece.settings[name] for piece in self._pieces] for name in settings}
         columns["seed"] = [piece.seed for piece in self._pieces]
         for name in names:
-            own = f"result.{name}" if name in columns else name
-            columns[own] = [piece.figures.get(name) for piece in self._pieces]
+            column = f"result.{name}" if name in columns else name
+            columns[column] = [piece.figures.get(name) for piece in self._pieces]
         for name in ("took_s", "ended", "version", "commit", "machine"):
             columns[name] = [getattr(piece, name) for piece in self._pieces]
         table = arrow.table({name: _column(arrow, values) for name, values in columns.items()})
-        about = {b"edgora": msgspec.json.encode(told)}
+        schema_metadata = {b"edgora": msgspec.json.encode(metadata)}
         with replaced(out / TABLE) as file:
-            arrow.parquet.write_table(table.replace_schema_metadata(about), file)
+            arrow.parquet.write_table(table.replace_schema_metadata(schema_metadata), file)
         return TABLE
 
     def draw(self, out: Path, name: str, lines: Sequence[Line]) -> list[str]:
@@ -109,17 +109,17 @@ class Results:
 
         The x axis is the first swept setting that has several values, all of them numbers.
         """
-        across, points = self._across(), []
+        x_setting, points = self._x_setting(), []
         for line in lines:
             low = line.value.mean if line.value.low is None else line.value.low
-            others = _label({key: value for key, value in line.settings.items() if key != across})
-            place = (others, "mean") if across is None else (line.settings[across], others)
-            points.append((_text(line.figure), place[1], (place[0], line.value.mean, line.value.mean - low)))
-        drawing = item.lines(points, _text(across or ""), "")
-        drawing.suptitle(f"{_text(name)}: means and 95 % intervals over seeds", fontsize=9)
+            label = _legend_label({key: value for key, value in line.settings.items() if key != x_setting})
+            place = (label, "mean") if x_setting is None else (line.settings[x_setting], label)
+            points.append((_escape(line.figure), place[1], (place[0], line.value.mean, line.value.mean - low)))
+        drawing = item.lines(points, _escape(x_setting or ""), "")
+        drawing.suptitle(f"{_escape(name)}: means and 95 % intervals over seeds", fontsize=9)
         return drawing
 
-    def _across(self) -> str | None:
+    def _x_setting(self) -> str | None:
         for name, values in self._plan.swept.items():
             if len(values) > 1 and all(map(_is_number, values)):
                 return name
@@ -143,17 +143,21 @@ def _column(arrow: Any, values: Sequence[Value]) -> Any:
     return arrow.array([json.dumps(value) for value in values])
 
 
-def _label(settings: Settings) -> str:
+def _legend_label(settings: Settings) -> str:
     """Return the legend label for a curve with these settings."""
     if len(settings) == 1:
-        return _text(str(*settings.values()))
-    return _text(", ".join(f"{name}={value}" for name, value in settings.items())) or "all"
+        return _escape(str(*settings.values()))
+    return _escape(", ".join(f"{name}={value}" for name, value in settings.items())) or "all"
 
 
-def _text(text: str) -> str:
+def _escape(text: str) -> str:
     """Escape text for matplotlib, which treats `$` as math and hides legend labels that start with `_`.
 
     Unprintable characters are replaced.
     """
-    plain = "".join(mark if mark.isprintable() else "\ufffd" for mark in text)
-    return plain.replace("_", " _", 1).replace("$", r"\$") if plain.startswith("_") else plain.replace("$", r"\$")
+    printable = "".join(char if char.isprintable() else "\ufffd" for char in text)
+    return (
+        printable.replace("_", " _", 1).replace("$", r"\$")
+        if printable.startswith("_")
+        else printable.replace("$", r"\$")
+    )

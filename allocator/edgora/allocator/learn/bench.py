@@ -41,26 +41,26 @@ def measure_environments(note: Callable[[str], None], only: str = "") -> Iterato
     cases = [case for name in papers.offering("environments") for case in papers.paper(name).environments]
     for case in (case for case in cases if only in {"", case.env}):
         importlib.import_module(case.module)  # registers the id
-        shown = " ".join(f"{key}={value}" for key, value in case.settings.items())
-        note(f"{case.env} {shown} batch {case.batch} ...")
+        label = " ".join(f"{key}={value}" for key, value in case.settings.items())
+        note(f"{case.env} {label} batch {case.batch} ...")
         settings: dict[str, Any] = dict(case.settings)
         env = gymnasium.make_vec(case.env, num_envs=case.batch, vectorization_mode="vector_entry_point", **settings)
-        rate = _rate(env)
+        rate = _measure_rate(env)
         yield Speed(
             case.env, case.settings, case.batch, rate, case.goal, None if case.goal is None else rate >= case.goal
         )
 
 
-def _rate(env: Any) -> float:
+def _measure_rate(env: Any) -> float:
     env.reset(seed=0)
     env.action_space.seed(0)
     actions = [env.action_space.sample() for _ in range(ACTIONS)]
     env.step(actions[0])
-    best = 0.0
+    best_rate = 0.0
     for _ in range(BURSTS):
-        began, spent, steps = time.process_time(), 0.0, 0
-        while spent < BURST_S:
+        began, spent_s, steps = time.process_time(), 0.0, 0
+        while spent_s < BURST_S:
             env.step(actions[steps % ACTIONS])
-            steps, spent = steps + 1, time.process_time() - began
-        best = max(best, steps * env.num_envs / spent)
-    return best
+            steps, spent_s = steps + 1, time.process_time() - began
+        best_rate = max(best_rate, steps * env.num_envs / spent_s)
+    return best_rate

@@ -61,30 +61,30 @@ def train(
         return trained, None
     policy = Path(trained.policy)
     try:
-        found = card_of(policy)
+        card = card_of(policy)
     except Refused:
-        found = None
-    if found is None or not found.results:
-        found = _build_card(learning, trained, policy, settings, stopped)
-        write_whole(_card_path(policy), msgspec.json.format(msgspec.json.encode(found)) + b"\n")
-    return trained, found
+        card = None
+    if card is None or not card.results:
+        card = _build_card(learning, trained, policy, settings, stopped)
+        write_whole(_card_path(policy), msgspec.json.format(msgspec.json.encode(card)) + b"\n")
+    return trained, card
 
 
 def card_of(policy: Path) -> Card:
     """Read the card of a policy file. Raises Refused if the card is missing, unreadable, or has another digest."""
-    place, fix = _card_path(policy), "rerun the training command: it writes the card without training again"
+    path, fix = _card_path(policy), "rerun the training command: it writes the card without training again"
     try:
         digest = hashlib.sha256(policy.read_bytes()).hexdigest()
     except OSError as error:
         raise Refused(f"policy {policy} cannot be read: {error}", field="policy") from None
     try:
-        card = msgspec.json.decode(place.read_bytes(), type=Card)
+        card = msgspec.json.decode(path.read_bytes(), type=Card)
     except FileNotFoundError:
-        raise Refused(f"policy {policy} has no card {place.name} beside it", field="policy", fix=fix) from None
+        raise Refused(f"policy {policy} has no card {path.name} beside it", field="policy", fix=fix) from None
     except (OSError, msgspec.DecodeError) as error:
-        raise Refused(f"card {place} cannot be read: {error}", field="policy", fix=fix) from None
+        raise Refused(f"card {path} cannot be read: {error}", field="policy", fix=fix) from None
     if card.sha256 != digest:
-        detail = f"card {place} is that of a policy {card.sha256[:16]}, and {policy.name} is {digest[:16]}"
+        detail = f"card {path} is that of a policy {card.sha256[:16]}, and {policy.name} is {digest[:16]}"
         raise Refused(detail, field="policy", fix=fix)
     return card
 
@@ -94,9 +94,9 @@ def _card_path(policy: Path) -> Path:
 
 
 def _build_card(
-    learning: Learning, trained: Trained, policy: Path, given: Mapping[str, object], stopped: Stopped
+    learning: Learning, trained: Trained, policy: Path, settings: Mapping[str, object], stopped: Stopped
 ) -> Card:
-    trial, out = learning.trial(given), policy.parent.name
+    trial, out = learning.trial(settings), policy.parent.name
     return Card(
         problem=trained.problem,
         algo=trained.algo,
@@ -106,32 +106,32 @@ def _build_card(
         slots=trained.slots,
         updates=trained.updates,
         settings=trained.settings,
-        command=_command("train", trained.problem, given, algo=trained.algo, seed=trained.seed, out=out),
+        command=_command("train", trained.problem, settings, algo=trained.algo, seed=trained.seed, out=out),
         versions={name: version(name) for name in ("edgora", "numpy")},
-        results=_judged(learning, trained.problem, trained.algo, policy, trial, stopped),
+        results=_run_trial(learning, trained.problem, trained.algo, policy, trial, stopped),
     )
 
 
-def _judged(
+def _run_trial(
     learning: Learning, problem: str, algo: str, policy: Path, trial: Trial, stopped: Stopped
 ) -> tuple[Judged, ...]:
     """Evaluate the policy and its baseline on the trial's layouts. Return () if the evaluation is stopped."""
 
-    def go_on(_: Progress) -> None:
+    def abort_if_stopped(_: Progress) -> None:
         if stopped():
             raise _Aborted
 
-    found, seeds = [], f"{trial.seeds[0]}..{trial.seeds[-1]}"
-    named = {algo: (str(policy), f"{policy.parent.name}/{policy.name}"), trial.baseline: (trial.baseline,) * 2}
+    results, seeds = [], f"{trial.seeds[0]}..{trial.seeds[-1]}"
+    policies = {algo: (str(policy), f"{policy.parent.name}/{policy.name}"), trial.baseline: (trial.baseline,) * 2}
     try:
-        for name, (played, shown) in named.items():
-            reached = learning.evaluate(played, trial.seeds, trial.settings, None, go_on)
-            metrics = {key: value.mean for key, value in reached.metrics.items()}
-            command = _command("evaluate", problem, trial.settings, policy=shown, seeds=seeds)
-            found.append(Judged(policy=name, score=reached.score, metrics=metrics, command=command))
+        for name, (source, argument) in policies.items():
+            evaluation = learning.evaluate(source, trial.seeds, trial.settings, None, abort_if_stopped)
+            metrics = {key: value.mean for key, value in evaluation.metrics.items()}
+            command = _command("evaluate", problem, trial.settings, policy=argument, seeds=seeds)
+            results.append(Judged(policy=name, score=evaluation.score, metrics=metrics, command=command))
     except _Aborted:
         return ()
-    return tuple(found)
+    return tuple(results)
 
 
 class _Aborted(Exception):
@@ -139,9 +139,9 @@ class _Aborted(Exception):
 
 
 def _command(verb: str, problem: str, settings: Settings, **options: object) -> str:
-    words = ["edgora", verb, problem]
+    argv = ["edgora", verb, problem]
     for name, value in options.items():
-        words += [f"--{name}", str(value)]
+        argv += [f"--{name}", str(value)]
     for name, value in settings.items():
-        words += ["--set", f"{name}={value if isinstance(value, str) else msgspec.json.encode(value).decode()}"]
-    return shlex.join(words)
+        argv += ["--set", f"{name}={value if isinstance(value, str) else msgspec.json.encode(value).decode()}"]
+    return shlex.join(argv)

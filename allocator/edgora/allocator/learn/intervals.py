@@ -15,27 +15,27 @@ from edgora.allocator.learn.problem import Statistic
 
 __all__ = ["mean", "ratio"]
 
-_TWO_SIDED = 0.975
+_UPPER_QUANTILE = 0.975
 
 
 def mean(values: Sequence[float] | ArrayLike) -> Statistic:
     """Return the mean and its confidence interval. `values` has one entry per seed."""
     sample = np.asarray(values, dtype=np.float64)
     centre = float(sample.mean())
-    return _around(centre, sample - centre)
+    return _with_interval(centre, sample - centre)
 
 
 def ratio(numerator: ArrayLike, denominator: ArrayLike) -> Statistic:
     """Return the ratio of two means and its confidence interval. Both arguments have one entry per seed."""
-    over, under = np.asarray(numerator, dtype=np.float64), np.asarray(denominator, dtype=np.float64)
-    below = float(under.mean())
-    centre = float(over.mean()) / below
-    return _around(centre, (over - centre * under) / below)
+    top, bottom = np.asarray(numerator, dtype=np.float64), np.asarray(denominator, dtype=np.float64)
+    bottom_mean = float(bottom.mean())
+    centre = float(top.mean()) / bottom_mean
+    return _with_interval(centre, (top - centre * bottom) / bottom_mean)
 
 
-def _around(centre: float, residuals: np.ndarray) -> Statistic:
+def _with_interval(centre: float, residuals: np.ndarray) -> Statistic:
     n = residuals.size
     if n < 2:
         return Statistic(centre, None, None)
-    half = float(stdtrit(n - 1, _TWO_SIDED)) * math.sqrt(float(residuals @ residuals) / (n - 1) / n)
-    return Statistic(centre, centre - half, centre + half)
+    half_width = float(stdtrit(n - 1, _UPPER_QUANTILE)) * math.sqrt(float(residuals @ residuals) / (n - 1) / n)
+    return Statistic(centre, centre - half_width, centre + half_width)

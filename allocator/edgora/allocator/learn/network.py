@@ -34,14 +34,14 @@ __all__ = [
 
 Arrays = Mapping[str, NDArray[Any]]
 
-_HEADER = "header"
+_HEADER_KEY = "header"
 
 
 def packed(arrays: Arrays, header: Mapping[str, object]) -> bytes:
     """Encode arrays and header as .npz. The header is JSON, which can hold the huge integers of generator states."""
     file = io.BytesIO()
     text = np.frombuffer(json.dumps(header, sort_keys=True).encode(), dtype=np.uint8)
-    np.savez(file, allow_pickle=False, **{_HEADER: text, **arrays})
+    np.savez(file, allow_pickle=False, **{_HEADER_KEY: text, **arrays})
     return file.getvalue()
 
 
@@ -50,7 +50,7 @@ def unpacked(data: bytes | str, what: str, field: str = "policy") -> tuple[dict[
     try:
         with np.load(io.BytesIO(b64decode(data) if isinstance(data, str) else data), allow_pickle=False) as file:
             arrays = {name: file[name] for name in file.files}
-        header = json.loads(arrays.pop(_HEADER).tobytes())
+        header = json.loads(arrays.pop(_HEADER_KEY).tobytes())
         if not isinstance(header, dict):
             raise TypeError("the header is not a JSON object")
     except Exception as error:  # a damaged file makes zipfile, numpy and json raise many exception types
@@ -100,16 +100,16 @@ class Perceptron:
 
     def __init__(self, weights: Weights) -> None:
         self.weights = weights
-        self._last = sum(name.endswith("weight") for name in weights) - 1
+        self._last_layer = sum(name.endswith("weight") for name in weights) - 1
 
     @classmethod
     def of(cls, arrays: Arrays, prefix: str) -> "Perceptron":
         """Load the network stored as `PREFIX.0.weight` and so on. Raises Refused if layers are missing or invalid."""
-        found = {name.removeprefix(f"{prefix}."): w for name, w in arrays.items() if name.startswith(f"{prefix}.")}
-        if "0.weight" not in found:
+        weights = {name.removeprefix(f"{prefix}."): w for name, w in arrays.items() if name.startswith(f"{prefix}.")}
+        if "0.weight" not in weights:
             raise Refused(f"policy: no layers {prefix}.*", field="policy")
         try:
-            network = cls({name: weight.astype(np.float32) for name, weight in found.items()})
+            network = cls({name: weight.astype(np.float32) for name, weight in weights.items()})
             fits = bool(np.isfinite(network(np.zeros((1, network.inputs), np.float32))).all())
         except (KeyError, IndexError, ValueError):
             fits = False
@@ -123,28 +123,28 @@ class Perceptron:
 
     @property
     def outputs(self) -> int:
-        return len(self.weights[f"{self._last}.weight"])
+        return len(self.weights[f"{self._last_layer}.weight"])
 
     def __call__(self, x: Floats) -> Floats:
         """(..., inputs) -> (..., outputs)."""
         columns = x.reshape(-1, x.shape[-1]).T  # with many samples and few features, columns are twice as fast
-        answer = self._affine(self._last, self._layer_inputs(columns)[-1])
+        output = self._affine(self._last_layer, self._layer_inputs(columns)[-1])
         if "skip" in self.weights:
-            answer += self.weights["skip"] @ columns
-        return answer.T.reshape(*x.shape[:-1], -1)
+            output += self.weights["skip"] @ columns
+        return output.T.reshape(*x.shape[:-1], -1)
 
     def _layer_inputs(self, columns: Floats) -> list[Floats]:
         """Run the forward pass and return the input of each layer, with shape (width, n)."""
-        read = [columns]
-        for k in range(self._last):
-            hidden = self._affine(k, read[k])
-            read.append(np.maximum(hidden, 0.0, out=hidden))
-        return read
+        inputs = [columns]
+        for k in range(self._last_layer):
+            hidden = self._affine(k, inputs[k])
+            inputs.append(np.maximum(hidden, 0.0, out=hidden))
+        return inputs
 
     def _affine(self, k: int, columns: Floats) -> Floats:
-        answer: Floats = self.weights[f"{k}.weight"] @ columns
-        answer += self.weights[f"{k}.bias"][:, None]
-        return answer
+        output: Floats = self.weights[f"{k}.weight"] @ columns
+        output += self.weights[f"{k}.bias"][:, None]
+        return output
 
     def gradient(self, x: Floats, slope: Floats) -> Weights:
         """Backpropagate and return the gradient of the loss with respect to the weights.
@@ -152,11 +152,11 @@ class Perceptron:
         `x` (n, inputs) is the batch, and `slope` (n, outputs) is the derivative of the loss with respect to the
         outputs.
         """
-        found, back = {"skip": slope.T @ x} if "skip" in self.weights else {}, slope.T
-        for k, read in reversed(list(enumerate(self._layer_inputs(x.T)))):
-            found |= {f"{k}.weight": back @ read.T, f"{k}.bias": back.sum(axis=1)}
-            back = self.weights[f"{k}.weight"].T @ back * (read > 0.0)
-        return found
+        gradients, delta = {"skip": slope.T @ x} if "skip" in self.weights else {}, slope.T
+        for k, layer_input in reversed(list(enumerate(self._layer_inputs(x.T)))):
+            gradients |= {f"{k}.weight": delta @ layer_input.T, f"{k}.bias": delta.sum(axis=1)}
+            delta = self.weights[f"{k}.weight"].T @ delta * (layer_input > 0.0)
+        return gradients
 
 
 class Trainable(Perceptron):
@@ -172,18 +172,18 @@ class Trainable(Perceptron):
     def descend(self, x: Floats, slope: Floats, rate: float) -> None:
         """Take one Adam step at learning rate `rate`, and update the target. See `gradient` for `x` and `slope`."""
         self._steps += 1
-        of_mean, of_square = (1.0 - decay ** int(self._steps) for decay in (0.9, 0.999))
+        mean_correction, square_correction = (1.0 - decay ** int(self._steps) for decay in (0.9, 0.999))
         for name, gradient in self.gradient(x, slope).items():
-            mean, square, weight, slow = (
-                kind[name] for kind in (self._mean, self._square, self.weights, self.target.weights)
+            mean, square, weight, target = (
+                group[name] for group in (self._mean, self._square, self.weights, self.target.weights)
             )
             mean += 0.1 * (gradient - mean)
             square += 0.001 * (gradient * gradient - square)
-            weight -= rate / of_mean * mean / (np.sqrt(square / of_square) + 1e-8)
-            slow += self._polyak * (weight - slow)
+            weight -= rate / mean_correction * mean / (np.sqrt(square / square_correction) + 1e-8)
+            target += self._polyak * (weight - target)
 
     def arrays(self) -> dict[str, NDArray[Any]]:
         """Return the state for a checkpoint: the step count, both sets of weights, and Adam's moments."""
-        kinds = {"online": self.weights, "target": self.target.weights, "mean": self._mean, "square": self._square}
-        held = {f"{kind}.{name}": array for kind, arrays in kinds.items() for name, array in arrays.items()}
-        return {"steps": self._steps, **held}
+        groups = {"online": self.weights, "target": self.target.weights, "mean": self._mean, "square": self._square}
+        state = {f"{group}.{name}": array for group, arrays in groups.items() for name, array in arrays.items()}
+        return {"steps": self._steps, **state}

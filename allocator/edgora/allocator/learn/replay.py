@@ -27,14 +27,14 @@ class Replay:
     def add(self, **batch: NDArray[Any]) -> None:
         """Add a batch of transitions. All fields must have the same number of rows, at most `capacity`."""
         count = len(next(iter(batch.values())))
-        places = (self._added + np.arange(count)) % self.capacity
+        positions = (self._added + np.arange(count)) % self.capacity
         for name, field in self._rows.items():
-            field[places] = batch[name]
+            field[positions] = batch[name]
         self._added += count
 
     def sample(self, rng: np.random.Generator, size: int) -> Rows:
-        places = rng.integers(0, len(self), size)
-        return {name: field[places] for name, field in self._rows.items()}
+        positions = rng.integers(0, len(self), size)
+        return {name: field[positions] for name, field in self._rows.items()}
 
     def arrays(self) -> Rows:
         return {"added": self._added, **self._rows}

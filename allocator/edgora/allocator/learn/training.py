@@ -76,11 +76,13 @@ class Run:
         try:
             out.mkdir(parents=True, exist_ok=True)
             if (out / "checkpoint.npz").exists():
-                self._adopt(Checkpoint(*read(out / "checkpoint.npz", "checkpoint", "--out")))
+                self._resume_from(Checkpoint(*read(out / "checkpoint.npz", "checkpoint", "--out")))
             elif (out / "policy.npz").exists():
                 raise Refused(f"--out {out} holds a policy of another run: choose an empty folder", field="--out")
             self._events = (
-                _Events(out / "tensorboard", self._record["done"]) if tensorboard and not self.finished else None
+                _TensorBoardLog(out / "tensorboard", self._record["done"])
+                if tensorboard and not self.finished
+                else None
             )
             self._log = (out / "log.jsonl").open("ab")
         except OSError as error:
@@ -90,17 +92,17 @@ class Run:
         self._saved_s = time.process_time()
         self._began_s: float = self._saved_s - self._record["cpu_s"]
 
-    def _adopt(self, found: Checkpoint) -> None:
-        mine, record = json.loads(json.dumps(self._identity)), found.state.get("run", {})
-        was = record.get("identity", {})
-        if was != mine:
-            settings = was.get("settings", {})
-            other = [key for key, value in mine["settings"].items() if settings.get(key) != value]
-            detail = f"--out {self._out} holds a run of {was.get('algo')} with seed {was.get('seed')}"
-            if other:
-                detail += f" and other settings ({', '.join(other)})"
+    def _resume_from(self, checkpoint: Checkpoint) -> None:
+        identity, record = json.loads(json.dumps(self._identity)), checkpoint.state.get("run", {})
+        stored = record.get("identity", {})
+        if stored != identity:
+            settings = stored.get("settings", {})
+            changed = [key for key, value in identity["settings"].items() if settings.get(key) != value]
+            detail = f"--out {self._out} holds a run of {stored.get('algo')} with seed {stored.get('seed')}"
+            if changed:
+                detail += f" and other settings ({', '.join(changed)})"
             raise Refused(f"{detail}: choose another folder", field="--out")
-        self.checkpoint, self._record = found, record
+        self.checkpoint, self._record = checkpoint, record
         self.finished = bool(record["finished"]) and (self._out / "policy.npz").exists()
 
     def log(self, done: int, updates: int, figures: Mapping[str, float]) -> None:
@@ -156,12 +158,12 @@ class Run:
 
     def _save(self, save: Save) -> None:
         arrays, state = save()
-        now = {"identity": self._identity, "finished": self.finished, "log": self._log.tell(), "cpu_s": self._cpu_s()}
-        write(self._out / "checkpoint.npz", arrays, {**state, "run": {**self._record, **now}})
+        info = {"identity": self._identity, "finished": self.finished, "log": self._log.tell(), "cpu_s": self._cpu_s()}
+        write(self._out / "checkpoint.npz", arrays, {**state, "run": {**self._record, **info}})
         self._saved_s = time.process_time()
 
 
-class _Events:
+class _TensorBoardLog:
     """Writes the log as TensorBoard events."""
 
     def __init__(self, folder: Path, done: int) -> None:
@@ -178,8 +180,8 @@ class _Events:
         restarted = event_pb2.SessionLog(status=event_pb2.SessionLog.START)
         self._writer.add_event(self._event(step=done + 1, session_log=restarted))
 
-    def add(self, slot: int, figures: Mapping[str, float]) -> None:
-        values = [self._summary.Value(tag=name, simple_value=value) for name, value in figures.items()]
+    def add(self, slot: int, metrics: Mapping[str, float]) -> None:
+        values = [self._summary.Value(tag=name, simple_value=value) for name, value in metrics.items()]
         self._writer.add_event(self._event(step=slot, wall_time=time.time(), summary=self._summary(value=values)))
 
 
@@ -268,8 +270,8 @@ def play(agent: Agent, run: Run, log_every: int, header: Mapping[str, object]) -
         except KeyError as missing:
             detail = f"--out holds an unfinished run of another release (no {missing}): choose another folder"
             raise Refused(detail, field="--out") from None
-        for rng, drawn in zip(agent.generators, state["generators"], strict=True):
-            rng.bit_generator.state = drawn
+        for rng, rng_state in zip(agent.generators, state["generators"], strict=True):
+            rng.bit_generator.state = rng_state
     while slot < run.total and not run.over(max(slot, 0), agent.updates, save):
         agent.step(slot)
         before, slot = slot, slot + agent.copies

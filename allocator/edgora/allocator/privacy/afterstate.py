@@ -48,39 +48,41 @@ class _Agent(Agent):
         before, W = self.simulation.state, self._policy.W
         self.play(self._x)
         self._x[...] = self._policy.act(self.simulation.state)
-        values = self._hypothetical(self.simulation.state, self._x)
+        values = self._values_by_fill(self.simulation.state, self._x)
         for g, level in np.ndindex(2, 3):
-            seen = (before.g == g) & (before.level == level)[:, None]  # (B,N)
-            if seen.any():
+            visited = (before.g == g) & (before.level == level)[:, None]  # (B,N)
+            if visited.any():
                 self._visits[g, level] += 1
-                follows = self.options.discount * values[:, seen].mean(axis=(1, 2))
-                W[:, g, level] += self._visits[g, level] ** -self.options.decay * (follows - W[:, g, level])
+                target = self.options.discount * values[:, visited].mean(axis=(1, 2))
+                W[:, g, level] += self._visits[g, level] ** -self.options.decay * (target - W[:, g, level])
         self.updates += 1
 
     def learned(self) -> Arrays:
         return {"W": self._policy.W}
 
-    def _hypothetical(self, state: State, x: Bits) -> Floats:
+    def _values_by_fill(self, state: State, x: Bits) -> Floats:
         """Return v_j for every possible buffer fill, with shape (buffer fills, systems, miners, streams).
 
         The actions `x` of the other streams stay fixed.
         """
         c, model, W = self.instance.constants, self.instance.model, self._policy.W
         kb = state.D0 + state.D1
-        work, bits = others(model.work(kb) * x, 1, 2), others(1000.0 * kb * ~x, 2)
+        other_work, other_bits = others(model.work(kb) * x, 1, 2), others(1000.0 * kb * ~x, 2)
         # Repeat each system once per buffer fill, and give that fill to all of its streams.
         B = len(state.level)
-        each = np.tile(np.arange(B), c.buffers)
-        D0 = np.broadcast_to(c.grid * np.repeat(np.arange(c.buffers), B)[:, None, None], (len(each), *x.shape[1:]))
-        any_slot = stakes(model, State(state.D1[each], D0, state.g[each], state.level[each], state.backlog[each]))
+        rows = np.tile(np.arange(B), c.buffers)
+        D0 = np.broadcast_to(c.grid * np.repeat(np.arange(c.buffers), B)[:, None, None], (len(rows), *x.shape[1:]))
+        terms = stakes(model, State(state.D1[rows], D0, state.g[rows], state.level[rows], state.backlog[rows]))
         shape = (c.buffers, *x.shape)
-        left = c.steps(model.left(D0 + state.D1[each])).reshape(shape)
+        next_fill = c.steps(model.left(D0 + state.D1[rows])).reshape(shape)
         g, level = state.g[:, :, None], state.level[:, None, None]
-        waits_here = 0.5 * any_slot.device_price * (bits + any_slot.bits.reshape(shape) * others(~x, 2))
-        waits_there = 0.5 * any_slot.wait_price * (work + any_slot.work.reshape(shape) * others(x, 1, 2))
-        stay, gain = any_slot.stay.reshape(shape), any_slot.gain.reshape(shape)
-        found: Floats = np.maximum(stay - waits_here + W[left, g, level], stay + gain - waits_there + W[0, g, level])
-        return found
+        device_wait = 0.5 * terms.device_price * (other_bits + terms.bits.reshape(shape) * others(~x, 2))
+        server_wait = 0.5 * terms.wait_price * (other_work + terms.work.reshape(shape) * others(x, 1, 2))
+        stay, gain = terms.stay.reshape(shape), terms.gain.reshape(shape)
+        values: Floats = np.maximum(
+            stay - device_wait + W[next_fill, g, level], stay + gain - server_wait + W[0, g, level]
+        )
+        return values
 
 
 class Afterstate(Learner, frozen=True):

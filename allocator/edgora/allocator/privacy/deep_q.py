@@ -59,57 +59,57 @@ class DeepAgent(Agent):
 
     def explored(self, values: Floats, slot: int) -> Ints:
         """Choose actions epsilon-greedily from their Q-values."""
-        action = values.argmax(axis=-1)
-        wild = self.rng.random(action.shape) < self.epsilon(slot)
-        chosen: Ints = np.where(wild, self.rng.integers(0, values.shape[-1], action.shape), action)
-        return chosen
+        greedy = values.argmax(axis=-1)
+        explores = self.rng.random(greedy.shape) < self.epsilon(slot)
+        actions: Ints = np.where(explores, self.rng.integers(0, values.shape[-1], greedy.shape), greedy)
+        return actions
 
     def update(self, rate: float) -> None:
         """Make one gradient step on a batch from the replay buffer, with learning rate `rate`."""
-        seen = self.memory.sample(self.rng, self.options.batch)
-        loss, slope = self.loss(seen)
-        self.network.descend(seen["seen"], slope, rate)
+        batch = self.memory.sample(self.rng, self.options.batch)
+        loss, slope = self.loss(batch)
+        self.network.descend(batch["seen"], slope, rate)
         self.note(loss=loss)
         self.updates += 1
 
-    def loss(self, seen: Rows) -> tuple[Floats, Floats]:
+    def loss(self, batch: Rows) -> tuple[Floats, Floats]:
         """Return the loss on a batch of transitions, and its gradient with respect to the network's outputs."""
         raise NotImplementedError
 
 
 class _Drlo(DeepAgent):
     def start(self) -> None:
-        M, seen = self.instance.M, ((width(self.instance),), np.float32)
+        M, observation = self.instance.M, ((width(self.instance),), np.float32)
         self._heads, self._choices = (1, 1 << M) if M <= MAX_JOINT else (M, 2)
         action, reward = ((self._heads, 1), np.int64), ((), np.float32)
-        self.remember(self._heads * self._choices, seen=seen, action=action, reward=reward, after=seen)
+        self.remember(self._heads * self._choices, seen=observation, action=action, reward=reward, after=observation)
 
     def step(self, slot: int) -> None:
         # Each miner acts epsilon-greedily on its own observation.
-        seen = features(self.simulation.state, self.instance)[0]
-        action = self.explored(self._values(self.network, seen), slot)
+        observation = features(self.simulation.state, self.instance)[0]
+        action = self.explored(self._q_values(self.network, observation), slot)
         x = actions_to_bits(action[:, 0], self.instance.M) if self._heads == 1 else action == 1
         reward = np.float32(self.options.reward_scale / self._heads) * self.play(x[None]).reward[0]
-        after = features(self.simulation.state, self.instance)[0]
-        self.memory.add(seen=seen, action=action[:, :, None], reward=reward, after=after)
+        next_observation = features(self.simulation.state, self.instance)[0]
+        self.memory.add(seen=observation, action=action[:, :, None], reward=reward, after=next_observation)
         if len(self.memory) >= self.options.batch:
             self.update(self.options.lr)
 
-    def loss(self, seen: Rows) -> tuple[Floats, Floats]:
+    def loss(self, batch: Rows) -> tuple[Floats, Floats]:
         """Return the Huber loss and its gradient. The loss is quadratic for errors below 1 and linear above."""
-        ahead = self._values(self.network.target, seen["after"])
-        chooser = self._values(self.network, seen["after"]) if self.options.double else ahead
-        best = np.take_along_axis(ahead, chooser.argmax(axis=2)[:, :, None], axis=2)
-        aim = seen["reward"][:, None, None] + self.instance.constants.gamma * best
-        values = self._values(self.network, seen["seen"])
-        error = np.take_along_axis(values, seen["action"], axis=2) - aim
-        near, slope = np.clip(error, -1.0, 1.0), np.zeros_like(values)
-        np.put_along_axis(slope, seen["action"], near / error.size, axis=2)
-        return near * (error - 0.5 * near), slope.reshape(len(slope), -1)
+        target_values = self._q_values(self.network.target, batch["after"])
+        selector_values = self._q_values(self.network, batch["after"]) if self.options.double else target_values
+        next_value = np.take_along_axis(target_values, selector_values.argmax(axis=2)[:, :, None], axis=2)
+        target = batch["reward"][:, None, None] + self.instance.constants.gamma * next_value
+        values = self._q_values(self.network, batch["seen"])
+        error = np.take_along_axis(values, batch["action"], axis=2) - target
+        clipped, slope = np.clip(error, -1.0, 1.0), np.zeros_like(values)
+        np.put_along_axis(slope, batch["action"], clipped / error.size, axis=2)
+        return clipped * (error - 0.5 * clipped), slope.reshape(len(slope), -1)
 
-    def _values(self, network: Perceptron, seen: Floats) -> Floats:
-        """Return the Q-values for the observations `seen`, with shape (rows, heads, choices)."""
-        return network(seen).reshape(-1, self._heads, self._choices)
+    def _q_values(self, network: Perceptron, observations: Floats) -> Floats:
+        """Return the Q-values for the observations `observations`, with shape (rows, heads, choices)."""
+        return network(observations).reshape(-1, self._heads, self._choices)
 
     def learned(self) -> Arrays:
         return named("q", self.network.weights)
@@ -142,13 +142,13 @@ class Drlo(DeepLearner, frozen=True):
 
 class _DdqnVec(DeepAgent):
     def start(self) -> None:
-        M, seen, float32 = self.instance.M, width(self.instance), np.float32
+        M, inputs, float32 = self.instance.M, width(self.instance), np.float32
         if M > MAX_JOINT:
             detail = f"M is {M}: ddqn-vec enumerates decisions of at most {MAX_JOINT} streams; use afterstate or DRLO"
             raise Refused(detail, field="M")
         n = 2**M
-        after, known = ((n, seen), float32), ((n, n), float32)
-        self.remember(n, seen=((seen,), float32), rest=((n,), float32), after=after, known=known)
+        next_observations, known_rewards = ((n, inputs), float32), ((n, n), float32)
+        self.remember(n, seen=((inputs,), float32), rest=((n,), float32), after=next_observations, known=known_rewards)
         self._centre = self.tables["centre"] = np.zeros((), float32)
         """Moving average of the scaled reward. It is subtracted from the targets."""
 
@@ -169,7 +169,7 @@ class _DdqnVec(DeepAgent):
     def _store_transitions(self, before: State, x: Bits, after: State) -> None:
         """Store one transition per miner, with the result of each action that the miner could have taken.
 
-        The other miners' actions stay as played. A fraction `anew` of the miners gets random buffer fills in place of
+        The other miners' actions stay as played. A fraction `redrawn` of the miners gets random buffer fills in place of
         the real ones. A transition has these fields:
 
             seen     the observation
@@ -178,38 +178,42 @@ class _DdqnVec(DeepAgent):
             known    for each action, the known rewards of all actions in the next state
         """
         instance, model, scale = self.instance, self.instance.model, self.options.reward_scale
-        drawn_D0 = self.rng.uniform(0.0, instance.constants.B, before.D0.shape)
-        anew = self.rng.random(x.shape[:2]) < self.options.anew
-        told = replace(before, D0=np.where(anew[:, :, None], drawn_D0, before.D0))
-        kb = told.D0 + told.D1
+        random_D0 = self.rng.uniform(0.0, instance.constants.B, before.D0.shape)
+        redrawn = self.rng.random(x.shape[:2]) < self.options.anew
+        state = replace(before, D0=np.where(redrawn[:, :, None], random_D0, before.D0))
+        kb = state.D0 + state.D1
         work, left = model.work(kb), model.left(kb)
         n_others, W_others = others(x.sum(axis=2), 1), others((work * x).sum(axis=2), 1)
-        rest, follows, rewards = [], [], []
+        wait_rewards, next_features, next_rewards = [], [], []
         for bits in actions_to_bits(np.arange(2**instance.M), instance.M):
             waits = W_others * bits.sum()
             if not self.options.own:
                 waits = waits + n_others * (work * bits).sum(axis=2)
-            rest.append(-0.5 * scale * model.wait_price * waits)
-            would = replace(after, D0=np.where(bits, 0.0, left))
-            follows.append(self._features(would, after))
-            rewards.append(scale * known(would, instance))
-        rows = {"rest": np.stack(rest, axis=2), "after": np.stack(follows, axis=2), "known": np.stack(rewards, axis=2)}
-        rows["seen"] = self._features(told, before)
+            wait_rewards.append(-0.5 * scale * model.wait_price * waits)
+            next_state = replace(after, D0=np.where(bits, 0.0, left))
+            next_features.append(self._features(next_state, after))
+            next_rewards.append(scale * known(next_state, instance))
+        rows = {
+            "rest": np.stack(wait_rewards, axis=2),
+            "after": np.stack(next_features, axis=2),
+            "known": np.stack(next_rewards, axis=2),
+        }
+        rows["seen"] = self._features(state, before)
         self.memory.add(**{name: array.reshape(-1, *array.shape[2:]) for name, array in rows.items()})
 
-    def _features(self, state: State, real: State) -> Floats32:
-        """Return the observation of `state`, whose buffers were changed. The mean buffer fill comes from `real`."""
-        found = features(state, self.instance)
+    def _features(self, state: State, real_state: State) -> Floats32:
+        """Return the observation of `state`, whose buffers were changed. The mean buffer fill comes from `real_state`."""
+        observation = features(state, self.instance)
         if self.instance.N > 1:
-            found[:, :, -1] = features(real, self.instance)[:, :, -1]
-        return found
+            observation[:, :, -1] = features(real_state, self.instance)[:, :, -1]
+        return observation
 
-    def loss(self, seen: Rows) -> tuple[Floats, Floats]:
+    def loss(self, batch: Rows) -> tuple[Floats, Floats]:
         """Return the squared error against the double-DQN target, and its gradient."""
-        values = self.network(seen["after"]) + seen["known"]
-        best = values.argmax(axis=2)[:, :, None]
-        ahead = np.take_along_axis(self.network.target(seen["after"]) + seen["known"], best, axis=2)[..., 0]
-        error = self.network(seen["seen"]) - (seen["rest"] - self._centre + self.options.discount * ahead)
+        next_values = self.network(batch["after"]) + batch["known"]
+        best = next_values.argmax(axis=2)[:, :, None]
+        next_value = np.take_along_axis(self.network.target(batch["after"]) + batch["known"], best, axis=2)[..., 0]
+        error = self.network(batch["seen"]) - (batch["rest"] - self._centre + self.options.discount * next_value)
         return np.square(error), 2.0 / error.size * error
 
     def learned(self) -> Arrays:

@@ -39,7 +39,7 @@ __all__ = ["ENV_ID", "AgentPolicy", "MinersEnv", "PrivacyEnv", "PrivacyVectorEnv
 
 ENV_ID = "edgora/Privacy-v0"
 
-_LARGEST_SEED = 2**31 - 1
+_MAX_SEED = 2**31 - 1
 
 
 class PrivacyVectorEnv(VectorEnv[Floats32, Any, NDArray[Any]]):
@@ -63,7 +63,7 @@ class PrivacyVectorEnv(VectorEnv[Floats32, Any, NDArray[Any]]):
             tables = miner(self.instance)
             self._simulation = TableSimulation(tables, num_envs, 0)
             self._features = features(tables.states, self.instance)[:, 0]
-            self._names = tuple(tables.metrics)
+            self._metric_names = tuple(tables.metrics)
             self._metrics = np.stack([values.ravel() for values in tables.metrics.values()], axis=1)
         else:
             self._simulation = Simulation(self.instance, num_envs, 0)
@@ -78,18 +78,18 @@ class PrivacyVectorEnv(VectorEnv[Floats32, Any, NDArray[Any]]):
         seed = seed[0] if isinstance(seed, list) and seed else seed
         assert seed is None or isinstance(seed, int)
         super().reset(seed=seed)
-        self._simulation.reset(int(self.np_random.integers(_LARGEST_SEED)) if seed is None else seed)
+        self._simulation.reset(int(self.np_random.integers(_MAX_SEED)) if seed is None else seed)
         return self._observe(), {}
 
     def step(self, actions: Any) -> tuple[Floats32, NDArray[Any], Bools, Bools, dict[str, Any]]:
         if isinstance(self._simulation, TableSimulation):
-            played = self._simulation.step(_checked_actions(actions, 1))
-            info = dict(zip(self._names, self._metrics.take(played, axis=0).T, strict=True))
+            cells = self._simulation.step(_checked_actions(actions, 1))
+            info = dict(zip(self._metric_names, self._metrics.take(cells, axis=0).T, strict=True))
         else:
-            info = self._simulation.step(_bits(actions, self.instance)).means()
+            info = self._simulation.step(_offload_bits(actions, self.instance)).means()
         reward = info.pop("reward")
-        never = np.zeros(self.num_envs, dtype=np.bool_)
-        return self._observe(), reward, never, never, info
+        all_false = np.zeros(self.num_envs, dtype=np.bool_)
+        return self._observe(), reward, all_false, all_false, info
 
     def _observe(self) -> Floats32:
         if isinstance(self._simulation, TableSimulation):
@@ -105,11 +105,11 @@ class PrivacyEnv(gymnasium.Env[Floats32, Any]):
     def __init__(self, render_mode: None = None, **settings: object) -> None:
         """Raises Refused for an invalid setting."""
         self.render_mode = render_mode
-        self._batch = PrivacyVectorEnv(1, None, **settings)
-        self.instance = self._batch.instance
-        self.observation_space = self._batch.single_observation_space
-        self.action_space = self._batch.single_action_space
-        self._played = 0
+        self._vector_env = PrivacyVectorEnv(1, None, **settings)
+        self.instance = self._vector_env.instance
+        self.observation_space = self._vector_env.single_observation_space
+        self.action_space = self._vector_env.single_action_space
+        self._slots_played = 0
 
     def reset(
         self,
@@ -118,16 +118,16 @@ class PrivacyEnv(gymnasium.Env[Floats32, Any]):
         options: dict[str, Any] | None = None,  # noqa: ARG002  # none are known
     ) -> tuple[Floats32, dict[str, Any]]:
         super().reset(seed=seed)
-        self._played = 0
-        seen, info = self._batch.reset(seed=seed)
-        return seen[0], info | {"action_mask": self.action_masks()}
+        self._slots_played = 0
+        observations, info = self._vector_env.reset(seed=seed)
+        return observations[0], info | {"action_mask": self.action_masks()}
 
     def step(self, action: Any) -> tuple[Floats32, float, bool, bool, dict[str, Any]]:
-        seen, reward, _, _, info = self._batch.step(np.asarray(action)[None])
-        self._played += 1
-        over = self._played >= self.instance.slots
-        told = {name: float(values[0]) for name, values in info.items()}
-        return seen[0], float(reward[0]), False, over, told | {"action_mask": self.action_masks()}
+        observations, reward, _, _, info = self._vector_env.step(np.asarray(action)[None])
+        self._slots_played += 1
+        truncated = self._slots_played >= self.instance.slots
+        metrics = {name: float(values[0]) for name, values in info.items()}
+        return observations[0], float(reward[0]), False, truncated, metrics | {"action_mask": self.action_masks()}
 
     def action_masks(self) -> Bools:
         """Return an all-true mask: 2^M entries per miner, or two per stream if M is above four."""
@@ -149,9 +149,9 @@ class AgentPolicy:
         self._instance, self._agent, self._mask = instance, agent, mask
 
     def act(self, state: State) -> Bits:
-        seen = features(state, self._instance)
-        rows = seen[:, 0] if self._instance.N == 1 else seen
-        return _bits(np.array([self._agent(row, self._mask) for row in rows]), self._instance)
+        observations = features(state, self._instance)
+        rows = observations[:, 0] if self._instance.N == 1 else observations
+        return _offload_bits(np.array([self._agent(row, self._mask) for row in rows]), self._instance)
 
 
 class MinersEnv(ParallelEnv):  # type: ignore[misc]  # pettingzoo publishes no types
@@ -167,7 +167,7 @@ class MinersEnv(ParallelEnv):  # type: ignore[misc]  # pettingzoo publishes no t
         self.agents: list[str] = []
         self._box, self._miner_actions = _box(self.instance), _miner_actions(self.instance.M)
         self._simulation = Simulation(self.instance, 1, 0)
-        self._played = 0
+        self._slots_played = 0
 
     def observation_space(self, _agent: str) -> spaces.Space[Any]:
         return self._box
@@ -181,22 +181,22 @@ class MinersEnv(ParallelEnv):  # type: ignore[misc]  # pettingzoo publishes no t
         options: dict[str, Any] | None = None,  # noqa: ARG002  # none are known
     ) -> tuple[dict[str, Any], ...]:
         simulation = self._simulation
-        simulation.reset(int(simulation.rng.integers(_LARGEST_SEED)) if seed is None else seed)
-        self.agents, self._played = list(self.possible_agents), 0
+        simulation.reset(int(simulation.rng.integers(_MAX_SEED)) if seed is None else seed)
+        self.agents, self._slots_played = list(self.possible_agents), 0
         return self._observe(), {agent: {} for agent in self.agents}
 
     def step(self, actions: Mapping[str, Any]) -> tuple[dict[str, Any], ...]:
         """Return observations, rewards, terminations, truncations and infos, each keyed by agent."""
         agents = self.agents
-        outcome = self._simulation.step(_bits(np.array([actions[agent] for agent in agents]), self.instance))
-        self._played += 1
-        over = self._played >= self.instance.slots
+        outcome = self._simulation.step(_offload_bits(np.array([actions[agent] for agent in agents]), self.instance))
+        self._slots_played += 1
+        truncated = self._slots_played >= self.instance.slots
         rewards = dict(zip(agents, outcome.reward[0].tolist(), strict=True))
-        told = zip(agents, outcome.P[0].tolist(), outcome.cost[0].tolist(), strict=True)
-        infos = {agent: {"privacy": privacy, "cost": cost} for agent, privacy, cost in told}
-        if over:
+        per_agent = zip(agents, outcome.P[0].tolist(), outcome.cost[0].tolist(), strict=True)
+        infos = {agent: {"privacy": privacy, "cost": cost} for agent, privacy, cost in per_agent}
+        if truncated:
             self.agents = []
-        return self._observe(), rewards, dict.fromkeys(agents, False), dict.fromkeys(agents, over), infos
+        return self._observe(), rewards, dict.fromkeys(agents, False), dict.fromkeys(agents, truncated), infos
 
     def _observe(self) -> dict[str, Floats32]:
         rows = features(self._simulation.state, self.instance)[0]
@@ -222,7 +222,7 @@ def _miner_actions(M: int) -> spaces.Space[Any]:
     return spaces.Discrete(2**M) if M <= MAX_JOINT else spaces.MultiBinary(M)
 
 
-def _bits(actions: Any, instance: Instance) -> Bits:
+def _offload_bits(actions: Any, instance: Instance) -> Bits:
     """Convert a batch of actions to offload decisions (B,N,M), where B is the number of systems."""
     N, M = instance.N, instance.M
     if M <= MAX_JOINT:
@@ -230,9 +230,9 @@ def _bits(actions: Any, instance: Instance) -> Bits:
     return _checked_actions(actions, 1).reshape(-1, N, M).astype(np.bool_)
 
 
-def _checked_actions(actions: Any, most: int) -> NDArray[Any]:
-    """Return the actions as an array. Raises Refused if any is outside 0..`most`."""
-    found = np.asarray(actions)
-    if found.min() < 0 or found.max() > most:
-        raise Refused(f"actions are {found.min()}..{found.max()}: must be within 0..{most}", field="action")
-    return found
+def _checked_actions(actions: Any, max_action: int) -> NDArray[Any]:
+    """Return the actions as an array. Raises Refused if any is outside 0..`max_action`."""
+    array = np.asarray(actions)
+    if array.min() < 0 or array.max() > max_action:
+        raise Refused(f"actions are {array.min()}..{array.max()}: must be within 0..{max_action}", field="action")
+    return array

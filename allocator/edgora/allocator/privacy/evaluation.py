@@ -38,18 +38,18 @@ __all__ = [
 Seed = int | Sequence[int]
 """A seed for `default_rng`. Learners train on the seed (seed, 2), which no evaluation uses."""
 
-_FIRST, _SECOND = np.cumsum(np.array(CHAIN), axis=1)[:, :2].T.copy()
+_UP_TO_LEVEL_0, _UP_TO_LEVEL_1 = np.cumsum(np.array(CHAIN), axis=1)[:, :2].T.copy()
 """Cumulative transition probabilities, indexed by the current load level.
 
-A uniform random number below `_FIRST` leads to level 0, else one below `_SECOND` to level 1, else to level 2.
+A uniform random number below `_UP_TO_LEVEL_0` leads to level 0, else one below `_UP_TO_LEVEL_1` to level 1, else to level 2.
 """
 
 
 def _next_channel_and_level(rng: np.random.Generator, sigma: float, g: Ints, level: Ints) -> tuple[Ints, Ints]:
     """Draw the channel states and load levels of the next slot. `sigma` is the probability that a channel stays."""
     g = g ^ (rng.random(g.shape) >= sigma)
-    v = rng.random(level.shape)
-    return g, (v >= _FIRST.take(level)).astype(np.int64) + (v >= _SECOND.take(level))
+    sample = rng.random(level.shape)
+    return g, (sample >= _UP_TO_LEVEL_0.take(level)).astype(np.int64) + (sample >= _UP_TO_LEVEL_1.take(level))
 
 
 class Simulation:
@@ -93,8 +93,8 @@ class TableSimulation:
     """
 
     def __init__(self, tables: Miner, batch: int, seed: int) -> None:
-        self.batch, self._c = batch, tables.instance.constants
-        self._block = tables.afterstates
+        self.batch, self._constants = batch, tables.instance.constants
+        self._data_stride = tables.afterstates
         self._left = tables.after // 6 * 6
         self.index = self.reset(seed)
 
@@ -103,15 +103,15 @@ class TableSimulation:
         self._rng = np.random.default_rng(seed)
         self._g = self._rng.integers(0, 2, self.batch)
         self._level = np.zeros(self.batch, dtype=np.int64)
-        self.index = self._rng.integers(0, self._c.K, self.batch) * self._block + 3 * self._g
+        self.index = self._rng.integers(0, self._constants.K, self.batch) * self._data_stride + 3 * self._g
         return self.index
 
     def step(self, actions: Ints | Bits) -> Ints:
         """Play one slot and advance `index`. Return the table cells that were played: 2 * state + action."""
         cell = 2 * self.index + actions
-        data = self._rng.integers(0, self._c.K, self.batch) * self._block
-        self._g, self._level = _next_channel_and_level(self._rng, self._c.sigma, self._g, self._level)
-        self.index = data + self._left.take(cell) + 3 * self._g + self._level
+        data_offset = self._rng.integers(0, self._constants.K, self.batch) * self._data_stride
+        self._g, self._level = _next_channel_and_level(self._rng, self._constants.sigma, self._g, self._level)
+        self.index = data_offset + self._left.take(cell) + 3 * self._g + self._level
         return cell
 
 
@@ -164,8 +164,8 @@ def decisions(policy: Policy, instance: Instance) -> Floats:
     """Return the probability of offloading in every state (D1, D0, g, level), for one miner with one stream."""
     tables = miner(instance)
     states = tables.states
-    found = policy.chances(states) if isinstance(policy, Chances) else checked(policy, states).astype(np.float64)
-    return found[:, 0, 0].reshape(tables.shape)
+    table = policy.chances(states) if isinstance(policy, Chances) else checked(policy, states).astype(np.float64)
+    return table[:, 0, 0].reshape(tables.shape)
 
 
 def exactly(table: Floats, instance: Instance) -> Averages:
@@ -179,8 +179,8 @@ def checked(policy: Policy, state: State) -> Bits:
     try:
         x = np.asarray(policy.act(state))
     except Exception as error:  # a user's code may raise anything
-        kind = type(policy)
-        detail = f"policy {kind.__module__}:{kind.__qualname__} raised {type(error).__name__}: {error}"
+        policy_class = type(policy)
+        detail = f"policy {policy_class.__module__}:{policy_class.__qualname__} raised {type(error).__name__}: {error}"
         raise Refused(detail, field="policy") from error
     if x.shape != state.D1.shape or x.dtype.kind not in "biuf" or not np.isin(x, (0, 1)).all():
         detail = f"must decide 0 or 1 for {state.D1.shape} streams, decided {x.dtype} of shape {x.shape}"
@@ -195,17 +195,17 @@ def play(
     simulation = Simulation(instance, copies, seed)
     for _ in range(settling):
         simulation.step(checked(policy, simulation.state))
-    late, backlogged, rows = 0, 0.0, []
+    late, backlog_share, rows = 0, 0.0, []
     for _ in range(slots):
         outcome = simulation.step(checked(policy, simulation.state))
         rows.append(outcome.means())
         late += int(outcome.late.sum())
-        backlogged += float((outcome.backlog > 0.0).mean())
+        backlog_share += float((outcome.backlog > 0.0).mean())
     averages = Averages(**{name: float(np.mean([row[name] for row in rows])) for name in rows[0]})
     power = averages.energy * instance.N / instance.constants.L_0
     table_cost = instance.beta * power + (1.0 - instance.beta) * 1e3 * averages.latency
     return Played(
-        averages, power, late, np.mean([row["reward"] for row in rows], axis=0), backlogged / slots, table_cost
+        averages, power, late, np.mean([row["reward"] for row in rows], axis=0), backlog_share / slots, table_cost
     )
 
 
@@ -242,9 +242,9 @@ def verify_trace(path: Path, instance: Instance) -> float:
     """Replay a trace's actions with the instance's seed. Return the largest difference from the recorded values."""
     try:
         with np.load(path, allow_pickle=False) as file:
-            x = iter(file["x"][:, None] > 0.5)
-            again = _slots(lambda _: next(x), instance, instance.seed or 0, len(file["x"]))
-            return float(max(np.abs(file[name] - array).max() for name, array in again.items()))
+            actions = iter(file["x"][:, None] > 0.5)
+            replayed = _slots(lambda _: next(actions), instance, instance.seed or 0, len(file["x"]))
+            return float(max(np.abs(file[name] - array).max() for name, array in replayed.items()))
     except (OSError, ValueError, IndexError, KeyError, zipfile.BadZipFile) as error:
         raise Refused(f"trace {path} cannot be read: {error}", field="trace") from None
 

@@ -55,8 +55,8 @@ class Averages:
     def shown(self) -> dict[str, float]:
         """Return the averages with the names and units used in solutions and evaluations."""
         reward, privacy, cost, energy, latency = astuple(self)
-        names = {"reward": reward, "privacy": privacy, "cost": cost}
-        return {**names, "energy_mj": 1e3 * energy, "latency_ms": 1e3 * latency}
+        unscaled = {"reward": reward, "privacy": privacy, "cost": cost}
+        return {**unscaled, "energy_mj": 1e3 * energy, "latency_ms": 1e3 * latency}
 
 
 class Miner:
@@ -74,8 +74,8 @@ class Miner:
         self.shape = (c.K,) * self.M + (c.buffers,) * self.M + (2, 3)
         states = float(c.K * c.buffers) ** self.M * 6.0
         if states * 2.0**self.M > MAX_STATES:
-            most = MAX_STATES / 2**self.M
-            detail = f"M is {self.M}: exact tables would have {states:.3g} states; the limit is {most:.3g}"
+            max_states = MAX_STATES / 2**self.M
+            detail = f"M is {self.M}: exact tables would have {states:.3g} states; the limit is {max_states:.3g}"
             raise Refused(detail, field="M")
         if self.M * 1000.0 * (c.D1_hi + c.B) * c.X > c.F:
             detail = f"F is {c.F:g}: the exact solver needs a server that finishes the work of every slot"
@@ -91,9 +91,9 @@ class Miner:
         for x in actions_to_bits(np.arange(2**self.M), self.M):
             outcome = instance.model.slot(self.states, np.broadcast_to(x, D1.shape))
             metrics.append(outcome.means())
-            left = c.steps(outcome.D0[:, 0]) @ c.buffers ** np.arange(self.M)[::-1]
-            after.append(6 * left + 3 * g + level)
-        self.metrics = {name: np.stack([found[name] for found in metrics], axis=1) for name in metrics[0]}
+            buffer_index = c.steps(outcome.D0[:, 0]) @ c.buffers ** np.arange(self.M)[::-1]
+            after.append(6 * buffer_index + 3 * g + level)
+        self.metrics = {name: np.stack([means[name] for means in metrics], axis=1) for name in metrics[0]}
         """The reward, privacy, cost, energy and latency of every state and action, each (S,A)."""
         self.reward = self.metrics["reward"]
         self.after = np.stack(after, axis=1)
@@ -103,8 +103,8 @@ class Miner:
 
     def expect(self, values: Floats) -> Floats:
         """Given a value for each state, return the expected value of the next state for each afterstate (U,)."""
-        data = values.reshape(self.shape).mean(axis=tuple(range(self.M))).reshape(-1, 6)
-        expected: Floats = (data @ self.moves.T).ravel()
+        mean_over_data = values.reshape(self.shape).mean(axis=tuple(range(self.M))).reshape(-1, 6)
+        expected: Floats = (mean_over_data @ self.moves.T).ravel()
         return expected
 
     def greedy(self, U: Floats, discount: float) -> Ints:
@@ -140,9 +140,9 @@ class Miner:
         U = np.zeros(self.afterstates)
         tolerance = (_PRECISION if self.M == 1 else 1e-7) * max(1.0, float(np.abs(self.reward).max()))
         for _ in range(100_000):
-            step = self.expect((self.reward + discount * U[self.after]).max(axis=1)) - U
-            low, high = float(step.min()), float(step.max())
-            U += damping * step
+            change = self.expect((self.reward + discount * U[self.after]).max(axis=1)) - U
+            low, high = float(change.min()), float(change.max())
+            U += damping * change
             if discount == 1.0:
                 U -= U[0]
             if (high - low if discount == 1.0 else max(high, -low)) <= tolerance:
@@ -163,14 +163,14 @@ class Miner:
         """Return the long-run fraction of slots spent in each state (S,), for action probabilities `table` (S,A)."""
         K, count = self.instance.constants.K**self.M, self.afterstates
         after = self.after.ravel()
-        first = np.zeros(count)
-        first[[0, 3]] = 0.5  # start: empty buffers, level 0, either channel state equally likely
-        states = np.tile(first / K, K)
+        initial = np.zeros(count)
+        initial[[0, 3]] = 0.5  # start: empty buffers, level 0, either channel state equally likely
+        states = np.tile(initial / K, K)
         for _ in range(100_000):
-            left = np.bincount(after, (states[:, None] * table).ravel(), count)
-            reached = np.tile((left.reshape(-1, 6) @ self.moves).ravel() / K, K)
+            afterstates = np.bincount(after, (states[:, None] * table).ravel(), count)
+            next_states = np.tile((afterstates.reshape(-1, 6) @ self.moves).ravel() / K, K)
             # Damping by a half makes a periodic chain converge too, to its time average.
-            change = 0.5 * (reached - states)
+            change = 0.5 * (next_states - states)
             states += change
             if np.abs(change).sum() < 1e-14:
                 break
@@ -182,12 +182,12 @@ class Miner:
         return Averages(**{name: float((weights * values).sum()) for name, values in self.metrics.items()})
 
 
-_miner = lru_cache(maxsize=8)(Miner)
+_cached_miner = lru_cache(maxsize=8)(Miner)
 
 
 def miner(instance: Instance) -> Miner:
     """Return the tables for one miner of the instance, ignoring the other miners. The result is cached."""
-    return _miner(replace(instance, seed=None, N=1, slots=1, params={}))
+    return _cached_miner(replace(instance, seed=None, N=1, slots=1, params={}))
 
 
 def relative_values(instance: Instance) -> tuple[float, Floats]:

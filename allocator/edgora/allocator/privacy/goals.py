@@ -50,71 +50,73 @@ def measure(note: Note) -> Iterator[Measured]:
 
 def planners() -> Iterator[Measured]:
     """Compare value iteration (VI) and relative value iteration (RVI) with the known exact values."""
-    wrong = []
+    errors = []
     for beta, average in AVERAGES.items():
         instance = make(beta=beta)
-        found = exactly(decisions(solved("RVI", instance), instance), instance).reward
-        wrong += [best_average(instance) - average, found - average]
+        reward = exactly(decisions(solved("RVI", instance), instance), instance).reward
+        errors += [best_average(instance) - average, reward - average]
     tables = miner(make())
     values = tables.discounted(0.85)[0].reshape(tables.shape)
-    wrong += (values[5, 0, :, 0] - DISCOUNTED).tolist()
-    yield _figure("VI and RVI exact", "greatest error of six exact values", max(map(abs, wrong)), "", 1e-6)
+    errors += (values[5, 0, :, 0] - DISCOUNTED).tolist()
+    yield _figure("VI and RVI exact", "greatest error of six exact values", max(map(abs, errors)), "", 1e-6)
 
 
 def best_of_environment(note: Note) -> Iterator[Measured]:
     """Measure the throughput of the vectorised environment, in slots per CPU second."""
     for speed in measure_environments(note, "edgora/Privacy-v0"):
         if speed.goal is not None:
-            what = "slots per CPU second, observations included"
-            yield _figure("environment, batch 1024", what, speed.slots_per_s, "slots/s", speed.goal, least=True)
+            label = "slots per CPU second, observations included"
+            yield _figure("environment, batch 1024", label, speed.slots_per_s, "slots/s", speed.goal, least=True)
 
 
 def one_miner(
     learner: str, slots: int, name: str, least: float, limit_s: float | None, note: Note
 ) -> Iterator[Measured]:
     """Measure a learner on a single miner: its worst score over all seeds and betas, and its longest training."""
-    reached, longest = _reached(learner, slots, (1,), 1, note)
-    yield _figure(f"N=1 {name}", f"worst score of {len(SEEDS)} seeds, both beta", reached, "", least, least=True)
+    worst_score, longest_s = _measure_learner(learner, slots, (1,), 1, note)
+    yield _figure(f"N=1 {name}", f"worst score of {len(SEEDS)} seeds, both beta", worst_score, "", least, least=True)
     if limit_s is not None:
-        yield _figure(f"N=1 {name}", "longest training", longest, "s", limit_s)
+        yield _figure(f"N=1 {name}", "longest training", longest_s, "s", limit_s)
 
 
 def many(note: Note) -> Iterator[Measured]:
     """Compare ddqn-vec with lookahead, and afterstate with myopic, on systems of several miners."""
-    reached, longest = _reached("ddqn-vec", 40_000, (5, 10), 2, note)
+    worst_score, longest_s = _measure_learner("ddqn-vec", 40_000, (5, 10), 2, note)
     goal = "N = 5, 10: ddqn-vec at 40,000 slots"
-    yield _figure(goal, "worst score against lookahead", reached, "", 0.93, least=True)
-    yield _figure(goal, "longest training", longest, "s", 30.0)
+    yield _figure(goal, "worst score against lookahead", worst_score, "", 0.93, least=True)
+    yield _figure(goal, "longest training", longest_s, "s", 30.0)
     gains = []
     for beta in BETAS:
         instance = make(N=5, M=2, beta=beta)
         myopic, best = (play(policy, instance, EVALUATED) for policy in (Myopic(instance), lookahead(instance)))
         for seed in SEEDS:
             policy = solved("afterstate", instance, {"slots": 20_000, "copies": 20}, seed)
-            played = play(policy, instance, EVALUATED)
-            gain, error = _gain(played, myopic)
+            result = play(policy, instance, EVALUATED)
+            gain, error = _paired_gain(result, myopic)
             gains.append((gain / error, gain))
-            over = f"myopic + {gain:.3f} (error {error:.3f}), lookahead {_gain(played, best)[0]:+.3f}"
-            note(f"afterstate, N=5, beta {beta:g}, seed {seed}: {over}")
-    what = f"least gain in reward, {min(gain for _, gain in gains):.3f}, in standard errors"
-    yield _figure("N=5 afterstate beats myopic", what, min(gains)[0], "", 2.0, least=True)
+            comparison = f"myopic + {gain:.3f} (error {error:.3f}), lookahead {_paired_gain(result, best)[0]:+.3f}"
+            note(f"afterstate, N=5, beta {beta:g}, seed {seed}: {comparison}")
+    label = f"least gain in reward, {min(gain for _, gain in gains):.3f}, in standard errors"
+    yield _figure("N=5 afterstate beats myopic", label, min(gains)[0], "", 2.0, least=True)
 
 
-def _reached(learner: str, slots: int, sizes: tuple[int, ...], streams: int, note: Note) -> tuple[float, float]:
-    """Return a learner's worst score and longest training time over all miner counts (`sizes`), betas and seeds."""
-    reached, cpu_s = [], []
-    for miners, beta in product(sizes, BETAS):
+def _measure_learner(
+    learner: str, slots: int, miner_counts: tuple[int, ...], streams: int, note: Note
+) -> tuple[float, float]:
+    """Return a learner's worst score and longest training time over all miner counts (`miner_counts`), betas and seeds."""
+    scores, cpu_s = [], []
+    for miners, beta in product(miner_counts, BETAS):
         instance = make(N=miners, M=streams, beta=beta)
         low, high = score(instance, EVALUATED)
         for seed in SEEDS:
-            policy, took = timed(solved, learner, instance, {"slots": slots}, seed)
-            cpu_s.append(took)
-            reached.append((averaged(policy, instance, EVALUATED)[0].reward - low) / (high - low))
-            note(f"{learner}, N={miners}, beta {beta:g}, seed {seed}: {reached[-1]:.4f} in {took:.1f} s")
-    return min(reached), max(cpu_s)
+            policy, took_s = timed(solved, learner, instance, {"slots": slots}, seed)
+            cpu_s.append(took_s)
+            scores.append((averaged(policy, instance, EVALUATED)[0].reward - low) / (high - low))
+            note(f"{learner}, N={miners}, beta {beta:g}, seed {seed}: {scores[-1]:.4f} in {took_s:.1f} s")
+    return min(scores), max(cpu_s)
 
 
-def _gain(one: Played, other: Played) -> tuple[float, float]:
+def _paired_gain(result: Played, baseline: Played) -> tuple[float, float]:
     """Return the mean and the standard error of the paired reward differences. Both runs must use the same seed."""
-    gain = one.copies - other.copies
+    gain = result.copies - baseline.copies
     return float(gain.mean()), float(gain.std(ddof=1) / len(gain) ** 0.5)

@@ -59,18 +59,18 @@ class PrivacyLearning:
     def train(self, algo: str, out: Path, seed: int, settings: Settings, note: Note, stopped: Stopped) -> Trained:
         if algo not in LEARNERS:
             raise NotFound(f"privacy has no algorithm {algo!r}: use one of {', '.join(self.algorithms)}", field="algo")
-        about_instance, options = _split(settings)
+        instance_settings, options = _split_settings(settings)
         tensorboard = options.pop("tensorboard", False)
         if not isinstance(tensorboard, bool):
             raise Refused(f"tensorboard is {tensorboard!r}: must be true or false", field="tensorboard")
-        instance = draw(0, about_instance)
-        if "slots" in about_instance:  # it also sets the length of the run
-            options["slots"] = about_instance["slots"]
+        instance = draw(0, instance_settings)
+        if "slots" in instance_settings:  # it also sets the length of the run
+            options["slots"] = instance_settings["slots"]
         learner: Learner = solver_of("privacy", LEARNERS, algo, options)
         total = learner.slots or learner.default_slots[instance.N > 1]
         learner = msgspec.structs.replace(learner, slots=total)
-        everything = {**_constants(instance), **msgspec.to_builtins(learner)}
-        run = Run(out, "privacy", algo, seed, everything, total, note, stopped, tensorboard=tensorboard)
+        all_settings = {**_describe_instance(instance), **msgspec.to_builtins(learner)}
+        run = Run(out, "privacy", algo, seed, all_settings, total, note, stopped, tensorboard=tensorboard)
         if not run.finished:
             learner.learn(instance, seed, run)
         return run.trained()
@@ -79,83 +79,83 @@ class PrivacyLearning:
         self, policy: str | Proposer, seeds: range, settings: Settings, trace: Path | None, note: Note
     ) -> Evaluation:
         began = time.process_time()
-        instance, about, asked = _evaluation(seeds, settings)
-        name, chosen = _named(policy, instance)
-        copies, slots = about.copies or copies_of(instance), asked or evaluation.SLOTS
-        size = {"copies": copies, "slots": slots, "settling": about.settling}
+        instance, options, requested_slots = _prepare_evaluation(seeds, settings)
+        name, player = _resolve_policy(policy, instance)
+        copies, slots = options.copies or copies_of(instance), requested_slots or evaluation.SLOTS
+        size = {"copies": copies, "slots": slots, "settling": options.settling}
         rows: list[dict[str, float]] = []
         scale: list[tuple[float, float]] = []
         exact = is_exact(instance)
         for seed in seeds[:1] if exact else seeds:
-            averages, run = averaged(chosen, instance, seed, **size)
+            averages, run = averaged(player, instance, seed, **size)
             rows.append({**averages.shown(), **({} if run is None else run.shown())})
             with suppress(Refused):
                 scale.append(score(instance, seed, **size))
             note(Progress(len(rows), len(seeds), {"reward": averages.reward}))
         metrics = {key: [row[key] for row in rows] for key in rows[0]}
-        first = Simulation(instance, 1, seeds[0]).state
+        initial_state = Simulation(instance, 1, seeds[0]).state
         low, high = np.array(scale).reshape(-1, 2).T
         if trace is not None:
-            evaluation.trace(chosen, instance, seeds[0], asked or 1000, trace)
+            evaluation.trace(player, instance, seeds[0], requested_slots or 1000, trace)
         return Evaluation(
             problem="privacy",
             policy=name,
             seeds=(seeds[0], seeds[-1]),
             slots=0 if exact else slots * copies,
-            settings={**_constants(instance), "copies": copies, "settling": about.settling},
+            settings={**_describe_instance(instance), "copies": copies, "settling": options.settling},
             metrics={key: mean(values) for key, values in metrics.items()},
             score=ratio(np.array(metrics["reward"]) - low, high - low) if scale else None,
             scale={"random": float(low.mean()), "best" if exact else "lookahead": float(high.mean())} if scale else {},
-            decision_ms=1e3 * timeit(lambda: chosen.act(first), timer=time.process_time, number=50) / 50,
+            decision_ms=1e3 * timeit(lambda: player.act(initial_state), timer=time.process_time, number=50) / 50,
             cpu_s=round(time.process_time() - began, 3),
             trace=None if trace is None else str(trace),
         )
 
     def check_evaluation(self, policy: str | Proposer, seeds: range, settings: Settings) -> None:
-        instance, _, _ = _evaluation(seeds, settings)
+        instance, _, _ = _prepare_evaluation(seeds, settings)
         if not isinstance(policy, str) or policy not in SOLVERS:  # solvers are not run just for this check
-            _named(policy, instance)
+            _resolve_policy(policy, instance)
 
     def trial(self, settings: Settings) -> Trial:
-        about, _ = _split(settings)
-        about.pop("slots", None)  # the length of the training does not apply to the trial
-        instance = draw(0, about)
+        instance_settings, _ = _split_settings(settings)
+        instance_settings.pop("slots", None)  # the length of the training does not apply to the trial
+        instance = draw(0, instance_settings)
         data = f"{instance.N} x {instance.M} drawn streams, beta {instance.beta:g}"
         if is_exact(instance):
-            return Trial(data, "myopic", range(1), about)
-        return Trial(data, "myopic", range(2000, 2004), {**about, "settling": 30, "slots": 50})
+            return Trial(data, "myopic", range(1), instance_settings)
+        return Trial(data, "myopic", range(2000, 2004), {**instance_settings, "settling": 30, "slots": 50})
 
 
-def _evaluation(seeds: range, settings: Settings) -> tuple[Instance, _EvaluationSettings, int | None]:
+def _prepare_evaluation(seeds: range, settings: Settings) -> tuple[Instance, _EvaluationSettings, int | None]:
     """Validate an evaluation request. Return the instance, the evaluation's settings, and `slots` if it was set."""
     if len(seeds) == 0:
         raise Refused("seeds: at least one is needed", field="seeds")
-    about_instance, options = _split(settings)
-    about = read_settings(options, _EvaluationSettings, "privacy evaluation")
-    instance = draw(seeds[0], about_instance)
-    return instance, about, instance.slots if "slots" in about_instance else None
+    instance_settings, other_settings = _split_settings(settings)
+    options = read_settings(other_settings, _EvaluationSettings, "privacy evaluation")
+    instance = draw(seeds[0], instance_settings)
+    return instance, options, instance.slots if "slots" in instance_settings else None
 
 
-def _split(given: Mapping[str, object]) -> tuple[dict[str, object], dict[str, object]]:
+def _split_settings(settings: Mapping[str, object]) -> tuple[dict[str, object], dict[str, object]]:
     """Split the settings into those of the instance and the rest."""
-    known = {field.encode_name for kind in (System, Constants) for field in msgspec.structs.fields(kind)}
-    rest = dict(given)
-    return {key: rest.pop(key) for key in known if key in given}, rest
+    instance_keys = {field.encode_name for kind in (System, Constants) for field in msgspec.structs.fields(kind)}
+    remaining = dict(settings)
+    return {key: remaining.pop(key) for key in instance_keys if key in settings}, remaining
 
 
-def _constants(instance: Instance) -> dict[str, object]:
+def _describe_instance(instance: Instance) -> dict[str, object]:
     return {"N": instance.N, "M": instance.M, "beta": instance.beta, "w_P": instance.w_P, **instance.params}
 
 
-def _named(policy: str | Proposer, instance: Instance) -> tuple[str, Policy]:
+def _resolve_policy(policy: str | Proposer, instance: Instance) -> tuple[str, Policy]:
     """Resolve a solver name, a policy file or a user's object. Return its display name and its policy."""
     if not isinstance(policy, str):
         name = f"{type(policy).__module__}:{type(policy).__qualname__}"
         try:
             return name, planned(PRIVACY.foreign(policy.propose(instance, BUDGET_S), instance))
         except Exception as error:
-            what = error.detail if isinstance(error, Refused) else f"raised {type(error).__name__}: {error}"
-            raise Refused(f"policy {name} {what}", field="--policy") from error
+            reason = error.detail if isinstance(error, Refused) else f"raised {type(error).__name__}: {error}"
+            raise Refused(f"policy {name} {reason}", field="--policy") from error
     if policy in SOLVERS:
         return policy, shipped(policy, instance) or solved(policy, instance, seed=instance.seed or 0)
     path = Path(policy)

@@ -30,17 +30,17 @@ class PrivacyMiner:
         return bool(rng.random() >= self._instance.constants.sigma)
 
     def sends(self, seen: Seen) -> bool:
-        return bool(self._policy.act(_state(seen)).item())
+        return bool(self._policy.act(_to_state(seen)).item())
 
     def outcome(self, seen: Seen, *, sent: bool) -> Payoff:
-        found = self._instance.model.slot(_state(seen), np.full((1, 1, 1), sent))
+        result = self._instance.model.slot(_to_state(seen), np.full((1, 1, 1), sent))
         return Payoff(
-            found.D0.item(),
-            found.P.item(),
-            found.cost.item(),
-            found.reward.item(),
-            energy_mj=1000.0 * found.E.item(),
-            latency_ms=1000.0 * found.L.item(),
+            result.D0.item(),
+            result.P.item(),
+            result.cost.item(),
+            result.reward.item(),
+            energy_mj=1000.0 * result.E.item(),
+            latency_ms=1000.0 * result.L.item(),
         )
 
 
@@ -56,16 +56,18 @@ class PrivacyMiners:
         computes or trains its policy during this call.
         """
         instance = draw(0, {"beta": beta})
-        ready = shipped(policy, instance) if policy in LEARNERS else None
-        return PrivacyMiner(instance, ready or planned(registry.policy("privacy", policy).propose(instance, _BUDGET_S)))
+        pretrained = shipped(policy, instance) if policy in LEARNERS else None
+        return PrivacyMiner(
+            instance, pretrained or planned(registry.policy("privacy", policy).propose(instance, _BUDGET_S))
+        )
 
 
-def _state(seen: Seen) -> State:
+def _to_state(observation: Seen) -> State:
     return State(
-        D1=np.full((1, 1, 1), seen.new_kb),
-        D0=np.full((1, 1, 1), seen.waiting_kb),
-        g=np.full((1, 1), int(seen.good)),
-        level=np.full(1, seen.level),
+        D1=np.full((1, 1, 1), observation.new_kb),
+        D0=np.full((1, 1, 1), observation.waiting_kb),
+        g=np.full((1, 1), int(observation.good)),
+        level=np.full(1, observation.level),
         backlog=np.zeros(1),
     )
 

@@ -56,8 +56,8 @@ def actions_to_bits(actions: Ints, M: int) -> Bits:
 
 def others(values: Floats | Ints | Bits, *axes: int) -> Floats:
     """For each entry, return the sum of all other entries along `axes`."""
-    rest: Floats = values.sum(axis=axes, keepdims=True) - values
-    return rest
+    sums: Floats = values.sum(axis=axes, keepdims=True) - values
+    return sums
 
 
 class Constants(Strict, frozen=True, kw_only=True, rename={"lambda_": "lambda"}):
@@ -265,32 +265,32 @@ class Model:
 
     def slot(self, state: State, x: Bits | Ints) -> SlotResult:
         """Compute the result of offloading the streams where x is 1."""
-        c, off = self.constants, np.asarray(x, dtype=np.bool_)
+        c, offloaded = self.constants, np.asarray(x, dtype=np.bool_)
         kb = state.D0 + state.D1
         bits = 1000.0 * kb
         good = state.g == 1
         # Server: upload, wait in random order, processing.
-        work = np.where(off, bits * c.X, 0.0)
+        work = np.where(offloaded, bits * c.X, 0.0)
         wait = (self.waiting(state)[:, None, None] + 0.5 * others(work, 1, 2)) / c.F
         upload = bits / np.where(good, c.r_1, c.r_0)[:, :, None]
         processing = bits * (c.X / c.F)
         # Device: data that overflow the buffer are processed at once, so nothing is lost.
-        after = np.where(off, 0.0, self.left(kb))
-        here = np.where(off, 0.0, bits)
-        E = np.where(off, c.P_M * upload + c.P_srv * processing + c.P_C * wait, 1000.0 * (kb - after) * c.e_l)
-        L = np.where(off, upload + wait + processing, (bits + 0.5 * others(here, 2)) * c.t_l)
-        P = self.privacy(state, off)
+        buffered = np.where(offloaded, 0.0, self.left(kb))
+        local_bits = np.where(offloaded, 0.0, bits)
+        E = np.where(offloaded, c.P_M * upload + c.P_srv * processing + c.P_C * wait, 1000.0 * (kb - buffered) * c.e_l)
+        L = np.where(offloaded, upload + wait + processing, (bits + 0.5 * others(local_bits, 2)) * c.t_l)
+        P = self.privacy(state, offloaded)
         cost = self.energy_price * E.sum(axis=2) + self.latency_price * L.sum(axis=2)
-        total = work.sum(axis=(1, 2))
-        reward, backlog = self.instance.w_P * P - cost, np.maximum(0.0, state.backlog + total - c.F)
-        return SlotResult(E, L, P, cost, reward, after, backlog, late=(c.tau < L).sum(axis=(1, 2)))
+        total_work = work.sum(axis=(1, 2))
+        reward, backlog = self.instance.w_P * P - cost, np.maximum(0.0, state.backlog + total_work - c.F)
+        return SlotResult(E, L, P, cost, reward, buffered, backlog, late=(c.tau < L).sum(axis=(1, 2)))
 
     def caused(self, state: State, x: Bits | Ints) -> Floats:
         """Return the cost that each miner's offloading imposes on the other miners by making them wait (B,N)."""
-        off = np.asarray(x, dtype=np.bool_)
-        own = (self.work(state.D0 + state.D1) * off).sum(axis=2)
-        waits: Floats = 0.5 * self.wait_price * own * others(off.sum(axis=2), 1)
-        return waits
+        offloaded = np.asarray(x, dtype=np.bool_)
+        own_work = (self.work(state.D0 + state.D1) * offloaded).sum(axis=2)
+        cost: Floats = 0.5 * self.wait_price * own_work * others(offloaded.sum(axis=2), 1)
+        return cost
 
     def privacy(self, state: State, off: Bits) -> Floats:
         """Return each miner's privacy (B,N): usage privacy on a good channel, location privacy on a bad one."""
@@ -312,17 +312,17 @@ MAX_GRID = 10_000
 CHAIN = ((0.9, 0.1, 0.0), (0.2, 0.6, 0.2), (0.0, 0.3, 0.7))
 """Transition matrix of the Markov chain for the server's background load level (privacy.md 2)."""
 
-_SIZES = {"C": 100.0, "B": 300.0, "D1_lo": 50.0, "D1_hi": 150.0, "grid": 10.0}
+_DEFAULT_SIZES_KB = {"C": 100.0, "B": 300.0, "D1_lo": 50.0, "D1_hi": 150.0, "grid": 10.0}
 """Default sizes in kb for a miner with one stream. With several streams, all sizes are halved."""
 
-_Streams = Annotated[int, msgspec.Meta(ge=1, le=MAX_STREAMS)]
+_StreamCount = Annotated[int, msgspec.Meta(ge=1, le=MAX_STREAMS)]
 
 
 class System(Strict, frozen=True):
     """The settings of `--set` other than the constants. `Instance` describes the fields."""
 
-    N: _Streams = 1
-    M: _Streams = 1
+    N: _StreamCount = 1
+    M: _StreamCount = 1
     beta: Share = 0.5
     w_P: NotNegative = 50.0  # noqa: N815  # the paper's symbol
     slots: Count = 10_000
@@ -360,20 +360,20 @@ class Params(dict[str, Any]):
         return self.get(name.rstrip("_"))
 
 
-def make(seed: int | None = None, *, params: Mapping[str, object] | None = None, **own: object) -> Instance:
-    """Validate the values and build an instance. `own` are fields of `System`. Raises Refused, naming the field."""
-    system, said = read_settings(own, System, "privacy instance"), params or {}
+def make(seed: int | None = None, *, params: Mapping[str, object] | None = None, **system_fields: object) -> Instance:
+    """Validate the values and build an instance. `system_fields` are fields of `System`. Raises Refused, naming the field."""
+    system, overrides = read_settings(system_fields, System, "privacy instance"), params or {}
     if system.N * system.M > MAX_STREAMS:
         raise Refused(f"N x M is {system.N} x {system.M}: at most {MAX_STREAMS} streams", field="N")
-    sizes = {name: kb / min(system.M, 2) for name, kb in _SIZES.items()}
-    c = read_settings({**sizes, **said}, Constants, "privacy instance")
+    sizes = {name: kb / min(system.M, 2) for name, kb in _DEFAULT_SIZES_KB.items()}
+    c = read_settings({**sizes, **overrides}, Constants, "privacy instance")
     if c.D1_hi < c.D1_lo:
         raise Refused(f"D1_hi is {c.D1_hi:g}: must be at least D1_lo, {c.D1_lo:g}", field="D1_hi")
     if c.K > MAX_GRID or not multiple(c.D1_hi - c.D1_lo, c.grid):
         detail = f"grid is {c.grid:g}: D1_hi - D1_lo must be a whole number of steps, at most {MAX_GRID}"
         raise Refused(detail, field="grid")
-    given = Params(**{name: value for name, value in msgspec.to_builtins(c).items() if name in said})
-    return Instance(seed, system.N, system.M, system.beta, system.w_P, system.slots, given, c)
+    explicit = Params(**{name: value for name, value in msgspec.to_builtins(c).items() if name in overrides})
+    return Instance(seed, system.N, system.M, system.beta, system.w_P, system.slots, explicit, c)
 
 
 def draw(seed: int, settings: Settings | None = None) -> Instance:

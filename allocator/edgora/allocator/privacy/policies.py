@@ -89,14 +89,16 @@ class Stakes:
         return replace(self, **{name: array[:, i : i + 1] for name, array in arrays.items() if array is not None})
 
     def worth(self, x: Bits, n: Ints | int = 0, W: Floats | float = 0.0) -> Floats:
-        """Return each miner's value of offloading the streams where x is 1, not counting `stay` (B,N).
+        """Return each miner's value of offloading the streams where x is 1, not counting `local` (B,N).
 
         The other miners have `n` streams with `W` cycles in total at the server. Their waiting is counted too.
         """
-        stay = ~x
-        served = (W + np.vecdot(self.work, x)) * np.maximum(n + x.sum(axis=2) - 1, 0)
-        mined = np.vecdot(self.bits, stay) * np.maximum(stay.sum(axis=2) - 1, 0)
-        value: Floats = np.vecdot(self.gain, x) - 0.5 * (self.wait_price * served + self.device_price * mined)
+        local = ~x
+        server_wait = (W + np.vecdot(self.work, x)) * np.maximum(n + x.sum(axis=2) - 1, 0)
+        device_wait = np.vecdot(self.bits, local) * np.maximum(local.sum(axis=2) - 1, 0)
+        value: Floats = np.vecdot(self.gain, x) - 0.5 * (
+            self.wait_price * server_wait + self.device_price * device_wait
+        )
         if self.joint is not None:
             actions = x @ (1 << np.arange(x.shape[2]))
             value += self.joint[np.arange(len(x))[:, None], np.arange(x.shape[1]), actions]
@@ -110,18 +112,18 @@ def stakes(model: Model, state: State) -> Stakes:
     # Treat each stream as a separate system, so that it waits for no other. Evaluate it twice: local, then offloaded.
     g, level, backlog = state.g.repeat(M), state.level.repeat(N * M), state.backlog.repeat(N * M)
     streams: Any = (state.D1.reshape(-1, 1, 1), state.D0.reshape(-1, 1, 1), g[:, None], level, backlog)
-    goes = np.arange(2).repeat(kb.size)[:, None, None]
-    both = model.slot(State(*(np.concatenate((values, values)) for values in streams)), goes)
-    stay, go = both.reward.reshape(2, *shape)
+    offloaded = np.arange(2).repeat(kb.size)[:, None, None]
+    result = model.slot(State(*(np.concatenate((values, values)) for values in streams)), offloaded)
+    stay, offload = result.reward.reshape(2, *shape)
     device_price = model.latency_price * model.constants.t_l
-    return Stakes(stay, go - stay, model.work(kb), 1000.0 * kb, model.wait_price, device_price)
+    return Stakes(stay, offload - stay, model.work(kb), 1000.0 * kb, model.wait_price, device_price)
 
 
 def own_rewards(slot: Stakes) -> Floats:
     """Return the reward of each miner's 2^M actions, ignoring the other miners (B,N,2^M)."""
     M = slot.gain.shape[2]
-    worth = [slot.worth(np.broadcast_to(x, slot.gain.shape)) for x in actions_to_bits(np.arange(2**M), M)]
-    rewards: Floats = slot.stay.sum(axis=2)[:, :, None] + np.stack(worth, axis=2)
+    values = [slot.worth(np.broadcast_to(x, slot.gain.shape)) for x in actions_to_bits(np.arange(2**M), M)]
+    rewards: Floats = slot.stay.sum(axis=2)[:, :, None] + np.stack(values, axis=2)
     return rewards
 
 
@@ -134,18 +136,18 @@ def flips(slot: Stakes) -> Bits:
     for _ in range(SWEEPS):
         before = x.copy()
         for i in range(N):
-            miner, mine = slot.of(i), x[:, i : i + 1].copy()
+            own_stakes, own_x = slot.of(i), x[:, i : i + 1].copy()
             x[:, i] = False
-            others = x.sum(axis=(1, 2))[:, None], (slot.work * x).sum(axis=(1, 2))[:, None]
+            others_load = x.sum(axis=(1, 2))[:, None], (slot.work * x).sum(axis=(1, 2))[:, None]
             for first in range(0, M, MAX_JOINT):
-                some, worth = range(first, min(first + MAX_JOINT, M)), np.full((len(x), 1), -np.inf)
-                for bits in actions_to_bits(np.arange(2 ** len(some)), len(some)):
-                    tried = mine.copy()
-                    tried[:, :, some] = bits
-                    value = miner.worth(tried, *others)
-                    better = value > worth + _MIN_GAIN
-                    mine[better], worth = tried[better], np.where(better, value, worth)
-            x[:, i] = mine[:, 0]
+                group, best_value = range(first, min(first + MAX_JOINT, M)), np.full((len(x), 1), -np.inf)
+                for bits in actions_to_bits(np.arange(2 ** len(group)), len(group)):
+                    candidate = own_x.copy()
+                    candidate[:, :, group] = bits
+                    value = own_stakes.worth(candidate, *others_load)
+                    better = value > best_value + _MIN_GAIN
+                    own_x[better], best_value = candidate[better], np.where(better, value, best_value)
+            x[:, i] = own_x[:, 0]
         if N == 1 or (x == before).all():
             break
     return x
@@ -230,9 +232,9 @@ class Planned:
 
     def act(self, state: State) -> Bits:
         M, model = self._instance.M, self._instance.model
-        left = self._instance.constants.steps(model.left(state.D0 + state.D1))
+        next_fill = self._instance.constants.steps(model.left(state.D0 + state.D1))
         joint = [
-            self._U[(*np.moveaxis(np.where(x, 0, left), 2, 0), state.g, state.level[:, None])]
+            self._U[(*np.moveaxis(np.where(x, 0, next_fill), 2, 0), state.g, state.level[:, None])]
             for x in actions_to_bits(np.arange(2**M), M)
         ]
         return flips(replace(stakes(model, state), joint=np.stack(joint, axis=2)))
@@ -252,23 +254,26 @@ class Table(Uniform):
     def __init__(self, instance: Instance, table: Floats, seed: int = 0) -> None:
         """`table` (K, buffers, 2, 3) holds probabilities of offloading. Entries of 0 and 1 are deterministic."""
         super().__init__(seed)
-        self._c, self._table = instance.constants, table
+        self._constants, self._table = instance.constants, table
 
     @classmethod
     def of(cls, table: object, instance: Instance) -> "Table":
         """Validate a table from a file or a user, and return its policy. Raises Refused."""
         shape = (instance.constants.K, instance.constants.buffers, 2, 3)
         try:
-            chances = np.asarray(table, dtype=np.float64)
+            array = np.asarray(table, dtype=np.float64)
         except (TypeError, ValueError, OverflowError):  # not numbers, ragged rows, or a huge integer
-            chances = np.empty(0)
-        if not instance.tabular or chances.shape != shape or not ((chances >= 0.0) & (chances <= 1.0)).all():
+            array = np.empty(0)
+        if not instance.tabular or array.shape != shape or not ((array >= 0.0) & (array <= 1.0)).all():
             raise Refused(f"policy must be chances within 0..1 of shape {shape}", field="policy")
-        return cls(instance, chances)
+        return cls(instance, array)
 
     def chances(self, state: State) -> Floats:
-        i1, i0 = self._c.steps(state.D1 - self._c.D1_lo), self._c.steps(state.D0)
-        return self._table[i1, i0, state.g[:, :, None], state.level[:, None, None]]
+        data_index, buffer_index = (
+            self._constants.steps(state.D1 - self._constants.D1_lo),
+            self._constants.steps(state.D0),
+        )
+        return self._table[data_index, buffer_index, state.g[:, :, None], state.level[:, None, None]]
 
 
 class Rule(Options, frozen=True):
@@ -278,7 +283,7 @@ class Rule(Options, frozen=True):
         raise NotImplementedError
 
 
-def _rule(policy: Callable[[Instance, int], Policy], status: Status = "done") -> type[Rule]:
+def _make_rule(policy: Callable[[Instance, int], Policy], status: Status = "done") -> type[Rule]:
     """Create a solver class that returns `policy(instance, seed)`."""
 
     class Made(Rule, frozen=True):
@@ -288,31 +293,31 @@ def _rule(policy: Callable[[Instance, int], Policy], status: Status = "done") ->
     return Made
 
 
-def _best(instance: Instance, _seed: int) -> Policy:
+def _best_average(instance: Instance, _seed: int) -> Policy:
     """Return the policy with the best average reward for a single miner, by relative value iteration."""
-    return lookahead(_alone(instance, "RVI"))
+    return lookahead(_expect_one_miner(instance, "RVI"))
 
 
 def _best_discounted(instance: Instance, _seed: int) -> Policy:
     """Return the policy with the best discounted return for a single miner, by value iteration with `gamma`."""
-    gamma = _alone(instance, "VI").constants.gamma
+    gamma = _expect_one_miner(instance, "VI").constants.gamma
     return Planned(instance, gamma * miner(instance).discounted(gamma)[1])
 
 
-def _alone(instance: Instance, name: str) -> Instance:
+def _expect_one_miner(instance: Instance, name: str) -> Instance:
     if instance.N > 1:
         raise Refused(f"{name} is exact for one miner, the instance has {instance.N}: use lookahead", field="N")
     return instance
 
 
-NothingOut = _rule(lambda _instance, _seed: Constant(offload=False))
-EverythingOut = _rule(lambda _instance, _seed: Constant(offload=True))
-Random = _rule(lambda _instance, seed: Uniform(seed))
-InverseOnly = _rule(lambda _instance, _seed: Inverse())
-MyopicBest = _rule(lambda instance, _seed: Myopic(instance))
-Lookahead = _rule(lambda instance, _seed: lookahead(instance))
-RVI = _rule(_best, "optimal")
-VI = _rule(_best_discounted, "optimal")
+NothingOut = _make_rule(lambda _instance, _seed: Constant(offload=False))
+EverythingOut = _make_rule(lambda _instance, _seed: Constant(offload=True))
+Random = _make_rule(lambda _instance, seed: Uniform(seed))
+InverseOnly = _make_rule(lambda _instance, _seed: Inverse())
+MyopicBest = _make_rule(lambda instance, _seed: Myopic(instance))
+Lookahead = _make_rule(lambda instance, _seed: lookahead(instance))
+RVI = _make_rule(_best_average, "optimal")
+VI = _make_rule(_best_discounted, "optimal")
 
 RULES: Mapping[str, type[Rule]] = {
     "NO": NothingOut,

@@ -37,11 +37,11 @@ class PrivacyProblem(TracedProblem):
     instances, solutions = model, solutions
 
     def search(self, solver: Traced, instance: object, search: Search) -> Found:
-        own: Instance = self.own(instance)
-        found: Found = solver.solver.solve(own, search)
+        system: Instance = self.own(instance)
+        found: Found = solver.solver.solve(system, search)
         if solver.trace is None:
             return found
-        trace(planned(found), own, own.seed or 0, own.slots, solver.trace)
+        trace(planned(found), system, system.seed or 0, system.slots, solver.trace)
         return replace(found, info={**found.info, "trace": str(solver.trace)})
 
     def nothing(self, instance: object) -> Found:  # noqa: ARG002  # any instance's
@@ -55,7 +55,7 @@ class PrivacyProblem(TracedProblem):
         The last two may be wrapped in a mapping or an object under the name `policy`. An object with `act` is tested on
         an initial state.
         """
-        own: Instance = self.own(instance)
+        system: Instance = self.own(instance)
         if isinstance(answer, Found):
             answer = answer.plan
         if isinstance(answer, Plan):
@@ -65,11 +65,11 @@ class PrivacyProblem(TracedProblem):
         elif hasattr(answer, "policy"):
             answer = answer.policy
         if isinstance(answer, Policy):
-            checked(answer, Simulation(own, 1, 0).state)
+            checked(answer, Simulation(system, 1, 0).state)
             return Found(Plan(answer))
-        if own.M == 1:
+        if system.M == 1:
             with suppress(Refused):
-                return Found(Plan(Table.of(answer, own)))
+                return Found(Plan(Table.of(answer, system)))
         detail = "must answer something with act(state), or for one stream a table of chances by D1, D0, g, level"
         raise Refused(detail, field="policy")
 

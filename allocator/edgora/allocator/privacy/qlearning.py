@@ -56,15 +56,15 @@ class QAgent(Agent):
     def step(self, slot: int) -> None:
         c, Q, state = self.instance.constants, self.table.Q, self.simulation.state
         # Observe, choose epsilon-greedily, and play the slot.
-        here, x = self.table.places(state), self.table.act(state)
-        wild = self.rng.random(x.shape) < self.epsilon(slot)
-        x = np.where(wild, self.rng.random(x.shape) < 0.5, x)
+        index, x = self.table.places(state), self.table.act(state)
+        explores = self.rng.random(x.shape) < self.epsilon(slot)
+        x = np.where(explores, self.rng.random(x.shape) < 0.5, x)
         outcome = self.play(x)
         # Update each stream's cell, using its miner's reward / M.
-        best = Q[self.table.places(self.simulation.state)].max(axis=-1)
-        follows = self.follows(best, (c.steps(outcome.D0), here[2]))
-        target = self.worth(outcome)[:, :, None] / self.instance.M + c.gamma * follows
-        cell = (*here, x.astype(np.int64))
+        max_q = Q[self.table.places(self.simulation.state)].max(axis=-1)
+        next_value = self.follows(max_q, (c.steps(outcome.D0), index[2]))
+        target = self.worth(outcome)[:, :, None] / self.instance.M + c.gamma * next_value
+        cell = (*index, x.astype(np.int64))
         np.add.at(Q, cell, self.options.alpha * (target - Q[cell]))
         self.updates += 1
 
@@ -108,11 +108,11 @@ class _RlPrivacyAgent(QAgent):
     def start(self) -> None:
         super().start()
         self._U = self.tables["U"] = np.zeros((self.instance.constants.buffers, 2))
-        self._past = replace(self.instance, beta=self.options.past_beta)
+        self._past_instance = replace(self.instance, beta=self.options.past_beta)
         self.first = -self.options.past_slots
 
     def step(self, slot: int) -> None:
-        self.simulation.instance = self._past if slot < 0 else self.instance
+        self.simulation.instance = self._past_instance if slot < 0 else self.instance
         if slot == 0 and self.first:  # pretraining is over
             self.simulation.reset((self.seed, 4))
             self.generators = (self.simulation.rng, self.rng)
@@ -149,11 +149,11 @@ class _CmdpAgent(QAgent):
         self._multiplier = self.tables["multiplier"] = np.array(self.options.multiplier_first)
 
     def worth(self, outcome: SlotResult) -> Floats:
-        worth: Floats = self._multiplier * outcome.P - outcome.cost
-        moved = self._multiplier + self.options.multiplier_step * (self._floor - outcome.P.mean())
-        self._multiplier[...] = max(0.0, moved)
+        reward: Floats = self._multiplier * outcome.P - outcome.cost
+        new_multiplier = self._multiplier + self.options.multiplier_step * (self._floor - outcome.P.mean())
+        self._multiplier[...] = max(0.0, new_multiplier)
         self.note(multiplier=self._multiplier)
-        return worth
+        return reward
 
 
 class Cmdp(QLearner, frozen=True):
@@ -177,9 +177,9 @@ class Cmdp(QLearner, frozen=True):
         if self.online or not is_exact(instance):
             return super().solve(instance, search)
         floor = default_floor(instance) if self.floor is None else self.floor
-        chances, cost, price = cheapest(miner(instance), floor)
-        plan = Plan(Table(instance, chances, search.seed))
-        return Found(plan, status="optimal", info={"floor": floor, "least_cost": cost, "multiplier": price})
+        probabilities, cost, multiplier = cheapest(miner(instance), floor)
+        plan = Plan(Table(instance, probabilities, search.seed))
+        return Found(plan, status="optimal", info={"floor": floor, "least_cost": cost, "multiplier": multiplier})
 
 
 def default_floor(instance: Instance) -> float:
@@ -217,24 +217,24 @@ def cheapest(tables: Miner, floor: float) -> tuple[Floats, float, float]:
 
     cost, privacy = tables.metrics["cost"], tables.metrics["privacy"]
     states, K = len(cost), tables.instance.constants.K
-    decided = kron(eye_array(states), np.ones((1, 2)))  # sum_x o(s,x)
-    places = (tables.after.ravel(), np.arange(2 * states))
-    left = coo_array((np.ones(2 * states), places), shape=(tables.afterstates, 2 * states))
-    reached = kron(np.full((K, 1), 1.0 / K), kron(eye_array(tables.afterstates // 6), tables.moves.T))
-    parts: list[Any] = [[decided, -reached], [left, -eye_array(tables.afterstates)]]
-    balance: Any = block_array(parts)
-    nothing = np.zeros(tables.afterstates)  # zero coefficients for the y variables
-    found: Any = linprog(
-        np.concatenate([cost.ravel(), nothing]),
-        A_ub=-np.concatenate([privacy.ravel(), nothing])[None],
+    sum_actions = kron(eye_array(states), np.ones((1, 2)))  # sum_x o(s,x)
+    coordinates = (tables.after.ravel(), np.arange(2 * states))
+    to_afterstate = coo_array((np.ones(2 * states), coordinates), shape=(tables.afterstates, 2 * states))
+    to_state = kron(np.full((K, 1), 1.0 / K), kron(eye_array(tables.afterstates // 6), tables.moves.T))
+    blocks: list[Any] = [[sum_actions, -to_state], [to_afterstate, -eye_array(tables.afterstates)]]
+    balance: Any = block_array(blocks)
+    y_zeros = np.zeros(tables.afterstates)  # zero coefficients for the y variables
+    result: Any = linprog(
+        np.concatenate([cost.ravel(), y_zeros]),
+        A_ub=-np.concatenate([privacy.ravel(), y_zeros])[None],
         b_ub=[-floor],
-        A_eq=block_array([[balance], [coo_array(np.concatenate([np.ones(2 * states), nothing])[None])]]),
+        A_eq=block_array([[balance], [coo_array(np.concatenate([np.ones(2 * states), y_zeros])[None])]]),
         b_eq=np.append(np.zeros(balance.shape[0]), 1.0),
         method="highs-ds",
     )
-    if found.status != 0:
+    if result.status != 0:
         raise Refused(f"floor is {floor:.6g}: no policy keeps that much privacy on average", field="floor")
-    occupancy = np.maximum(found.x[: 2 * states].reshape(states, 2), 0.0)
-    price = -float(found.ineqlin.marginals[0])
-    chances = occupancy[:, 1] / np.maximum(occupancy.sum(axis=1), 1e-300)  # 0 in states that are never entered
-    return chances.reshape(tables.shape), float(found.fun), price
+    occupancy = np.maximum(result.x[: 2 * states].reshape(states, 2), 0.0)
+    multiplier = -float(result.ineqlin.marginals[0])
+    probabilities = occupancy[:, 1] / np.maximum(occupancy.sum(axis=1), 1e-300)  # 0 in states that are never entered
+    return probabilities.reshape(tables.shape), float(result.fun), multiplier

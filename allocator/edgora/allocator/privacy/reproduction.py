@@ -34,11 +34,11 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
     slots, seeds = (1_000, range(1)) if setting.quick else (10_000, range(5))
     rows: list[tuple[float, str, int, float, float]] = []
     points: list[tuple[str, str, Sequence[float]]] = []
-    paper = {("DRLO", 0.5): "4.5", ("DRLO", 0.8): "5", ("RLO", 0.5): "4", ("RLO", 0.8): "4.3"}
+    paper_values = {("DRLO", 0.5): "4.5", ("DRLO", 0.8): "5", ("RLO", 0.5): "4", ("RLO", 0.8): "4.3"}
     printed = []
     for beta in (0.5, 0.8):
-        levels = dict(zip(("random", "best average"), score(make(beta=beta), 0), strict=True))
-        points += [(f"beta = {beta:g}", name, (slot, y)) for name, y in levels.items() for slot in (0, slots)]
+        references = dict(zip(("random", "best average"), score(make(beta=beta), 0), strict=True))
+        points += [(f"beta = {beta:g}", name, (slot, y)) for name, y in references.items() for slot in (0, slots)]
         for algo in ("RLO", "DRLO"):
             curves: dict[int, list[float]] = {}
             for seed in seeds:
@@ -49,11 +49,11 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
                 for line in log:
                     if "greedy" in line.figures:
                         curves.setdefault(line.done, []).append(line.figures["greedy"])
-            curve = [(slot, float(np.mean(seen)), float(np.std(seen))) for slot, seen in curves.items()]
-            rows += [(beta, algo, *at) for at in curve]
-            points += [(f"beta = {beta:g}", algo, at) for at in curve]
-            ours = f"{curve[-1][1]:.2f} of {levels['best average']:.2f}"
-            printed.append(Printed(f"{algo}, beta {beta:g}, final reward", paper[algo, beta], ours))
+            curve = [(slot, float(np.mean(rewards)), float(np.std(rewards))) for slot, rewards in curves.items()]
+            rows += [(beta, algo, *point) for point in curve]
+            points += [(f"beta = {beta:g}", algo, point) for point in curve]
+            ours = f"{curve[-1][1]:.2f} of {references['best average']:.2f}"
+            printed.append(Printed(f"{algo}, beta {beta:g}, final reward", paper_values[algo, beta], ours))
     return Reproduction(
         title="Fig. 4: reward over training, RLO and DRLO",
         how=f"N = M = 1, w_P = 50, {slots:,} slots, seeds 0..{seeds[-1]}. Greedy policies, evaluated exactly every 500 "
@@ -83,7 +83,7 @@ class Row(NamedTuple):
     """The model's cost c per slot and miner (privacy.md 1)."""
 
 
-def _played(item: str, systems: Iterable[Instance], setting: Setting, note: Note) -> list[Row]:
+def _evaluate_algorithms(item: str, systems: Iterable[Instance], setting: Setting, note: Note) -> list[Row]:
     """Evaluate every algorithm on every system. Learners are trained first."""
     slots, rows = 400 if setting.quick else 10_000, []
     for instance in systems:
@@ -99,43 +99,43 @@ def _played(item: str, systems: Iterable[Instance], setting: Setting, note: Note
     return rows
 
 
-def _compared(
+def _comparison(
     title: str,
-    what: str,
-    x: str,
+    setup: str,
+    x_column: str,
     measures: Mapping[str, str],
     rows: Sequence[Row],
     setting: Setting,
     paragraph: str,
     printed: Sequence[Printed],
 ) -> Reproduction:
-    """Build a reproduction that compares the algorithms, with one panel per measure and column `x` on the x axis."""
+    """Build a reproduction that compares the algorithms, with one panel per measure and column `x_column` on the x axis."""
     points = (
-        (label, row.algorithm, (getattr(row, x), getattr(row, name)))
+        (label, row.algorithm, (getattr(row, x_column), getattr(row, name)))
         for name, label in measures.items()
         for row in rows
     )
-    played = "32 copies x 60 slots, learners 400 slots" if setting.quick else "10^5 miner-slots, learners 10,000 slots"
+    sizes = "32 copies x 60 slots, learners 400 slots" if setting.quick else "10^5 miner-slots, learners 10,000 slots"
     return Reproduction(
         title=title,
-        how=f"{what}, w_P = 0; {played}, one training seed, common draws. Power is the system's energy over 47.5 ms.",
+        how=f"{setup}, w_P = 0; {sizes}, one training seed, common draws. Power is the system's energy over 47.5 ms.",
         columns=Row._fields,
         rows=rows,
         paragraph=paragraph,
-        figure=lines(points, {"M": "streams of the miner", "N": "miners"}[x], ""),
+        figure=lines(points, {"M": "streams of the miner", "N": "miners"}[x_column], ""),
         printed=printed,
     )
 
 
 def _streams(item: str, beta: float, setting: Setting, note: Note) -> Reproduction:
     """Fig. 5 or 6: cost against the number of streams."""
-    sizes = (2, 12) if setting.quick else (2, 4, 6, 8, 10, 12)
-    rows = _played(item, (make(M=streams, beta=beta, w_P=0.0) for streams in sizes), setting, note)
+    stream_counts = (2, 12) if setting.quick else (2, 4, 6, 8, 10, 12)
+    rows = _evaluate_algorithms(item, (make(M=streams, beta=beta, w_P=0.0) for streams in stream_counts), setting, note)
     costs = {name: [row.cost_c for row in rows if row.algorithm == name] for name in ("DRLO", "RLO", "EO", "NO")}
     paper = {"EO": "15 -> 30", "NO": "16 -> 36", "RLO": "9 at M = 12"}
     if beta == 0.8:
         paper = {"DRLO": "-", "RLO": "DRLO is 18.7 % below", "EO": "DRLO is 57 % below", "NO": "DRLO is 65 % below"}
-    return _compared(
+    return _comparison(
         f"Fig. {item[3:]}: cost against the number of streams, beta {beta:g}",
         "N = 1, streams of 25..75 kb",
         "M",
@@ -175,9 +175,9 @@ TABLES = {
 """The paper's power, latency and cost for five and for ten miners, by beta and algorithm."""
 
 
-def _table(item: str, beta: float, setting: Setting, note: Note) -> Reproduction:
+def _miners_table(item: str, beta: float, setting: Setting, note: Note) -> Reproduction:
     """Table II or III: power, latency and cost for five and for ten miners."""
-    rows = _played(item, (make(N=miners, M=2, beta=beta, w_P=0.0) for miners in (5, 10)), setting, note)
+    rows = _evaluate_algorithms(item, (make(N=miners, M=2, beta=beta, w_P=0.0) for miners in (5, 10)), setting, note)
     if beta == 0.5:  # this table of the paper weights power by 1, not by beta
         rows = [row._replace(table_cost=row.power_W + 0.5 * row.latency_ms) for row in rows]
     printed = [
@@ -189,7 +189,7 @@ def _table(item: str, beta: float, setting: Setting, note: Note) -> Reproduction
         for row in rows
         if row.algorithm in TABLES[beta]
     ]
-    return _compared(
+    return _comparison(
         f"Table {'II' if beta == 0.5 else 'III'}: power, latency and cost, beta {beta:g}",
         "M = 2",
         "N",
@@ -204,8 +204,8 @@ def _table(item: str, beta: float, setting: Setting, note: Note) -> Reproduction
     )
 
 
-table2 = partial(_table, "table2", 0.5)
-table3 = partial(_table, "table3", 0.8)
+table2 = partial(_miners_table, "table2", 0.5)
+table3 = partial(_miners_table, "table3", 0.8)
 
 
 def fig7(setting: Setting, note: Note) -> Reproduction:
@@ -214,18 +214,18 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
     slots = 600 if setting.quick else 10_000
     rows: list[tuple[int, str, float, float, float]] = []
     curves: dict[str, list[tuple[float, float]]] = {}
-    for x in sizes:
-        instance = make(params=Params(D1_lo=x / 2, D1_hi=3 * x / 2, C=100.0, B=300.0, grid=5.0))
+    for kb in sizes:
+        instance = make(params=Params(D1_lo=kb / 2, D1_hi=3 * kb / 2, C=100.0, B=300.0, grid=5.0))
         tables = miner(instance)
-        note(f"privacy.fig7: {x} kb")
+        note(f"privacy.fig7: {kb} kb")
         averages = {"RVI": tables.averages(tables.table(tables.greedy(tables.best[1], 1.0)))}
-        for name, past in (("DRLO", {}), ("RL-privacy", {"past_slots": slots})):
-            policy = solved(name, instance, {"slots": slots, "log_every": slots, **past})
+        for name, pretraining in (("DRLO", {}), ("RL-privacy", {"past_slots": slots})):
+            policy = solved(name, instance, {"slots": slots, "log_every": slots, **pretraining})
             averages[name] = exactly(decisions(policy, instance), instance)
         averages["CMDP"] = exactly(cheapest(tables, FLOOR_SHARE * averages["DRLO"].privacy)[0], instance)
-        for name, found in averages.items():
-            rows.append((x, name, found.privacy, found.cost, found.reward))
-            curves.setdefault(name, []).append((x, found.privacy))
+        for name, result in averages.items():
+            rows.append((kb, name, result.privacy, result.cost, result.reward))
+            curves.setdefault(name, []).append((kb, result.privacy))
     paper = {(0, "RL-privacy"): "5.2 %", (0, "CMDP"): "12.7 %", (-1, "RL-privacy"): "5.5 %", (-1, "CMDP"): "13.4 %"}
     return Reproduction(
         title="Fig. 7: privacy against the size of new data",
@@ -237,16 +237,16 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
         f"floor it is given, here {FLOOR_SHARE:g} of DRLO's privacy, at the least cost. The gap to RL-privacy is set "
         "by how long its table trains. Neither of them is paid for privacy alone.",
         figure=lines(
-            (("beta = 0.5, w_P = 50", name, at) for name, curve in curves.items() for at in curve),
+            (("beta = 0.5, w_P = 50", name, index) for name, curve in curves.items() for index in curve),
             "mean new data, kb",
             "average privacy P",
         ),
         printed=[
             Printed(
-                f"DRLO above {other} at {sizes[at]} kb",
-                theirs,
-                f"{100.0 * (curves['DRLO'][at][1] / curves[other][at][1] - 1.0):.1f} %",
+                f"DRLO above {other} at {sizes[index]} kb",
+                paper_gap,
+                f"{100.0 * (curves['DRLO'][index][1] / curves[other][index][1] - 1.0):.1f} %",
             )
-            for (at, other), theirs in paper.items()
+            for (index, other), paper_gap in paper.items()
         ],
     )

@@ -79,7 +79,7 @@ def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: floa
         policy = Table(instance, table)
     elif plan.arrays is not None:
         info["weights"] = packed(plan.arrays, plan.header)
-    worth, how = _evaluate(instance, policy)
+    metrics, method = _evaluate(instance, policy)
     trace = info.pop("trace", None)
     return Solution(
         problem="privacy",
@@ -91,8 +91,8 @@ def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: floa
         bound=_bound(instance),
         policy=None if table is None else table.tolist(),
         trace=None if trace is None else str(trace),
-        info={"status": found.status, "evaluation": how, **info},
-        **worth,  # type: ignore[arg-type]  # only objective and score may be null
+        info={"status": found.status, "evaluation": method, **info},
+        **metrics,  # type: ignore[arg-type]  # only objective and score may be null
     )
 
 
@@ -109,11 +109,11 @@ def load(data: bytes, instance: Instance) -> Solution:
 def score(instance: Instance, solution: Solution) -> Score:
     """Evaluate the policy again and check every claim of the solution."""
     policy = _restore_policy(instance, solution)
-    worth = {} if policy is None else _evaluate(instance, policy)[0]
-    unknown = "objective cannot be recomputed: the solution holds neither table nor weights of its policy"
-    problems = [] if policy else [unknown]
-    true = worth if solution.bound is None else {**worth, "bound": _bound(instance)}
-    for name, value in true.items():
+    metrics = {} if policy is None else _evaluate(instance, policy)[0]
+    no_policy = "objective cannot be recomputed: the solution holds neither table nor weights of its policy"
+    problems = [] if policy else [no_policy]
+    recomputed = metrics if solution.bound is None else {**metrics, "bound": _bound(instance)}
+    for name, value in recomputed.items():
         problems += wrong(name, getattr(solution, name), value, _TOLERANCE, absolute=_TOLERANCE)
     if solution.trace is not None and Path(solution.trace).is_file():
         difference = verify_trace(Path(solution.trace), instance)
@@ -124,9 +124,9 @@ def score(instance: Instance, solution: Solution) -> Score:
         solver=solution.solver,
         feasible=True,
         holds=not problems,
-        objective=worth.get("objective"),
+        objective=metrics.get("objective"),
         bound=solution.bound,
-        score=worth.get("score"),
+        score=metrics.get("score"),
         slack={},
         problems=problems,
     )
@@ -135,24 +135,24 @@ def score(instance: Instance, solution: Solution) -> Score:
 def _evaluate(instance: Instance, policy: Policy) -> tuple[dict[str, float | None], dict[str, object]]:
     """Evaluate the policy. Return the numbers for the solution, and a description of the evaluation method."""
     seed, copies = instance.seed or 0, copies_of(instance)
-    averages, played = averaged(policy, instance, seed, copies=copies)
-    how: dict[str, object] = {"method": "exact"}
-    if played is not None:
-        how = {
+    averages, simulation = averaged(policy, instance, seed, copies=copies)
+    method: dict[str, object] = {"method": "exact"}
+    if simulation is not None:
+        method = {
             "method": "played",
             "seed": seed,
             "copies": copies,
             "slots": evaluation.SLOTS,
             "settling": evaluation.SETTLING,
-            "standard_error": played.error(),
-            "power_w": played.power,
-            "late": played.late,
+            "standard_error": simulation.error(),
+            "power_w": simulation.power,
+            "late": simulation.late,
         }
-    worth = None
+    normalised = None
     with suppress(Refused):
         floor, best = evaluation.score(instance, seed, copies=copies)
-        worth = (averages.reward - floor) / (best - floor) if best > floor else None
-    return {"objective": averages.reward, **averages.shown(), "score": worth}, how
+        normalised = (averages.reward - floor) / (best - floor) if best > floor else None
+    return {"objective": averages.reward, **averages.shown(), "score": normalised}, method
 
 
 def _bound(instance: Instance) -> float | None:

@@ -123,12 +123,12 @@ class Streams:
     """The greedy policy of one Q-table that all streams share."""
 
     def __init__(self, instance: Instance, Q: Floats | None) -> None:
-        self._c = c = instance.constants
-        self.Q = _table(instance, Q, *((c.K, c.buffers, 2, levels, 2) for levels in (1, 3)))
+        self._constants = c = instance.constants
+        self.Q = _checked_table(instance, Q, *((c.K, c.buffers, 2, levels, 2) for levels in (1, 3)))
 
     def places(self, state: State) -> tuple[Ints, Ints, Ints, Ints]:
         """Return each stream's index into the Q-table."""
-        c, level = self._c, state.level if self.Q.shape[3] == 3 else np.zeros_like(state.level)
+        c, level = self._constants, state.level if self.Q.shape[3] == 3 else np.zeros_like(state.level)
         return c.steps(state.D1 - c.D1_lo), c.steps(state.D0), state.g[:, :, None], level[:, None, None]
 
     def act(self, state: State) -> Bits:
@@ -140,18 +140,18 @@ class Afterstate:
     """Maximises the exact reward of the slot plus the learned value of each stream's remaining buffer."""
 
     def __init__(self, instance: Instance, W: Floats | None) -> None:
-        self._instance, self.W = instance, _table(instance, W, (instance.constants.buffers, 2, 3))
+        self._instance, self.W = instance, _checked_table(instance, W, (instance.constants.buffers, 2, 3))
 
     def act(self, state: State) -> Bits:
         model = self._instance.model
-        kept = self._instance.constants.steps(model.left(state.D0 + state.D1))
+        next_fill = self._instance.constants.steps(model.left(state.D0 + state.D1))
         g, level = state.g[:, :, None], state.level[:, None, None]
         slot = stakes(model, state)
-        slot = replace(slot, gain=slot.gain + self.W[0, g, level] - self.W[kept, g, level])
+        slot = replace(slot, gain=slot.gain + self.W[0, g, level] - self.W[next_fill, g, level])
         return flips(slot)
 
 
-def _table(instance: Instance, table: Floats | None, *shapes: tuple[int, ...]) -> Floats:
+def _checked_table(instance: Instance, table: Floats | None, *shapes: tuple[int, ...]) -> Floats:
     """Return `table` as float64. Raises Refused unless it is finite and fits `shapes` and the instance's grid."""
     fits = instance.tabular and table is not None and table.shape in shapes and table.dtype.kind == "f"
     if table is None or not fits or not np.isfinite(table).all():
@@ -159,7 +159,7 @@ def _table(instance: Instance, table: Floats | None, *shapes: tuple[int, ...]) -
     return table.astype(np.float64, copy=False)
 
 
-def header(kind: str, instance: Instance, **more: object) -> dict[str, object]:
+def header(kind: str, instance: Instance, **extra: object) -> dict[str, object]:
     """Return the header of a policy file. `learn.training` adds a description of the run."""
     c = instance.constants
     return {
@@ -170,7 +170,7 @@ def header(kind: str, instance: Instance, **more: object) -> dict[str, object]:
         "M": instance.M,
         "beta": instance.beta,
         "grid": [c.D1_lo, c.D1_hi, c.B, c.grid],  # the sizes that table indices stand for, kb
-        **more,
+        **extra,
     }
 
 

@@ -55,16 +55,18 @@ class Agent(training.Agent):
 
     def epsilon(self, slot: int) -> float:
         """Return the probability of a random action in this slot, and log it."""
-        o, over = self.options, -self.first or self.slots
-        share = Linear(o.epsilon_first, o.epsilon_last, o.explore * over).at(slot - self.first)
-        self.note(epsilon=share)
-        return share
+        options, phase_slots = self.options, -self.first or self.slots
+        epsilon = Linear(options.epsilon_first, options.epsilon_last, options.explore * phase_slots).at(
+            slot - self.first
+        )
+        self.note(epsilon=epsilon)
+        return epsilon
 
     def figures(self, before: int, slot: int) -> dict[str, float]:
-        found = super().figures(before, slot)
+        metrics = super().figures(before, slot)
         if slot // WATCHED > before // WATCHED:
-            found |= watch(of(self.learned(), self.options.head(self.instance), self.instance), self.instance)
-        return found
+            metrics |= watch(of(self.learned(), self.options.head(self.instance), self.instance), self.instance)
+        return metrics
 
 
 class Learner(Options, frozen=True):
@@ -106,10 +108,10 @@ class Learner(Options, frozen=True):
             run = Run(Path(folder), "privacy", self.algo, search.seed, {}, total, note, search.over, checkpoint_s=never)
             arrays = self.learn(instance, search.seed, run)
             trained = run.trained()
-        head = {**self.head(instance), "algo": self.algo}
+        policy_header = {**self.head(instance), "algo": self.algo}
         info = {"slots": trained.slots, "updates": trained.updates}
         status: Status = "done" if run.finished else search.status()
-        return Found(Plan(of(arrays, head, instance), arrays, head), status=status, info=info)
+        return Found(Plan(of(arrays, policy_header, instance), arrays, policy_header), status=status, info=info)
 
 
 class Explorer(Learner, frozen=True):
