@@ -135,8 +135,8 @@ class ApiNode:
         settings.data_dir.mkdir(parents=True, exist_ok=True)
         self._journal, self._blobs = NodeDb(settings.data_dir / "journal.sqlite"), BlobFiles(settings.data_dir)
         self._metrics = NodeMetrics()
-        where = TraceSettings(settings.trace, settings.trace_endpoint, settings.trace_file)
-        self._spans = open_tracing("node", str(index), where)
+        trace_settings = TraceSettings(settings.trace, settings.trace_endpoint, settings.trace_file)
+        self._spans = open_tracing("node", str(index), trace_settings)
         self._tracing = LedgerSpans(self._spans, index, clock.now_ms)
         self._task_log = TaskLog(index, clock.now_ms)
         self._load = Load(clock_s, index)
@@ -144,7 +144,7 @@ class ApiNode:
         # ---- the ledger, and this server's place in it
 
         self.follower = follower = Follower(genesis, ports.store, ShelfDb(settings.data_dir / "archive.sqlite"))
-        self._outbox = _outbox_of(keys.signer, genesis, follower, ports.consensus)
+        self._outbox = _create_outbox(keys.signer, genesis, follower, ports.consensus)
         member = Member(genesis, index, clock, follower, self._outbox, self._tracing, self._metrics.work)
         documents = keys.documents(settings.network_url, settings.public_url)
         _check_documents(documents, member)
@@ -155,19 +155,19 @@ class ApiNode:
         peers = Peers(ports.consensus)
         self._directory = Directory(index, documents, settings.advert.position_mm, follower, peers)
         content_keys = ContentKeys(keys.sealing, keys.retired)
-        whole = sum(DEFAULT_QUOTA.values())
-        quota = {room: octets * limits.disk_octets // whole for room, octets in DEFAULT_QUOTA.items()}
+        default_total = sum(DEFAULT_QUOTA.values())
+        quota = {room: octets * limits.disk_octets // default_total for room, octets in DEFAULT_QUOTA.items()}
         storage = Storage(member, self._blobs, quota)
         bulk, proofs = Bulk(member, storage, peers), Proofs(follower)
-        self._answers = PeerAnswers(member, self._directory, bulk, content_keys)
+        self._peer_answers = PeerAnswers(member, self._directory, bulk, content_keys)
 
         # ---- duties
 
-        tasks_run, chains = task_runner(genesis, content_keys, ports.runner), AuditChains(self._journal)
+        runner, chains = task_runner(genesis, content_keys, ports.runner), AuditChains(self._journal)
         self._registration = Registration(member, ports.chain, documents[0].hash, settings.code_hash)
         facts = ChainFacts(member, ports.chain, self._journal, settings.confirmations, settings.contract_block)
         rounds, pacing = Rounds(member, ports.bus), Pacing(member, ports.bus, settings.advert.speed)
-        self._runs = Runs(member, bulk, tasks_run, pacing)
+        self._runs = Runs(member, bulk, runner, pacing)
         settle = Settle(member, ports.chain, proofs, facts)
         self.paces: Mapping[bytes, Pace] = pacing.paces
         """By offer id: the pace of each task that this node ran, and the reason for it."""
@@ -177,16 +177,16 @@ class ApiNode:
         development = genesis.chain_id in DEV_CHAINS if settings.development is None else settings.development
         faucet_key = keys.faucet if development else None
 
-        def measure() -> int:
+        def measure_speed() -> int:
             return settings.measured_speed or speed_here(settings.advert.slots)
 
         self.duties: tuple[Duty, ...] = (
             self._registration,
-            Adverts(member, chains, settings.advert, measure),
+            Adverts(member, chains, settings.advert, measure_speed),
             rounds,
             self._runs,
             Draws(member, chains),
-            Audits(member, bulk, tasks_run),
+            Audits(member, bulk, runner),
             facts,
             settle,
             Absences(member, ports.consensus),
@@ -201,9 +201,9 @@ class ApiNode:
 
         # ---- REST
 
-        admission = RateLimits(limits, clock_s)
+        rate_limits = RateLimits(limits, clock_s)
         queries = Queries(member, self._runs.progress)
-        gateway = Gateway(genesis, follower, ports.consensus, admission.txs)
+        gateway = Gateway(genesis, follower, ports.consensus, rate_limits.txs)
         submissions = Submissions(member, gateway, facts, queries, self._load)
         self._health = health = Health(member, ports.consensus, self.duties, lambda: self._runs.running)
         self._streams = EventStreams(follower, limits.streams)
@@ -215,7 +215,7 @@ class ApiNode:
         uploads = Uploads(member, bulk, content_keys, self._load)
         routers = (
             routes_of_bulk.router(member, deliveries, bulk, ports.runner, uploads),
-            tasks.router(member, submissions, queries, proofs, self._streams, admission.txs, exits),
+            tasks.router(member, submissions, queries, proofs, self._streams, rate_limits.txs, exits),
             market.router(
                 member,
                 self._directory,
@@ -229,16 +229,16 @@ class ApiNode:
             work_rounds.router(member),
             ledger.router(genesis, follower, ports.consensus, proofs, clock),
             events.router(self._streams),
-            tx.router(gateway, admission.txs),
+            tx.router(gateway, rate_limits.txs),
             operations.router(health.ready, self._metrics_text, faucet),
         )
-        usual = UsualTask(uploads, submissions, deliveries, admission.txs)
+        fast_path = UsualTask(uploads, submissions, deliveries, rate_limits.txs)
         self.app: FastAPI = build_app(
             version,
             routers,
-            admission.requests,
+            rate_limits.requests,
             settings.cors_origins,
-            usual,
+            fast_path,
             Uploaders(genesis.ledger_domain(), follower),
             limits,
             settings.data_dir,
@@ -257,15 +257,15 @@ class ApiNode:
             return
         yield Mine(member, self._ports.bus, params)
         if deployer is not None and member.index == 0 and params.fixed_gwei + params.line_gwei:
-            outbox = _outbox_of(deployer, member.genesis, member.follower, self._ports.consensus)
+            outbox = _create_outbox(deployer, member.genesis, member.follower, self._ports.consensus)
             yield Pool(member, self._ports.chain, outbox, params)
 
     def _observe_block(self, step: Step) -> None:
-        events_ = [(item.time_ms, item.event) for item in step.events]
-        self._metrics.block(step.stored, events_)
-        self._tracing.block(events_)
-        self._task_log.block(events_)
-        self._load.block(events_)
+        timed_events = [(item.time_ms, item.event) for item in step.events]
+        self._metrics.block(step.stored, timed_events)
+        self._tracing.block(timed_events)
+        self._task_log.block(timed_events)
+        self._load.block(timed_events)
 
     async def _metrics_text(self) -> bytes:
         try:
@@ -290,18 +290,18 @@ class ApiNode:
             await self._registration.check()
         except Unavailable as error:
             _log.warning("the chain is not reachable yet", extra={"detail": error.detail})
-        self._ports.consensus.serve(self._answers.answer)
-        works: list[Callable[[], Awaitable[None]]] = [
+        self._ports.consensus.serve(self._peer_answers.answer)
+        jobs: list[Callable[[], Awaitable[None]]] = [
             self._follow,
             self._outbox.run,
-            self._introduce,
+            self._send_first_noop,
             self._directory.run,
         ]
-        for work in works + [partial(keep, duty) for duty in self.duties]:
-            self._background.start(self._guarded(work))
+        for job in jobs + [partial(keep, duty) for duty in self.duties]:
+            self._background.start(self._run_guarded(job))
         _log.info("API half is up", extra={"height": self.follower.height})
 
-    async def _introduce(self) -> None:
+    async def _send_first_noop(self) -> None:
         """Send a NOOP transaction if this key has never sent one, or if this node has no certified state.
 
         The first NOOP records on the ledger that this key has voted, even if the node later loses its log. A NOOP also
@@ -324,7 +324,7 @@ class ApiNode:
                 _log.warning("the consensus half is away", extra={"detail": error.detail})
             await asyncio.sleep(RECONNECT_S)
 
-    async def _guarded(self, work: Callable[[], Awaitable[None]]) -> None:
+    async def _run_guarded(self, work: Callable[[], Awaitable[None]]) -> None:
         try:
             await work()
         except Exception as error:
@@ -350,7 +350,7 @@ class ApiNode:
             self.failed.cancel()
 
 
-def _outbox_of(key: SigningKey, genesis: Genesis, follower: Follower, consensus: Consensus) -> Outbox:
+def _create_outbox(key: SigningKey, genesis: Genesis, follower: Follower, consensus: Consensus) -> Outbox:
     """Create an outbox for `key` that receives the receipts of every block."""
     outbox = Outbox(key, genesis.ledger_domain(), follower, consensus)
     follower.listen(lambda step: outbox.executed(step.stored.block.header.height, step.stored.receipts))

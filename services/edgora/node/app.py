@@ -47,10 +47,10 @@ __all__ = ["ApiNode", "MoreDuties", "NodeKeys", "main", "no_more"]
 _log = logging.getLogger("edgora.node")
 
 
-async def _open_store(settings: NodeSettings, genesis: Genesis, enough: asyncio.Event) -> SqliteReader | None:
-    """Open the block store of the consensus half once it is readable. Return None if `enough` is set first."""
+async def _open_store(settings: NodeSettings, genesis: Genesis, stop: asyncio.Event) -> SqliteReader | None:
+    """Open the block store of the consensus half once it is readable. Return None if `stop` is set first."""
     path = settings.store_file or settings.consensus_socket.parent / "consensus" / "blocks.sqlite"
-    while not enough.is_set():
+    while not stop.is_set():
         if path.exists():
             try:
                 return SqliteReader(path, genesis.id)
@@ -58,13 +58,13 @@ async def _open_store(settings: NodeSettings, genesis: Genesis, enough: asyncio.
                 _log.warning("the block store cannot be read yet", extra={"detail": error.detail})
         try:
             async with asyncio.timeout(1):
-                await enough.wait()
+                await stop.wait()
         except TimeoutError:
             _log.info("waiting for the consensus half's block store", extra={"path": str(path)})
     return None
 
 
-def _bus(settings: NodeSettings) -> Bus:
+def _open_bus(settings: NodeSettings) -> Bus:
     if not settings.redis_url:
         return MemoryBus()
     from edgora.adapters.redis_bus import RedisBus  # slow to load
@@ -75,45 +75,48 @@ def _bus(settings: NodeSettings) -> Bus:
 async def run_api(settings: NodeSettings) -> None:
     """Run an API half until SIGTERM or SIGINT. Raises any error that stops the node earlier."""
     genesis = read_genesis(settings.genesis_file)
-    faucet = settings.deployer_key_file
+    faucet_file = settings.deployer_key_file
     keys = NodeKeys(
         read_signing_key(settings.signer_key_file, "signer_key_file"),
         read_sealing_key(settings.sealing_key_file, "sealing_key_file"),
         read_file(settings.link_key_file, "link_key_file"),
-        None if faucet is None else read_signing_key(faucet, "deployer_key_file"),
+        None if faucet_file is None else read_signing_key(faucet_file, "deployer_key_file"),
         tuple(read_sealing_key(path, "sealing_key_file") for path in retired_keys(settings.sealing_key_file)),
     )
-    enough = end_signal()
-    store = await _open_store(settings, genesis, enough)
+    stop = end_signal()
+    store = await _open_store(settings, genesis, stop)
     if store is None:
         return
-    async with contextlib.AsyncExitStack() as closing:
-        closing.callback(store.close)
+    async with contextlib.AsyncExitStack() as cleanup:
+        cleanup.callback(store.close)
         consensus = await SocketConsensus.open(settings.consensus_socket)
         chain = RpcChain(settings.chain_rpc, genesis.market_address, most_fee_gwei=settings.chain_most_fee_gwei)
-        bus = _bus(settings)
+        bus = _open_bus(settings)
         for port in (consensus, chain, bus):
-            closing.push_async_callback(port.close)
+            cleanup.push_async_callback(port.close)
         slots = settings.worker_processes or settings.advert.slots
         sandbox = Sandbox(cache_folder=settings.data_dir / "compiled", folder_octets=settings.limits.disk_octets // 10)
         runner: Runner = PoolRunner(sandbox, slots)
-        more: MoreDuties = no_more
+        extra_duties: MoreDuties = no_more
         task_runner: MakeTaskRunner = TaskRunner
         clock = SystemClock()
         if settings.lie_file is not None:
             from edgora.node.lies import FalseAllocations, FalseSeals, FalsifyingRunner, LieFile, WrongClock
 
-            chosen, clock = LieFile(settings.lie_file), WrongClock(settings.lie_file)
-            runner, more = FalsifyingRunner(runner, chosen), lambda member: (FalseAllocations(member, chosen),)
-            task_runner = partial(FalseSeals, chosen)
+            active_lie, clock = LieFile(settings.lie_file), WrongClock(settings.lie_file)
+            runner, extra_duties = (
+                FalsifyingRunner(runner, active_lie),
+                lambda member: (FalseAllocations(member, active_lie),),
+            )
+            task_runner = partial(FalseSeals, active_lie)
         ports = Ports(consensus, store, chain, bus, runner, clock)
-        node = ApiNode(genesis, keys, settings, ports, more, task_runner)
+        node = ApiNode(genesis, keys, settings, ports, extra_duties, task_runner)
         await node.start()
-        closing.push_async_callback(node.stop)
-        await _serve_http(node, settings, enough)
+        cleanup.push_async_callback(node.stop)
+        await _serve_http(node, settings, stop)
 
 
-async def _serve_http(node: ApiNode, settings: NodeSettings, enough: asyncio.Event) -> None:
+async def _serve_http(node: ApiNode, settings: NodeSettings, stop: asyncio.Event) -> None:
     config = uvicorn.Config(
         node.app,
         http=HttpConnection,
@@ -130,7 +133,7 @@ async def _serve_http(node: ApiNode, settings: NodeSettings, enough: asyncio.Eve
     serving = asyncio.ensure_future(server._serve())  # noqa: SLF001 - serve() would take over the signals
     assert node.failed is not None
     try:
-        await ended(enough, node.failed, serving)
+        await ended(stop, node.failed, serving)
     finally:
         node.end_streams()
         server.should_exit = True
@@ -142,16 +145,16 @@ def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="edgora.node.app", description="One half of an Edgora node.")
     parser.add_argument("half", choices=["api", "consensus"])
     parser.add_argument("--config", type=Path, help="TOML settings file; the API half also reads EDGORA_* variables")
-    found = parser.parse_args(arguments)
-    if found.half == "consensus":
-        return consensus_process.main([] if found.config is None else ["--config", str(found.config)])
+    args = parser.parse_args(arguments)
+    if args.half == "consensus":
+        return consensus_process.main([] if args.config is None else ["--config", str(args.config)])
 
-    async def work() -> None:
-        settings = read_settings(found.config)
+    async def serve() -> None:
+        settings = read_settings(args.config)
         configure(settings.log_level)
         await run_api(settings)
 
-    return exit_status(work)
+    return exit_status(serve)
 
 
 if __name__ == "__main__":

@@ -100,13 +100,13 @@ class Archive:
             shelf, Room.TASKS, TaskRecord, lambda task: task.order, TASKS, _labels
         )
         self.rounds = RecordsByKey[int, RoundRecord](
-            shelf, Room.ROUNDS, RoundRecord, lambda found: found.instance.round, BATCHES
+            shelf, Room.ROUNDS, RoundRecord, lambda record: record.instance.round, BATCHES
         )
         self.batches = RecordsByKey[int, BatchRecord](
             shelf, Room.BATCHES, BatchRecord, lambda batch: batch.frozen.batch_id, BATCHES
         )
         self.work = RecordsByKey[int, WorkRoundRecord](
-            shelf, Room.WORK, WorkRoundRecord, lambda found: found.opened.round, BATCHES
+            shelf, Room.WORK, WorkRoundRecord, lambda record: record.opened.round, BATCHES
         )
         saved = shelf.summary()
         summary = _Summary(0, 0, 0, {}, []) if saved is None else msgspec.msgpack.decode(saved, type=_Summary)
@@ -114,17 +114,17 @@ class Archive:
         self.earned = {server: int.from_bytes(wei, "big") for server, wei in summary.earned.items()}
         """Wei by server id, earned from settled tasks, work round rewards and payments for settling batches."""
         self.evidence: deque[EvidenceRecord] = deque(summary.evidence, maxlen=EVIDENCE)
-        self._saved, self._closed = self.height, False
+        self._saved_height, self._closed = self.height, False
 
     def save(self) -> None:
         """Save all changes. Call this only between blocks."""
-        kinds = (self.tasks, self.rounds, self.batches, self.work)
+        tables = (self.tasks, self.rounds, self.batches, self.work)
         earned = {server: wei.to_bytes(16, "big") for server, wei in self.earned.items()}
         summary = _Summary(self.height, self.last_event, self.opened, earned, list(self.evidence))
-        self._shelf.save(chain.from_iterable(kind.changed() for kind in kinds), msgspec.msgpack.encode(summary))
-        for kind in kinds:
-            kind.saved()
-        self._saved = self.height
+        self._shelf.save(chain.from_iterable(table.changed() for table in tables), msgspec.msgpack.encode(summary))
+        for table in tables:
+            table.saved()
+        self._saved_height = self.height
 
     def listed(
         self, records: RecordsByKey[K, V], cursor: str | None, labels: Mapping[str, int | bytes] = {}
@@ -136,7 +136,7 @@ class Archive:
     def reached(self, height: int) -> None:
         """Note that the records cover all blocks up to `height`. Save them every SAVE_EVERY blocks."""
         self.height = height
-        if height - self._saved >= SAVE_EVERY:
+        if height - self._saved_height >= SAVE_EVERY:
             self.save()
             newest = next(self.rounds.newest(), None)
             if newest is not None:
@@ -151,24 +151,24 @@ class Archive:
 
     def task(self, offer_id: bytes) -> TaskRecord:
         """Return the record of a task. Raises NotFound."""
-        found = self.tasks.get(offer_id)
-        if found is None:
+        record = self.tasks.get(offer_id)
+        if record is None:
             raise NotFound(
                 f"no task 0x{offer_id.hex()} up to height {self.height}",
                 field="id",
                 fix="check the id; a task is there once its TASK receipt has code 0",
             )
-        return found
+        return record
 
     # ---- folding events and transactions into the records
 
     def fold_events(self, stored: Sequence[StoredEvent]) -> list[ArchivedEvent]:
         """Apply stored events to the records, and return the decoded events."""
-        fresh: list[ArchivedEvent] = []
+        decoded: list[ArchivedEvent] = []
         for item in stored:
-            fresh.append(ArchivedEvent(item.id, item.height, item.time_ms, decode_event(item.data)))
-            self.fold_event(fresh[-1])
-        return fresh
+            decoded.append(ArchivedEvent(item.id, item.height, item.time_ms, decode_event(item.data)))
+            self.fold_event(decoded[-1])
+        return decoded
 
     def fold_event(self, item: ArchivedEvent) -> None:
         """Apply the next event to the records."""
@@ -232,8 +232,8 @@ class Archive:
             case events.RoundClosed():
                 self._close_round(event, item)
             case events.WorkRoundOpened():
-                before = self.work.get(event.round - 1)
-                proposals = before.later if before else []
+                previous = self.work.get(event.round - 1)
+                proposals = previous.later if previous else []
                 self.work[event.round] = WorkRoundRecord(event, item.height, item.time_ms, proposals)
             case events.GrantsProposed() if event.round - 1 in self.work:
                 self.work[event.round - 1].later.append(event)
@@ -308,7 +308,7 @@ class Archive:
             case events.TaskSettled():
                 task.state, task.batch, task.ended_ms = TaskState.SETTLED, event.batch_id, item.time_ms
                 task.settling = from_u96(event.paid) - task.amount
-                self._earn(task)
+                self._credit_earnings(task)
                 if event.batch_id in self.batches and task.offer_id not in self.batches[event.batch_id].tasks:
                     self.batches[event.batch_id].tasks.append(task.offer_id)
             case events.TaskRequeued():
@@ -316,11 +316,11 @@ class Archive:
             case _:
                 pass
 
-    def _earn(self, task: TaskRecord) -> None:
-        fee, rest = task.shares
-        shares = [(task.offer.source, fee), *task.auditors.items()]
+    def _credit_earnings(self, task: TaskRecord) -> None:
+        source_share, executor_share = task.shares
+        shares = [(task.offer.source, source_share), *task.auditors.items()]
         if task.executor is not None:
-            shares.append((task.executor, rest))
+            shares.append((task.executor, executor_share))
         for server, wei in shares:
             self.earned[server] = self.earned.get(server, 0) + wei
 
@@ -342,7 +342,7 @@ class Archive:
                 setattr(record, name, getattr(task, name) or None)
             record.reopened = max(record.reopened, int(task.reopened))
             record.cause = TaskState(task.cause) if task.cause else None
-            record.result = None if task.result is None else _filed(task)
+            record.result = None if task.result is None else _result_filed_event(task)
             if task.result is not None and task.code in PAID_CODES:
                 record.done_ms = task.result.done_ms
             if record.state in {TaskState.FINAL, TaskState.SETTLED} and task.result is not None:
@@ -351,7 +351,7 @@ class Archive:
                 record.auditors = market.auditors_paid(task)
                 record.amount += sum(record.auditors.values())
             if record.state is TaskState.SETTLED:
-                self._earn(record)
+                self._credit_earnings(record)
 
 
 def _labels(task: TaskRecord) -> Mapping[str, int | bytes | None]:
@@ -366,7 +366,7 @@ def _labels(task: TaskRecord) -> Mapping[str, int | bytes | None]:
     }
 
 
-def _filed(task: Task) -> events.ResultFiled:
+def _result_filed_event(task: Task) -> events.ResultFiled:
     """Reconstruct the ResultFiled event of a task from its state."""
     assert task.result is not None
     assert task.executor is not None

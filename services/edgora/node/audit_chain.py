@@ -15,7 +15,7 @@ from edgora.ports.journal import Journal
 
 __all__ = ["AuditChains"]
 
-_SEEDS = "audit.seeds"
+_SEEDS_KEY = "audit.seeds"
 
 
 class AuditChains:
@@ -23,7 +23,7 @@ class AuditChains:
 
     def __init__(self, journal: Journal, length: int = LENGTH) -> None:
         self._journal, self._length = journal, length
-        stored = journal.get(_SEEDS) or b""
+        stored = journal.get(_SEEDS_KEY) or b""
         self._seeds = [stored[i : i + 32] for i in range(0, len(stored), 32)]
         self._chains = [AuditChain(seed, length) for seed in self._seeds]
         if not self._seeds:
@@ -44,10 +44,10 @@ class AuditChains:
 
     def preimage(self, tip: bytes) -> bytes | None:
         """Return the value that hashes to `tip`, or None if `tip` is on neither chain or its chain is used up."""
-        return next((found for chain in self._chains if (found := chain.preimage(tip)) is not None), None)
+        return next((value for chain in self._chains if (value := chain.preimage(tip)) is not None), None)
 
     def renew(self) -> None:
         """Start a new chain; its tip goes into the next ADVERT."""
         self._seeds = [*self._seeds[-1:], secrets.token_bytes(32)]
-        self._journal.put(_SEEDS, b"".join(self._seeds))
+        self._journal.put(_SEEDS_KEY, b"".join(self._seeds))
         self._chains = [*self._chains[-1:], AuditChain(self._seeds[-1], self._length)]

@@ -30,7 +30,7 @@ OBSERVER = "observer"
 """The name of a marker file. A node with this file in its home follows the ledger and never votes."""
 _OBSERVER_TEXT = "restored from a backup that may not be the newest; from an old log a validator votes twice\n"
 _MANIFEST = "edgora-backup.json"
-_SKIPPED = frozenset(("consensus.sock", "consensus.toml", "lock"))
+_SKIPPED_FILES = frozenset(("consensus.sock", "consensus.toml", "lock"))
 
 
 class _Manifest(msgspec.Struct, forbid_unknown_fields=True):
@@ -39,10 +39,10 @@ class _Manifest(msgspec.Struct, forbid_unknown_fields=True):
     """Path -> SHA-256."""
 
 
-def _files(home: Path) -> list[Path]:
+def _list_files(home: Path) -> list[Path]:
     """Return the files to back up. Symbolic links are followed, because the ledger or a key may be on another disk."""
-    found = (Path(folder, name) for folder, _, names in os.walk(home, followlinks=True) for name in names)
-    return sorted(path for path in found if path.is_file() and path.name not in _SKIPPED)
+    paths = (Path(folder, name) for folder, _, names in os.walk(home, followlinks=True) for name in names)
+    return sorted(path for path in paths if path.is_file() and path.name not in _SKIPPED_FILES)
 
 
 def _digest(path: Path) -> str:
@@ -59,9 +59,9 @@ def export_node(home: Path, archive: Path | BinaryIO) -> int:
         raise Refused(f"{home} is not a node's home: it has no signer.key", field="home")
     lock = DataDirectory(home / "consensus")
     try:
-        files = _files(home)  # list the files first, because the archive may be created inside the home
+        files = _list_files(home)  # list the files first, because the archive may be created inside the home
         if isinstance(archive, Path):
-            _write_new(home, files, archive)
+            _write_new_file(home, files, archive)
         else:
             _write(home, files, archive)
         return len(files)
@@ -69,14 +69,14 @@ def export_node(home: Path, archive: Path | BinaryIO) -> int:
         lock.close()
 
 
-def _write_new(home: Path, files: Sequence[Path], archive: Path) -> None:
+def _write_new_file(home: Path, files: Sequence[Path], archive: Path) -> None:
     """Write the archive to a new file and fsync it. Delete the file on failure."""
     try:
-        handle = os.open(archive, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+        descriptor = os.open(archive, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     except OSError as error:
         raise Refused(f"{archive} cannot be made: {error.strerror}; nothing is overwritten", field="archive") from None
     try:
-        with os.fdopen(handle, "wb") as out:
+        with os.fdopen(descriptor, "wb") as out:
             _write(home, files, out)
             out.flush()
             os.fsync(out.fileno())
@@ -89,11 +89,11 @@ def _write_new(home: Path, files: Sequence[Path], archive: Path) -> None:
 
 def _write(home: Path, files: Sequence[Path], out: BinaryIO) -> None:
     manifest = _Manifest(1, {str(path.relative_to(home)): _digest(path) for path in files})
-    listing = msgspec.json.format(msgspec.json.encode(manifest))
+    manifest_json = msgspec.json.format(msgspec.json.encode(manifest))
     with tarfile.open(fileobj=out, mode="w|gz", dereference=True) as tar:
-        head = tarfile.TarInfo(_MANIFEST)
-        head.size, head.mode = len(listing), 0o600
-        tar.addfile(head, io.BytesIO(listing))
+        manifest_entry = tarfile.TarInfo(_MANIFEST)
+        manifest_entry.size, manifest_entry.mode = len(manifest_json), 0o600
+        tar.addfile(manifest_entry, io.BytesIO(manifest_json))
         for name in manifest.files:
             tar.add(home / name, arcname=name, recursive=False)
 
@@ -109,8 +109,8 @@ def import_node(archive: Path | BinaryIO, home: Path, *, votes: bool = False) ->
     try:
         home.mkdir(parents=True, exist_ok=True, mode=0o700)
         (home / OBSERVER).write_text(_OBSERVER_TEXT)  # written first, so that a partly restored node cannot vote
-        manifest = _read(archive, home)
-        _check(manifest, home, votes=votes)
+        manifest = _extract(archive, home)
+        _verify(manifest, home, votes=votes)
         if votes:
             (home / OBSERVER).unlink()
     except BaseException:
@@ -119,30 +119,30 @@ def import_node(archive: Path | BinaryIO, home: Path, *, votes: bool = False) ->
     return len(manifest.files)
 
 
-def _read(archive: Path | BinaryIO, home: Path) -> _Manifest:
+def _extract(archive: Path | BinaryIO, home: Path) -> _Manifest:
     try:
         with (
             tarfile.open(archive, mode="r:gz")
             if isinstance(archive, Path)
             else tarfile.open(fileobj=archive, mode="r|gz")
         ) as tar:
-            head = tar.next()
-            if head is None or head.name != _MANIFEST:
+            manifest_entry = tar.next()
+            if manifest_entry is None or manifest_entry.name != _MANIFEST:
                 raise Refused("the archive is not a backup of a node", field="archive")
-            source = tar.extractfile(head)
+            source = tar.extractfile(manifest_entry)
             assert source is not None
             manifest = msgspec.json.decode(source.read(), type=_Manifest)
             for member in tar:
                 if member.isfile() and member.name in manifest.files:
                     content = tar.extractfile(member)
                     assert content is not None
-                    _restore(home, member, content)
+                    _restore_file(home, member, content)
     except (OSError, EOFError, tarfile.TarError, msgspec.DecodeError) as error:
         raise Refused(f"the archive cannot be read: {error}", field="archive") from None
     return manifest
 
 
-def _restore(home: Path, member: tarfile.TarInfo, content: IO[bytes]) -> None:
+def _restore_file(home: Path, member: tarfile.TarInfo, content: IO[bytes]) -> None:
     """Write one file and fsync it. Refuse paths outside the home, and drop write permission for group and others."""
     name = PurePosixPath(member.name)
     if name.is_absolute() or ".." in name.parts:
@@ -155,7 +155,7 @@ def _restore(home: Path, member: tarfile.TarInfo, content: IO[bytes]) -> None:
         os.fsync(out.fileno())
 
 
-def _check(manifest: _Manifest, home: Path, *, votes: bool) -> None:
+def _verify(manifest: _Manifest, home: Path, *, votes: bool) -> None:
     if votes and OBSERVER in manifest.files:
         raise Refused("this node only observed when it was backed up; it may not vote", field="votes")
     for name, digest in manifest.files.items():

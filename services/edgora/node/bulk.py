@@ -39,7 +39,7 @@ class Bulk:
 
     def __init__(self, member: Member, storage: Storage, peers: Peers) -> None:
         self._member, self._storage, self._peers = member, storage, peers
-        self._large = asyncio.Semaphore(LARGE)
+        self._large_reads = asyncio.Semaphore(LARGE)
         self._fetching: dict[tuple[bytes, bytes], asyncio.Future[tuple[Envelope, int]]] = {}
         """Pending fetches of results, by (offer id, cipher digest). Concurrent requests share one fetch."""
 
@@ -50,7 +50,7 @@ class Bulk:
         self._storage.used(room, key)
         if octets is None or octets <= SMALL:
             return None if octets is None else blobs.get(room, key)
-        async with self._large:
+        async with self._large_reads:
             return await asyncio.to_thread(blobs.get, room, key)
 
     async def put(self, room: Room, key: bytes, data: bytes, *, durable: bool = True) -> None:
@@ -75,30 +75,32 @@ class Bulk:
 
     async def keep(self, room: Room, key: bytes, data: bytes, owner: Owner) -> bool:
         """Store an upload unless it is already stored. Return whether it was new."""
-        fresh = not self.has(room, key)
-        if fresh:
+        is_new = not self.has(room, key)
+        if is_new:
             await self._storage.put(room, key, data, owner)
         elif isinstance(owner, bytes):
             self._storage.claim(room, key, owner)
-        return fresh
+        return is_new
 
     async def module(self, digest: bytes, servers: Sequence[int]) -> bytes:
         """Return a module from the local store, or else from the first of `servers` that has it. Raises Unavailable."""
-        own = await self.get(Room.MODULES, digest)
-        if own is not None:
-            return own
-        wasm = await self._peers.first_of(self._others(servers), lambda server: self._peers.module(server, digest))
+        local = await self.get(Room.MODULES, digest)
+        if local is not None:
+            return local
+        wasm = await self._peers.first_of(
+            self._other_servers(servers), lambda server: self._peers.module(server, digest)
+        )
         with contextlib.suppress(TooMany):
             await self.put(Room.MODULES, digest, wasm)
         return wasm
 
     async def sealed_input(self, offer_id: bytes, offer: Offer, servers: Sequence[int]) -> InputRecord:
         """Return a task's input, sealed to this server. Fetch it from `servers` if necessary. Raises Unavailable."""
-        own = await self.record(Room.INPUTS, offer_id, InputRecord)
-        if own is not None and own.envelope.cipher_digest == offer.input_digest:
-            return own
+        local = await self.record(Room.INPUTS, offer_id, InputRecord)
+        if local is not None and local.envelope.cipher_digest == offer.input_digest:
+            return local
         envelope, result_key = await self._peers.first_of(
-            self._others(servers), lambda server: self._peers.sealed_input(server, offer_id, offer.input_digest)
+            self._other_servers(servers), lambda server: self._peers.sealed_input(server, offer_id, offer.input_digest)
         )
         record = InputRecord(offer, envelope, result_key)
         with contextlib.suppress(TooMany):  # the caller has the input; the stored copy only serves other servers
@@ -109,21 +111,21 @@ class Bulk:
         self, offer_id: bytes, code: int, cipher_digest: bytes, servers: Sequence[int]
     ) -> tuple[Envelope, int]:
         """Return a task's sealed result and the id of the server that supplied it. Raises Unavailable."""
-        own = await self.record(Room.RESULTS, offer_id, ResultRecord)
-        if own is not None and own.envelope.cipher_digest == cipher_digest:
-            return own.envelope, self._member.index
-        name = (offer_id, cipher_digest)
-        if name not in self._fetching:
-            fetching = self._fetching[name] = asyncio.ensure_future(
+        local = await self.record(Room.RESULTS, offer_id, ResultRecord)
+        if local is not None and local.envelope.cipher_digest == cipher_digest:
+            return local.envelope, self._member.index
+        key = (offer_id, cipher_digest)
+        if key not in self._fetching:
+            fetch = self._fetching[key] = asyncio.ensure_future(
                 self._fetch_result(offer_id, code, cipher_digest, servers)
             )
-            fetching.add_done_callback(lambda ended: (self._fetching.pop(name), ended.cancelled() or ended.exception()))
-        return await asyncio.shield(self._fetching[name])
+            fetch.add_done_callback(lambda future: (self._fetching.pop(key), future.cancelled() or future.exception()))
+        return await asyncio.shield(self._fetching[key])
 
     async def _fetch_result(
         self, offer_id: bytes, code: int, cipher_digest: bytes, servers: Sequence[int]
     ) -> tuple[Envelope, int]:
-        for server in self._others(servers):
+        for server in self._other_servers(servers):
             try:
                 envelope, digest = await self._peers.sealed_result(server, offer_id, cipher_digest)
             except Unavailable:
@@ -145,64 +147,70 @@ class Bulk:
         """Return the sealed log of a run on this server, or None."""
         return await self.record(Room.LOGS, offer_id, Envelope)
 
-    def _others(self, servers: Sequence[int]) -> list[int]:
+    def _other_servers(self, servers: Sequence[int]) -> list[int]:
         return [server for server in servers if server != self._member.index]
 
     # ---- copies of a result at other servers
 
-    async def spread(self, result: ResultRecord, told: Callable[[int, int], None]) -> tuple[HeldPart, ...]:
+    async def spread(self, result: ResultRecord, on_progress: Callable[[int, int], None]) -> tuple[HeldPart, ...]:
         """Store a result locally and replicate it to f+1 other servers. Return their signed confirmations.
 
-        `told` is called with the number of servers that hold the result and the number needed. The method retries until
+        `on_progress` is called with the number of servers that hold the result and the number needed. The method retries until
         it succeeds or is cancelled.
         """
         await self.put(Room.RESULTS, result.offer_id, encode(result), durable=False)
         needed = self._member.market.core.f + 1
-        held: dict[int, HeldPart] = {}
+        confirmations: dict[int, HeldPart] = {}
         while True:
-            await self._ask_to_hold(result, held, needed, told)
-            if len(held) >= needed:
-                return tuple(held[server] for server in sorted(held))
+            await self._request_holds(result, confirmations, needed, on_progress)
+            if len(confirmations) >= needed:
+                return tuple(confirmations[server] for server in sorted(confirmations))
             await self._member.moved_or(AGAIN_S)
 
-    async def _ask_to_hold(
-        self, result: ResultRecord, held: dict[int, HeldPart], needed: int, told: Callable[[int, int], None]
+    async def _request_holds(
+        self,
+        result: ResultRecord,
+        confirmations: dict[int, HeldPart],
+        needed: int,
+        on_progress: Callable[[int, int], None],
     ) -> None:
         """Ask one server for each missing copy, and one more whenever a server fails or is slow."""
-        candidates = iter([server for server in self._holders_of(result.offer_id) if server not in held])
-        asked: set[asyncio.Task[Kept]] = set()
+        candidates = iter(
+            [server for server in self._candidate_holders(result.offer_id) if server not in confirmations]
+        )
+        pending: set[asyncio.Task[Kept]] = set()
 
-        def ask(count: int) -> None:
+        def request_copies(count: int) -> None:
             for server in islice(candidates, count):
-                asked.add(asyncio.ensure_future(self._peers.hold(server, result)))
+                pending.add(asyncio.ensure_future(self._peers.hold(server, result)))
 
-        ask(needed - len(held))
+        request_copies(needed - len(confirmations))
         try:
-            while asked and len(held) < needed:
-                done, _ = await asyncio.wait(asked, timeout=SLOW_S, return_when=asyncio.FIRST_COMPLETED)
-                asked -= done
-                failed = 0
+            while pending and len(confirmations) < needed:
+                done, _ = await asyncio.wait(pending, timeout=SLOW_S, return_when=asyncio.FIRST_COMPLETED)
+                pending -= done
+                failures = 0
                 for task in done:
                     try:
-                        kept = task.result()
+                        reply = task.result()
                     except Unavailable:
-                        failed += 1
+                        failures += 1
                     else:
-                        held[kept.server] = HeldPart(kept.server, kept.seen_ms, kept.signature or b"")
-                told(len(held), needed)
-                ask(failed if done else 1)
+                        confirmations[reply.server] = HeldPart(reply.server, reply.seen_ms, reply.signature or b"")
+                on_progress(len(confirmations), needed)
+                request_copies(failures if done else 1)
         finally:
-            for task in asked:
+            for task in pending:
                 task.cancel()
-            await asyncio.gather(*asked, return_exceptions=True)  # one may have failed meanwhile
+            await asyncio.gather(*pending, return_exceptions=True)  # one may have failed meanwhile
 
-    def _holders_of(self, offer_id: bytes) -> list[int]:
+    def _candidate_holders(self, offer_id: bytes) -> list[int]:
         """Return the other registered servers, in the order in which they are asked to hold a result.
 
         The task's source comes first, because the UE asks there. The rest are rotated by the offer id to spread the
         load.
         """
-        servers = self._others([server.id for server in self._member.market.servers() if server.registered])
+        servers = self._other_servers([server.id for server in self._member.market.servers() if server.registered])
         start = int.from_bytes(offer_id[:4], "big") % len(servers) if servers else 0
         task = self._member.market.task(offer_id)
         return sorted(servers[start:] + servers[:start], key=lambda server: task is None or server != task.offer.source)

@@ -14,11 +14,11 @@ from edgora.ports.journal import Journal
 
 __all__ = ["ChainMemory"]
 
-_READ = "chain.cursor"
+_READ_KEY = "chain.cursor"
 """The journal key of the last block that was read."""
-_FIRST = "chain.first"
+_FIRST_KEY = "chain.first"
 """The journal key of the hash of the chain's first block."""
-_FACT = "chain.fact"
+_FACT_KEY = "chain.fact"
 """The journal key of the newest block with an attested fact."""
 
 
@@ -41,14 +41,16 @@ class ChainMemory:
         `forgives` is set for a development chain, which may lose its last seconds in a crash. A rollback then does not
         set `trouble`.
         """
-        self._journal, self._forgives = journal, forgives
-        self._before = _BlockRef(max(0, first_block - 1), b"")
-        found = {key: journal.get(key) or b"" for key in (_READ, _FACT)}
-        self._read, self._fact = (_BlockRef(int.from_bytes(kept[:8], "big"), kept[8:]) for kept in found.values())
-        if not found[_READ]:
-            self._read = self._before
-        self.log = FactLog(journal, self._before.number, self._fact)
-        self._seen = b""
+        self._journal, self._tolerates_rollback = journal, forgives
+        self._before_deployment = _BlockRef(max(0, first_block - 1), b"")
+        stored = {key: journal.get(key) or b"" for key in (_READ_KEY, _FACT_KEY)}
+        self._last_read, self._fact = (
+            _BlockRef(int.from_bytes(entry[:8], "big"), entry[8:]) for entry in stored.values()
+        )
+        if not stored[_READ_KEY]:
+            self._last_read = self._before_deployment
+        self.log = FactLog(journal, self._before_deployment.number, self._fact)
+        self._head_hash = b""
         self.trouble = ""
         self.fix = ""
         self.rolled_back_to = 0
@@ -57,58 +59,63 @@ class ChainMemory:
     @property
     def read(self) -> int:
         """The number of the last block whose facts were read."""
-        return self._read.number
+        return self._last_read.number
 
-    async def advance(self, chain: Chain, number: int, found: Sequence[FoundFact]) -> None:
-        """Record that all blocks up to `number` were read, and that the facts `found` in them were attested."""
-        if found:
-            self.log.add(found)
-            self._fact = await self._keep(chain, _FACT, found[-1].block_number)
-        self._read = await self._keep(chain, _READ, number)
+    async def advance(self, chain: Chain, number: int, facts: Sequence[FoundFact]) -> None:
+        """Record that all blocks up to `number` were read, and that the facts `facts` in them were attested."""
+        if facts:
+            self.log.add(facts)
+            self._fact = await self._remember_block(chain, _FACT_KEY, facts[-1].block_number)
+        self._last_read = await self._remember_block(chain, _READ_KEY, number)
 
     def go_back(self, rollback: Rollback | None) -> None:
         """Rewind after a rollback was reported to the ledger, so that the replacement blocks are read.
 
         If `rollback` is None, everything since the deployment is read again.
         """
-        place = self._before
+        target = self._before_deployment
         if rollback is not None:
             self.log.take_back(rollback.lost)
-            place = _BlockRef(rollback.block_number, rollback.block_hash)
-        for key in (_FACT, _READ):
-            self._put(key, place)
-        self._read = self._fact = place
+            target = _BlockRef(rollback.block_number, rollback.block_hash)
+        for key in (_FACT_KEY, _READ_KEY):
+            self._put(key, target)
+        self._last_read = self._fact = target
         self.trouble, self.fix, self.rolled_back_to = "", "", 0
 
-    async def _keep(self, chain: Chain, key: str, number: int) -> _BlockRef:
+    async def _remember_block(self, chain: Chain, key: str, number: int) -> _BlockRef:
         block = await chain.block(number)
-        place = _BlockRef(number, b"" if block is None else block.hash)
-        self._put(key, place)
-        return place
+        ref = _BlockRef(number, b"" if block is None else block.hash)
+        self._put(key, ref)
+        return ref
 
-    def _put(self, key: str, place: _BlockRef) -> None:
-        self._journal.put(key, place.number.to_bytes(8, "big") + place.hash)
+    def _put(self, key: str, ref: _BlockRef) -> None:
+        self._journal.put(key, ref.number.to_bytes(8, "big") + ref.hash)
 
     async def compare(self, chain: Chain, latest: ChainBlock) -> None:
         """Check that the chain is still the known one, and update `trouble`, `fix` and `rolled_back_to`.
 
         If only blocks after the last attested fact were replaced, rewind `read` to the block of that fact.
         """
-        if self._seen and self._seen in {latest.hash, latest.parent} and not self.trouble and not self.rolled_back_to:
-            self._seen = latest.hash
+        if (
+            self._head_hash
+            and self._head_hash in {latest.hash, latest.parent}
+            and not self.trouble
+            and not self.rolled_back_to
+        ):
+            self._head_hash = latest.hash
             return
         self.rolled_back_to = 0
-        self.trouble, self.fix = await self._trouble(chain, latest)
-        self._seen = latest.hash
-        if not self.trouble and not await self._is_on_chain(chain, self._read):
-            self._read = self._fact  # only blocks without facts were lost, but their replacements may have some
+        self.trouble, self.fix = await self._diagnose(chain, latest)
+        self._head_hash = latest.hash
+        if not self.trouble and not await self._is_on_chain(chain, self._last_read):
+            self._last_read = self._fact  # only blocks without facts were lost, but their replacements may have some
 
-    async def _trouble(self, chain: Chain, latest: ChainBlock) -> tuple[str, str]:
-        first = await self._first(chain)
-        known = self._journal.get(_FIRST)
-        if first is not None and known is None:
-            self._journal.put(_FIRST, first)
-        elif first is not None and first != known:
+    async def _diagnose(self, chain: Chain, latest: ChainBlock) -> tuple[str, str]:
+        first_hash = await self._first_block_hash(chain)
+        stored_hash = self._journal.get(_FIRST_KEY)
+        if first_hash is not None and stored_hash is None:
+            self._journal.put(_FIRST_KEY, first_hash)
+        elif first_hash is not None and first_hash != stored_hash:
             return (
                 "the chain was reset or swapped for another: its first block is not the one that we know",
                 "start the node with the --rpc of the old chain, or restore its state; deposits are on that one alone",
@@ -116,7 +123,7 @@ class ChainMemory:
         if await self._is_on_chain(chain, self._fact):
             return "", ""
         number = self._fact.number
-        if self._forgives:
+        if self._tolerates_rollback:
             self.rolled_back_to = number
             return "", ""
         if latest.number < number:
@@ -130,7 +137,7 @@ class ChainMemory:
             "wait until the new blocks are deep enough: then the ledger is told what was lost",
         )
 
-    async def _first(self, chain: Chain) -> bytes | None:
+    async def _first_block_hash(self, chain: Chain) -> bytes | None:
         """Return the hash of block 0, preferably as block 1 names it: anvil may recreate block 0 when it starts."""
         second = await chain.block(1)
         if second is not None and second.parent:
@@ -138,8 +145,8 @@ class ChainMemory:
         first = await chain.block(0)
         return None if first is None else first.hash
 
-    async def _is_on_chain(self, chain: Chain, place: _BlockRef) -> bool:
-        if not place.hash:
+    async def _is_on_chain(self, chain: Chain, ref: _BlockRef) -> bool:
+        if not ref.hash:
             return True
-        block = await chain.block(place.number)
-        return block is not None and block.hash == place.hash
+        block = await chain.block(ref.number)
+        return block is not None and block.hash == ref.hash

@@ -30,29 +30,29 @@ __all__ = ["FactLog", "Rollback", "opposite", "untrue"]
 
 KEPT = 256
 """The number of recent facts in the log. A rollback that loses more facts cannot be reported to the ledger."""
-_COUNT = "chain.facts"
+_COUNT_KEY = "chain.facts"
 """The journal key of the total number of logged facts."""
-_ENTRY = "chain.facts.{}"
+_ENTRY_KEY = "chain.facts.{}"
 """The journal key of one slot in the ring buffer of facts."""
-_MISSING = "chain.missing"
+_MISSING_KEY = "chain.missing"
 """The journal key of the lost deposits."""
 
 
 def opposite(lost: ChainFact) -> ChainFact | None:
     """Return the fact that cancels a lost fact on the ledger, or None if the loss harms no other user."""
-    other: Exited | Deposited | ExitRequested | OfferRefunded
+    inverse: Exited | Deposited | ExitRequested | OfferRefunded
     match lost.fact:
         case Deposited(ue, wei):
-            other = Exited(ue, wei)
+            inverse = Exited(ue, wei)
         case Exited(ue, wei):
-            other = Deposited(ue, wei)
+            inverse = Deposited(ue, wei)
         case ExitRequested(ue, _):
-            other = ExitRequested(ue, 0)
+            inverse = ExitRequested(ue, 0)
         case OfferOpened(offer, ue, wei, _):
-            other = OfferRefunded(offer, ue, wei)
+            inverse = OfferRefunded(offer, ue, wei)
         case _:
             return None
-    return ChainFact(keccak(b"lost" + lost.block_hash), lost.tx_index, lost.log_index, other)
+    return ChainFact(keccak(b"lost" + lost.block_hash), lost.tx_index, lost.log_index, inverse)
 
 
 async def untrue(chain: Chain, lost: Iterable[ChainFact]) -> str:
@@ -85,66 +85,70 @@ class Rollback(NamedTuple):
 class FactLog:
     """A persistent log of the newest facts that this node attested, and of the deposits that the chain lost."""
 
-    def __init__(self, journal: Journal, before: int, known: tuple[int, bytes]) -> None:
-        """`before` is the number of the block before the deployment.
+    def __init__(self, journal: Journal, start_block: int, last_fact: tuple[int, bytes]) -> None:
+        """`start_block` is the number of the block before the deployment.
 
-        `known` is the (number, hash) of the newest block with an attested fact. It seeds the log if the journal comes
+        `last_fact` is the (number, hash) of the newest block with an attested fact. It seeds the log if the journal comes
         from an earlier release that kept no log.
         """
-        self._journal, self._before = journal, before
-        count = journal.get(_COUNT)
+        self._journal, self._start_block = journal, start_block
+        count = journal.get(_COUNT_KEY)
         self._count = int.from_bytes(count or b"", "big")
-        if count is None and known[1]:
-            self.add([FoundFact(known[0], ChainFact(known[1], 0, 0, Head(known[0], 0)))])
-        self._missing = decode(journal.get(_MISSING) or encode(()), tuple[ChainFact, ...])
+        if count is None and last_fact[1]:
+            self.add([FoundFact(last_fact[0], ChainFact(last_fact[1], 0, 0, Head(last_fact[0], 0)))])
+        self._missing = decode(journal.get(_MISSING_KEY) or encode(()), tuple[ChainFact, ...])
 
-    def add(self, found: Sequence[FoundFact]) -> None:
-        for item in found[-KEPT:]:
+    def add(self, facts: Sequence[FoundFact]) -> None:
+        for item in facts[-KEPT:]:
             entry = item.block_number.to_bytes(8, "big") + encode(item.fact)
-            self._journal.put(_ENTRY.format(self._count % KEPT), entry)
+            self._journal.put(_ENTRY_KEY.format(self._count % KEPT), entry)
             self._count += 1
-        self._journal.put(_COUNT, self._count.to_bytes(8, "big"))
+        self._journal.put(_COUNT_KEY, self._count.to_bytes(8, "big"))
         missing = list(self._missing)
-        for item in found:
-            again = next((lost for lost in missing if lost.fact == item.fact.fact), None)
-            if again is not None:
-                missing.remove(again)
+        for item in facts:
+            repeated = next((lost for lost in missing if lost.fact == item.fact.fact), None)
+            if repeated is not None:
+                missing.remove(repeated)
         if len(missing) < len(self._missing):
             self._set_missing(missing)
 
-    def _newest(self) -> Iterator[FoundFact]:
+    def _newest_first(self) -> Iterator[FoundFact]:
         for index in range(self._count - 1, max(self._count - KEPT, 0) - 1, -1):
-            entry = self._journal.get(_ENTRY.format(index % KEPT)) or b""
+            entry = self._journal.get(_ENTRY_KEY.format(index % KEPT)) or b""
             yield FoundFact(int.from_bytes(entry[:8], "big"), decode(entry[8:], ChainFact))
 
     async def rollback(self, chain: Chain) -> Rollback | None:
         """Return the facts that the chain lost, or None if the rollback reaches back further than this log."""
         lost: list[ChainFact] = []
-        for number, fact in self._newest():
+        for number, fact in self._newest_first():
             block = await chain.block(number)
             if block is not None and block.hash == fact.block_hash:
                 return Rollback(lost, number, fact.block_hash)
             if isinstance(fact.fact, Head):
                 return None
             lost.append(fact)
-        return Rollback(lost, self._before, b"") if self._count <= KEPT else None
+        return Rollback(lost, self._start_block, b"") if self._count <= KEPT else None
 
     def take_back(self, lost: Sequence[ChainFact]) -> None:
         """Remove lost facts from the log after their loss was reported to the ledger. Remember the lost deposits."""
         self._count -= len(lost)
-        self._journal.put(_COUNT, self._count.to_bytes(8, "big"))
+        self._journal.put(_COUNT_KEY, self._count.to_bytes(8, "big"))
         self._set_missing((*self._missing, *(fact for fact in lost if isinstance(fact.fact, Deposited))))
 
     def _set_missing(self, lost: Iterable[ChainFact]) -> None:
         self._missing = tuple(lost)
-        self._journal.put(_MISSING, encode(self._missing))
+        self._journal.put(_MISSING_KEY, encode(self._missing))
 
     @property
     def missing(self) -> str:
         """A message that lists the lost deposits that have not been made again, or "" if there are none."""
-        sums = [
+        deposits = [
             f"{ether(from_u96(lost.fact.wei))} of 0x{lost.fact.ue.hex()}"
             for lost in self._missing
             if isinstance(lost.fact, Deposited)
         ]
-        return f"a rollback of the chain lost deposits: {', '.join(sums)}; they have to be made again" if sums else ""
+        return (
+            f"a rollback of the chain lost deposits: {', '.join(deposits)}; they have to be made again"
+            if deposits
+            else ""
+        )

@@ -74,17 +74,17 @@ class ConsensusConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 def read_config(path: Path) -> ConsensusConfig:
     """Read the configuration file and resolve its paths. Raises Refused, naming the invalid setting."""
     try:
-        found = msgspec.convert(toml_of(path.read_bytes(), str(path), "config"), type=ConsensusConfig)
+        config = msgspec.convert(toml_of(path.read_bytes(), str(path), "config"), type=ConsensusConfig)
     except OSError as error:
         raise Refused(f"{path} cannot be read: {error.strerror}", field="config") from None
     except msgspec.ValidationError as error:
         raise Refused(f"{path}: {error}", field="config") from None
-    names = ("genesis_file", "signer_key_file", "link_key_file", "data_dir", "socket", "lie_file")
-    given = {name: getattr(found, name) for name in names if getattr(found, name)}
-    return msgspec.structs.replace(found, **{name: str(path.parent / file) for name, file in given.items()})
+    path_settings = ("genesis_file", "signer_key_file", "link_key_file", "data_dir", "socket", "lie_file")
+    paths = {name: getattr(config, name) for name in path_settings if getattr(config, name)}
+    return msgspec.structs.replace(config, **{name: str(path.parent / file) for name, file in paths.items()})
 
 
-def _bind(text: str) -> LinkEndpoint | None:
+def _parse_bind(text: str) -> LinkEndpoint | None:
     if text.startswith(":"):
         return msgspec.structs.replace(LinkEndpoint.of(f"*{text}", "bind"), host="")
     return LinkEndpoint.of(text, "bind") if text else None
@@ -108,7 +108,7 @@ async def run(config: ConsensusConfig) -> None:
         clock = WrongClock(lie_file)
     endpoints = [LinkEndpoint.of(text, "endpoints") for text in config.endpoints]
     identity = Identity(genesis, config.index, signing_key, link_key)
-    links: Transport = tls_links(identity, endpoints, clock, _bind(config.bind))
+    links: Transport = tls_links(identity, endpoints, clock, _parse_bind(config.bind))
     if config.lie_file:
         links = EquivocatingLinks(links, signing_key, genesis.ledger_domain(), LieFile(lie_file))
     node = ConsensusNode(
@@ -122,18 +122,18 @@ async def run(config: ConsensusConfig) -> None:
         segment_octets=config.segment_octets,
         check_threads=config.check_threads,
     )
-    enough = end_signal()
-    async with contextlib.AsyncExitStack() as closing:
-        closing.push_async_callback(node.stop)
+    stop = end_signal()
+    async with contextlib.AsyncExitStack() as cleanup:
+        cleanup.push_async_callback(node.stop)
         try:
             await node.start()
             socket = ConsensusSocket(node.consensus, Path(config.socket))
             await socket.start()
         except OSError as error:
             raise Refused(f"the node cannot start: {error}") from error
-        closing.push_async_callback(socket.stop)
+        cleanup.push_async_callback(socket.stop)
         _log.info("validator %d of genesis %s is up at height %d", config.index, genesis.id.hex(), node.store.height())
-        await ended(enough, node.failed())
+        await ended(stop, node.failed())
 
 
 market = Market.from_genesis  # released name
@@ -143,14 +143,14 @@ def main(arguments: list[str] | None = None) -> int:
     """Run the consensus process and return its exit status. `arguments` defaults to the command line."""
     parser = argparse.ArgumentParser(prog="edgora.node.consensus", description="The consensus half of an Edgora node.")
     parser.add_argument("--config", type=Path, required=True, help="TOML file; see ConsensusConfig")
-    found = parser.parse_args(arguments)
+    args = parser.parse_args(arguments)
 
-    async def work() -> None:
-        config = read_config(found.config)
+    async def serve() -> None:
+        config = read_config(args.config)
         logs.configure(config.log_level)
         await run(config)
 
-    return exit_status(work)
+    return exit_status(serve)
 
 
 if __name__ == "__main__":

@@ -72,11 +72,11 @@ class ConsensusNode:
         A node that is not in the genesis document follows the ledger, and votes once it has been made a validator.
         """
         genesis, index, signer = identity.genesis, identity.index, identity.signing_key
-        joins = index >= len(genesis.validators)
-        if joins and signer.address in genesis.addresses:
+        is_joining = index >= len(genesis.validators)
+        if is_joining and signer.address in genesis.addresses:
             founder = genesis.addresses.index(signer.address)
             raise Refused(f"genesis names the signing key as validator {founder}, not {index}", field="index")
-        pinned = GenesisValidator(signer.address, identity.link_key.spki) if joins else genesis.validators[index]
+        pinned = GenesisValidator(signer.address, identity.link_key.spki) if is_joining else genesis.validators[index]
         if pinned.address != signer.address:
             raise Refused(
                 f"the signing key is of 0x{signer.address.hex()}, genesis names 0x{pinned.address.hex()}"
@@ -89,7 +89,7 @@ class ConsensusNode:
         self._transport, self._clock, self._application = transport, clock, application
         self._config, self._signer = ledger_config(genesis, index, observer=observer), signer
         self._require_log, self._segment_octets, self._check_threads = require_log, segment_octets, check_threads
-        self._closing = contextlib.ExitStack()
+        self._cleanup = contextlib.ExitStack()
         self._driver: Driver | None = None
 
     async def start(self) -> None:
@@ -97,16 +97,16 @@ class ConsensusNode:
 
         Raises Conflict if the data directory is in use, and Broken if its contents cannot be trusted.
         """
-        with contextlib.ExitStack() as opened:
-            opened.callback(DataDirectory(self._data_dir).close)
+        with contextlib.ExitStack() as stack:
+            stack.callback(DataDirectory(self._data_dir).close)
             log = WalFiles(self._data_dir / "wal", self._segment_octets)
-            opened.callback(log.close)
+            stack.callback(log.close)
             self.store = SqliteStore(self._data_dir / "blocks.sqlite", self._genesis.id)
-            opened.callback(self.store.close)
+            stack.callback(self.store.close)
             snapshot = self.store.newest_snapshot()
-            begun = has_begun(self._data_dir)
-            lost = self._require_log and not begun
-            if not log.records and (lost or snapshot is not None or self.store.height() > 0):
+            log_begun = has_begun(self._data_dir)
+            log_lost = self._require_log and not log_begun
+            if not log.records and (log_lost or snapshot is not None or self.store.height() > 0):
                 raise Broken(
                     f"{self._data_dir} has no log, but this validator has voted before",
                     fix="a validator that lost its log must not vote: start it in an empty directory, as an observer",
@@ -117,18 +117,18 @@ class ConsensusNode:
                 transport=self._transport,
                 log=log,
                 store=self.store,
-                on_alarm=self._dump,
+                on_alarm=self._dump_state,
                 on_voting_status=self._record_voting_status,
                 check_threads=self._check_threads,
             )
             self.consensus = LocalConsensus(driver, self._transport, self._index)
             try:
-                await driver.start(DurableState(snapshot, log.records, secrets.randbits(63), begun))
+                await driver.start(DurableState(snapshot, log.records, secrets.randbits(63), log_begun))
             except BaseException:
                 await driver.stop()
                 raise
             log.records = ()
-            self._driver, self._closing = driver, opened.pop_all()
+            self._driver, self._cleanup = driver, stack.pop_all()
 
     def _record_voting_status(self, voting_status: VotingStatus) -> None:
         """Record on disk that this validator may vote from now on, or log an error if it has lost its log."""
@@ -142,7 +142,7 @@ class ConsensusNode:
                 self._data_dir,
             )
 
-    def _dump(self, reason: str) -> None:
+    def _dump_state(self, reason: str) -> None:
         """Dump the state to `alarm.bin` after results diverged, so that operators can compare the nodes' states."""
         state = sorted(self._application.snapshot().items())
         write_file(self._data_dir / "alarm.bin", encode([reason, self._clock.now_ms(), state]))
@@ -159,4 +159,4 @@ class ConsensusNode:
         driver, self._driver = self._driver, None
         if driver is not None:
             await driver.stop()
-        self._closing.close()
+        self._cleanup.close()

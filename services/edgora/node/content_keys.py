@@ -32,10 +32,12 @@ class ContentKeys:
 
     async def of(self, record: InputRecord) -> ContentKey:
         """Return an input's content key. Raises NotRecipient, or KeyMismatch if the offer commits to another key."""
-        old = next((found.key for found in record.envelope.recipients if found.key in self.retired), None)
-        if old is not None:
-            self.used.add(old)
-        key = self.own if old is None else self.retired[old]
+        retired_id = next(
+            (recipient.key for recipient in record.envelope.recipients if recipient.key in self.retired), None
+        )
+        if retired_id is not None:
+            self.used.add(retired_id)
+        key = self.own if retired_id is None else self.retired[retired_id]
         wrapped = wrapped_for(record.envelope, key.public)
         if wrapped not in self._unwrapped:
             self._unwrapped[wrapped] = await asyncio.to_thread(key.unwrap, wrapped)

@@ -31,7 +31,7 @@ class Deliveries:
 
     def __init__(self, follower: Follower, queries: Queries, proofs: Proofs, bulk: Bulk) -> None:
         self._follower, self._queries, self._proofs, self._bulk = follower, queries, proofs, bulk
-        self._awaited = Latest[bytes, asyncio.Event](AWAITED)
+        self._wakeups = Latest[bytes, asyncio.Event](AWAITED)
         follower.listen(self._on_block)
 
     async def result(self, record: TaskRecord) -> rest.SealedResult:
@@ -40,10 +40,10 @@ class Deliveries:
         Raises Conflict if the result is withheld (NOT_SERVED), NotFound if there is no result, and Unavailable if no
         holder can be reached.
         """
-        filed, ended = record.result, record.cause or self._queries.state(record)
-        if ended in NOT_SERVED:
+        filed, state = record.result, record.cause or self._queries.state(record)
+        if state in NOT_SERVED:
             raise Conflict(
-                f"the task is {ended.name}: its result is not served",
+                f"the task is {state.name}: its result is not served",
                 field="id",
                 fix="nothing was charged; offer the task anew",
             )
@@ -70,7 +70,7 @@ class Deliveries:
         record = archive.task(offer_id)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_ms / 1000):
-                while not self._certified(record) and not self._without_result(record):
+                while not self._is_certified(record) and not self._ended_without_result(record):
                     await (self._follower.moved() if record.result else self._wait_for_change(offer_id))
                     record = archive.task(offer_id)
         proofs, result = self._proofs.of_task(views.hex_of(offer_id)), None
@@ -84,22 +84,22 @@ class Deliveries:
 
         The timeout is needed because a state transfer can change the task without an event.
         """
-        await within(LOOK_S, self._awaited.setdefault(offer_id, asyncio.Event()).wait())
+        await within(LOOK_S, self._wakeups.setdefault(offer_id, asyncio.Event()).wait())
 
     def _on_block(self, step: Step) -> None:
-        if self._awaited:
+        if self._wakeups:
             for item in step.events:
-                if isinstance(item.event, (ResultFiled, TaskEnded)) and item.event.offer_id in self._awaited:
-                    self._awaited.pop(item.event.offer_id).set()
+                if isinstance(item.event, (ResultFiled, TaskEnded)) and item.event.offer_id in self._wakeups:
+                    self._wakeups.pop(item.event.offer_id).set()
 
-    def _without_result(self, record: TaskRecord) -> bool:
+    def _ended_without_result(self, record: TaskRecord) -> bool:
         """Return whether the task ended without a result to deliver."""
         if record.cause is not None:
             return True
         filed = record.result
         return self._queries.state(record) not in _UNFILED and (filed is None or filed.cipher_digest is None)
 
-    def _certified(self, record: TaskRecord) -> bool:
+    def _is_certified(self, record: TaskRecord) -> bool:
         """Return whether the transaction that filed the task's result is certified."""
-        filed = record.result_tx is not None and self._queries.state(record) not in _UNFILED
-        return filed and record.filed_height <= self._follower.certified
+        is_filed = record.result_tx is not None and self._queries.state(record) not in _UNFILED
+        return is_filed and record.filed_height <= self._follower.certified

@@ -27,15 +27,15 @@ class Faucet:
 
     def __init__(self, chain: Chain, key: SigningKey, most_wei: int, clock_s: Callable[[], float]) -> None:
         """`most_wei` is the maximum amount per call."""
-        self._chain, self._key, self._most = chain, key, most_wei
-        self._calls = Buckets(PER_SECOND, BURST, clock_s, "faucet calls")
+        self._chain, self._key, self._max_wei = chain, key, most_wei
+        self._rate_limit = Buckets(PER_SECOND, BURST, clock_s, "faucet calls")
 
     async def give(self, order: rest.FaucetOrder) -> rest.FaucetReceipt:
         """Make a deposit for an address, and return once the transaction is mined."""
         wei = int(order.wei)
-        if not 0 < wei <= self._most:
-            raise Refused(f"wei {wei} is not within 1..{self._most}", field="wei", fix="ask several times for more")
-        self._calls.take("all")
+        if not 0 < wei <= self._max_wei:
+            raise Refused(f"wei {wei} is not within 1..{self._max_wei}", field="wei", fix="ask several times for more")
+        self._rate_limit.take("all")
         mined = await self._chain.deposit_for(self._key, unhex(order.address, "address"), wei)
         return rest.FaucetReceipt(address=order.address, wei=str(wei), chain_tx=hex_of(mined.tx_hash))
 
@@ -47,16 +47,18 @@ class Positions:
     """
 
     def __init__(self) -> None:
-        self._known = Latest[str, rest.Position](MOST)
+        self._positions = Latest[str, rest.Position](MOST)
         self._parts = Latest[str, rest.PaperPart](MOST_PARTS)
 
     def tell(self, report: rest.PositionReport) -> rest.PositionList:
         for position in report.items:
-            self._known[position.ue] = position
-            self._known.move_to_end(position.ue)
+            self._positions[position.ue] = position
+            self._positions.move_to_end(position.ue)
         for part in report.parts:
             self._parts[part.paper] = part
         return self.list()
 
     def list(self) -> rest.PositionList:
-        return rest.PositionList(items=[*self._known.values()], parts=[part for _, part in sorted(self._parts.items())])
+        return rest.PositionList(
+            items=[*self._positions.values()], parts=[part for _, part in sorted(self._parts.items())]
+        )

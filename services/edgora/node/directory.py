@@ -35,59 +35,59 @@ class Directory:
     ) -> None:
         """`own` is this server's id. `documents` are its key documents, newest first."""
         self._follower, self._peers = follower, peers
-        self._own = own
+        self._own_id = own
         self._documents: dict[int, Sequence[ServerMetadata]] = {own: documents}
         self._positions: dict[int, tuple[int, int] | None] = {own: position_mm}
-        self._asked: set[int] = set()
+        self._fetching: set[int] = set()
         """The servers to which `run` has a pending request."""
 
     def get(self, server: int) -> ServerMetadata | None:
         """Return the certified document of a server, or None if it is not in the cache."""
-        known = self._follower.market.server(server)
-        if known is None:
+        record = self._follower.market.server(server)
+        if record is None:
             return None
-        return next((found for found in self._documents.get(server, ()) if found.hash == known.meta_hash), None)
+        return next((doc for doc in self._documents.get(server, ()) if doc.hash == record.meta_hash), None)
 
     def own(self) -> ServerMetadata:
         """Return this server's certified document, or its newest document if none is certified."""
-        return self.get(self._own) or self._documents[self._own][0]
+        return self.get(self._own_id) or self._documents[self._own_id][0]
 
     def position_mm(self, server: int) -> tuple[int, int] | None:
         return self._positions.get(server)
 
     async def sealing_key(self, server: int) -> SealingPublicKey:
         """Return a server's RSA key, fetching its document if necessary. Raises Unavailable."""
-        found = self.get(server) or await self._ask(server)
+        document = self.get(server) or await self._fetch(server)
         try:
-            return public_key(found.rsa_spki)
+            return public_key(document.rsa_spki)
         except EdgoraError as error:
             raise Unavailable(f"server {server} certifies a key that is not usable: {error.detail}") from None
 
-    async def _ask(self, server: int) -> ServerMetadata:
-        known = self._follower.market.server(server)
-        if known is None:
+    async def _fetch(self, server: int) -> ServerMetadata:
+        record = self._follower.market.server(server)
+        if record is None:
             raise Unavailable(f"there is no server {server}")
-        told = await self._peers.describe(server)
-        if keccak(told.document) != known.meta_hash:
+        reply = await self._peers.describe(server)
+        if keccak(reply.document) != record.meta_hash:
             raise Unavailable(f"server {server} shows a key document that is not the certified one")
-        document = decode(told.document, ServerMetadata)
-        self._documents[server], self._positions[server] = (document,), told.position_mm
+        document = decode(reply.document, ServerMetadata)
+        self._documents[server], self._positions[server] = (document,), reply.position_mm
         return document
 
     async def run(self) -> None:
         """Request all missing documents concurrently, every RETRY_S, until cancelled."""
-        async with asyncio.TaskGroup() as questions:
+        async with asyncio.TaskGroup() as fetches:
             while True:
                 for server in self._follower.market.servers():
-                    if server.id not in {self._own, *self._asked} and self.get(server.id) is None:
-                        self._asked.add(server.id)
-                        questions.create_task(self._try(server.id))
+                    if server.id not in {self._own_id, *self._fetching} and self.get(server.id) is None:
+                        self._fetching.add(server.id)
+                        fetches.create_task(self._try(server.id))
                 await asyncio.sleep(RETRY_S)
 
     async def _try(self, server: int) -> None:
         try:
-            await self._ask(server)
+            await self._fetch(server)
         except EdgoraError as error:
             _log.debug("no key document yet", extra={"server": server, "detail": error.detail})
         finally:
-            self._asked.discard(server)
+            self._fetching.discard(server)

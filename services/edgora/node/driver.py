@@ -49,15 +49,15 @@ __all__ = ["Core", "Driver", "StateMachine"]
 
 _log = logging.getLogger(__name__)
 
-_TURN = 64
+_TURN_INPUTS = 64
 """The maximum number of inputs per turn. The limit bounds latency, because output waits for the end of the turn."""
 _BYTES_PER_INPUT = 1024
 """A frame counts as one extra input for each multiple of this many bytes."""
-_STEPS = 64
+_KEPT_VIEW_STEPS = 64
 """The number of recent view transitions kept for status queries."""
-_CHECKPOINTS = 16
+_KEPT_CHECKPOINTS = 16
 """The number of recent stable checkpoints kept for status queries."""
-_CREDIT = 10.0
+_FAULT_BURST = 10.0
 """The number of protocol violations that a peer may commit in a burst before its links are cut."""
 
 
@@ -69,7 +69,7 @@ class StateMachine(Protocol):
     def status(self, now_ms: int) -> ReplicaStatus: ...
 
 
-class _Held(NamedTuple):
+class _HeldEffects(NamedTuple):
     """A step's effects, held back until the end of the turn, and the log index of the step's first record."""
 
     effects: Effects
@@ -104,18 +104,18 @@ class Driver:
         """The handler through which this node's API half answers other nodes."""
         self.alarm: str | None = None
         self.view_changes = 0
-        self.steps: deque[ViewStep] = deque(maxlen=_STEPS)
+        self.steps: deque[ViewStep] = deque(maxlen=_KEPT_VIEW_STEPS)
         """The last views that the replica left and entered."""
-        self.checkpoints: deque[CheckpointView] = deque(maxlen=_CHECKPOINTS)
+        self.checkpoints: deque[CheckpointView] = deque(maxlen=_KEPT_CHECKPOINTS)
         """The last checkpoints that became stable here."""
         self.stored_height = store.height()
         self._progress_ms: int = clock.now_ms()
         self._inbox = Inbox()
         self._timers: dict[str, Alarm] = {}
-        self._held: list[_Held] = []
+        self._held: list[_HeldEffects] = []
         self._appended = self._durable = log.end
         self._want_sync = False
-        self._writer = StoreWriter(store, log, self._stored)
+        self._writer = StoreWriter(store, log, self._on_stored)
         self._checks = SignatureChecks(check_threads, self._inbox.put_own, self._fail)
         self._height_changed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._waiting: dict[bytes, list[asyncio.Future[Admission]]] = {}
@@ -128,7 +128,7 @@ class Driver:
         """Boot the replica from its durable state and start running it. Return when the transport is up."""
         self._step(Boot(state))
         self._release()
-        self._tasks = [asyncio.ensure_future(self._guarded(work)) for work in (self._run(), self._writer.run())]
+        self._tasks = [asyncio.ensure_future(self._run_guarded(work)) for work in (self._run(), self._writer.run())]
         await self._transport.start(self, state.boot_nonce)
 
     async def stop(self) -> None:
@@ -167,7 +167,7 @@ class Driver:
             self._height_changed.set_exception(error)
             self._height_changed.exception()
 
-    async def _guarded(self, work: Coroutine[object, object, None]) -> None:
+    async def _run_guarded(self, work: Coroutine[object, object, None]) -> None:
         try:
             await work
         except Exception as error:
@@ -189,11 +189,11 @@ class Driver:
             raise Unavailable("consensus has stopped here")
         if self.alarm is not None:
             return Admission(admitted=False, reason="ALARM")
-        answer: asyncio.Future[Admission] = asyncio.get_running_loop().create_future()
+        admission: asyncio.Future[Admission] = asyncio.get_running_loop().create_future()
         if not self._inbox.put_client(ClientTx(tx, tx_hash)):
             return Admission(admitted=False, reason="POOL_FULL")
-        self._waiting.setdefault(tx_hash, []).append(answer)
-        return await answer
+        self._waiting.setdefault(tx_hash, []).append(admission)
+        return await admission
 
     async def heights(self) -> AsyncIterator[int]:
         """Yield the stored height now and whenever it grows. A slow reader skips to the newest height."""
@@ -218,28 +218,28 @@ class Driver:
         while True:
             await self._inbox.ready()
             await self._writer.has_room()
-            events, room = self._take(_TURN)
+            events, budget = self._take(_TURN_INPUTS)
             while events:
-                for place, event in enumerate(events, 1):
-                    self._step(event, more=place < len(events))
-                events, room = self._take(room)  # new inputs, such as signatures that were verified inline
+                for position, event in enumerate(events, 1):
+                    self._step(event, more=position < len(events))
+                events, budget = self._take(budget)  # new inputs, such as signatures that were verified inline
             self._release()
             await asyncio.sleep(0)
 
-    def _take(self, room: int) -> tuple[Sequence[Input], int]:
-        """Take inputs from the inbox until the budget `room` is used up. Return them and the remaining budget."""
+    def _take(self, budget: int) -> tuple[Sequence[Input], int]:
+        """Take inputs from the inbox until the budget `budget` is used up. Return them and the remaining budget."""
         events: list[Input] = []
-        while room > 0 and (item := self._inbox.take()) is not None:
-            room -= 1
+        while budget > 0 and (item := self._inbox.take()) is not None:
+            budget -= 1
             if isinstance(item, Frame):
-                room -= len(item.data) // _BYTES_PER_INPUT
+                budget -= len(item.data) // _BYTES_PER_INPUT
                 try:
                     events.append(Recv(item.peer, decode_message(item.data)))
                 except WireError as error:
-                    self._fault(Fault(item.peer, error.detail))
+                    self._count_fault(Fault(item.peer, error.detail))
             else:
                 events.append(item)
-        return events, room
+        return events, budget
 
     def _step(self, event: Input, *, more: bool = False) -> None:
         effects = self._core.step(self._clock.now_ms(), event, more=more)
@@ -251,15 +251,15 @@ class Driver:
             self._on_voting_status(effects.voting_status)
         for member in effects.members:
             self._transport.admit(member)
-        self._note(effects)
+        self._record_history(effects)
         if effects.send or effects.executed or effects.answers or effects.snapshot or effects.compacted:
-            self._held.append(_Held(effects, first))
+            self._held.append(_HeldEffects(effects, first))
         for timer in effects.timers:
-            self._arm(timer.name, timer.deadline_ms)
+            self._set_timer(timer.name, timer.deadline_ms)
         for verify in effects.verify:
             self._checks.check(verify)
         for fault in effects.faults:
-            self._fault(fault)
+            self._count_fault(fault)
         for evidence in effects.evidence:
             _log.error("evidence of offence %d against validator %d", evidence.offence, evidence.accused)
         if effects.alarm is not None and self.alarm is None:
@@ -267,42 +267,44 @@ class Driver:
             _log.critical("voting has stopped for good: %s", effects.alarm)
             self._on_alarm(effects.alarm)
 
-    def _note(self, effects: Effects) -> None:
+    def _record_history(self, effects: Effects) -> None:
         """Record view transitions and stable checkpoints for later status queries."""
         if not effects.views and effects.stable is None:
             return
         now = self._clock.now_ms()
-        for move in effects.views:
-            if isinstance(move, ViewLeft):
+        for transition in effects.views:
+            if isinstance(transition, ViewLeft):
                 self.view_changes += 1
-                self.steps.append(ViewStep(now, False, move.wanted, move.primary, move.view, move.why, ()))
+                self.steps.append(
+                    ViewStep(now, False, transition.wanted, transition.primary, transition.view, transition.why, ())
+                )
             else:
-                self.steps.append(ViewStep(now, True, move.view, move.primary, None, "", move.asked))
+                self.steps.append(ViewStep(now, True, transition.view, transition.primary, None, "", transition.asked))
         if effects.stable is not None:
             body = effects.stable.body
             signers = tuple(effects.stable.signers())
             self.checkpoints.append(CheckpointView(now, body.height, body.block_hash, body.state_root, signers))
 
-    def _arm(self, name: str, deadline_ms: int | None) -> None:
-        armed = self._timers.pop(name, None)
-        if armed is not None:
-            armed.cancel()
+    def _set_timer(self, name: str, deadline_ms: int | None) -> None:
+        previous = self._timers.pop(name, None)
+        if previous is not None:
+            previous.cancel()
         if deadline_ms is not None:
             self._timers[name] = self._clock.call_at(deadline_ms, lambda: self._inbox.put_own(TimerFired(name)))
 
-    def _fault(self, fault: Fault) -> None:
+    def _count_fault(self, fault: Fault) -> None:
         """Count a protocol violation by a peer (ledger.md 16).
 
-        A token bucket allows a burst of _CREDIT violations and one more per second. Beyond that, the peer's links are
+        A token bucket allows a burst of _FAULT_BURST violations and one more per second. Beyond that, the peer's links are
         cut for a while.
         """
         now = self._clock.now_ms()
-        credit, since = self._credit.get(fault.peer, (_CREDIT, now))
-        credit = min(_CREDIT, credit + (now - since) / 1000) - 1
+        credit, updated_ms = self._credit.get(fault.peer, (_FAULT_BURST, now))
+        credit = min(_FAULT_BURST, credit + (now - updated_ms) / 1000) - 1
         _log.warning("validator %d: %s", fault.peer, fault.reason)
         if credit < 0:
             self._transport.cut(fault.peer, fault.reason)
-            credit = _CREDIT
+            credit = _FAULT_BURST
         self._credit[fault.peer] = (credit, now)
 
     # ---- outputs -----------------------------------------------------------------------------------------------------
@@ -318,12 +320,12 @@ class Driver:
         for item in held:
             self._perform_effects(item)
 
-    def _perform_effects(self, held: _Held) -> None:
+    def _perform_effects(self, held: _HeldEffects) -> None:
         effects = held.effects
         for answer in effects.answers:
             for future in self._waiting.pop(answer.hash, ()):
                 if not future.done():
-                    future.set_result(Admission(admitted=answer.admitted, reason=_reason(answer)))
+                    future.set_result(Admission(admitted=answer.admitted, reason=_admission_reason(answer)))
         jobs = [StoreJob(executed=executed) for executed in effects.executed]
         if effects.snapshot is not None:
             jobs.append(StoreJob(snapshot=effects.snapshot, send=effects.send))
@@ -343,7 +345,7 @@ class Driver:
             else:
                 self._transport.send(send.dest, traffic, data)
 
-    def _stored(self, jobs: Sequence[StoreJob]) -> None:
+    def _on_stored(self, jobs: Sequence[StoreJob]) -> None:
         height = self.stored_height
         for job in jobs:
             if job.executed is not None:
@@ -358,10 +360,10 @@ class Driver:
             changed.set_result(None)
 
 
-def _reason(answer: Answer) -> str:
+def _admission_reason(answer: Answer) -> str:
     """Translate the pool's answer into a reason of `ports.consensus.Admission`."""
-    word = answer.reason.upper()
-    return "" if answer.admitted else "LANE_GAP" if word == "GAP" else word
+    code = answer.reason.upper()
+    return "" if answer.admitted else "LANE_GAP" if code == "GAP" else code
 
 
 Core = StateMachine  # released name

@@ -26,15 +26,17 @@ _JOB_SIGNATURES = 256
 class SignatureChecks:
     """Verifies signatures for the replica: small requests inline, large ones in threads. Results come in any order."""
 
-    def __init__(self, threads: int, told: Callable[[Verified], None], failed: Callable[[BaseException], None]) -> None:
-        self._threads, self._on_verified, self._failed = threads, told, failed
+    def __init__(
+        self, threads: int, on_verified: Callable[[Verified], None], on_error: Callable[[BaseException], None]
+    ) -> None:
+        self._threads, self._on_verified, self._on_error = threads, on_verified, on_error
         self._pool = ThreadPoolExecutor(threads, "edgora-check")
         self._waiting: deque[Verify] = deque()
         self._running = 0
 
     def check(self, verify: Verify) -> None:
         if len(verify.items) <= _INLINE_SIGNATURES:
-            self._on_verified(_checked(verify))
+            self._on_verified(_check(verify))
             return
         self._waiting.append(verify)
         self._dispatch()
@@ -46,18 +48,18 @@ class SignatureChecks:
             while self._waiting and sum(len(verify.items) for verify in job) < _JOB_SIGNATURES:
                 job.append(self._waiting.popleft())
             self._running += 1
-            done = asyncio.get_running_loop().run_in_executor(self._pool, _check_all, job)
-            done.add_done_callback(self._done)
+            future = asyncio.get_running_loop().run_in_executor(self._pool, _check_all, job)
+            future.add_done_callback(self._done)
 
-    def _done(self, done: asyncio.Future[list[Verified]]) -> None:
+    def _done(self, future: asyncio.Future[list[Verified]]) -> None:
         self._running -= 1
-        if done.cancelled():
+        if future.cancelled():
             return
-        error = done.exception()
+        error = future.exception()
         if error is not None:
-            self._failed(error)
+            self._on_error(error)
             return
-        for verified in done.result():
+        for verified in future.result():
             self._on_verified(verified)
         self._dispatch()
 
@@ -66,19 +68,21 @@ class SignatureChecks:
         self._pool.shutdown(cancel_futures=True)
 
 
-def _checked(verify: Verify) -> Verified:
-    return Verified(verify.token, tuple(recover(digest, signature) == who for who, digest, signature in verify.items))
+def _check(verify: Verify) -> Verified:
+    return Verified(
+        verify.token, tuple(recover(digest, signature) == signer for signer, digest, signature in verify.items)
+    )
 
 
 def _check_all(job: Sequence[Verify]) -> list[Verified]:
-    return [_checked(verify) for verify in job]
+    return [_check(verify) for verify in job]
 
 
-_GROUP = 32
+_GROUP_JOBS = 32
 """The maximum number of jobs handed to the thread in one call."""
 _INLINE_BLOCKS = 2
 """A group of at most this many blocks is stored on the event loop, without the thread."""
-_BACKLOG = 256
+_MAX_BACKLOG = 256
 """The replica pauses while more than this many jobs are queued."""
 _SYNC_EVERY = 8
 """The number of jobs after which the store is synced to disk."""
@@ -100,13 +104,13 @@ class StoreJob(NamedTuple):
 class StoreWriter:
     """Writes to the block store in a thread, and calls `stored` with each group of completed jobs."""
 
-    def __init__(self, store: BlockStore, log: Log, stored: Callable[[Sequence[StoreJob]], None]) -> None:
-        self._store, self._log, self._stored = store, log, stored
+    def __init__(self, store: BlockStore, log: Log, on_stored: Callable[[Sequence[StoreJob]], None]) -> None:
+        self._store, self._log, self._on_stored = store, log, on_stored
         self._thread = ThreadPoolExecutor(1, "edgora-store")
         self._jobs: deque[StoreJob] = deque()
-        self._since_written = 0
+        self._jobs_since_sync = 0
         """The number of jobs since the last sync began."""
-        self._writing_out: asyncio.Future[None] | None = None
+        self._sync: asyncio.Future[None] | None = None
         self._wake, self._below_backlog = asyncio.Event(), asyncio.Event()
         self._below_backlog.set()
 
@@ -114,7 +118,7 @@ class StoreWriter:
         self._jobs.extend(jobs)
         if self._jobs:
             self._wake.set()
-        if len(self._jobs) > _BACKLOG:
+        if len(self._jobs) > _MAX_BACKLOG:
             self._below_backlog.clear()
 
     async def has_room(self) -> None:
@@ -129,26 +133,26 @@ class StoreWriter:
             self._wake.clear()
             jobs = list(self._jobs)
             self._jobs.clear()
-            for first in range(0, len(jobs), _GROUP):
-                group = jobs[first : first + _GROUP]
+            for first in range(0, len(jobs), _GROUP_JOBS):
+                group = jobs[first : first + _GROUP_JOBS]
                 if len(group) <= _INLINE_BLOCKS and all(job.executed is not None for job in group):
                     self._perform(group)
                 else:
                     await loop.run_in_executor(self._thread, self._perform, group)
-                self._stored(group)
-                self._since_written += len(group)
-                if self._since_written >= _SYNC_EVERY:
-                    self._write_out()
+                self._on_stored(group)
+                self._jobs_since_sync += len(group)
+                if self._jobs_since_sync >= _SYNC_EVERY:
+                    self._start_sync()
             self._below_backlog.set()
 
-    def _write_out(self) -> None:
+    def _start_sync(self) -> None:
         """Start syncing the store, unless a sync is in progress. Raises Broken if the previous sync failed."""
-        if self._writing_out is not None:
-            if not self._writing_out.done():
+        if self._sync is not None:
+            if not self._sync.done():
                 return
-            self._writing_out.result()
-        self._since_written = 0
-        self._writing_out = asyncio.get_running_loop().run_in_executor(self._thread, self._store.write_out)
+            self._sync.result()
+        self._jobs_since_sync = 0
+        self._sync = asyncio.get_running_loop().run_in_executor(self._thread, self._store.write_out)
 
     def _perform(self, jobs: Sequence[StoreJob]) -> None:
         """Perform the jobs, with one database transaction per block."""

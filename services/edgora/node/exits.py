@@ -26,67 +26,67 @@ BURST = 16
 
 
 class Exits:
-    def __init__(self, chain: Chain, key: SigningKey, least_wei: int, clock_s: Callable[[], float]) -> None:
-        self._chain, self._key, self._least = chain, key, least_wei
-        self._calls = Buckets(PER_SECOND, BURST, clock_s, "exits")
+    def __init__(self, chain: Chain, key: SigningKey, min_wei: int, clock_s: Callable[[], float]) -> None:
+        self._chain, self._key, self._min_wei = chain, key, min_wei
+        self._rate_limit = Buckets(PER_SECOND, BURST, clock_s, "exits")
 
     async def look(self, address: str) -> rest.Exit:
         """Return the deposit and exit status of an address on the chain."""
-        found = await self._chain.account(unhex(address, "address"))
+        account = await self._chain.account(unhex(address, "address"))
         latest = await self._chain.latest()
         return rest.Exit(
             address=address,
-            deposit=str(found.balance),
-            nonce=found.exit_nonce,
-            exit_at_s=found.exit_at_s or None,
+            deposit=str(account.balance),
+            nonce=account.exit_nonce,
+            exit_at_s=account.exit_at_s or None,
             chain_time_s=latest.time_s,
         )
 
     async def carry(self, address: str, order: rest.ExitOrder | rest.MoveOrder) -> rest.Exit:
         """Announce a signed exit or move on the chain. Do nothing if an exit is already pending."""
-        now = await self._look_checked(address)
-        if now.exit_at_s is None:
+        status = await self._checked_status(address)
+        if status.exit_at_s is None:
             ue, signature, due = unhex(address, "address"), unhex(order.signature, "signature"), order.valid_until_s
-            signed = f"Exit({now.nonce}, valid_until_s)"
+            to_sign = f"Exit({status.nonce}, valid_until_s)"
             try:
                 if isinstance(order, rest.MoveOrder):
-                    signed = f"Move({now.nonce}, valid_until_s, region)"
+                    to_sign = f"Move({status.nonce}, valid_until_s, region)"
                     await self._chain.request_move_for(self._key, ue, unhex(order.region, "region"), due, signature)
                 else:
                     await self._chain.request_exit_for(self._key, ue, due, signature)
-            except RuleRefused as refused:
-                if refused.rule == "TaskMarketExiting":  # another node has just announced the exit
+            except RuleRefused as error:
+                if error.rule == "TaskMarketExiting":  # another node has just announced the exit
                     return await self.look(address)
-                refused.field = "signature"
-                refused.fix = f"sign {signed} for this contract, with a time to come"
+                error.field = "signature"
+                error.fix = f"sign {to_sign} for this contract, with a time to come"
                 raise
         return await self.look(address)
 
     async def finish(self, address: str) -> rest.Exit:
         """Pay out an exit whose delay has passed: to the user's address or, for a move, to the target region."""
-        now = await self._look_checked(address)
-        if now.exit_at_s is None:
+        status = await self._checked_status(address)
+        if status.exit_at_s is None:
             raise Refused("no exit is under way", field="address", fix="announce it first: POST /v1/accounts/…/exit")
         try:
             await self._chain.finish_exit(self._key, unhex(address, "address"))
-        except RuleRefused as refused:
-            if refused.rule != "TaskMarketTooEarly":
-                refused.fix = "send the transaction yourself: `edgora wallet withdraw`"
+        except RuleRefused as error:
+            if error.rule != "TaskMarketTooEarly":
+                error.fix = "send the transaction yourself: `edgora wallet withdraw`"
                 raise
-            left = max(1, now.exit_at_s - now.chain_time_s)
+            left = max(1, status.exit_at_s - status.chain_time_s)
             raise Conflict(
                 f"the deposit is locked for another {left} s", field="address", fix="ask again then"
             ) from None
         return await self.look(address)
 
-    async def _look_checked(self, address: str) -> rest.Exit:
+    async def _checked_status(self, address: str) -> rest.Exit:
         """Like `look`, but enforce the minimum deposit (Refused) and the rate limit (TooMany)."""
-        found = await self.look(address)
-        if int(found.deposit) < max(1, self._least):
+        status = await self.look(address)
+        if int(status.deposit) < max(1, self._min_wei):
             raise Refused(
-                f"the deposit of {found.deposit} wei is less than {max(1, self._least)}, the minimum for which a node pays the gas",
+                f"the deposit of {status.deposit} wei is less than {max(1, self._min_wei)}, the minimum for which a node pays the gas",
                 field="address",
                 fix="send the transaction yourself: `edgora wallet exit`",
             )
-        self._calls.take("all")
-        return found
+        self._rate_limit.take("all")
+        return status

@@ -112,11 +112,11 @@ class Follower:
         The caller supplies `now_ms`, because ledger time does not advance while the ledger is idle.
         """
         core = self.market.core
-        before, core.now_ms = core.now_ms, max(core.now_ms, now_ms)
+        ledger_ms, core.now_ms = core.now_ms, max(core.now_ms, now_ms)
         try:
             return self.market.precheck(tx)
         finally:
-            core.now_ms = before
+            core.now_ms = ledger_ms
 
     def lanes_of(self, sender: bytes) -> list[tuple[int, int]]:
         """Return (lane, next sequence number) for each lane of a sender."""
@@ -124,8 +124,8 @@ class Follower:
 
     def chain_seen(self, now_ms: int) -> bool:
         """Return whether a quorum has observed the chain recently, judged by the local time (contracts.md 9)."""
-        seen = self.market.chain_seen_ms()
-        return seen > 0 and max(now_ms, self.header_time_ms) - seen <= self._genesis.market.margin_ms // 2
+        seen_ms = self.market.chain_seen_ms()
+        return seen_ms > 0 and max(now_ms, self.header_time_ms) - seen_ms <= self._genesis.market.margin_ms // 2
 
     def is_live(self, server: Server, now_ms: int) -> bool:
         """Return whether a server can get new work, judged by the local time because an idle ledger's time stops."""
@@ -162,7 +162,7 @@ class Follower:
         if self.archive.height < height:
             self._read_events(height)
             self.archive.adopt(self.market)
-            self._keep_batch()
+            self._archive_open_batch()
             self.archive.reached(height)
         self._frozen.clear()
         self._frozen[height], self.state_root = self.executor.freeze(), snapshot.state_root
@@ -179,7 +179,7 @@ class Follower:
 
     def catch_up(self, limit: int | None = None) -> int:
         """Apply at most `limit` stored blocks. Return the number applied."""
-        applied, before = 0, self.height
+        applied, start_height = 0, self.height
         while limit is None or applied < limit:
             stored = self.store.block(self.height + 1)
             if stored is None:
@@ -191,29 +191,30 @@ class Follower:
                 continue
             self._apply(stored)
             applied += 1
-        if self.height > before:  # also by a snapshot with no block after it
+        if self.height > start_height:  # also by a snapshot with no block after it
             self._moved.set()
             self._moved = asyncio.Event()
         return applied
 
     def _apply(self, stored: StoredBlock) -> None:
         header = stored.block.header
-        happened = self._follow(stored)
+        raw_events = self._advance_state(stored)
         self.executor.forget_below(header.exec_height)
         self.header_time_ms, self.state_root = header.time_ms, stored.state_root
         self.store.remember(stored)
         if stored.certificate is not None:
             self.certified = header.exec_height
-        first = header.height * EVENTS_A_BLOCK
+        first_id = header.height * EVENTS_A_BLOCK
         events = [
-            ArchivedEvent(first + place, header.height, header.time_ms, event) for place, event in enumerate(happened)
+            ArchivedEvent(first_id + index, header.height, header.time_ms, event)
+            for index, event in enumerate(raw_events)
         ]
         if header.height > self.archive.height:  # the archive may be ahead of the starting snapshot
             for item in events:
                 self.archive.fold_event(item)
             self.archive.fold_block(stored)
             if any(isinstance(item.event, BatchFrozen) for item in events):
-                self._keep_batch()
+                self._archive_open_batch()
             self.archive.reached(header.height)
         for receipt in stored.receipts:
             self._resolve_waiters(receipt)
@@ -228,7 +229,7 @@ class Follower:
                 if concerns(item.event):
                     alarm.set()
 
-    def _follow(self, stored: StoredBlock) -> Sequence[Event]:
+    def _advance_state(self, stored: StoredBlock) -> Sequence[Event]:
         """Advance the state by one block. Return the block's events."""
         header = stored.block.header
         changes = self.store.changes(header.height)
@@ -238,11 +239,11 @@ class Follower:
             self._freeze(stored)
             return cast("Sequence[Event]", result.events)
         context = self.executor.follow(header, header.hash, changes.writes, stored.state_root)
-        own = {key: value for key, value in changes.writes.items() if not key.startswith(LEDGER_KEYS)}
-        self.market.follow(context, own)
+        market_writes = {key: value for key, value in changes.writes.items() if not key.startswith(LEDGER_KEYS)}
+        self.market.follow(context, market_writes)
         return [decode_event(data) for data in changes.events]
 
-    def _keep_batch(self) -> None:
+    def _archive_open_batch(self) -> None:
         """Archive the open batch's payload hash and tasks, which the state drops once the batch is settled."""
         batch = self.market.batch()
         record = None if batch is None else self.archive.batches.get(batch.record.id)
@@ -252,13 +253,13 @@ class Follower:
 
     def _read_events(self, height: int) -> None:
         """Read the stored events of the blocks up to a height into the archive."""
-        for at, events in groupby(self._events_upto(height), key=lambda item: item.height):
+        for block_height, events in groupby(self._events_upto(height), key=lambda item: item.height):
             folded = self.archive.fold_events(list(events))
             if any(isinstance(item.event, (TaskOpened, ResultFiled, BatchCertified)) for item in folded):
-                stored = self.store.block(at)
+                stored = self.store.block(block_height)
                 if stored is not None:
                     self.archive.fold_block(stored)
-            self.archive.reached(at)
+            self.archive.reached(block_height)
 
     def _events_upto(self, height: int) -> Iterator[StoredEvent]:
         """Yield the stored events up to `height` that the archive has not yet applied."""
@@ -274,31 +275,31 @@ class Follower:
 
     def _resolve_waiters(self, receipt: Receipt) -> None:
         """Pass a receipt to the `wait_receipt` calls that wait for it."""
-        waiting = self._waiting.pop(receipt.tx_hash, ())
-        if waiting and receipt.code in NOT_EXECUTED:
+        waiters = self._waiting.pop(receipt.tx_hash, ())
+        if waiters and receipt.code in NOT_EXECUTED:
             receipt = self.receipt(receipt.tx_hash) or receipt  # prefer the receipt of an earlier execution
-        for future in waiting:
+        for future in waiters:
             if not future.done():
                 future.set_result(receipt)
 
     def receipt(self, tx_hash: bytes) -> Receipt | None:
         """Return the receipt of a transaction, or None if no applied block has executed it."""
-        found = self.executed(tx_hash)
-        return None if found is None else found[0].receipts[found[1]]
+        location = self.executed(tx_hash)
+        return None if location is None else location[0].receipts[location[1]]
 
     def executed(self, tx_hash: bytes) -> tuple[StoredBlock, int] | None:
         """Return the block that executed a transaction and the transaction's index in it, or None."""
-        place = self.store.place_of(tx_hash)
-        if place is None or place[0] > self.height:
+        position = self.store.place_of(tx_hash)
+        if position is None or position[0] > self.height:
             return None
-        stored = self.store.block(place[0])
-        return None if stored is None else (stored, place[1])
+        stored = self.store.block(position[0])
+        return None if stored is None else (stored, position[1])
 
     async def wait_receipt(self, tx_hash: bytes, timeout_ms: int) -> Receipt:
         """Wait for the receipt of a transaction and return it. Raises Unknown on timeout."""
-        found = self.receipt(tx_hash)
-        if found is not None:
-            return found
+        receipt = self.receipt(tx_hash)
+        if receipt is not None:
+            return receipt
         future: asyncio.Future[Receipt] = asyncio.get_running_loop().create_future()
         waiters = self._waiting.setdefault(tx_hash, [])
         waiters.append(future)
@@ -336,11 +337,11 @@ class Follower:
 
         Return None if there is no such certificate yet, or if a header is not stored here.
         """
-        found = self.store.certificate_from(height)
-        if found is None:
+        certified = self.store.certificate_from(height)
+        if certified is None:
             return None
-        headers = tuple(self.store.headers(height, found[0]))
-        return (headers, found[1]) if len(headers) == found[0] - height + 1 else None
+        headers = tuple(self.store.headers(height, certified[0]))
+        return (headers, certified[1]) if len(headers) == certified[0] - height + 1 else None
 
     def handover(self, epoch: int) -> Handover | None:
         """Return the handover that ends `epoch` and proves the validators of the next epoch.
@@ -358,8 +359,8 @@ class Follower:
 
         The first header is the one that commits to those results.
         """
-        naming = next((h for h in self.store.headers(height + 1, height + FROZEN) if h.exec_height >= height), None)
-        return None if naming is None else self.signed_from(naming.height)
+        covering = next((h for h in self.store.headers(height + 1, height + FROZEN) if h.exec_height >= height), None)
+        return None if covering is None else self.signed_from(covering.height)
 
     def certified_state(self) -> CertifiedState:
         """Return the newest state whose root has a commit certificate. Raises Unavailable shortly after a start."""

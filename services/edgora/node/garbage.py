@@ -23,29 +23,29 @@ _UNFREEZE_EVERY_S = 600.0
 
 
 @contextmanager
-def brief_searches(all_s: float = _UNFREEZE_EVERY_S) -> Iterator[None]:
+def brief_searches(unfreeze_every_s: float = _UNFREEZE_EVERY_S) -> Iterator[None]:
     """Apply the tuning to the whole process for the duration of the `with` block.
 
-    `all_s` is the minimum interval between collections that include the frozen objects.
+    `unfreeze_every_s` is the minimum interval between collections that include the frozen objects.
     """
-    last, before = time.monotonic(), gc.get_threshold()
+    unfrozen_at, old_thresholds = time.monotonic(), gc.get_threshold()
 
-    def watch(phase: str, info: dict[str, int]) -> None:
-        nonlocal last
+    def on_collection(phase: str, info: dict[str, int]) -> None:
+        nonlocal unfrozen_at
         if info["generation"] < 2:
             return
         if phase == "stop":
             gc.freeze()
-        elif time.monotonic() - last >= all_s:
-            last = time.monotonic()
+        elif time.monotonic() - unfrozen_at >= unfreeze_every_s:
+            unfrozen_at = time.monotonic()
             gc.unfreeze()
 
     gc.set_threshold(*_THRESHOLDS)
-    gc.callbacks.append(watch)
+    gc.callbacks.append(on_collection)
     gc.freeze()  # freezes what exists already, mostly modules
     try:
         yield
     finally:
-        gc.callbacks.remove(watch)
+        gc.callbacks.remove(on_collection)
         gc.unfreeze()
-        gc.set_threshold(*before)
+        gc.set_threshold(*old_thresholds)

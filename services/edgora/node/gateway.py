@@ -48,11 +48,13 @@ class Ordered(NamedTuple):
 def rule_refused(receipt: Receipt, *, field: str | None = None) -> RuleRefused:
     """Build the error for a receipt with a nonzero code, using the ledger's sentence for that code."""
     sentence = refusal_sentence(receipt.code, refusal_numbers(receipt.output[2:]))
-    what, _, fix = sentence.partition("; ")
-    return RuleRefused(what, rule=code_name(receipt.code), field=field or _FIELDS.get(code_name(receipt.code)), fix=fix)
+    detail, _, fix = sentence.partition("; ")
+    return RuleRefused(
+        detail, rule=code_name(receipt.code), field=field or _FIELD_BY_RULE.get(code_name(receipt.code)), fix=fix
+    )
 
 
-_RULES_OF = {
+_RULES_BY_FIELD = {
     "offer.fuel_limit": "FUEL_LIMIT FUEL_TOO_LARGE",
     "offer.desired_ms": "DESIRED_TIME",
     "offer.input_octets": "INPUT_SIZE",
@@ -76,7 +78,7 @@ _RULES_OF = {
     "offer": "LOCK_UNKNOWN LOCK_SHORT",
 }
 """For each request field, the names of the ledger rules that concern it."""
-_FIELDS = {rule: field for field, rules in _RULES_OF.items() for rule in rules.split()}
+_FIELD_BY_RULE = {rule: field for field, rules in _RULES_BY_FIELD.items() for rule in rules.split()}
 
 
 class Gateway:
@@ -87,7 +89,7 @@ class Gateway:
 
         A transaction that was already executed does not count, because anyone can read it on the ledger and replay it.
         """
-        self._senders = senders
+        self._sender_limit = senders
         self._domain: Domain = genesis.ledger_domain()
         self._valid_blocks = genesis.consensus.valid_blocks
         self._follower, self.consensus = follower, consensus
@@ -134,23 +136,23 @@ class Gateway:
 
         Raises the matching error if the pool refuses the transaction, and Unknown on timeout.
         """
-        found = self._follower.receipt(tx_hash)
+        receipt = self._follower.receipt(tx_hash)
         deadline = asyncio.get_running_loop().time() + timeout_ms / 1000
-        if found is None:
+        if receipt is None:
             self.check_window(signed)
-            self._senders.take(signed.tx.sender)
+            self._sender_limit.take(signed.tx.sender)
             admission = await self.consensus.submit(signed, tx_hash)
             if admission.reason == "DUPLICATE":
-                found = await self._duplicate_receipt(signed, tx_hash, timeout_ms)
+                receipt = await self._duplicate_receipt(signed, tx_hash, timeout_ms)
             elif not admission.admitted and admission.reason != "KNOWN":
                 raise self._refusal(admission, signed)
             elif level == "admitted":
                 return Ordered(tx_hash, None, False)
             else:
-                found = await self._follower.wait_receipt(tx_hash, timeout_ms)
+                receipt = await self._follower.wait_receipt(tx_hash, timeout_ms)
         if level == "certified":
-            await self._wait_certified(found, deadline)
-        return Ordered(tx_hash, found, level == "certified")
+            await self._wait_certified(receipt, deadline)
+        return Ordered(tx_hash, receipt, level == "certified")
 
     async def _duplicate_receipt(self, signed: SignedTx, tx_hash: bytes, timeout_ms: int) -> Receipt:
         """Handle a transaction whose sequence number is already used.
@@ -191,8 +193,8 @@ class Gateway:
                     fix="wait for its receipt, or use another lane",
                 )
             case "POOL_FULL" | "SENDER_FULL":
-                whose = "this node's pool" if admission.reason == "POOL_FULL" else "this sender's share of the pool"
-                return TooMany(f"{whose} is full", retry_after_s=1, fix="send the identical bytes again in a second")
+                pool = "this node's pool" if admission.reason == "POOL_FULL" else "this sender's share of the pool"
+                return TooMany(f"{pool} is full", retry_after_s=1, fix="send the identical bytes again in a second")
             case "LANE_GAP":
                 return Refused(
                     f"seq {tx.seq} is too far above {next_seq}, the next one of lane {tx.lane}",
@@ -205,5 +207,5 @@ class Gateway:
                 return TooLarge(f"the transaction has more than {TX_OCTETS} octets", field="payload", fix="send less")
             case "UNKNOWN_SENDER" | "TOO_MANY_LANES" as rule:
                 return rule_refused(Receipt(bytes(32), 0, 0, LedgerCode[rule], b""))
-            case other:
-                return Unavailable(f"consensus takes no transactions here: {other}", fix="use another node")
+            case reason:
+                return Unavailable(f"consensus takes no transactions here: {reason}", fix="use another node")

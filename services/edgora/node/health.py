@@ -28,51 +28,53 @@ class Health:
 
     async def status(self) -> rest.Status:
         """Return the body of /v1/status. Raises Unavailable if the consensus half cannot be reached."""
-        found, market, follower = await self._consensus.status(), self._member.market, self._member.follower
-        seen = follower.chain_seen(self._member.clock.now_ms())
-        unseen = sentence(Reason("CHAIN_NOT_SEEN_SINCE", "", (market.chain_seen_ms(),)))
-        round_, trouble, missing = market.round_state(), self._trouble(), self._missing()
+        status, market, follower = await self._consensus.status(), self._member.market, self._member.follower
+        chain_seen = follower.chain_seen(self._member.clock.now_ms())
+        unseen_text = sentence(Reason("CHAIN_NOT_SEEN_SINCE", "", (market.chain_seen_ms(),)))
+        round_, trouble, missing = market.round_state(), self._chain_trouble(), self._missing_deposits()
         return views.like(
             rest.Status,
-            found,
-            sentence=consensus_sentence(found),
+            status,
+            sentence=consensus_sentence(status),
             server=self._member.index,
             follower_height=follower.height,
-            chain_seen=seen,
-            chain_sentence=trouble or missing or ("a quorum of validators sees the chain" if seen else unseen),
+            chain_seen=chain_seen,
+            chain_sentence=trouble
+            or missing
+            or ("a quorum of validators sees the chain" if chain_seen else unseen_text),
             chain_trouble=trouble,
             chain_missing=missing,
             open_tasks=len(market.core.state.open),
             running=self._running(),
             round=None if round_ is None else round_.instance.round,
             duties={duty.name: duty.says for duty in self._duties},
-            voters=[views.like(rest.Voter, voter) for voter in found.voters],
+            voters=[views.like(rest.Voter, voter) for voter in status.voters],
         )
 
     def chain_lag_s(self) -> int:
         return next((duty.lag_s for duty in self._duties if isinstance(duty, ChainFacts)), 0)
 
-    def _memories(self) -> Iterator[ChainMemory]:
+    def _chain_memories(self) -> Iterator[ChainMemory]:
         return (duty.memory for duty in self._duties if isinstance(duty, ChainFacts))
 
-    def _trouble(self) -> str:
-        return next((f"{memory.trouble}; {memory.fix}" for memory in self._memories() if memory.trouble), "")
+    def _chain_trouble(self) -> str:
+        return next((f"{memory.trouble}; {memory.fix}" for memory in self._chain_memories() if memory.trouble), "")
 
-    def _missing(self) -> str:
-        return next((memory.log.missing for memory in self._memories()), "")
+    def _missing_deposits(self) -> str:
+        return next((memory.log.missing for memory in self._chain_memories()), "")
 
     def figures(self) -> dict[str, float]:
         """Return the market and chain gauges for /metrics. Ages are measured with this node's clock."""
         market, now = self._member.market, self._member.ledger_ms()
-        unpaid = [task.ended_ms for task in market.tasks(TaskState.FINAL, TaskState.CERTIFIED)]
+        unpaid_since = [task.ended_ms for task in market.tasks(TaskState.FINAL, TaskState.CERTIFIED)]
         round_ = market.round_state()
         return {
             "open_tasks": len(market.core.state.open),
             "round_age_seconds": 0.0 if round_ is None else max(0, now - round_.opened_ms) / 1000,
-            "unsettled_receipts": len(unpaid),
-            "unsettled_age_seconds": max(0, now - min(unpaid, default=now)) / 1000,
+            "unsettled_receipts": len(unpaid_since),
+            "unsettled_age_seconds": max(0, now - min(unpaid_since, default=now)) / 1000,
             "chain_seen": float(self._member.follower.chain_seen(now)),
-            "chain_trouble": float(bool(self._trouble())),
+            "chain_trouble": float(bool(self._chain_trouble())),
         }
 
     async def ready(self) -> rest.Health:
@@ -82,17 +84,17 @@ class Health:
         lags by at most one consensus window of blocks.
         """
         try:
-            found = await self._consensus.status()
+            status = await self._consensus.status()
         except Unavailable as error:
             return rest.Health(ok=False, detail=f"the consensus half is away: {error.detail}")
         height = self._member.follower.height
-        behind = found.committed_height - height
-        if found.alarm is not None:
-            return rest.Health(ok=False, detail=f"alarm: {found.alarm}")
-        if not found.view_active:
-            return rest.Health(ok=False, detail=consensus_sentence(found))
-        if found.waiting in {"SYNCING", "NO_QUORUM"} or behind > self._member.genesis.consensus.window:
-            return rest.Health(ok=False, detail=f"{behind} blocks behind; {consensus_sentence(found)}")
+        behind = status.committed_height - height
+        if status.alarm is not None:
+            return rest.Health(ok=False, detail=f"alarm: {status.alarm}")
+        if not status.view_active:
+            return rest.Health(ok=False, detail=consensus_sentence(status))
+        if status.waiting in {"SYNCING", "NO_QUORUM"} or behind > self._member.genesis.consensus.window:
+            return rest.Health(ok=False, detail=f"{behind} blocks behind; {consensus_sentence(status)}")
         return rest.Health(ok=True, detail=f"height {height}")
 
 

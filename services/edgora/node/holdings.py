@@ -24,9 +24,9 @@ AGAIN_S = 5
 class Holdings:
     """An index of the blobs within one quota. It chooses which blobs to evict, and the caller deletes them."""
 
-    def __init__(self, room: int, needed: Callable[[bytes], bool]) -> None:
-        """`room` is the quota in bytes. `needed` returns whether the blob with a given key must be kept."""
-        self._quota, self._needed = room, needed
+    def __init__(self, quota: int, is_needed: Callable[[bytes], bool]) -> None:
+        """`quota` is the quota in bytes. `is_needed` returns whether the blob with a given key must be kept."""
+        self._quota, self._is_needed = quota, is_needed
         self._blobs: dict[Owner, OrderedDict[bytes, int]] = {}
         """For each owner, blob sizes by key, least recently used first."""
         self._owners: dict[bytes, Owner] = {}
@@ -42,11 +42,11 @@ class Holdings:
 
     def add(self, owner: Owner, key: bytes, octets: int) -> list[bytes]:
         """Add a key and return the keys evicted for it. Raises TooMany, without any change, if it does not fit."""
-        gone = [] if key in self else self._to_evict(owner, max(octets, BLOCK))
-        for name in gone:
-            self.drop(name)
+        evicted = [] if key in self else self._choose_victims(owner, max(octets, BLOCK))
+        for victim in evicted:
+            self.drop(victim)
         self.enter(owner, key, octets)
-        return gone
+        return evicted
 
     def enter(self, owner: Owner, key: bytes, octets: int) -> None:
         """Add a blob that is already on disk, without checking the quota."""
@@ -73,31 +73,31 @@ class Holdings:
         if key in self._owners:
             self._blobs[self._owners[key]].move_to_end(key)
 
-    def _to_evict(self, owner: Owner, octets: int) -> list[bytes]:
+    def _choose_victims(self, owner: Owner, octets: int) -> list[bytes]:
         """Return the keys to evict so that `owner` can store `octets` more bytes. Raises TooMany."""
-        own, left, gone = self._sizes[owner] + octets, self._quota - self.octets, list[bytes]()
-        if own <= left:
-            return gone
-        largest = [(-own if holder == owner else -size, holder) for holder, size in self._sizes.items()]
+        owner_total, free, victims = self._sizes[owner] + octets, self._quota - self.octets, list[bytes]()
+        if owner_total <= free:
+            return victims
+        largest = [(-owner_total if holder == owner else -size, holder) for holder, size in self._sizes.items()]
         heapify(largest)
-        idle: dict[Owner, Iterator[tuple[bytes, int]]] = {}
-        while own > left:
-            if not largest or -largest[0][0] < own:
+        candidates: dict[Owner, Iterator[tuple[bytes, int]]] = {}
+        while owner_total > free:
+            if not largest or -largest[0][0] < owner_total:
                 raise TooMany(
                     f"{self.octets} of {self._quota} octets are taken here, {self._sizes[owner]} of them by you",
                     retry_after_s=AGAIN_S,
                     fix="use another node, or wait until tasks have ended",
                 )
             size, holder = largest[0]
-            name, freed = next(idle.setdefault(holder, self._evictable(holder)), (b"", 0))
+            key, freed = next(candidates.setdefault(holder, self._evictable(holder)), (b"", 0))
             if not freed:
                 heappop(largest)
                 continue
-            gone.append(name)
-            left += freed
-            own -= freed if holder == owner else 0
+            victims.append(key)
+            free += freed
+            owner_total -= freed if holder == owner else 0
             heapreplace(largest, (size + freed, holder))
-        return gone
+        return victims
 
     def _evictable(self, owner: Owner) -> Iterator[tuple[bytes, int]]:
-        return ((key, octets) for key, octets in self._blobs[owner].items() if not self._needed(key))
+        return ((key, octets) for key, octets in self._blobs[owner].items() if not self._is_needed(key))

@@ -16,11 +16,11 @@ from edgora.wire.pbft import TrafficClass
 
 __all__ = ["Frame", "Inbox"]
 
-_PEER_OCTETS = 2 * 2**20
+_MAX_PEER_OCTETS = 2 * 2**20
 """The buffer limit per peer and traffic class, in bytes."""
-_CLIENT_TXS = 20_000
+_MAX_CLIENT_TXS = 20_000
 """The maximum number of queued client transactions."""
-_REVERSED = 8
+_REVERSE_EVERY = 8
 """The priority of the traffic classes is reversed once per this many inputs."""
 
 
@@ -39,60 +39,60 @@ class Inbox:
     """A priority queue with many producers and one consumer, all on the same event loop."""
 
     def __init__(self) -> None:
-        self._own: deque[TimerFired | Verified] = deque()
+        self._own_events: deque[TimerFired | Verified] = deque()
         self._queues: dict[TrafficClass, deque[Frame | ClientTx]] = {traffic: deque() for traffic in TrafficClass}
         self._octets: dict[tuple[int, TrafficClass], int] = {}
-        self._clients = 0
-        self._taken = 0
-        self._filled = asyncio.Event()
+        self._client_txs = 0
+        self._take_count = 0
+        self._not_empty = asyncio.Event()
         self._space_freed = asyncio.Event()
 
     def put_own(self, event: TimerFired | Verified) -> None:
-        self._own.append(event)
-        self._filled.set()
+        self._own_events.append(event)
+        self._not_empty.set()
 
     def put_client(self, tx: ClientTx) -> bool:
         """Queue a client transaction. Return False if the queue is full."""
-        if self._clients >= _CLIENT_TXS:
+        if self._client_txs >= _MAX_CLIENT_TXS:
             return False
-        self._clients += 1
+        self._client_txs += 1
         self._queues[TrafficClass.GOSSIP].append(tx)
-        self._filled.set()
+        self._not_empty.set()
         return True
 
     async def put_frame(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
         """Queue a frame. Wait first if the peer's buffer for this traffic class is full."""
         key = (peer, traffic)
-        while self._octets.get(key, 0) >= _PEER_OCTETS:
+        while self._octets.get(key, 0) >= _MAX_PEER_OCTETS:
             self._space_freed.clear()
             await self._space_freed.wait()
         self._octets[key] = self._octets.get(key, 0) + len(data)
         self._queues[traffic].append(Frame(peer, traffic, data))
-        self._filled.set()
+        self._not_empty.set()
 
     async def ready(self) -> None:
         """Wait until there is something to take."""
-        await self._filled.wait()
+        await self._not_empty.wait()
 
     def take(self) -> Item | None:
         """Remove and return the next input, or None if the inbox is empty."""
-        self._taken += 1
-        if self._own:
-            return self._own.popleft()
-        for traffic in reversed(TrafficClass) if self._taken % _REVERSED == 0 else TrafficClass:
+        self._take_count += 1
+        if self._own_events:
+            return self._own_events.popleft()
+        for traffic in reversed(TrafficClass) if self._take_count % _REVERSE_EVERY == 0 else TrafficClass:
             if self._queues[traffic]:
                 item = self._queues[traffic].popleft()
-                self._note_taken(item)
+                self._release_space(item)
                 return item
-        self._filled.clear()
+        self._not_empty.clear()
         return None
 
-    def _note_taken(self, item: Frame | ClientTx) -> None:
+    def _release_space(self, item: Frame | ClientTx) -> None:
         if isinstance(item, ClientTx):
-            self._clients -= 1
+            self._client_txs -= 1
             return
         key = (item.peer, item.traffic)
         before = self._octets[key]
         self._octets[key] = before - len(item.data)
-        if before >= _PEER_OCTETS > self._octets[key]:
+        if before >= _MAX_PEER_OCTETS > self._octets[key]:
             self._space_freed.set()

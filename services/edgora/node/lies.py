@@ -63,7 +63,7 @@ __all__ = [
 Chosen = Callable[[], Lie | None]
 """Returns the active lie, or None. It is called at every opportunity to lie."""
 
-_REMEMBERED = 256
+_KEPT_HEADERS = 256
 """The number of forged headers kept: enough for a window of blocks and 63 backups."""
 _REREAD_NS = 100_000_000
 """The interval at which `WrongClock` rereads its offset file."""
@@ -92,9 +92,9 @@ class LieFile:
         if lie is None:
             self._path.unlink(missing_ok=True)
             return
-        new = self._path.with_suffix(".new")
-        new.write_text(lie + "\n")
-        new.replace(self._path)
+        temporary = self._path.with_suffix(".new")
+        temporary.write_text(lie + "\n")
+        temporary.replace(self._path)
 
 
 def chosen_lie(word: str) -> Lie | None:
@@ -110,26 +110,26 @@ class WrongClock(SystemClock):
     """The system clock plus an offset in milliseconds, read from the file `clock` next to the lie file."""
 
     def __init__(self, lie_file: Path) -> None:
-        self._path, self._off_ns, self._reread_at = _clock_file(lie_file), 0, 0
+        self._path, self._offset_ns, self._reread_at = _clock_file(lie_file), 0, 0
         super().__init__(self._wrong_ns)
 
     def _wrong_ns(self) -> int:
-        steady = time.monotonic_ns()
-        if steady >= self._reread_at:
-            self._reread_at = steady + _REREAD_NS
+        monotonic_ns = time.monotonic_ns()
+        if monotonic_ns >= self._reread_at:
+            self._reread_at = monotonic_ns + _REREAD_NS
             try:
-                self._off_ns = int(self._path.read_text()) * 1_000_000
+                self._offset_ns = int(self._path.read_text()) * 1_000_000
             except (FileNotFoundError, ValueError):
-                self._off_ns = 0
-        return time.time_ns() + self._off_ns
+                self._offset_ns = 0
+        return time.time_ns() + self._offset_ns
 
 
-def set_clock(lie_file: Path, off_ms: int) -> None:
+def set_clock(lie_file: Path, offset_ms: int) -> None:
     """Set the clock offset of a running node. An offset of 0 restores the correct time."""
     path = _clock_file(lie_file)
-    new = path.with_suffix(".new")
-    new.write_text(f"{off_ms}\n")
-    new.replace(path)
+    temporary = path.with_suffix(".new")
+    temporary.write_text(f"{offset_ms}\n")
+    temporary.replace(path)
 
 
 def _clock_file(lie_file: Path) -> Path:
@@ -148,8 +148,8 @@ class EquivocatingLinks:
     """
 
     def __init__(self, links: Transport, key: SigningKey, domain: Domain, chosen: Chosen) -> None:
-        self._links, self._key, self._domain, self._chosen = links, key, domain, chosen
-        self._forged = Latest[tuple[int, int, int], Header](_REMEMBERED)
+        self._links, self._key, self._domain, self._active_lie = links, key, domain, chosen
+        self._forged = Latest[tuple[int, int, int], Header](_KEPT_HEADERS)
         """The forged header that was sent, by (peer, view, height)."""
 
     @property
@@ -163,22 +163,22 @@ class EquivocatingLinks:
         await self._links.start(receiver, boot_nonce)
 
     def send(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
-        if traffic is TrafficClass.CONSENSUS and self._chosen() is Lie.EQUIVOCATE:
-            data = self._rewritten(peer, data)
+        if traffic is TrafficClass.CONSENSUS and self._active_lie() is Lie.EQUIVOCATE:
+            data = self._forge_proposal(peer, data)
         self._links.send(peer, traffic, data)
 
-    def _rewritten(self, peer: int, data: bytes) -> bytes:
+    def _forge_proposal(self, peer: int, data: bytes) -> bytes:
         message = decode_message(data)
         if not isinstance(message, PrePrepare):
             return data
         header = message.header
-        other = msgspec.structs.replace(header, time_ms=header.time_ms + 1 + list(self.peers).index(peer))
-        below = self._forged.get((peer, message.view, header.height - 1))
-        if below is not None:
-            other = msgspec.structs.replace(other, parent=below.struct_hash())
-        self._forged[peer, message.view, header.height] = other
-        signature = self._key.sign(message.vote(other.struct_hash()).digest(self._domain))
-        return encode_message(msgspec.structs.replace(message, header=other, signature=signature))
+        forged = msgspec.structs.replace(header, time_ms=header.time_ms + 1 + list(self.peers).index(peer))
+        forged_parent = self._forged.get((peer, message.view, header.height - 1))
+        if forged_parent is not None:
+            forged = msgspec.structs.replace(forged, parent=forged_parent.struct_hash())
+        self._forged[peer, message.view, header.height] = forged
+        signature = self._key.sign(message.vote(forged.struct_hash()).digest(self._domain))
+        return encode_message(msgspec.structs.replace(message, header=forged, signature=signature))
 
     async def call(self, peer: int, request: bytes, timeout_ms: int) -> bytes:
         return await self._links.call(peer, request, timeout_ms)
@@ -196,19 +196,19 @@ class EquivocatingLinks:
 # ---- false allocation ------------------------------------------------------------------------------------------------
 
 
-def _forbidden(table: Table, own: int) -> Pairs:
+def _forbidden_pairs(table: Table, own_id: int) -> Pairs:
     """Return (task, server) pairs that the rules refuse.
 
-    The first option that exists is used: a pair that the table does not allow, more fuel than server `own` has room
+    The first option that exists is used: a pair that the table does not allow, more fuel than server `own_id` has room
     for, or a server that does not exist.
     """
     for j, row in enumerate(table.ok):
-        for i, good in enumerate(row):
-            if not good:
+        for i, allowed in enumerate(row):
+            if not allowed:
                 return ((j, table.ids[i]),)
-    place = table.place.get(own)
-    if place is not None and sum(row[place] for row in table.weight) > table.room[place]:
-        return tuple((j, own) for j in range(len(table.ok)))
+    column = table.place.get(own_id)
+    if column is not None and sum(row[column] for row in table.weight) > table.room[column]:
+        return tuple((j, own_id) for j in range(len(table.ok)))
     return ((0, max(table.ids) + 1),)
 
 
@@ -216,11 +216,11 @@ def false_plans(instance: RoundInstance, own: int) -> tuple[Allocation, Allocati
     """Return two false proposals: the greedy plan with twice its true value, and a plan that breaks the rules."""
     table, digest = round_table(instance), instance_digest(instance)
     best = greedy(table)
-    pairs = _forbidden(table, own)
-    known = plan_value(table, [pair for pair in pairs if pair[1] in table.place])
+    pairs = _forbidden_pairs(table, own)
+    value = plan_value(table, [pair for pair in pairs if pair[1] in table.place])
     return (
         Allocation(instance.round, digest, best.pairs, to_u128(2 * best.value + 1), None, "false-value", 0),
-        Allocation(instance.round, digest, pairs, to_u128(max(known, 0)), None, "false-pairs", 0),
+        Allocation(instance.round, digest, pairs, to_u128(max(value, 0)), None, "false-pairs", 0),
     )
 
 
@@ -230,22 +230,22 @@ class FalseAllocations:
     name = "false allocations"
 
     def __init__(self, member: Member, chosen: Chosen) -> None:
-        self._member, self._chosen = member, chosen
+        self._member, self._active_lie = member, chosen
         self.says = "honest so far"
-        self._opened: asyncio.Queue[RoundInstance] = asyncio.Queue()
+        self._open_rounds: asyncio.Queue[RoundInstance] = asyncio.Queue()
         member.follower.listen(self._on_block)
 
     def _on_block(self, step: Step) -> None:
-        if self._chosen() is not Lie.FALSE_ALLOCATION:
+        if self._active_lie() is not Lie.FALSE_ALLOCATION:
             return
         now = self._member.clock.now_ms()
         for item in step.events:
             if isinstance(item.event, RoundOpened) and now <= item.event.closes_ms:
-                self._opened.put_nowait(item.event.instance)
+                self._open_rounds.put_nowait(item.event.instance)
 
     async def run(self) -> None:
         while True:
-            instance = await self._opened.get()
+            instance = await self._open_rounds.get()
             try:
                 await asyncio.gather(*(self._propose(plan) for plan in false_plans(instance, self._member.index)))
             except EdgoraError as error:
@@ -267,7 +267,7 @@ class FalsifyingRunner:
     """
 
     def __init__(self, runner: Runner, chosen: Chosen) -> None:
-        self._runner, self._chosen = runner, chosen
+        self._runner, self._active_lie = runner, chosen
 
     @property
     def slots(self) -> int:
@@ -275,11 +275,11 @@ class FalsifyingRunner:
 
     async def run(self, job: Job) -> RunResult:
         outcome = await self._runner.run(job)
-        if outcome.code is not ResultCode.OK or self._chosen() is not Lie.FALSE_RESULT:
+        if outcome.code is not ResultCode.OK or self._active_lie() is not Lie.FALSE_RESULT:
             return outcome
         output = outcome.output or b"\xff"
-        false = output[:-1] + bytes((output[-1] ^ 0xFF,))
-        return RunResult(outcome.code, false, outcome.fuel_used, outcome.wall_ms, outcome.reason)
+        falsified = output[:-1] + bytes((output[-1] ^ 0xFF,))
+        return RunResult(outcome.code, falsified, outcome.fuel_used, outcome.wall_ms, outcome.reason)
 
     async def check(self, wasm: bytes) -> ModuleInfo:
         return await self._runner.check(wasm)
@@ -302,8 +302,8 @@ class FalseSeals(TaskRunner):
 
     def __init__(self, chosen: Chosen, genesis: Genesis, keys: ContentKeys, runner: Runner) -> None:
         super().__init__(genesis, keys, runner)
-        self._chosen = chosen
+        self._active_lie = chosen
 
     def sealed(self, record: InputRecord, key: ContentKey, digest: bytes, output: bytes) -> Envelope:
-        lies = self._chosen() is Lie.FALSE_SEAL
-        return super().sealed(record, key, digest, output + b"\xff" if lies else output)
+        is_lying = self._active_lie() is Lie.FALSE_SEAL
+        return super().sealed(record, key, digest, output + b"\xff" if is_lying else output)

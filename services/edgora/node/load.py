@@ -45,30 +45,30 @@ class Load:
         """`index` is this node's server id."""
         self._clock_s, self._index = clock_s, index
         self._begun: dict[int, float] = {}
-        self._numbers = count()
-        self._opened: dict[bytes, tuple[int, bool]] = {}
+        self._request_ids = count()
+        self._unassigned: dict[bytes, tuple[int, bool]] = {}
         """Unassigned tasks, oldest first: (ledger time of opening in ms, whether this node is the source)."""
         self._assigned = deque[tuple[float, int, bool]]()
         """Recently assigned tasks: (local time of assignment, ledger time of opening, whether this node is the source).
         """
         self._waiting = 0
         """The number of unassigned tasks that were opened after the oldest task in `_assigned`."""
-        self._next_s = self._turn_s = 0.0
-        """`_next_s` is when the next task may be accepted. `_turn_s` is the retry time of the last refused client."""
+        self._next_accept_s = self._last_retry_s = 0.0
+        """`_next_accept_s` is when the next task may be accepted. `_last_retry_s` is the retry time of the last refused client."""
 
     def block(self, happened: Iterable[tuple[int, msgspec.Struct]]) -> None:
         """Update the statistics from the events of an applied block, given as (header time in ms, event)."""
         for time_ms, event in happened:
             if isinstance(event, TaskOpened):
-                self._opened[event.offer_id] = time_ms, event.offer.source == self._index
+                self._unassigned[event.offer_id] = time_ms, event.offer.source == self._index
             elif isinstance(event, TaskAssigned):
-                since_ms, ours = self._opened.pop(event.offer_id, (time_ms, False))
-                self._assigned.append((self._clock_s(), since_ms, ours))
+                opened_ms, is_local = self._unassigned.pop(event.offer_id, (time_ms, False))
+                self._assigned.append((self._clock_s(), opened_ms, is_local))
             elif isinstance(event, TaskEnded):
-                self._opened.pop(event.offer_id, None)
+                self._unassigned.pop(event.offer_id, None)
         self._forget()
-        oldest_ms = min((since_ms for _, since_ms, _ in self._assigned), default=0)
-        newer = takewhile(lambda task: task[0] > oldest_ms, reversed(self._opened.values()))
+        oldest_ms = min((opened_ms for _, opened_ms, _ in self._assigned), default=0)
+        newer = takewhile(lambda task: task[0] > oldest_ms, reversed(self._unassigned.values()))
         self._waiting = sum(1 for _ in newer)
 
     def _forget(self) -> None:
@@ -80,25 +80,25 @@ class Load:
         self._forget()
         if self._waiting < MANY or not self._assigned:
             return
-        now, waits_s = self._clock_s(), self._waiting * RECENT_S / len(self._assigned)
-        ours_per_s = max(1, sum(ours for *_, ours in self._assigned)) / RECENT_S
+        now, wait_s = self._clock_s(), self._waiting * RECENT_S / len(self._assigned)
+        local_per_s = max(1, sum(is_local for *_, is_local in self._assigned)) / RECENT_S
         # Accept tasks faster than they are assigned while the wait is below SLOW_S, and slower while it is above.
-        apart_s = 1 / (ours_per_s * max(0.25, 1.5 - waits_s / SLOW_S / 2))
-        due_s = max(self._next_s, now - BURST_S)
+        interval_s = 1 / (local_per_s * max(0.25, 1.5 - wait_s / SLOW_S / 2))
+        due_s = max(self._next_accept_s, now - BURST_S)
         if due_s <= now:
-            self._next_s = due_s + apart_s
+            self._next_accept_s = due_s + interval_s
             return
-        self._turn_s = max(self._turn_s, now + waits_s) + apart_s
+        self._last_retry_s = max(self._last_retry_s, now + wait_s) + interval_s
         raise TooMany(
-            f"all servers are busy: {self._waiting} tasks wait for one, each for about {waits_s:.1f} s",
-            retry_after_s=min(max(1, round(self._turn_s - now)), LONGEST_S),
+            f"all servers are busy: {self._waiting} tasks wait for one, each for about {wait_s:.1f} s",
+            retry_after_s=min(max(1, round(self._last_retry_s - now)), LONGEST_S),
             fix="send the identical request again after that time",
         )
 
     @contextmanager
     def one_more(self) -> Iterator[None]:
         """Count a request as in progress during the `with` block. Raises TooMany if the node is overloaded."""
-        now, number = self._clock_s(), next(self._numbers)
+        now, request_id = self._clock_s(), next(self._request_ids)
         waited_s = now - next(iter(self._begun.values()), now)
         if len(self._begun) >= MOST or (len(self._begun) >= MANY and waited_s > SLOW_S):
             raise TooMany(
@@ -106,8 +106,8 @@ class Load:
                 retry_after_s=max(1, round(waited_s)),
                 fix="send the identical request again after that time, or use another node",
             )
-        self._begun[number] = now
+        self._begun[request_id] = now
         try:
             yield
         finally:
-            del self._begun[number]
+            del self._begun[request_id]

@@ -24,21 +24,21 @@ class LocalConsensus:
         return await self._driver.submit(tx, tx_hash)
 
     async def status(self) -> ConsensusStatus:
-        driver, found = self._driver, self._driver.status()
-        servers = found.servers
+        driver, replica = self._driver, self._driver.status()
+        servers = replica.servers
         links = {link.peer: link for link in self._transport.links() if link.peer in servers}
-        peers = {servers[peer.index]: peer for peer in found.peers}
-        need = quorum(len(servers))
-        committing = found.waiting.code == "commit"
-        voted = {servers[index] for index in (found.votes.committed if committing else found.votes.prepared)}
-        waiting = CONSENSUS[found.waiting.code].status
-        if waiting not in {"ALARM", "SYNCING"} and 1 + sum(link.connected for link in links.values()) < need:
+        peers = {servers[peer.index]: peer for peer in replica.peers}
+        quorum_size = quorum(len(servers))
+        committing = replica.waiting.code == "commit"
+        voted = {servers[index] for index in (replica.votes.committed if committing else replica.votes.prepared)}
+        waiting = CONSENSUS[replica.waiting.code].status
+        if waiting not in {"ALARM", "SYNCING"} and 1 + sum(link.connected for link in links.values()) < quorum_size:
             waiting = "NO_QUORUM"
         quiet_ms = driver.quiet_ms()
 
-        def voter(index: int, address: bytes) -> VoterView:
+        def voter_view(index: int, address: bytes) -> VoterView:
             if index == self._index:
-                return VoterView(index, address, True, 0, found.height, found.view, index in voted)
+                return VoterView(index, address, True, 0, replica.height, replica.view, index in voted)
             link, peer = links.get(index), peers.get(index)
             ages = (link.heard_ms_ago if link else None, peer.age_ms if peer else None)
             return VoterView(
@@ -53,30 +53,30 @@ class LocalConsensus:
             )
 
         return ConsensusStatus(
-            epoch=found.epoch,
-            view=found.view,
-            view_active=found.active,
-            primary=servers[found.primary],
+            epoch=replica.epoch,
+            view=replica.view,
+            view_active=replica.active,
+            primary=servers[replica.primary],
             own_index=self._index,
             validators=len(servers),
-            quorum=need,
-            committed_height=found.height,
-            committed_hash=found.block_hash,
+            quorum=quorum_size,
+            committed_height=replica.height,
+            committed_hash=replica.block_hash,
             executed_height=driver.stored_height,
-            header_time_ms=found.time_ms,
-            stable_checkpoint=found.checkpoint,
-            pool_txs=found.pool,
+            header_time_ms=replica.time_ms,
+            stable_checkpoint=replica.checkpoint,
+            pool_txs=replica.pool,
             waiting=waiting,
-            waiting_since_ms=min(quiet_ms, found.oldest_wait_ms) if found.pool else quiet_ms,
-            next_height=found.votes.height,
-            votes=found.waiting.numbers["have"] if waiting == "VIEW_CHANGE" else len(voted),
-            timeout_ms=found.timeout_ms,
+            waiting_since_ms=min(quiet_ms, replica.oldest_wait_ms) if replica.pool else quiet_ms,
+            next_height=replica.votes.height,
+            votes=replica.waiting.numbers["have"] if waiting == "VIEW_CHANGE" else len(voted),
+            timeout_ms=replica.timeout_ms,
             view_changes=driver.view_changes,
-            alarm=driver.alarm or found.halted,
-            voters=tuple(map(voter, servers, found.validators)),
+            alarm=driver.alarm or replica.halted,
+            voters=tuple(map(voter_view, servers, replica.validators)),
             steps=tuple(driver.steps),
             checkpoints=tuple(driver.checkpoints),
-            evidence=tuple(EvidenceView(item.offence, item.accused, encode(item)) for item in found.evidence),
+            evidence=tuple(EvidenceView(item.offence, item.accused, encode(item)) for item in replica.evidence),
         )
 
     def heights(self) -> AsyncIterator[int]:

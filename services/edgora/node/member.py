@@ -22,11 +22,11 @@ from edgora.wire.ledger import Kind, OrderedTx, Receipt, Tx
 __all__ = ["Member", "within"]
 
 
-async def within(seconds: float, happens: Awaitable[object]) -> None:
-    """Await `happens` for at most `seconds`. On timeout, cancel it and return without an error."""
+async def within(seconds: float, awaitable: Awaitable[object]) -> None:
+    """Await `awaitable` for at most `seconds`. On timeout, cancel it and return without an error."""
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(seconds):  # not wait_for: Python 3.11's may swallow a cancellation
-            await happens
+            await awaitable
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,8 +75,14 @@ class Member:
         await within(seconds, self.follower.moved())
 
     def over(
-        self, task: bytes, stage: Stage, began_ms: int, *which: int, error: str | None = None, **attributes: Attribute
+        self,
+        task: bytes,
+        stage: Stage,
+        began_ms: int,
+        *span_key: int,
+        error: str | None = None,
+        **attributes: Attribute,
     ) -> None:
-        """Record a tracing span for a task stage that ends now. `which` distinguishes spans of the same stage."""
+        """Record a tracing span for a task stage that ends now. `span_key` distinguishes spans of the same stage."""
         if self.tracing.on:
-            self.tracing.span(Span(task, stage, began_ms, self.clock.now_ms(), which, attributes, error or None))
+            self.tracing.span(Span(task, stage, began_ms, self.clock.now_ms(), span_key, attributes, error or None))

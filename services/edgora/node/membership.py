@@ -17,19 +17,23 @@ def membership(executor: Executor, genesis: Genesis) -> rest.Membership:
     founders = [Member(founder.address, i, founder.link_key) for i, founder in enumerate(genesis.validators)]
     server_of = dict(zip(members.addresses, members.servers, strict=True))
     proposed: dict[NextMembers, list[int]] = {}
-    for validator, wanted in members.approvals.items():
-        proposed.setdefault(wanted, []).append(server_of[validator])
+    for validator, change in members.approvals.items():
+        proposed.setdefault(change, []).append(server_of[validator])
     return rest.Membership(
         can_change=members.can_change(executor.upgrades.version(executor.height + 1)),
         validators=_validators(founders if members.term is None else members.term.members),
         upcoming=_next(upcoming.number, upcoming.members, upcoming.first_height) if upcoming else None,
-        proposed=[_next(wanted.epoch, wanted.members, None, servers) for wanted, servers in proposed.items()],
+        proposed=[_next(change.epoch, change.members, None, servers) for change, servers in proposed.items()],
     )
 
 
-def _next(epoch: int, members: Sequence[Member], first: int | None, servers: Sequence[int] = ()) -> rest.NextValidators:
+def _next(
+    epoch: int, members: Sequence[Member], first_height: int | None, approvers: Sequence[int] = ()
+) -> rest.NextValidators:
     validators = _validators(members)
-    return rest.NextValidators(epoch=epoch, validators=validators, first_height=first, approved_by=sorted(servers))
+    return rest.NextValidators(
+        epoch=epoch, validators=validators, first_height=first_height, approved_by=sorted(approvers)
+    )
 
 
 def _validators(members: Sequence[Member]) -> list[rest.Validator]:

@@ -85,30 +85,30 @@ class Outbox:
         self.key, self._domain, self._ledger, self._consensus = key, domain, ledger, consensus
         self._valid_blocks = valid_blocks
         self.orders: list[_Order] = []
-        self._signed_anew = asyncio.Event()
+        self._newly_signed = asyncio.Event()
 
     async def send(self, kind: Kind, payload: bytes, *, offer_id: bytes = b"") -> Receipt:
         """Submit a payload and wait for its receipt. There is no timeout; cancel the call to stop waiting."""
         order = _Order(kind, lane_of(kind, offer_id), payload, asyncio.get_running_loop().create_future())
         self.orders.append(order)
-        self._number(order)
+        self._assign_seq(order)
         await self._submit(order)
         # Shielded: the transaction may still be executed after a cancellation, so the order must keep its number.
         return await asyncio.shield(order.done)
 
-    def _number(self, order: _Order) -> None:
+    def _assign_seq(self, order: _Order) -> None:
         """Give the order the lane's next free number and sign it."""
-        taken = [other.seq + 1 for other in self.orders if other.lane == order.lane and other is not order]
-        order.seq = max([self._ledger.next_seq(self.key.address, order.lane), *taken])
+        next_seqs = [other.seq + 1 for other in self.orders if other.lane == order.lane and other is not order]
+        order.seq = max([self._ledger.next_seq(self.key.address, order.lane), *next_seqs])
         self._sign(order)
 
     def _sign(self, order: _Order) -> None:
-        earlier = [signed.tx.valid_until + 1 for signed in order.txs.values() if signed.tx.seq == order.seq]
-        until = max([self._ledger.height + self._valid_blocks, *earlier])
-        tx = Tx(int(order.kind), self.key.address, order.lane, order.seq, until, order.payload)
+        later_heights = [signed.tx.valid_until + 1 for signed in order.txs.values() if signed.tx.seq == order.seq]
+        valid_until = max([self._ledger.height + self._valid_blocks, *later_heights])
+        tx = Tx(int(order.kind), self.key.address, order.lane, order.seq, valid_until, order.payload)
         digest = tx.digest(self._domain)
         order.txs[digest] = SignedTx(tx, self.key.sign(digest))
-        self._signed_anew.set()
+        self._newly_signed.set()
 
     async def _submit(self, order: _Order) -> None:
         digest, signed = order.newest
@@ -129,26 +129,26 @@ class Outbox:
                 order.done.set_result(receipt)
         for order in self.orders:
             if order.seq < self._ledger.next_seq(self.key.address, order.lane):
-                self._number(order)  # our pool refuses a used number, so there may never be a receipt
+                self._assign_seq(order)  # our pool refuses a used number, so there may never be a receipt
             elif order.newest[1].tx.valid_until < height:
                 self._sign(order)
 
     async def run(self) -> None:
         """Resend pending orders: immediately after they are signed again, and otherwise every second."""
-        offered: set[bytes] = set()
+        submitted: set[bytes] = set()
         while True:
-            offered &= {digest for order in self.orders for digest in order.txs}
+            submitted &= {digest for order in self.orders for digest in order.txs}
             for order in list(self.orders):
                 digest, _ = order.newest
-                if digest not in offered:
-                    offered.add(digest)
+                if digest not in submitted:
+                    submitted.add(digest)
                     await self._submit(order)
             try:
                 async with asyncio.timeout(OFFER_AGAIN_S):
-                    await self._signed_anew.wait()
+                    await self._newly_signed.wait()
             except TimeoutError:
-                offered.clear()
-            self._signed_anew.clear()
+                submitted.clear()
+            self._newly_signed.clear()
 
 
 Lanes = Outbox  # released name

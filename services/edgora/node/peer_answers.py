@@ -46,7 +46,7 @@ class PeerAnswers:
 
     def __init__(self, member: Member, directory: Directory, bulk: Bulk, keys: ContentKeys) -> None:
         self._member, self._directory, self._bulk, self._keys = member, directory, bulk, keys
-        self._shared = Latest[bytes, SharedKey](SHARED)
+        self._shared_keys = Latest[bytes, SharedKey](SHARED)
         """The keys shared with other servers, by the digest of the other server's RSA key."""
         self._partial = Latest[tuple[bytes, int], bytearray](PARTIAL)
         """Partly received results, by (offer id, executor)."""
@@ -66,77 +66,77 @@ class PeerAnswers:
             case peer.Describe():
                 return peer.Description(encode(self._directory.own()), self._directory.position_mm(self._member.index))
             case peer.GetModule():
-                return await self._module(request)
+                return await self._serve_module(request)
             case peer.GetInput() | peer.GetInputShared():
-                return await self._input(caller, request)
+                return await self._serve_input(caller, request)
             case peer.HoldResult():
-                return await self._hold(caller, request)
+                return await self._hold_result(caller, request)
             case peer.GetResult():
-                return await self._result(caller, request)
+                return await self._serve_result(caller, request)
 
-    async def _wait_until(self, holds: Callable[[], bool], refusal: str) -> None:
-        """Wait until `holds` returns True. Raises Refused with the message `refusal` after LAG_S."""
+    async def _wait_until(self, condition: Callable[[], bool], refusal: str) -> None:
+        """Wait until `condition` returns True. Raises Refused with the message `refusal` after LAG_S."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + LAG_S
-        while not holds():
-            left = deadline - loop.time()
-            if left <= 0:
+        while not condition():
+            remaining_s = deadline - loop.time()
+            if remaining_s <= 0:
                 raise Refused(refusal)
-            await self._member.moved_or(left)
+            await self._member.moved_or(remaining_s)
 
-    async def _record(self, room: Room, offer_id: bytes, kind: type[T], what: str) -> T:
+    async def _load_record(self, room: Room, offer_id: bytes, kind: type[T], label: str) -> T:
         record = await self._bulk.record(room, offer_id, kind)
         if record is None:
-            raise NotFound(f"the {what} of task 0x{offer_id.hex()} is not here")
+            raise NotFound(f"the {label} of task 0x{offer_id.hex()} is not here")
         return record
 
-    async def _module(self, request: peer.GetModule) -> peer.Chunk:
+    async def _serve_module(self, request: peer.GetModule) -> peer.Chunk:
         data = await self._bulk.get(Room.MODULES, request.digest)
         if data is None:
             raise NotFound(f"module 0x{request.digest.hex()} is not here")
         return peer.Chunk(len(data), data[request.offset : request.offset + peer.CHUNK])
 
-    async def _input(self, caller: int, request: peer.GetInput | peer.GetInputShared) -> peer.InputAnswer:
+    async def _serve_input(self, caller: int, request: peer.GetInput | peer.GetInputShared) -> peer.InputAnswer:
         member, offer_id = self._member, request.offer_id
         reason = f"server {caller} has neither an assignment nor an audit of this task"
         await self._wait_until(lambda: duties.may_fetch_input(member.market, offer_id, caller), reason)
         record = self._inputs.pop((offer_id, caller), None)
         if record is None or request.offset == 0:
-            record = await self._record(Room.INPUTS, offer_id, InputRecord, "input")
+            record = await self._load_record(Room.INPUTS, offer_id, InputRecord, "input")
         ciphertext = record.envelope.ciphertext
         if request.offset + peer.CHUNK < len(ciphertext):
             self._inputs[offer_id, caller] = record
         head = b""
         if request.offset == 0:
-            bare = msgspec.structs.replace(record.envelope, ciphertext=b"")
-            head = encode(await self._resealed(caller, record, bare, shared=isinstance(request, peer.GetInputShared)))
-        piece = ciphertext[request.offset : request.offset + peer.CHUNK]
-        return peer.InputAnswer(head, len(ciphertext), piece, record.result_key)
+            metadata = msgspec.structs.replace(record.envelope, ciphertext=b"")
+            head = encode(await self._reseal(caller, record, metadata, shared=isinstance(request, peer.GetInputShared)))
+        chunk = ciphertext[request.offset : request.offset + peer.CHUNK]
+        return peer.InputAnswer(head, len(ciphertext), chunk, record.result_key)
 
-    async def _resealed(self, caller: int, record: InputRecord, bare: Envelope, *, shared: bool) -> Envelope:
+    async def _reseal(self, caller: int, record: InputRecord, metadata: Envelope, *, shared: bool) -> Envelope:
         """Reseal the envelope for the caller only.
 
         With `shared`, use a key that is shared with the caller. Otherwise use the caller's RSA key directly.
         """
-        theirs = await self._directory.sealing_key(caller)
+        caller_key = await self._directory.sealing_key(caller)
         try:
             key = await self._keys.of(record)
         except SealError as error:
             raise Unavailable(error.detail) from None
         if not shared:
-            return reseal_with(bare, key, theirs)
-        if theirs.digest not in self._shared:
-            self._shared[theirs.digest] = SharedKey(theirs, secrets.token_bytes)
-        return self._shared[theirs.digest].reseal(bare, key, secrets.token_bytes)
+            return reseal_with(metadata, key, caller_key)
+        if caller_key.digest not in self._shared_keys:
+            self._shared_keys[caller_key.digest] = SharedKey(caller_key, secrets.token_bytes)
+        return self._shared_keys[caller_key.digest].reseal(metadata, key, secrets.token_bytes)
 
-    async def _hold(self, caller: int, request: peer.HoldResult) -> peer.Kept:
+    async def _hold_result(self, caller: int, request: peer.HoldResult) -> peer.Kept:
         member, offer_id = self._member, request.offer_id
         reason = f"server {caller} is not the executor of this task"
         await self._wait_until(lambda: duties.may_hold_result(member.market, offer_id, caller), reason)
-        whole = self._add_chunk(caller, request)
-        if whole is None:
+        sealed = self._add_chunk(caller, request)
+        if sealed is None:
             return peer.Kept(member.index, 0, None)
-        envelope = decode(whole, Envelope)
+        envelope = decode(sealed, Envelope)
         if envelope.cipher_digest != request.cipher_digest:
             raise Refused("the sealed result is not the announced one")
         record = encode(ResultRecord(offer_id, request.code, request.result_digest, envelope))
@@ -149,38 +149,38 @@ class PeerAnswers:
         """Buffer one chunk. Return the whole sealed result after the last chunk, and None before it."""
         if request.total > MAX_SEALED_RESULT or len(request.data) > peer.CHUNK:
             raise TooLarge(f"a result of {request.total} octets in chunks of {len(request.data)}")
-        name = (request.offer_id, caller)
+        key = (request.offer_id, caller)
         if request.offset == 0:
-            self._partial.pop(name, None)
-            self._partial[name] = bytearray()
-        partial = self._partial.get(name)
+            self._partial.pop(key, None)
+            self._partial[key] = bytearray()
+        partial = self._partial.get(key)
         if partial is None or len(partial) != request.offset:
             raise Refused(f"chunk at {request.offset} is out of order; start again at 0")
         partial += request.data
         if len(partial) < request.total:
             return None
-        del self._partial[name]
+        del self._partial[key]
         if len(partial) > request.total:
             raise Refused(f"{len(partial)} octets of an announced {request.total}")
         return bytes(partial)
 
-    def _serves(self, offer_id: bytes) -> bool:
+    def _may_serve(self, offer_id: bytes) -> bool:
         market, record = self._member.market, self._member.follower.archive.tasks.get(offer_id)
         if market.task(offer_id) is not None or record is None:
             return duties.may_serve_result(market, offer_id)
         return record.result is not None and record.cause in {None, TaskState.UNPAYABLE}  # known only to the archive
 
-    async def _result(self, caller: int, request: peer.GetResult) -> peer.ResultAnswer:
+    async def _serve_result(self, caller: int, request: peer.GetResult) -> peer.ResultAnswer:
         offer_id = request.offer_id
-        await self._wait_until(lambda: self._serves(offer_id), "this task's result is not served")
-        sending = self._results.pop((offer_id, caller), None)
-        if sending is None or request.offset == 0:
-            record = await self._record(Room.RESULTS, offer_id, ResultRecord, "result")
-            sending = encode(record.envelope), record.code, record.result_digest
-        whole, code, digest = sending
-        if request.offset + peer.CHUNK < len(whole):
-            self._results[offer_id, caller] = sending
-        return peer.ResultAnswer(len(whole), whole[request.offset : request.offset + peer.CHUNK], code, digest)
+        await self._wait_until(lambda: self._may_serve(offer_id), "this task's result is not served")
+        transfer = self._results.pop((offer_id, caller), None)
+        if transfer is None or request.offset == 0:
+            record = await self._load_record(Room.RESULTS, offer_id, ResultRecord, "result")
+            transfer = encode(record.envelope), record.code, record.result_digest
+        sealed, code, digest = transfer
+        if request.offset + peer.CHUNK < len(sealed):
+            self._results[offer_id, caller] = transfer
+        return peer.ResultAnswer(len(sealed), sealed[request.offset : request.offset + peer.CHUNK], code, digest)
 
 
 Holds = PeerAnswers  # released name

@@ -28,18 +28,18 @@ Part = TypeVar("Part", peer.Chunk, peer.InputAnswer, peer.ResultAnswer)
 MAX_SEALED_RESULT = MAX_OUTPUT + 1024 * 1024
 """The maximum size in bytes of a sealed result, including its envelope."""
 TIMEOUT_MS = 5_000
-_requests: msgspec.msgpack.Decoder[peer.Request] = msgspec.msgpack.Decoder(peer.Request)
-_answers: msgspec.msgpack.Decoder[peer.Answer] = msgspec.msgpack.Decoder(peer.Answer)
+_request_decoder: msgspec.msgpack.Decoder[peer.Request] = msgspec.msgpack.Decoder(peer.Request)
+_answer_decoder: msgspec.msgpack.Decoder[peer.Answer] = msgspec.msgpack.Decoder(peer.Answer)
 
 
 def decode_request(data: bytes) -> peer.Request:
     """Decode a request. Raises WireError unless `data` is exactly one canonically encoded request."""
-    return decode_with(_requests, data, "peer request")
+    return decode_with(_request_decoder, data, "peer request")
 
 
 def decode_answer(data: bytes) -> peer.Answer:
     try:
-        return decode_with(_answers, data, "a peer's answer")
+        return decode_with(_answer_decoder, data, "a peer's answer")
     except WireError as error:
         raise Unavailable(error.detail) from None
 
@@ -53,26 +53,26 @@ class Peers:
     """A client for the other nodes."""
 
     consensus: Consensus
-    _older: set[int] = field(default_factory=set)
+    _legacy_servers: set[int] = field(default_factory=set)
     """The servers that do not support `GetInputShared`."""
 
-    async def _ask(self, server: int, request: peer.Request, kind: type[T]) -> T:
+    async def _call(self, server: int, request: peer.Request, kind: type[T]) -> T:
         answer = decode_answer(await self.consensus.call(server, encode(request), TIMEOUT_MS))
         if isinstance(answer, peer.Refusal):
-            refused = _UnknownRequest if answer.code == WireError.code else Unavailable
-            raise refused(f"server {server} refuses: {answer.detail}")
+            error_type = _UnknownRequest if answer.code == WireError.code else Unavailable
+            raise error_type(f"server {server} refuses: {answer.detail}")
         if not isinstance(answer, kind):
             raise Unavailable(f"server {server} answered with a {type(answer).__name__}")
         return answer
 
     async def _download(
-        self, server: int, request: Callable[[int], peer.Request], kind: type[Part], limit: int
+        self, server: int, request_at: Callable[[int], peer.Request], kind: type[Part], limit: int
     ) -> tuple[Part, bytes]:
         """Download data in chunks, at most `limit` bytes. Return the first answer and the complete data.
 
-        `request` builds the request for the chunk at a given offset.
+        `request_at` builds the request for the chunk at a given offset.
         """
-        first = part = await self._ask(server, request(0), kind)
+        first = part = await self._call(server, request_at(0), kind)
         data = bytearray()
         while True:
             data += part.data
@@ -80,10 +80,10 @@ class Peers:
                 raise Unavailable(f"a peer announced {part.total} octets and sent {len(data)}")
             if len(data) == part.total:
                 return first, bytes(data)
-            part = await self._ask(server, request(len(data)), kind)
+            part = await self._call(server, request_at(len(data)), kind)
 
     async def describe(self, server: int) -> peer.Description:
-        return await self._ask(server, peer.Describe(), peer.Description)
+        return await self._call(server, peer.Describe(), peer.Description)
 
     async def module(self, server: int, digest: bytes) -> bytes:
         """Fetch a module and verify it against its digest."""
@@ -94,18 +94,18 @@ class Peers:
 
     async def sealed_input(self, server: int, offer_id: bytes, input_digest: bytes) -> tuple[Envelope, bytes]:
         """Fetch an input, resealed to this server only. Return it and the SPKI of the key to seal the result to."""
-        if server not in self._older:
+        if server not in self._legacy_servers:
             try:
-                return await self._sealed_input(server, peer.GetInputShared, offer_id, input_digest)
+                return await self._download_input(server, peer.GetInputShared, offer_id, input_digest)
             except _UnknownRequest:
-                self._older.add(server)
-        return await self._sealed_input(server, peer.GetInput, offer_id, input_digest)
+                self._legacy_servers.add(server)
+        return await self._download_input(server, peer.GetInput, offer_id, input_digest)
 
-    async def _sealed_input(
-        self, server: int, request: type[peer.GetInput | peer.GetInputShared], offer_id: bytes, input_digest: bytes
+    async def _download_input(
+        self, server: int, request_type: type[peer.GetInput | peer.GetInputShared], offer_id: bytes, input_digest: bytes
     ) -> tuple[Envelope, bytes]:
         first, ciphertext = await self._download(
-            server, lambda offset: request(offer_id, offset), peer.InputAnswer, MAX_INPUT
+            server, lambda offset: request_type(offer_id, offset), peer.InputAnswer, MAX_INPUT
         )
         try:
             envelope = msgspec.structs.replace(decode(first.head, Envelope), ciphertext=ciphertext)
@@ -120,12 +120,12 @@ class Peers:
         offer_id, code, digest, envelope = result.offer_id, result.code, result.result_digest, result.envelope
         data = encode(envelope)
         for offset in range(0, len(data), peer.CHUNK):
-            piece = data[offset : offset + peer.CHUNK]
-            request = peer.HoldResult(offer_id, code, digest, envelope.cipher_digest, len(data), offset, piece)
-            kept = await self._ask(server, request, peer.Kept)
-        if kept.signature is None:
+            chunk = data[offset : offset + peer.CHUNK]
+            request = peer.HoldResult(offer_id, code, digest, envelope.cipher_digest, len(data), offset, chunk)
+            reply = await self._call(server, request, peer.Kept)
+        if reply.signature is None:
             raise Unavailable(f"server {server} did not confirm the whole result")
-        return kept
+        return reply
 
     async def sealed_result(self, server: int, offer_id: bytes, cipher_digest: bytes) -> tuple[Envelope, bytes]:
         """Fetch (envelope, result digest) from a holder. The envelope is verified against `cipher_digest`."""
@@ -142,11 +142,11 @@ class Peers:
 
     async def first_of(self, servers: list[int], ask: Callable[[int], Awaitable[T]]) -> T:
         """Try the servers in order and return the first answer. Raises Unavailable if all fail."""
-        told: list[str] = []
+        errors: list[str] = []
         for server in servers:
             try:
                 return await ask(server)
             except Unavailable as error:
-                told.append(error.detail)
+                errors.append(error.detail)
                 await asyncio.sleep(0)
-        raise Unavailable("; ".join(told) or "no server holds it")
+        raise Unavailable("; ".join(errors) or "no server holds it")

@@ -40,8 +40,8 @@ def retired_keys(sealing_key_file: Path) -> Sequence[Path]:
     They are next to `sealing_key_file` and numbered: sealing.1.pem, sealing.2.pem and so on. The highest number is the
     newest.
     """
-    name = re.compile(rf"{re.escape(sealing_key_file.stem)}\.([0-9]+){re.escape(sealing_key_file.suffix)}")
-    numbered = {int(m[1]): path for path in sealing_key_file.parent.iterdir() if (m := name.fullmatch(path.name))}
+    pattern = re.compile(rf"{re.escape(sealing_key_file.stem)}\.([0-9]+){re.escape(sealing_key_file.suffix)}")
+    numbered = {int(m[1]): path for path in sealing_key_file.parent.iterdir() if (m := pattern.fullmatch(path.name))}
     return [numbered[number] for number in sorted(numbered, reverse=True)]
 
 
@@ -76,22 +76,22 @@ def read_sealing_key(path: Path, setting: str) -> SealingKey:
 
 def end_signal() -> asyncio.Event:
     """Return an event that is set on SIGTERM or SIGINT."""
-    enough, loop = asyncio.Event(), asyncio.get_running_loop()
+    stop, loop = asyncio.Event(), asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, enough.set)
-    return enough
+        loop.add_signal_handler(number, stop.set)
+    return stop
 
 
-async def ended(enough: asyncio.Event, *works: Awaitable[None]) -> None:
+async def ended(stop: asyncio.Event, *jobs: Awaitable[None]) -> None:
     """Wait until `enough` is set or one of `works` finishes. If that work raised an error, raise it here."""
-    ends: list[Awaitable[object]] = [enough.wait(), *works]
-    waits = [asyncio.ensure_future(end) for end in ends]
+    awaitables: list[Awaitable[object]] = [stop.wait(), *jobs]
+    futures = [asyncio.ensure_future(awaitable) for awaitable in awaitables]
     try:
-        done, _ = await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
-        for wait in done:
-            await wait
+        done, _ = await asyncio.wait(futures, return_when=asyncio.FIRST_COMPLETED)
+        for future in done:
+            await future
     finally:
-        waits[0].cancel()
+        futures[0].cancel()
 
 
 def _new_loop() -> asyncio.AbstractEventLoop:

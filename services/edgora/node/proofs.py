@@ -26,50 +26,50 @@ class Proofs:
 
     follower: Follower
 
-    def _executed(self, tx_hash: bytes) -> tuple[StoredBlock, int]:
-        found = self.follower.executed(tx_hash)
-        if found is None:
+    def _locate(self, tx_hash: bytes) -> tuple[StoredBlock, int]:
+        location = self.follower.executed(tx_hash)
+        if location is None:
             raise NotFound(
                 f"transaction 0x{tx_hash.hex()} is in no block that is stored here",
                 field="hash",
                 fix="wait for its receipt, or ask another node if it is an old one",
             )
-        return found
+        return location
 
     def tx(self, tx_hash: str, name: ProofName = "TX") -> rest.Proof:
         """Prove that a certified block contains the transaction."""
         digest = views.unhex(tx_hash, "hash")
-        stored, index = self._executed(digest)
+        stored, index = self._locate(digest)
         signed = self.follower.signed_from(stored.block.header.height)
         if signed is None:
-            raise _not_yet(digest)
+            raise _not_certified(digest)
         proof = prove_tx(stored.block, [r.tx_hash for r in stored.receipts], index, *signed)
-        return _body(name, "tx", proof, stored.receipts[index])
+        return _proof_body(name, "tx", proof, stored.receipts[index])
 
     def receipt(self, tx_hash: str, name: ProofName = "RECEIPT") -> rest.Proof:
         """Prove that a certified header commits to the transaction's receipt."""
         proof = self.receipt_proof(views.unhex(tx_hash, "hash"))
-        return _body(name, "receipt", proof, proof.receipt)
+        return _proof_body(name, "receipt", proof, proof.receipt)
 
     def receipt_proof(self, tx_hash: bytes) -> ReceiptProof:
         """Return the same proof as `receipt`, in the form that the contract accepts."""
-        stored, index = self._executed(tx_hash)
+        stored, index = self._locate(tx_hash)
         receipt = stored.receipts[index]
         signed = self.follower.certified_by(receipt.height)
         if signed is None:
-            raise _not_yet(tx_hash)
-        receipts, place = self._receipts_under(signed[0][0], receipt)
-        return prove_receipt(receipts, place, *signed)
+            raise _not_certified(tx_hash)
+        receipts, position = self._receipts_under(signed[0][0], receipt)
+        return prove_receipt(receipts, position, *signed)
 
     def _receipts_under(self, header: Header, receipt: Receipt) -> tuple[list[Receipt], int]:
         """Return all receipts that `header` commits to, and the index of `receipt` among them."""
         parent = self.follower.store.headers(header.height - 1, header.height - 1)
-        above = parent[0].exec_height if parent else 0
+        parent_covers = parent[0].exec_height if parent else 0
         receipts: list[Receipt] = []
-        for height in range(above + 1, header.exec_height + 1):
+        for height in range(parent_covers + 1, header.exec_height + 1):
             stored = self.follower.store.block(height)
             if stored is None:
-                raise _not_yet(receipt.tx_hash)
+                raise _not_certified(receipt.tx_hash)
             receipts += stored.receipts
         return receipts, receipts.index(receipt)
 
@@ -81,15 +81,15 @@ class Proofs:
         """
         archive = self.follower.archive
         task = archive.task(views.unhex(task_id, "id"))
-        known = self.follower.market.task(task.offer_id)
-        batch = archive.batches.get((known.batch if known else 0) or task.batch or 0)
-        named: dict[ProofName, bytes | None] = {
+        live_task = self.follower.market.task(task.offer_id)
+        batch = archive.batches.get((live_task.batch if live_task else 0) or task.batch or 0)
+        tx_hashes: dict[ProofName, bytes | None] = {
             "TASK": task.tx_hash,
             "RESULT_HASH": task.result_tx,
             "SETTLEMENT": batch.settlement_tx if batch else None,
         }
         items: list[rest.Proof] = []
-        for name, digest in named.items():
+        for name, digest in tx_hashes.items():
             if digest is not None:
                 tx_hash = views.hex_of(digest)
                 try:
@@ -101,7 +101,7 @@ class Proofs:
         return views.like(rest.TaskProofs, task=task_id, validators=validators, items=items)
 
 
-def _body(name: ProofName, kind: str, proof: ReceiptProof | TxProof, receipt: Receipt) -> rest.Proof:
+def _proof_body(name: ProofName, kind: str, proof: ReceiptProof | TxProof, receipt: Receipt) -> rest.Proof:
     return views.like(
         rest.Proof,
         receipt,
@@ -114,7 +114,7 @@ def _body(name: ProofName, kind: str, proof: ReceiptProof | TxProof, receipt: Re
     )
 
 
-def _not_yet(tx_hash: bytes) -> Unavailable:
+def _not_certified(tx_hash: bytes) -> Unavailable:
     return Unavailable(
         f"transaction 0x{tx_hash.hex()} is executed, its receipt is not certified yet",
         field="hash",

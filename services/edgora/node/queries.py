@@ -30,9 +30,9 @@ def page(items: Iterable[tuple[int, T]], cursor: str | None, limit: int) -> tupl
 
     `items` yields (number, item), newest first.
     """
-    wanted = (item for item in items if cursor is None or item[0] < int(cursor))
-    found = list(islice(wanted, limit + 1))
-    return [item for _, item in found[:limit]], str(found[limit - 1][0]) if len(found) > limit else None
+    below_cursor = (item for item in items if cursor is None or item[0] < int(cursor))
+    entries = list(islice(below_cursor, limit + 1))
+    return [item for _, item in entries[:limit]], str(entries[limit - 1][0]) if len(entries) > limit else None
 
 
 class Queries:
@@ -86,9 +86,9 @@ class Queries:
             if record.state == TaskState.SETTLED:
                 return [Reason("SETTLED", record.offer_id.hex(), (record.batch or 0,))]
             return [] if record.reason is None else [record.reason]
-        found = why(self._member.market, record.offer_id, self._member.ledger_ms())
-        own = self._progress.get(record.offer_id)
-        return [own, *found] if own is not None and task.state == TaskState.ASSIGNED else found
+        reasons = why(self._member.market, record.offer_id, self._member.ledger_ms())
+        progress = self._progress.get(record.offer_id)
+        return [progress, *reasons] if progress is not None and task.state == TaskState.ASSIGNED else reasons
 
     def _sentence(self, record: TaskRecord) -> str:
         return "; ".join(map(sentence, self._reasons(record))) or f"the task is {record.state.name}"
@@ -138,6 +138,11 @@ def consensus_sentence(status: ConsensusStatus) -> str:
         connected=sum(voter.connected for voter in status.voters),
     )
     silent = [voter for voter in others if not voter.connected]
-    who = f"; silent: {', '.join(str(voter.index) for voter in silent)}" if silent else ""
-    since = "" if status.waiting == "IDLE" else f"; since {status.waiting_since_ms} ms"
-    return text + who + since + "".join(f"; {voter.index}: {voter.problem}" for voter in silent if voter.problem)
+    silent_text = f"; silent: {', '.join(str(voter.index) for voter in silent)}" if silent else ""
+    since_text = "" if status.waiting == "IDLE" else f"; since {status.waiting_since_ms} ms"
+    return (
+        text
+        + silent_text
+        + since_text
+        + "".join(f"; {voter.index}: {voter.problem}" for voter in silent if voter.problem)
+    )

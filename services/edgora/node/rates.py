@@ -27,14 +27,14 @@ class Buckets:
         A `count` above `burst` needs a full bucket, and leaves the bucket negative.
         """
         now = self._clock()
-        tokens, counted = self._buckets.pop(key, (float(self._burst), now))
-        tokens = min(float(self._burst), tokens + (now - counted) * self._rate)
-        need = min(count, self._burst)
-        self._buckets[key] = (tokens - count if tokens >= need else tokens, now)
-        if tokens < need:
-            wait = max(1, -int(-(need - tokens) // self._rate))
+        tokens, updated_s = self._buckets.pop(key, (float(self._burst), now))
+        tokens = min(float(self._burst), tokens + (now - updated_s) * self._rate)
+        required = min(count, self._burst)
+        self._buckets[key] = (tokens - count if tokens >= required else tokens, now)
+        if tokens < required:
+            wait_s = max(1, -int(-(required - tokens) // self._rate))
             raise TooMany(
                 f"over {self._rate} {self._name} per second from this source or sender",
-                retry_after_s=wait,
-                fix=f"wait {wait} s and send the identical request again",
+                retry_after_s=wait_s,
+                fix=f"wait {wait_s} s and send the identical request again",
             )

@@ -22,7 +22,7 @@ class RecentBlocks:
     def __init__(self, store: BlockReader) -> None:
         self._store = store
         self._blocks = Latest[int, StoredBlock](BLOCKS)
-        self._places = Latest[bytes, tuple[int, int]](TXS)
+        self._tx_positions = Latest[bytes, tuple[int, int]](TXS)
 
     def remember(self, stored: StoredBlock) -> None:
         height = stored.block.header.height
@@ -31,7 +31,7 @@ class RecentBlocks:
         self._blocks[height] = stored
         for receipt in stored.receipts:
             if receipt.code not in NOT_EXECUTED:
-                self._places[receipt.tx_hash] = (height, receipt.index)
+                self._tx_positions[receipt.tx_hash] = (height, receipt.index)
 
     def height(self) -> int:
         return self._store.height()
@@ -46,15 +46,15 @@ class RecentBlocks:
         return [self._blocks[height].block.header for height in range(first, min(last, newest) + 1)]
 
     def certificate_from(self, height: int) -> tuple[int, Certificate] | None:
-        at = height
-        while (stored := self._blocks.get(at)) is not None:
+        current = height
+        while (stored := self._blocks.get(current)) is not None:
             if stored.certificate is not None:
-                return at, stored.certificate
-            at += 1
-        return self._store.certificate_from(at)
+                return current, stored.certificate
+            current += 1
+        return self._store.certificate_from(current)
 
     def place_of(self, tx_hash: bytes) -> tuple[int, int] | None:
-        return self._places.get(tx_hash) or self._store.place_of(tx_hash)
+        return self._tx_positions.get(tx_hash) or self._store.place_of(tx_hash)
 
     def events(self, after: int, limit: int) -> Sequence[StoredEvent]:
         return self._store.events(after, limit)

@@ -55,11 +55,11 @@ class NodeKeys:
         """Raise Refused if the genesis document names a different signer for server `index`."""
         if index >= len(genesis.servers):
             return
-        named = {"server": genesis.servers[index].signer, "validator": genesis.validators[index].address}
-        for what, address in named.items():
+        expected = {"server": genesis.servers[index].signer, "validator": genesis.validators[index].address}
+        for role, address in expected.items():
             if address != self.signer.address:
                 raise Refused(
-                    f"the signer key is 0x{self.signer.address.hex()}, genesis names 0x{address.hex()} as {what} {index}",
+                    f"the signer key is 0x{self.signer.address.hex()}, genesis names 0x{address.hex()} as {role} {index}",
                     field="signer_key_file",
                     fix="use the key that the genesis document was made from",
                 )

@@ -33,36 +33,36 @@ class RecordsByKey(Generic[K, V]):
         labels: Callable[[V], Mapping[str, int | bytes | None]] = lambda _: {},
     ) -> None:
         """`number` returns a record's sort key in listings. `limit` is the number of records cached after a save."""
-        self._shelf, self._room, self._number, self._limit, self._labels = shelf, room, number, limit, labels
+        self._shelf, self._room, self._number_of, self._limit, self._labels_of = shelf, room, number, limit, labels
         self._decoder = msgspec.msgpack.Decoder(kind)
         self._cache: OrderedDict[K, V] = OrderedDict()
         self._dirty: set[K] = set()
 
     def get(self, key: K) -> V | None:
-        found = self._cache.get(key)
-        if found is None:
-            data = self._shelf.get(self._room, _octets(key))
+        record = self._cache.get(key)
+        if record is None:
+            data = self._shelf.get(self._room, _encode_key(key))
             if data is None:
                 return None
-            found = self._cache[key] = self._decoder.decode(data)
+            record = self._cache[key] = self._decoder.decode(data)
         self._dirty.add(key)
-        return found
+        return record
 
     def peek(self, key: K) -> V | None:
         """Return a record for reading only. The lookup neither caches the record nor marks it as changed."""
         if key in self._cache:
             return self._cache[key]
-        data = self._shelf.get(self._room, _octets(key))
+        data = self._shelf.get(self._room, _encode_key(key))
         return None if data is None else self._decoder.decode(data)
 
     def __contains__(self, key: K) -> bool:
         return self.get(key) is not None
 
     def __getitem__(self, key: K) -> V:
-        found = self.get(key)
-        if found is None:
+        record = self.get(key)
+        if record is None:
             raise KeyError(key)
-        return found
+        return record
 
     def __setitem__(self, key: K, value: V) -> None:
         self._cache[key] = value
@@ -79,7 +79,10 @@ class RecordsByKey(Generic[K, V]):
         """Yield the records that need saving."""
         for key in self._dirty:
             record = self._cache[key]
-            yield self._room, Kept(_octets(key), self._number(record), _encoder.encode(record), self._labels(record))
+            yield (
+                self._room,
+                Kept(_encode_key(key), self._number_of(record), _encoder.encode(record), self._labels_of(record)),
+            )
 
     def saved(self) -> None:
         """Mark the records from `changed` as saved, and trim the cache to its limit."""
@@ -90,5 +93,5 @@ class RecordsByKey(Generic[K, V]):
             self._cache.popitem(last=False)
 
 
-def _octets(key: bytes | int) -> bytes:
+def _encode_key(key: bytes | int) -> bytes:
     return key if isinstance(key, bytes) else key.to_bytes(8, "big")

@@ -171,7 +171,7 @@ class NodeSettings(BaseSettings):
 
     @field_validator("public_url", "network_url")
     @classmethod
-    def _is_url(cls, url: str) -> str:
+    def _check_url(cls, url: str) -> str:
         if not url.startswith(("http://", "https://")):
             raise ValueError("Input should start with http:// or https://")
         return url
@@ -200,7 +200,7 @@ def read_settings(file: Path | None = None, **overrides: Any) -> NodeSettings:
         model_config = SettingsConfigDict(toml_file=file)
 
     try:
-        found = _FromFile(**overrides)
+        settings = _FromFile(**overrides)
     except SettingsError as error:
         fix = 'write lists and tables in the environment as JSON, like ["http://127.0.0.1:8080"]'
         raise Refused(f"an EDGORA_ environment variable has an invalid value: {error}", fix=fix) from None
@@ -216,4 +216,4 @@ def read_settings(file: Path | None = None, **overrides: Any) -> NodeSettings:
         elif isinstance(first["input"], (str, int, float)):
             message += f", not {first['input']!r}"
         raise Refused(f"setting {path}: {message}", field=path, fix=fix) from None
-    return NodeSettings.model_construct(**{name: getattr(found, name) for name in NodeSettings.model_fields})
+    return NodeSettings.model_construct(**{name: getattr(settings, name) for name in NodeSettings.model_fields})

@@ -20,38 +20,38 @@ class Shares:
     The caller identifies a client by its authenticated account (bytes) or its network address (str).
     """
 
-    def __init__(self, room: int, name: str) -> None:
+    def __init__(self, capacity: int, name: str) -> None:
         """`name` describes the resource in error messages."""
-        self._room, self._name = room, name
+        self._capacity, self._name = capacity, name
         self._held: dict[str | bytes, int] = {}
         self.held = 0
 
-    def take(self, who: str | bytes, count: int = 1) -> None:
+    def take(self, client: str | bytes, count: int = 1) -> None:
         """Reserve `count` units. Raises TooMany if the client's new total would exceed what is free now."""
         if not count:
             return
-        own = self._held.get(who, 0)
-        if own + count > self._room - self.held:
+        client_total = self._held.get(client, 0)
+        if client_total + count > self._capacity - self.held:
             raise TooMany(
-                f"{self.held} of {self._room} {self._name} are in use here, {own} of them by you",
+                f"{self.held} of {self._capacity} {self._name} are in use here, {client_total} of them by you",
                 retry_after_s=AGAIN_S,
                 fix=f"wait {AGAIN_S} s and send the identical request again, or use another node",
             )
-        self._held[who] = own + count
+        self._held[client] = client_total + count
         self.held += count
 
-    def give_back(self, who: str | bytes, count: int = 1) -> None:
+    def give_back(self, client: str | bytes, count: int = 1) -> None:
         """Release units that `take` reserved."""
-        own = self._held.pop(who, 0) - count
+        remaining = self._held.pop(client, 0) - count
         self.held -= count
-        if own:
-            self._held[who] = own
+        if remaining:
+            self._held[client] = remaining
 
     @contextmanager
-    def hold(self, who: str | bytes, count: int = 1) -> Iterator[None]:
+    def hold(self, client: str | bytes, count: int = 1) -> Iterator[None]:
         """Reserve `count` units for the duration of the `with` block. Raises TooMany."""
-        self.take(who, count)
+        self.take(client, count)
         try:
             yield
         finally:
-            self.give_back(who, count)
+            self.give_back(client, count)

@@ -34,18 +34,18 @@ class Storage:
     def __init__(self, member: Member, blobs: Blobs, quota: Mapping[Room, int]) -> None:
         """`quota` is the size of each storage area in bytes."""
         self._member, self.blobs = member, blobs
-        needed = dict.fromkeys(Room, self._is_open) | {Room.MODULES: self._module_in_use}
-        self._known = {room: Holdings(quota[room] - quota[room] // STRANGERS, needed[room]) for room in Room}
-        self._strangers = {room: Holdings(quota[room] // STRANGERS, needed[room]) for room in Room}
+        is_needed = dict.fromkeys(Room, self._is_task_open) | {Room.MODULES: self._module_in_use}
+        self._accounts = {room: Holdings(quota[room] - quota[room] // STRANGERS, is_needed[room]) for room in Room}
+        self._strangers = {room: Holdings(quota[room] // STRANGERS, is_needed[room]) for room in Room}
         self._evicted: set[tuple[Room, bytes]] = set()
         """Evicted blobs. Their files are deleted before the next write."""
-        self._writing = asyncio.Lock()
-        self._modules, self._modules_at = frozenset[bytes](), -1
+        self._write_lock = asyncio.Lock()
+        self._modules, self._modules_height = frozenset[bytes](), -1
         for room in Room:
             for stored in sorted(blobs.all(room), key=lambda stored: stored.stored_ms):
                 payer = self._payer(stored.key)
                 if payer or room is not Room.INPUTS:
-                    self._known[room].enter(payer, stored.key, stored.octets)
+                    self._accounts[room].enter(payer, stored.key, stored.octets)
                 else:  # an uploaded input may never become a task
                     self._strangers[room].enter(EARLIER, stored.key, stored.octets)
         member.follower.listen(self._on_block)
@@ -59,34 +59,34 @@ class Storage:
         that has started completes even if the caller is cancelled.
         """
         owner = self._payer(key) if owner is None else owner
-        known, strangers = self._known[room], self._strangers[room]
+        accounts, strangers = self._accounts[room], self._strangers[room]
         if isinstance(owner, bytes):
-            self._evicted |= {(room, name) for name in known.add(owner, key, len(data))}
+            self._evicted |= {(room, victim) for victim in accounts.add(owner, key, len(data))}
             strangers.drop(key)
-        elif key not in known:
-            self._evicted |= {(room, name) for name in strangers.add(owner, key, len(data))}
+        elif key not in accounts:
+            self._evicted |= {(room, victim) for victim in strangers.add(owner, key, len(data))}
         await asyncio.shield(self._write_serialized(room, key, data, durable))
 
     async def _write_serialized(self, room: Room, key: bytes, data: bytes, durable: bool) -> None:
-        async with self._writing:
+        async with self._write_lock:
             self._evicted.discard((room, key))
-            gone = self._evicted.copy()
+            evicted = self._evicted.copy()
             try:
-                await by_size(len(data), self._write, gone, room, key, data, durable)
+                await by_size(len(data), self._write, evicted, room, key, data, durable)
             except BaseException:
                 self._drop(room, key)
                 raise
-            self._evicted -= gone
-            if key not in self._known[room] and key not in self._strangers[room]:  # evicted during the write
+            self._evicted -= evicted
+            if key not in self._accounts[room] and key not in self._strangers[room]:  # evicted during the write
                 self._evicted.add((room, key))
 
-    def _write(self, gone: set[tuple[Room, bytes]], room: Room, key: bytes, data: bytes, durable: bool) -> None:
-        for where, name in gone:
-            self.blobs.delete(where, name)
+    def _write(self, evicted: set[tuple[Room, bytes]], room: Room, key: bytes, data: bytes, durable: bool) -> None:
+        for victim_room, victim in evicted:
+            self.blobs.delete(victim_room, victim)
         self.blobs.put(room, key, data, durable=durable)
 
     def _drop(self, room: Room, key: bytes) -> None:
-        self._known[room].drop(key)
+        self._accounts[room].drop(key)
         self._strangers[room].drop(key)
 
     async def delete(self, room: Room, key: bytes) -> None:
@@ -98,7 +98,7 @@ class Storage:
 
     def used(self, room: Room, key: bytes) -> None:
         """Mark a blob as recently used, so that it is evicted later than others."""
-        self._known[room].used(key)
+        self._accounts[room].used(key)
         self._strangers[room].used(key)
 
     def claim(self, room: Room, key: bytes, owner: bytes) -> None:
@@ -106,10 +106,10 @@ class Storage:
         octets = self._strangers[room].size_of(key)
         if octets:
             try:
-                gone = self._known[room].add(owner, key, octets)
+                evicted = self._accounts[room].add(owner, key, octets)
             except TooMany:
                 return
-            self._evicted |= {(room, name) for name in gone}
+            self._evicted |= {(room, victim) for victim in evicted}
             self._strangers[room].drop(key)
 
     def _on_block(self, step: Step) -> None:
@@ -124,13 +124,13 @@ class Storage:
         record = self._member.follower.archive.tasks.peek(key)
         return NOBODY if record is None else record.offer.ue
 
-    def _is_open(self, key: bytes) -> bool:
+    def _is_task_open(self, key: bytes) -> bool:
         task = self._member.market.task(key)
         return task is not None and task.state not in FINISHED
 
     def _module_in_use(self, module: bytes) -> bool:
         height = self._member.follower.height
-        if self._modules_at != height:
+        if self._modules_height != height:
             tasks = self._member.market.tasks(*UNFINISHED)
-            self._modules, self._modules_at = frozenset(task.offer.module_digest for task in tasks), height
+            self._modules, self._modules_height = frozenset(task.offer.module_digest for task in tasks), height
         return module in self._modules

@@ -50,38 +50,38 @@ class EventStreams:
     async def all(self, after: int) -> AsyncIterator[bytes]:
         """Yield every event with an id above `after`, including future events."""
         while not self._closed.is_set():
-            fresh = self._stored(after, PAGE)
-            for item in fresh:
+            events = self._read_events(after, PAGE)
+            for item in events:
                 after = item.id
                 yield self._frame(item)
-            if not fresh and not await self._more():
+            if not events and not await self._wait_for_block():
                 yield b": nothing new\n\n"
 
     async def of_task(self, offer_id: bytes, after: int) -> AsyncIterator[bytes]:
         """Yield a task's events with an id above `after`, until the task is finished."""
         while not self._closed.is_set():
             task = self._follower.archive.tasks.get(offer_id)
-            ids = [] if task is None else sorted({number for number in task.events if number > after})
-            for number in ids:
-                after = number
-                for item in self._stored(number - 1, 1):
+            ids = [] if task is None else sorted({event_id for event_id in task.events if event_id > after})
+            for event_id in ids:
+                after = event_id
+                for item in self._read_events(event_id - 1, 1):
                     yield self._frame(item)
             if task is None or (task.state in FINISHED and not ids):
                 return
-            if not ids and not await self._more():
+            if not ids and not await self._wait_for_block():
                 yield b": nothing new\n\n"
 
-    async def _more(self) -> bool:
+    async def _wait_for_block(self) -> bool:
         """Wait for a new block or for `close`. Return False if KEEP_ALIVE_S passes first."""
-        waits = [asyncio.ensure_future(self._follower.moved()), asyncio.ensure_future(self._closed.wait())]
+        futures = [asyncio.ensure_future(self._follower.moved()), asyncio.ensure_future(self._closed.wait())]
         try:
-            done, _ = await asyncio.wait(waits, timeout=KEEP_ALIVE_S, return_when=asyncio.FIRST_COMPLETED)
+            done, _ = await asyncio.wait(futures, timeout=KEEP_ALIVE_S, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            for wait in waits:
-                wait.cancel()
+            for future in futures:
+                future.cancel()
         return bool(done)
 
-    def _stored(self, after: int, limit: int) -> list[StoredEvent]:
+    def _read_events(self, after: int, limit: int) -> list[StoredEvent]:
         """Return up to `limit` events with an id above `after`, from blocks that the follower has applied."""
         return [item for item in self._follower.store.events(after, limit) if item.height <= self._follower.height]
 

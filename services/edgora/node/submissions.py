@@ -44,16 +44,16 @@ class Submissions:
     """Submits the transactions of UEs to the ledger."""
 
     def __init__(self, member: Member, gateway: Gateway, watch: ChainWatch, queries: Queries, load: Load) -> None:
-        self._member, self._gateway, self._watch = member, gateway, watch
+        self._member, self._gateway, self._chain_watch = member, gateway, watch
         self._queries, self._load = queries, load
-        self._keys_seen = Latest[tuple[str, str], bytes](IDEMPOTENCY_KEYS)
+        self._idempotency_keys = Latest[tuple[str, str], bytes](IDEMPOTENCY_KEYS)
         self._unordered: dict[bytes, int] = {}
         """The arrival time in ms of each task that is not ordered yet, by offer id."""
 
-    def _remember(self, key: str, body: rest.TaskSubmission) -> None:
+    def _bind_key(self, key: str, body: rest.TaskSubmission) -> None:
         """Bind a UE's Idempotency-Key to this request. Raises Conflict if the key is bound to a different request."""
-        name, digest = (body.offer.ue, key), keccak(msgspec.json.encode(body))
-        if self._keys_seen.setdefault(name, digest) != digest:
+        scoped_key, digest = (body.offer.ue, key), keccak(msgspec.json.encode(body))
+        if self._idempotency_keys.setdefault(scoped_key, digest) != digest:
             raise Conflict(
                 "this Idempotency-Key was used for another request",
                 field="header.Idempotency-Key",
@@ -63,8 +63,8 @@ class Submissions:
     async def why(self, task_id: str) -> rest.Why:
         """Explain why a task waits, even if it is not ordered yet."""
         offer_id, follower = views.unhex(task_id, "id"), self._member.follower
-        since = self._unordered.get(offer_id)
-        if since is None or offer_id in follower.archive.tasks:
+        arrived_ms = self._unordered.get(offer_id)
+        if arrived_ms is None or offer_id in follower.archive.tasks:
             return self._queries.why(follower.archive.task(offer_id))
         status = await self._gateway.consensus.status()
         reason = Reason("NOT_ORDERED", offer_id.hex(), (status.votes, status.quorum))
@@ -74,7 +74,7 @@ class Submissions:
             sentence=f"{sentence(reason)}; {consensus_sentence(status)}",
             reasons=[views.reason(reason)],
             choice=None,
-            since_ms=since,
+            since_ms=arrived_ms,
             height=follower.height,
             time_ms=follower.header_time_ms,
         )
@@ -93,12 +93,12 @@ class Submissions:
         voucher = None if body.voucher is None else views.voucher_of(body.voucher)
         signed = _signed(Kind.TASK, offer.ue, body, encode(TaskPayload(offer, stored, voucher)))
         tx_hash, offer_id = self._gateway.check(signed), offer.digest(member.genesis.market_domain())
-        began = self._unordered[offer_id] = member.clock.now_ms()
+        start_ms = self._unordered[offer_id] = member.clock.now_ms()
         failure: str | None = "given up by the client"
         try:
             if member.follower.receipt(tx_hash) is None:
                 if key is not None:
-                    self._remember(key, body)
+                    self._bind_key(key, body)
                 self._check_stored(offer, stored)
                 self._gateway.check_window(signed)
                 timeout_ms = await self._precheck(offer, signed.tx, tx_hash, timeout_ms)
@@ -109,10 +109,10 @@ class Submissions:
             raise
         finally:
             self._unordered.pop(offer_id, None)
-            self._member.over(offer_id, Stage.ORDER, began, member.index, error=failure, node=member.index)
+            self._member.over(offer_id, Stage.ORDER, start_ms, member.index, error=failure, node=member.index)
         return views.like(
             rest.TaskAccepted,
-            height=_accepted(ordered).height,
+            height=_require_accepted(ordered).height,
             task=self._queries.task(member.follower.archive.task(offer_id)),
             tx_hash=tx_hash,
             location=f"/v1/tasks/{views.hex_of(offer_id)}",
@@ -127,8 +127,8 @@ class Submissions:
                 field="offer.source",
                 fix="name the server that the input was uploaded to",
             )
-        word = Stored(offer.digest(genesis.market_domain())).digest(genesis.ledger_domain())
-        if recover(word, stored) != source.signer:
+        digest = Stored(offer.digest(genesis.market_domain())).digest(genesis.ledger_domain())
+        if recover(digest, stored) != source.signer:
             raise BadSignature(
                 f"stored is not server {offer.source}'s signature for this offer",
                 field="stored",
@@ -142,21 +142,21 @@ class Submissions:
         validators.
         """
         try:
-            async with asyncio.timeout(timeout_ms / 1000) as limit:
-                while self._predicted_code(tx, tx_hash, waits=not offer.flags & OfferFlag.BY_LOCK) != LedgerCode.OK:
-                    await self._watch.look()
+            async with asyncio.timeout(timeout_ms / 1000) as timer:
+                while self._predicted_code(tx, tx_hash, may_wait=not offer.flags & OfferFlag.BY_LOCK) != LedgerCode.OK:
+                    await self._chain_watch.look()
                     await self._member.follower.moved()
         except TimeoutError:
             raise Unknown(
                 "the validators have not seen the chain in time; the task was not ordered",
                 fix="send the identical bytes again",
             ) from None
-        return max(1, int(1000 * ((limit.when() or 0) - asyncio.get_running_loop().time())))
+        return max(1, int(1000 * ((timer.when() or 0) - asyncio.get_running_loop().time())))
 
-    def _predicted_code(self, tx: Tx, tx_hash: bytes, *, waits: bool = False) -> int:
+    def _predicted_code(self, tx: Tx, tx_hash: bytes, *, may_wait: bool = False) -> int:
         """Predict the ledger's code for `tx`. Return 0, or CHAIN_NOT_SEEN if `waits`; otherwise raise RuleRefused."""
         outcome = self._member.follower.advise(OrderedTx(tx_hash, tx), self._member.clock.now_ms())
-        if outcome.code != LedgerCode.OK and not (waits and outcome.code == Code.CHAIN_NOT_SEEN):
+        if outcome.code != LedgerCode.OK and not (may_wait and outcome.code == Code.CHAIN_NOT_SEEN):
             raise rule_refused(Receipt(tx_hash, 0, 0, outcome.code, bytes(2) + outcome.output))
         return outcome.code
 
@@ -171,14 +171,14 @@ class Submissions:
         return await self._cancel_or_dispute(Kind.DISPUTE, Dispute, task_id, order, timeout_ms)
 
     async def _cancel_or_dispute(
-        self, kind: Kind, payload: type[Cancel | Dispute], task_id: str, order: rest.CancelOrder, timeout_ms: int
+        self, kind: Kind, payload_type: type[Cancel | Dispute], task_id: str, order: rest.CancelOrder, timeout_ms: int
     ) -> rest.Task:
         task = self._member.follower.archive.task(views.unhex(task_id, "id"))
-        signed = _signed(kind, task.offer.ue, order, encode(payload(task.offer_id)))
+        signed = _signed(kind, task.offer.ue, order, encode(payload_type(task.offer_id)))
         tx_hash = self._gateway.check(signed)
         if self._member.follower.receipt(tx_hash) is None:
             self._predicted_code(signed.tx, tx_hash)
-        _accepted(await self._gateway.order(signed, tx_hash, "committed", timeout_ms))
+        _require_accepted(await self._gateway.order(signed, tx_hash, "committed", timeout_ms))
         return self._queries.task(self._member.follower.archive.task(task.offer_id))
 
 
@@ -188,7 +188,7 @@ def _signed(kind: Kind, ue: bytes, order: rest.TaskSubmission | rest.CancelOrder
     return SignedTx(tx, views.unhex(order.signature, "signature"))
 
 
-def _accepted(ordered: Ordered) -> Receipt:
+def _require_accepted(ordered: Ordered) -> Receipt:
     """Return the receipt of an accepted transaction. Raises RuleRefused if its code is not 0."""
     assert ordered.receipt is not None
     if ordered.receipt.code != LedgerCode.OK:

@@ -61,25 +61,25 @@ class TaskRunner:
         offer, context = record.offer, context_of(self._genesis, record.offer)
         try:
             key = await self._keys.of(record)
-            opened = await by_size(len(record.envelope.ciphertext), open_with, record.envelope, key, context)
+            decrypted = await by_size(len(record.envelope.ciphertext), open_with, record.envelope, key, context)
         except (NotRecipient, KeyMismatch) as error:
             return Ran(ResultCode.UNAVAILABLE, detail=error.detail)
         except (SealError, Refused) as error:
             return Ran(ResultCode.BAD_INPUT, detail=error.detail)
-        digest, wall = ModuleDigest(offer.module_digest), Millis(min(max(wall_ms, 1), MAX_WALL_MS))
+        module, wall = ModuleDigest(offer.module_digest), Millis(min(max(wall_ms, 1), MAX_WALL_MS))
         limits = Limits(Fuel(offer.fuel_limit), offer.memory_pages, Octets(offer.output_octets), wall)
-        job = Job(digest, wasm, opened.plaintext, limits, speed)
+        job = Job(module, wasm, decrypted.plaintext, limits, speed)
         try:
             outcome = await self._runner.run(job)
         except Unavailable as error:
             return Ran(ResultCode.UNAVAILABLE, detail=error.detail)
         output = outcome.output if outcome.code is ResultCode.OK else b""
-        named = await by_size(len(output), result_digest, key, int(outcome.code), output)
+        digest = await by_size(len(output), result_digest, key, int(outcome.code), output)
         if outcome.code not in PAID_CODES:
-            return Ran(outcome.code, named, detail=outcome.reason, log=outcome.log)
-        sealed = await by_size(len(output), self.sealed, record, key, named, output)
-        proves = run_key(key, outcome.trace)
-        return Ran(outcome.code, named, outcome.fuel_used, sealed, outcome.reason, outcome.log, proves)
+            return Ran(outcome.code, digest, detail=outcome.reason, log=outcome.log)
+        sealed = await by_size(len(output), self.sealed, record, key, digest, output)
+        proof_key = run_key(key, outcome.trace)
+        return Ran(outcome.code, digest, outcome.fuel_used, sealed, outcome.reason, outcome.log, proof_key)
 
     def sealed(self, record: InputRecord, key: ContentKey, digest: bytes, output: bytes) -> Envelope:
         """Seal the output to the task's owner. Every server that runs the task produces identical bytes."""

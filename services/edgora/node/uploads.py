@@ -64,7 +64,7 @@ def _check_offer(member: Member, digest: str, offer: Offer) -> None:
             field="offer.input_digest",
             fix="put to /v1/inputs/{offer.input_digest}",
         )
-    if offer.source != member.index and not _runs(member, offer):
+    if offer.source != member.index and not _must_run(member, offer):
         raise Refused(
             f"the offer's source is server {offer.source}, this is server {member.index}",
             field="offer.source",
@@ -84,7 +84,7 @@ def _check_offer(member: Member, digest: str, offer: Offer) -> None:
         )
 
 
-def _runs(member: Member, offer: Offer) -> bool:
+def _must_run(member: Member, offer: Offer) -> bool:
     return may_fetch_input(member.market, offer.digest(member.genesis.market_domain()), member.index)
 
 
@@ -129,7 +129,7 @@ class Uploads:
     async def _put(
         self, digest: str, upload: rest.InputUpload, owner_of: Callable[[bytes], Owner]
     ) -> tuple[rest.StoredInput, bool]:
-        member, genesis, began = self._member, self._member.genesis, self._member.clock.now_ms()
+        member, genesis, start_ms = self._member, self._member.genesis, self._member.clock.now_ms()
         record = checked_input(member, digest, upload)
         offer, module = record.offer, record.offer.module_digest
         if offer.source == member.index and not self._bulk.has(Room.MODULES, module):
@@ -141,8 +141,8 @@ class Uploads:
             )
         await self._check_key(record)
         offer_id = offer.digest(genesis.market_domain())
-        fresh = await self._bulk.keep(Room.INPUTS, offer_id, encode(record), owner_of(offer_id))
-        member.over(offer_id, Stage.STORE, began, source=member.index, input_octets=offer.input_octets, fresh=fresh)
+        is_new = await self._bulk.keep(Room.INPUTS, offer_id, encode(record), owner_of(offer_id))
+        member.over(offer_id, Stage.STORE, start_ms, source=member.index, input_octets=offer.input_octets, fresh=is_new)
         stored = views.like(
             rest.StoredInput,
             task=offer_id,
@@ -151,7 +151,7 @@ class Uploads:
             keep_until_ms=offer.deadline_ms + genesis.market.keep_ms,
             account=account_of(member, offer.ue),
         )
-        return stored, fresh
+        return stored, is_new
 
     async def _check_key(self, record: InputRecord) -> None:
         """Check that the content key is sealed to this server and matches the offer. The input stays encrypted."""

@@ -40,8 +40,8 @@ __all__ = [
 ]
 
 T = TypeVar("T")
-_SAME = frozenset((int, str, bool, type(None)))
-_WIDE = frozenset((12, 16))
+_JSON_SCALARS = frozenset((int, str, bool, type(None)))
+_WIDE_INT_LENGTHS = frozenset((12, 16))
 """Byte strings of these lengths encode integers on the wire: u96 and u128."""
 
 
@@ -65,10 +65,10 @@ def plain(value: object) -> Any:
 
     Every byte string of length 12 or 16 is treated as an integer. Use `hex_of` for byte strings of variable length.
     """
-    if type(value) in _SAME:
+    if type(value) in _JSON_SCALARS:
         return value
     if isinstance(value, bytes):
-        return str(from_u96(value)) if len(value) in _WIDE else hex_of(value)
+        return str(from_u96(value)) if len(value) in _WIDE_INT_LENGTHS else hex_of(value)
     if isinstance(value, Reason):
         return plain_fields(value) | {"sentence": sentence(value)}
     if isinstance(value, msgspec.Struct):
@@ -87,17 +87,19 @@ def plain_fields(value: msgspec.Struct) -> dict[str, Any]:
 
 
 @cache
-def _names(kind: type[Any]) -> tuple[str, ...]:
+def _field_names(kind: type[Any]) -> tuple[str, ...]:
     return tuple(field.name for field in fields(kind))
 
 
-def like(kind: type[T], value: object = None, /, **others: object) -> T:
+def like(kind: type[T], value: object = None, /, **overrides: object) -> T:
     """Build the resource `kind` from the same-named attributes of `value`, converted with `plain`.
 
-    `others` overrides fields, or supplies those that `value` lacks.
+    `overrides` overrides fields, or supplies those that `value` lacks.
     """
-    found = {name: others[name] if name in others else getattr(value, name) for name in _names(cast(Any, kind))}
-    return kind(**{name: reason(item) if isinstance(item, Reason) else plain(item) for name, item in found.items()})
+    values = {
+        name: overrides[name] if name in overrides else getattr(value, name) for name in _field_names(cast(Any, kind))
+    }
+    return kind(**{name: reason(item) if isinstance(item, Reason) else plain(item) for name, item in values.items()})
 
 
 # ---- offers, vouchers, transactions --------------------------------------------------------------------------------------
@@ -185,16 +187,16 @@ def reason(found: Reason, words: str | None = None) -> rest.ReasonBody:
     return like(rest.ReasonBody, found, sentence=words or sentence(found))
 
 
-def choice(found: Choice) -> rest.Choice:
-    alternatives = [like(rest.Alternative, other) for other in found.alternatives]
-    return like(rest.Choice, found, task=found.offer_id, alternatives=alternatives)
+def choice(record: Choice) -> rest.Choice:
+    alternatives = [like(rest.Alternative, option) for option in record.alternatives]
+    return like(rest.Choice, record, task=record.offer_id, alternatives=alternatives)
 
 
 def event(found: ArchivedEvent) -> rest.Event:
     data = plain_fields(found.event)
     data.pop("type", None)
-    named = (getattr(found.event, name, None) for name in ("executor", "server", "auditor", "witness", "winner"))
-    server = next((number for number in named if isinstance(number, int)), None)
+    candidates = (getattr(found.event, name, None) for name in ("executor", "server", "auditor", "witness", "winner"))
+    server = next((number for number in candidates if isinstance(number, int)), None)
     return like(rest.Event, found, type=type(found.event).__name__, task=data.get("offer_id"), server=server, data=data)
 
 

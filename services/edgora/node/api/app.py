@@ -26,15 +26,15 @@ from edgora.wire.market import MAX_MODULE
 __all__ = ["build_app", "prepare_schemas"]
 
 _HEX = "0x[0-9a-f]*"
-_BODIES = (
+_BODY_RULES = (
     BodyRule(re.compile(f"/v1/inputs/{_HEX}"), 23 * 1024 * 1024, at_once=1),  # 16 MiB in base64url, keys, offer
     BodyRule(re.compile(f"/v1/modules/{_HEX}"), MAX_MODULE, at_once=1),
     BodyRule(re.compile("/v1/tx"), 64 * 1024),
     BodyRule(re.compile("/v1/txs"), 8 * 1024 * 1024),
 )
 DEFAULT_BODY = 64 * 1024
-_EVERYWHERE = (400, 429)
-_WITH_BODY = (408,)
+_COMMON_ERRORS = (400, 429)
+_BODY_ERRORS = (408,)
 
 
 @cache
@@ -50,7 +50,7 @@ def build_app(
     routers: Sequence[APIRouter],
     requests: Buckets,
     origins: Sequence[str],
-    usual: UsualTask,
+    fast_path: UsualTask,
     uploaders: Uploaders,
     limits: LimitSettings,
     folder: Path,
@@ -68,17 +68,17 @@ def build_app(
         redoc_url=None,
         redirect_slashes=False,
         description="Edge servers trade compute without trusting each other. Errors are problem documents (RFC 9457).",
-        responses=errors(*_EVERYWHERE),
+        responses=errors(*_COMMON_ERRORS),
         separate_input_output_schemas=False,
     )
     for router in routers:
         app.include_router(router)
     install(app)
     app.add_middleware(Paths, routes=[*app.routes, *(route for router in routers for route in router.routes)])
-    app.add_middleware(Shortcuts, usual=usual)
+    app.add_middleware(Shortcuts, usual=fast_path)
     app.add_middleware(
         Edge,
-        traffic=Traffic(_BODIES, DEFAULT_BODY, limits.traffic_octets, folder),
+        traffic=Traffic(_BODY_RULES, DEFAULT_BODY, limits.traffic_octets, folder),
         requests=requests,
         uploaders=uploaders,
         client_header=client_header,
@@ -93,23 +93,23 @@ def _openapi(app: FastAPI) -> dict[str, Any]:
     """Return FastAPI's OpenAPI document without FastAPI's validation error schemas, which this API never sends."""
     if app.openapi_schema is None:
         document = get_openapi(title=app.title, version=app.version, description=app.description, routes=app.routes)
-        for path, operations_ in document["paths"].items():
-            for method, operation in operations_.items():
-                _tidy(path, method, operation)
+        for path, operations in document["paths"].items():
+            for method, operation in operations.items():
+                _correct_statuses(path, method, operation)
         for unused in ("HTTPValidationError", "ValidationError"):
             document["components"]["schemas"].pop(unused, None)
         app.openapi_schema = document
     return app.openapi_schema
 
 
-def _tidy(path: str, method: str, operation: dict[str, Any]) -> None:
+def _correct_statuses(path: str, method: str, operation: dict[str, Any]) -> None:
     """Edit `operation` so that it lists exactly the statuses that can occur."""
     responses = operation["responses"]
     content = responses.get("422", {}).get("content", {})
     if "application/json" in content:  # FastAPI's validation error; this API sends 400 instead
         del responses["422"]
     if method in {"post", "put"}:
-        for status, answer in errors(*_WITH_BODY).items():
-            responses[str(status)] = answer
+        for status, response in errors(*_BODY_ERRORS).items():
+            responses[str(status)] = response
     if path in {"/healthz", "/readyz", "/metrics"}:
         responses.pop("400", None)

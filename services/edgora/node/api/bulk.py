@@ -21,10 +21,10 @@ from edgora.wire.hashing import keccak
 __all__ = ["router"]
 
 WASM = "application/wasm"
-_CONTENT = {WASM: {"schema": {"type": "string", "format": "binary"}}}
-_WASM_BODY: dict[str, Any] = {"requestBody": {"required": True, "content": _CONTENT}}
-_WASM_ANSWER: dict[int | str, dict[str, Any]] = {
-    200: {"description": "the module", "content": _CONTENT},
+_WASM_CONTENT = {WASM: {"schema": {"type": "string", "format": "binary"}}}
+_WASM_BODY: dict[str, Any] = {"requestBody": {"required": True, "content": _WASM_CONTENT}}
+_WASM_RESPONSES: dict[int | str, dict[str, Any]] = {
+    200: {"description": "the module", "content": _WASM_CONTENT},
     304: {"description": "the client has it already"},
 }
 
@@ -43,8 +43,8 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
         digest: Hash, upload: rest.InputUpload, request: Request, response: Response
     ) -> rest.StoredInput:
         """Upload a sealed input to its source server, which returns a signed `Stored` once the input is on disk."""
-        stored, fresh = await uploads.put(digest, upload, uploader_of(request.scope).owner_of)
-        response.status_code = 201 if fresh else 200
+        stored, is_new = await uploads.put(digest, upload, uploader_of(request.scope).owner_of)
+        response.status_code = 201 if is_new else 200
         return stored
 
     @routes.get("/tasks/{id}/result", responses=errors(404, 409))
@@ -77,11 +77,11 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
     )
     async def put_module(digest: Hash, request: Request, response: Response) -> rest.Module:
         """Upload a WASM module. The node validates and stores it, and compiles it if a known account signed."""
-        wasm, name = await request.body(), views.unhex(digest, "digest")
-        owner = uploader_of(request.scope).owner_of(name)
-        if (found := keccak(wasm)) != name:
+        wasm, expected = await request.body(), views.unhex(digest, "digest")
+        owner = uploader_of(request.scope).owner_of(expected)
+        if (actual := keccak(wasm)) != expected:
             raise Refused(
-                f"the body hashes to 0x{found.hex()}, the path names {digest}",
+                f"the body hashes to 0x{actual.hex()}, the path names {digest}",
                 field="digest",
                 fix="put to /v1/modules/{keccak-256 of the body}",
             )
@@ -90,10 +90,10 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
         except Refused as error:
             error.field = error.field or "body"
             raise
-        response.status_code = 201 if await bulk.keep(Room.MODULES, name, wasm, owner) else 200
+        response.status_code = 201 if await bulk.keep(Room.MODULES, expected, wasm, owner) else 200
         return views.like(rest.Module, info, digest=digest)
 
-    @routes.get("/modules/{digest}", responses=_WASM_ANSWER | errors(404), response_class=Response)
+    @routes.get("/modules/{digest}", responses=_WASM_RESPONSES | errors(404), response_class=Response)
     async def get_module(digest: Hash, request: Request) -> Response:
         """Download a module. Modules never change, so a request with the digest in If-None-Match gets a 304."""
         if digest in request.headers.get("if-none-match", ""):

@@ -39,10 +39,10 @@ def _named_client(scope: Scope, header: bytes) -> str | None:
 
     Only the last entry counts, because the proxy appends it. The client may have forged the earlier entries.
     """
-    named = [value for name, value in scope["headers"] if name == header]
-    if not named:
+    values = [value for name, value in scope["headers"] if name == header]
+    if not values:
         return None
-    address = named[-1].decode("latin-1").rpartition(",")[2].strip()
+    address = values[-1].decode("latin-1").rpartition(",")[2].strip()
     if address.startswith("["):
         address = address[1:].partition("]")[0]
     elif address.count(":") == 1:
@@ -68,20 +68,20 @@ class Edge:
         if scope["type"] != "http":
             await self._app(scope, receive, send)
             return
-        if self._client_header and (named := _named_client(scope, self._client_header)):
-            scope["client"] = (named, 0)
+        if self._client_header and (forwarded := _named_client(scope, self._client_header)):
+            scope["client"] = (forwarded, 0)
         source = source_of(scope)
         app = self._app
-        with ExitStack() as held:
+        with ExitStack() as stack:
             try:
                 self._requests.take(source)
-                held.enter_context(self._traffic.request(source))
+                stack.enter_context(self._traffic.request(source))
                 uploader = self._uploaders.tell(scope, source)
                 if scope["method"] not in ("GET", "HEAD", "OPTIONS"):
                     async with self._traffic.body(scope, receive, uploader) as body:
-                        whole = _replayed(body, receive)
+                        replay = _replay_body(body, receive)
                         del body
-                        app = await _buffer_response(app, scope, whole)
+                        app = await _buffer_response(app, scope, replay)
             except EdgoraError as error:
                 await _refuse(error, receive, send)
                 return
@@ -93,9 +93,9 @@ async def _refuse(error: EdgoraError, receive: Receive, send: Send) -> None:
 
     If the connection closed at once, a client that is still sending would not see the response.
     """
-    answer = problem_response(problem(error), {"Connection": "close"})
-    await send({"type": "http.response.start", "status": answer.status_code, "headers": answer.raw_headers})
-    await send({"type": "http.response.body", "body": answer.body, "more_body": True})
+    response = problem_response(problem(error), {"Connection": "close"})
+    await send({"type": "http.response.start", "status": response.status_code, "headers": response.raw_headers})
+    await send({"type": "http.response.body", "body": response.body, "more_body": True})
     with suppress(TimeoutError):
         async with asyncio.timeout(LINGER_S):
             while (await receive()).get("more_body"):
@@ -105,24 +105,24 @@ async def _refuse(error: EdgoraError, receive: Receive, send: Send) -> None:
 
 async def _buffer_response(app: ASGIApp, scope: Scope, receive: Receive) -> ASGIApp:
     """Run `app` and buffer its response. Return an ASGI application that sends the buffered response."""
-    answer: list[Message] = []
+    messages: list[Message] = []
 
-    async def keep(message: Message) -> None:
-        answer.append(message)
+    async def collect(message: Message) -> None:
+        messages.append(message)
 
-    async def tell(_: Scope, __: Receive, send: Send) -> None:
-        for message in answer:
+    async def send_buffered(_: Scope, __: Receive, send: Send) -> None:
+        for message in messages:
             await send(message)
 
     try:
-        await app(scope, receive, keep)
+        await app(scope, receive, collect)
     except Exception:  # Starlette re-raises an error after responding to it; `problems` has already logged it
-        if not answer:
+        if not messages:
             raise
-    return tell
+    return send_buffered
 
 
-def _replayed(body: bytes, receive: Receive) -> Receive:
+def _replay_body(body: bytes, receive: Receive) -> Receive:
     pending = [body]
 
     async def replay() -> Message:

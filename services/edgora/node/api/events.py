@@ -35,7 +35,7 @@ def resume_from(last_event_id: str | None, after: int | None) -> int | None:
     return min(int(last_event_id), 2**62)
 
 
-class _Counted(StreamingResponse):
+class _CountedStream(StreamingResponse):
     """An event stream that counts against its client's limit of open streams until it ends."""
 
     def __init__(self, streams: EventStreams, frames: AsyncIterator[bytes]) -> None:
@@ -50,7 +50,7 @@ class _Counted(StreamingResponse):
 
 def event_stream(streams: EventStreams, frames: AsyncIterator[bytes]) -> Response:
     """Return a response that streams `frames`. Sending it raises TooMany if the client has too many open streams."""
-    return _Counted(streams, frames)
+    return _CountedStream(streams, frames)
 
 
 def router(streams: EventStreams) -> APIRouter:

@@ -41,10 +41,10 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
     @routes.get("/tx/{hash}")
     async def get_tx(hash: Hash) -> rest.TxStatus:
         """The status of a transaction. Its level is UNKNOWN if no block on this node contains it."""
-        found = follower.executed(views.unhex(hash, "hash"))
-        if found is None:
+        location = follower.executed(views.unhex(hash, "hash"))
+        if location is None:
             return rest.TxStatus(tx_hash=hash, level="UNKNOWN", height=None, index=None, tx=None, receipt=None)
-        stored, index = found
+        stored, index = location
         receipt = stored.receipts[index]
         return views.like(
             rest.TxStatus,
@@ -70,18 +70,18 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
     async def list_blocks(cursor: Cursor = None, limit: Limit = DEFAULT_LIMIT) -> rest.BlockPage:
         """Blocks, newest first."""
         top = follower.height if cursor is None else min(follower.height, int(cursor) - 1)
-        heights, more = page(((height, height) for height in range(top, 0, -1)), None, limit)
+        heights, next_cursor = page(((height, height) for height in range(top, 0, -1)), None, limit)
         items, certified = [], False
         for height in heights:
             if (stored := store.block(height)) is not None:
                 certified = certified or store.certificate_from(height) is not None  # implies all lower blocks
-                head, certificate = stored.block.header, stored.certificate
-                validators = follower.executor.members.of_epoch(head.epoch)
+                header, certificate = stored.block.header, stored.certificate
+                validators = follower.executor.members.of_epoch(header.epoch)
                 kinds = Counter(views.kind_name(signed.tx.kind) for signed in stored.block.txs)
                 summary = views.like(
                     rest.BlockSummary,
-                    head,
-                    proposer=validators.index(head.proposer) if head.proposer in validators else -1,
+                    header,
+                    proposer=validators.index(header.proposer) if header.proposer in validators else -1,
                     kinds=dict(sorted(kinds.items())),
                     refused=sum(receipt.code != 0 for receipt in stored.receipts),
                     certified=certified,
@@ -89,7 +89,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
                     view=certificate and certificate.vote.view,
                 )
                 items.append(summary)
-        return rest.BlockPage(items=items, cursor=more)
+        return rest.BlockPage(items=items, cursor=next_cursor)
 
     @routes.get("/blocks/{height}", responses=errors(404))
     async def get_block(height: Height) -> rest.Block:
@@ -130,8 +130,8 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
             raise Unavailable(
                 f"the last block of epoch {epoch - 1} is not stored here", field="epoch", fix="ask another node"
             )
-        began = Epoch(epoch, term.first_height, validators_hash(term.addresses), members_hash(term.members))
-        return _epoch(began, term.addresses, proof)
+        record = Epoch(epoch, term.first_height, validators_hash(term.addresses), members_hash(term.members))
+        return _epoch(record, term.addresses, proof)
 
     # ---- state
 
@@ -140,16 +140,16 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
         key: StateKey, read: Annotated[Literal["local", "certified", "linear"], Query()] = "local"
     ) -> rest.StateValue:
         """A value of the replicated state. With `read=certified` the value has a proof."""
-        name, proof = views.unhex(key, "key"), None
+        raw_key, proof = views.unhex(key, "key"), None
         if read == "certified":
-            found = follower.certified_state()
-            proven = prove_value(found.state, name, found.headers, found.certificate)
+            certified = follower.certified_state()
+            proven = prove_value(certified.state, raw_key, certified.headers, certified.certificate)
             value, proof = proven.value, views.hex_of(encode(proven))
-            height, root, time_ms = found.height, found.state.root, found.headers[-1].time_ms
+            height, root, time_ms = certified.height, certified.state.root, certified.headers[-1].time_ms
         else:
             if read == "linear":
                 await catch_up_with_quorum()
-            value, height, root = follower.value(name), follower.height, Digest(follower.state_root)
+            value, height, root = follower.value(raw_key), follower.height, Digest(follower.state_root)
             time_ms = follower.header_time_ms
         return rest.StateValue(
             key=key,
@@ -164,13 +164,13 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
     async def catch_up_with_quorum() -> None:
         """Wait until this node has executed all that a quorum has committed. A linear read then sees every write."""
         status = await consensus.status()
-        heard = [voter.committed_height for voter in status.voters if voter.last_heard_ms is not None]
-        if len(heard) < status.quorum:
+        heights = [voter.committed_height for voter in status.voters if voter.last_heard_ms is not None]
+        if len(heights) < status.quorum:
             raise Unavailable(
-                f"{len(heard)} of {status.quorum} validators were heard; a linear read needs a quorum",
+                f"{len(heights)} of {status.quorum} validators were heard; a linear read needs a quorum",
                 fix="read locally, or try again when links are back",
             )
-        await follower.reach(max(heard), LINEAR_TIMEOUT_MS)
+        await follower.reach(max(heights), LINEAR_TIMEOUT_MS)
 
     # ---- the replica's history
 
@@ -209,12 +209,12 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
     return routes
 
 
-def _epoch(began: Epoch, validators: Sequence[bytes], proof: Handover | None) -> rest.EpochInfo:
+def _epoch(epoch: Epoch, validators: Sequence[bytes], proof: Handover | None) -> rest.EpochInfo:
     handover = None if proof is None else encode(proof)
-    return views.like(rest.EpochInfo, began, validators=validators, quorum=quorum(len(validators)), handover=handover)
+    return views.like(rest.EpochInfo, epoch, validators=validators, quorum=quorum(len(validators)), handover=handover)
 
 
-_OFFENCES = {
+_OFFENCE_SENTENCES = {
     Offence.DOUBLE_VOTE: "validator {0} signed votes for two different blocks at one place",
     Offence.FORGOTTEN_TIP: ("validator {0} asked for a new view but omitted a block that it had committed to"),
     Offence.DOUBLE_CHECKPOINT: "validator {0} signed two different states of one height",
@@ -223,12 +223,16 @@ _OFFENCES = {
 
 def _held(item: EvidenceView) -> rest.HeldEvidence:
     offence = Offence(item.offence)
-    return views.like(rest.HeldEvidence, item, offence=offence, sentence=_OFFENCES[offence].format(item.accused))
+    return views.like(
+        rest.HeldEvidence, item, offence=offence, sentence=_OFFENCE_SENTENCES[offence].format(item.accused)
+    )
 
 
 def _step(step: ViewStep) -> rest.ViewStep:
     if step.entered:
-        words = f"view {step.view} began with primary {step.primary}; asked for by {', '.join(map(str, step.asked))}"
+        sentence = f"view {step.view} began with primary {step.primary}; asked for by {', '.join(map(str, step.asked))}"
     else:
-        words = f"left view {step.left} and asked for view {step.view} with primary {step.primary}: {step.why}"
-    return views.like(rest.ViewStep, step, step="ENTERED" if step.entered else "LEFT", reason=step.why, sentence=words)
+        sentence = f"left view {step.left} and asked for view {step.view} with primary {step.primary}: {step.why}"
+    return views.like(
+        rest.ViewStep, step, step="ENTERED" if step.entered else "LEFT", reason=step.why, sentence=sentence
+    )

@@ -136,42 +136,42 @@ def router(
         servers = list(member.market.servers())
         height, time_ms, proof = follower.height, follower.header_time_ms, None
         if read == "certified":
-            found = follower.certified_state()
+            certified = follower.certified_state()
             keys = [server_key(server.id) for server in servers]
-            proofs = prove_values(found.state, keys, found.headers, found.certificate)
-            servers = [decode(known.value, Server) for known in proofs.each() if known.value is not None]
-            height, time_ms, proof = found.height, found.headers[-1].time_ms, views.hex_of(encode(proofs))
+            proofs = prove_values(certified.state, keys, certified.headers, certified.certificate)
+            servers = [decode(entry.value, Server) for entry in proofs.each() if entry.value is not None]
+            height, time_ms, proof = certified.height, certified.headers[-1].time_ms, views.hex_of(encode(proofs))
         return rest.ServerList(items=list(map(server_of, servers)), height=height, time_ms=time_ms, proof=proof)
 
     @routes.get("/servers/{id}", responses=errors(404))
     async def get_server(id: ServerId) -> rest.Server:
         """One server."""
-        found = member.market.server(id)
-        if found is None:
+        server = member.market.server(id)
+        if server is None:
             raise NotFound(f"there is no server {id}", field="id", fix="GET /v1/servers lists them")
-        return server_of(found)
+        return server_of(server)
 
     # ---- rounds and batches
 
-    def allocation_of(found: RoundRecord, *, whole: bool) -> rest.Allocation:
-        closed, instance = found.closed, found.instance
+    def allocation_of(record: RoundRecord, *, with_instance: bool) -> rest.Allocation:
+        closed, instance = record.closed, record.instance
         ids = {server.signer: server.id for server in member.market.servers()}
-        late = [_refused(ids.get(item.sender, 0), item) for item in found.late]
+        late = [_refused_proposal(ids.get(item.sender, 0), item) for item in record.late]
         return views.like(
             rest.Allocation,
-            found,
+            record,
             round=instance.round,
             tasks=len(instance.tasks),
             servers=len(instance.servers),
-            instance=views.instance(instance) if whole else None,
+            instance=views.instance(instance) if with_instance else None,
             winner=closed and closed.policy,
             winner_validator=closed and closed.winner,
             value=closed and closed.value,
             greedy_value=closed and closed.greedy,
             bound=closed and closed.bound,
             verdict=closed and verdict(closed, len(late), genesis.market.prefer),
-            pairs=[rest.Pair(task=views.hex_of(a.offer_id), server=a.executor) for a in found.assigned],
-            proposals=[*map(_proposal, found.proposals), *late],
+            pairs=[rest.Pair(task=views.hex_of(a.offer_id), server=a.executor) for a in record.assigned],
+            proposals=[*map(_proposal, record.proposals), *late],
             skipped=[
                 rest.SkippedRound(policy=item.policy, reason=views.reason(item.reason, skipped_sentence(item.reason)))
                 for item in skipped.get(instance.round, ())
@@ -182,24 +182,26 @@ def router(
     @routes.get("/allocations")
     async def list_allocations(cursor: Cursor = None, limit: Limit = DEFAULT_LIMIT) -> rest.AllocationPage:
         """Allocation rounds, newest first."""
-        found, more = page(archive.listed(archive.rounds, cursor), cursor, limit)
-        return rest.AllocationPage(items=[allocation_of(record, whole=False) for record in found], cursor=more)
+        records, next_cursor = page(archive.listed(archive.rounds, cursor), cursor, limit)
+        return rest.AllocationPage(
+            items=[allocation_of(record, with_instance=False) for record in records], cursor=next_cursor
+        )
 
     @routes.get("/allocations/{round}", responses=errors(404))
     async def get_allocation(round: Height) -> rest.Allocation:
         """One round with its instance, proposals, refusals and alternatives."""
-        found = archive.rounds.get(round)
-        if found is None:
+        record = archive.rounds.get(round)
+        if record is None:
             raise NotFound(f"round {round} is not known here", field="round", fix="GET /v1/allocations lists the last")
-        return allocation_of(found, whole=True)
+        return allocation_of(record, with_instance=True)
 
-    def batch_of(found: BatchRecord) -> rest.Batch:
-        frozen, fact = found.frozen, found.fact
+    def batch_of(record: BatchRecord) -> rest.Batch:
+        frozen, fact = record.frozen, record.fact
         return views.like(
             rest.Batch,
-            found,
+            record,
             id=frozen.batch_id,
-            state="SETTLED" if fact else "CERTIFIED" if found.certified else "FROZEN",
+            state="SETTLED" if fact else "CERTIFIED" if record.certified else "FROZEN",
             batch_hash=frozen.batch_hash,
             task_root=frozen.task_root,
             payload_octets=frozen.octets,
@@ -215,37 +217,39 @@ def router(
     @routes.get("/batches")
     async def list_batches(cursor: Cursor = None, limit: Limit = DEFAULT_LIMIT) -> rest.BatchPage:
         """Settlement batches, newest first."""
-        found, more = page(archive.listed(archive.batches, cursor), cursor, limit)
-        return rest.BatchPage(items=[batch_of(record) for record in found], cursor=more)
+        records, next_cursor = page(archive.listed(archive.batches, cursor), cursor, limit)
+        return rest.BatchPage(items=[batch_of(record) for record in records], cursor=next_cursor)
 
     @routes.get("/batches/{id}", responses=errors(404))
     async def get_batch(id: Height) -> rest.Batch:
         """One settlement batch."""
-        found = archive.batches.get(id)
-        if found is None:
+        record = archive.batches.get(id)
+        if record is None:
             raise NotFound(f"batch {id} is not known here", field="id", fix="GET /v1/batches lists the last")
-        return batch_of(found)
+        return batch_of(record)
 
     return routes
 
 
 def _rules(upgrades: Upgrades, height: int, members: Electorate) -> rest.Rules:
     """Return the rule version at `height`, the next decided upgrade, and the validators' approvals of upgrades."""
-    decided = [found for found in upgrades.decided if found.height > height]
+    decided = [upgrade for upgrade in upgrades.decided if upgrade.height > height]
     server_of = dict(zip(members.addresses, members.servers, strict=True))
     return rest.Rules(
         version=upgrades.version(height),
         newest=NEWEST,
         upcoming=views.like(rest.Upgrade, decided[0], server=None) if decided else None,
-        approvals=[views.like(rest.Upgrade, found, server=server_of[who]) for who, found in upgrades.approvals.items()],
+        approvals=[
+            views.like(rest.Upgrade, upgrade, server=server_of[voter]) for voter, upgrade in upgrades.approvals.items()
+        ],
     )
 
 
 def _proposal(item: ProposalAccepted | ProposalRefused) -> rest.Proposal:
     if isinstance(item, ProposalRefused):
-        return _refused(item.server, item)
+        return _refused_proposal(item.server, item)
     return views.like(rest.Proposal, item, validator=item.server, accepted=True, reason=None)
 
 
-def _refused(validator: int, item: ProposalRefused | LateProposal) -> rest.Proposal:
+def _refused_proposal(validator: int, item: ProposalRefused | LateProposal) -> rest.Proposal:
     return views.like(rest.Proposal, item, validator=validator, accepted=False, value="0", bound=None, solver_ms=0)

@@ -24,17 +24,17 @@ class Paths:
             await self._app(scope, receive, send)
             return
         if scope["method"] == "HEAD":
-            taken = self._methods(scope["path"])
-            if "GET" in taken and "HEAD" not in taken:
+            methods = self._methods(scope["path"])
+            if "GET" in methods and "HEAD" not in methods:
                 await self._head(scope, send)
                 return
 
         async def send_allowed(message: Message) -> None:
             if message["type"] == "http.response.start" and message["status"] == 405:
-                taken = self._methods(scope["path"])
-                allowed = ", ".join(sorted(taken | {"HEAD"} if "GET" in taken else taken)).encode()
-                others = [(name, value) for name, value in message["headers"] if name != b"allow"]
-                message = {**message, "headers": [*others, (b"allow", allowed)]}
+                methods = self._methods(scope["path"])
+                allowed = ", ".join(sorted(methods | {"HEAD"} if "GET" in methods else methods)).encode()
+                other_headers = [(name, value) for name, value in message["headers"] if name != b"allow"]
+                message = {**message, "headers": [*other_headers, (b"allow", allowed)]}
             await send(message)
 
         await self._app(scope, receive, send_allowed)
@@ -45,16 +45,16 @@ class Paths:
 
     async def _head(self, scope: Scope, send: Send) -> None:
         """Run the GET route and send only its headers. Then simulate a disconnect, which ends an event stream."""
-        told = asyncio.Event()
+        headers_sent = asyncio.Event()
 
         async def receive() -> Message:
-            await told.wait()
+            await headers_sent.wait()
             return {"type": "http.disconnect"}
 
         async def send_head(message: Message) -> None:
             if message["type"] == "http.response.start":
                 await send(message)
                 await send({"type": "http.response.body"})
-                told.set()
+                headers_sent.set()
 
         await self._app({**scope, "method": "GET"}, receive, send_head)

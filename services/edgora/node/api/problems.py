@@ -27,15 +27,15 @@ PROBLEM_JSON = "application/problem+json"
 _log = logging.getLogger("edgora.api")
 _encoder = msgspec.json.Encoder()
 
-_JSON = "send well-formed JSON in UTF-8"
-_FIXES = {
+_JSON_FIX = "send well-formed JSON in UTF-8"
+_FIX_BY_KIND = {
     "missing": "add the field",
     "less_than_equal": "send a smaller number",
     "less_than": "send a smaller number",
     "greater_than_equal": "send a larger number",
     "unexpected_keyword_argument": "remove the field; this version does not know it",
     "extra_forbidden": "remove the field; this version does not know it",
-    "json_invalid": _JSON,
+    "json_invalid": _JSON_FIX,
     "int_type": "send a JSON integer, without quotes",
     "int_parsing": "give a decimal integer",
     "string_type": "send a JSON string",
@@ -44,7 +44,7 @@ _FIXES = {
     "literal_error": "use one of the values that the message names",
 }
 _WITHOUT_VALUE = frozenset(("missing", "unexpected_keyword_argument", "extra_forbidden"))
-_BY_CODE = {
+_FIX_BY_CODE = {
     "bad_encoding": "build it with the SDK, or see /openapi.json for what the field may be",
     "bad_module": "export one memory named memory, and either alloc and run, or _start",
     "unavailable": "try again in a moment, or use another node",
@@ -54,7 +54,7 @@ _BY_CODE = {
 
 def problem(error: EdgoraError) -> Problem:
     """Return the problem document for an error."""
-    return replace(problem_of(error), fix=error.fix or _BY_CODE.get(error.code))
+    return replace(problem_of(error), fix=error.fix or _FIX_BY_CODE.get(error.code))
 
 
 def problem_response(document: Problem, headers: Mapping[str, str] | None = None) -> Response:
@@ -83,15 +83,15 @@ def answer_to(error: Exception) -> Response:
         case RequestValidationError():
             return problem_response(from_validation(error.errors()))
         case HTTPException(status_code=404):
-            found: EdgoraError = NotFound("no such path", fix="see /openapi.json for the paths")
+            converted: EdgoraError = NotFound("no such path", fix="see /openapi.json for the paths")
         case HTTPException(status_code=405):
-            found = _WrongMethod("this path does not take that method", fix="see the Allow header")
+            converted = _WrongMethod("this path does not take that method", fix="see the Allow header")
         case HTTPException():  # FastAPI could not read the body
-            found = Refused("the body is not JSON", field="body", fix=_JSON)
+            converted = Refused("the body is not JSON", field="body", fix=_JSON_FIX)
         case _:
             _log.error("unexpected error", exc_info=error)
-            found = EdgoraError("this node failed; its log says why", fix="try another node")
-    return problem_response(problem(found), getattr(error, "headers", None))
+            converted = EdgoraError("this node failed; its log says why", fix="try another node")
+    return problem_response(problem(converted), getattr(error, "headers", None))
 
 
 def _path_of(location: Sequence[Any]) -> str:
@@ -103,19 +103,19 @@ def _path_of(location: Sequence[Any]) -> str:
 def from_validation(found: Sequence[Any]) -> Problem:
     """Return the problem document for the first of pydantic's validation errors."""
     first = found[0]
-    kind, message, given = str(first["type"]), str(first["msg"]), first.get("input")
+    kind, message, value = str(first["type"]), str(first["msg"]), first.get("input")
     field = "body" if kind == "json_invalid" else _path_of(first["loc"])
     if kind == "json_invalid":
-        return problem(Refused("the body is not JSON", field=field, fix=_JSON))
-    if field == "body" and isinstance(given, bytes):  # FastAPI did not parse the body as JSON
+        return problem(Refused("the body is not JSON", field=field, fix=_JSON_FIX))
+    if field == "body" and isinstance(value, bytes):  # FastAPI did not parse the body as JSON
         fix = "send the header Content-Type: application/json"
         return problem(Refused("the body does not say that it is JSON", field="header.Content-Type", fix=fix))
     if field == "body" and kind == "missing":
         return problem(Refused("the body is empty", field=field, fix="send a JSON object"))
     if kind == "dataclass_type":
         message = "Input should be a JSON object"
-    if kind not in _WITHOUT_VALUE and isinstance(given, (str, int, float, NoneType)):
-        message += f", not {json.dumps(given)[:60]}"
+    if kind not in _WITHOUT_VALUE and isinstance(value, (str, int, float, NoneType)):
+        message += f", not {json.dumps(value)[:60]}"
     return problem(Refused(f"{field}: {message}", field=field, fix=_fix_of(field, kind, first.get("ctx", {}))))
 
 
@@ -124,7 +124,7 @@ def _fix_of(field: str, kind: str, context: Mapping[str, Any]) -> str:
         return "send the cursor of the page before, or none for the first page"
     if kind == "string_pattern_mismatch" and "0x" in context["pattern"]:
         return "write octets as lower-case 0x-hex of the right length"
-    return _FIXES.get(kind, "see /openapi.json for what the field may be")
+    return _FIX_BY_KIND.get(kind, "see /openapi.json for what the field may be")
 
 
 def errors(*statuses: int) -> dict[int | str, dict[str, Any]]:

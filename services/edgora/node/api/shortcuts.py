@@ -29,9 +29,9 @@ from edgora.wire.errors import EdgoraError
 
 __all__ = ["Shortcuts", "UsualTask"]
 
-_INPUT = re.compile("/v1/inputs/(0x[0-9a-f]{64})")
-_DELIVERY = re.compile("/v1/tasks/(0x[0-9a-f]{64})/delivery")
-_TIMEOUT = re.compile(b"timeout_ms=([1-9][0-9]{0,4})")
+_INPUT_PATH = re.compile("/v1/inputs/(0x[0-9a-f]{64})")
+_DELIVERY_PATH = re.compile("/v1/tasks/(0x[0-9a-f]{64})/delivery")
+_TIMEOUT_QUERY = re.compile(b"timeout_ms=([1-9][0-9]{0,4})")
 _IDEMPOTENCY_KEY = re.compile(b"[ -~]{1,128}")
 _encoder = msgspec.json.Encoder()
 
@@ -41,16 +41,16 @@ def _reader(kind: type[Any]) -> TypeAdapter[Any]:
     return TypeAdapter(kind)
 
 
-def _json(answer: object, status: int, headers: dict[str, str] | None = None) -> Response:
-    return Response(_encoder.encode(answer), status, headers, "application/json")
+def _json_response(body: object, status: int, headers: dict[str, str] | None = None) -> Response:
+    return Response(_encoder.encode(body), status, headers, "application/json")
 
 
 def _timeout_ms(query: bytes) -> int | None:
     """Return `timeout_ms`, or the default if the query is empty. Return None for any other or invalid query."""
     if not query:
         return DEFAULT_TIMEOUT_MS
-    found = _TIMEOUT.fullmatch(query)
-    return int(found[1]) if found and int(found[1]) <= MOST_TIMEOUT_MS else None
+    match = _TIMEOUT_QUERY.fullmatch(query)
+    return int(match[1]) if match and int(match[1]) <= MOST_TIMEOUT_MS else None
 
 
 class UsualTask:
@@ -68,27 +68,29 @@ class UsualTask:
         path, query, headers = scope["path"], scope["query_string"], dict(scope["headers"])
         is_json = headers.get(b"content-type") == b"application/json"
         match scope["method"]:
-            case "PUT" if is_json and (found := _INPUT.fullmatch(path)):
-                return self._put(found[1], _reader(rest.InputUpload).validate_json(body), uploader_of(scope))
+            case "PUT" if is_json and (matched := _INPUT_PATH.fullmatch(path)):
+                return self._put_input(matched[1], _reader(rest.InputUpload).validate_json(body), uploader_of(scope))
             case "POST" if is_json and path == "/v1/tasks" and (timeout_ms := _timeout_ms(query)):
                 key = headers.get(b"idempotency-key")
                 if key is None or _IDEMPOTENCY_KEY.fullmatch(key):
                     submission = _reader(rest.TaskSubmission).validate_json(body)
-                    return self._post(source_of(scope), submission, None if key is None else key.decode(), timeout_ms)
-            case "GET" if (found := _DELIVERY.fullmatch(path)) and (timeout_ms := _timeout_ms(query)):
-                return self._get(found[1], timeout_ms)
+                    return self._post_task(
+                        source_of(scope), submission, None if key is None else key.decode(), timeout_ms
+                    )
+            case "GET" if (matched := _DELIVERY_PATH.fullmatch(path)) and (timeout_ms := _timeout_ms(query)):
+                return self._get_delivery(matched[1], timeout_ms)
         return None
 
-    async def _put(self, digest: str, upload: rest.InputUpload, uploader: Uploader) -> Response:
-        stored, fresh = await self._uploads.put(digest, upload, uploader.owner_of)
-        return _json(stored, 201 if fresh else 200)
+    async def _put_input(self, digest: str, upload: rest.InputUpload, uploader: Uploader) -> Response:
+        stored, is_new = await self._uploads.put(digest, upload, uploader.owner_of)
+        return _json_response(stored, 201 if is_new else 200)
 
-    async def _post(self, source: str, body: rest.TaskSubmission, key: str | None, timeout_ms: int) -> Response:
+    async def _post_task(self, source: str, body: rest.TaskSubmission, key: str | None, timeout_ms: int) -> Response:
         accepted = await open_task_of(self._submissions, self._txs, source, body, key, timeout_ms)
-        return _json(accepted, 202, {"Location": accepted.location})
+        return _json_response(accepted, 202, {"Location": accepted.location})
 
-    async def _get(self, task: str, timeout_ms: int) -> Response:
-        return _json(await self._deliveries.of_task(bytes.fromhex(task[2:]), timeout_ms), 200)
+    async def _get_delivery(self, task: str, timeout_ms: int) -> Response:
+        return _json_response(await self._deliveries.of_task(bytes.fromhex(task[2:]), timeout_ms), 200)
 
 
 class Shortcuts:
@@ -101,40 +103,40 @@ class Shortcuts:
         if scope["type"] != "http":
             await self._app(scope, receive, send)
             return
-        read = [await receive()] if scope["method"] in {"PUT", "POST"} else []
+        buffered = [await receive()] if scope["method"] in {"PUT", "POST"} else []
         try:
-            answer = self._usual.answer(scope, read[0].get("body", b"") if read else b"")
+            handler = self._usual.answer(scope, buffered[0].get("body", b"") if buffered else b"")
         except ValidationError:
-            answer = None
-        if answer is None:
+            handler = None
+        if handler is None:
 
-            async def again() -> Message:
-                return read.pop() if read else await receive()
+            async def replay() -> Message:
+                return buffered.pop() if buffered else await receive()
 
-            await self._app(scope, again, send)
+            await self._app(scope, replay, send)
             return
         try:
-            response = await (answer if read else _unless_disconnected(answer, receive))
+            response = await (handler if buffered else _unless_disconnected(handler, receive))
         except EdgoraError as error:
             response = answer_to(error)
         if response is not None:
             await response(scope, receive, send)
 
 
-async def _unless_disconnected(answer: Coroutine[Any, Any, Response], receive: Receive) -> Response | None:
-    """Await `answer`. If the client disconnects first, cancel it and return None.
+async def _unless_disconnected(handler: Coroutine[Any, Any, Response], receive: Receive) -> Response | None:
+    """Await `handler`. If the client disconnects first, cancel it and return None.
 
     A client may disconnect because another node has already responded.
     """
 
-    async def left() -> None:
+    async def wait_for_disconnect() -> None:
         while (await receive())["type"] != "http.disconnect":
             pass
 
-    working, leaving = asyncio.ensure_future(answer), asyncio.ensure_future(left())
+    response, disconnect = asyncio.ensure_future(handler), asyncio.ensure_future(wait_for_disconnect())
     try:
-        await asyncio.wait((working, leaving), return_when=asyncio.FIRST_COMPLETED)
-        return working.result() if working.done() else None
+        await asyncio.wait((response, disconnect), return_when=asyncio.FIRST_COMPLETED)
+        return response.result() if response.done() else None
     finally:
-        for task in (working, leaving):
+        for task in (response, disconnect):
             task.cancel()

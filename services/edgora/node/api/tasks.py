@@ -79,11 +79,13 @@ def router(
             labels["server"] = server
         if state is not None:  # the archive keeps CERTIFIED tasks as FINAL: certification has no event per task
             labels["state"] = TaskState.FINAL if state == "CERTIFIED" else TaskState[state]
-        nobody = server is not None and member.market.server(server) is None  # avoids a scan of all tasks
-        newest = iter(()) if nobody else archive.listed(archive.tasks, cursor, labels)
-        fitting = ((number, task) for number, task in newest if state is None or queries.state(task).name == state)
-        found, more = page(fitting, cursor, limit)
-        return rest.TaskPage(items=[queries.task(record) for record in found], cursor=more, height=follower.height)
+        unknown_server = server is not None and member.market.server(server) is None  # avoids a scan of all tasks
+        newest = iter(()) if unknown_server else archive.listed(archive.tasks, cursor, labels)
+        matching = ((number, task) for number, task in newest if state is None or queries.state(task).name == state)
+        records, next_cursor = page(matching, cursor, limit)
+        return rest.TaskPage(
+            items=[queries.task(record) for record in records], cursor=next_cursor, height=follower.height
+        )
 
     @routes.get("/tasks/{id}", responses=errors(404))
     async def get_task(id: Hash) -> rest.Task:

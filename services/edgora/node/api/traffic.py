@@ -29,7 +29,7 @@ SLOWEST = 64 * 1024
 """The minimum transfer rate in bytes/s. The timeout grows by one second for every SLOWEST bytes."""
 REQUEST = 16 * 1024
 """Bytes of memory that each pending request is charged, not counting its body."""
-_LENGTH = b"content-length"
+_CONTENT_LENGTH = b"content-length"
 
 
 class SlowBody(Refused):
@@ -49,7 +49,7 @@ class BodyRule(NamedTuple):
     """
 
 
-class _Uploads:
+class _UploadLimits:
     """The limits on large uploads for one group of clients: strangers or known accounts."""
 
     def __init__(self, octets: int, rules: Sequence[BodyRule]) -> None:
@@ -65,12 +65,12 @@ class Traffic:
         """
         self._rules, self._default, self._folder = rules, BodyRule(re.compile(""), default), folder
         self._small = Shares(octets // 8, "octets of uploads in flight")
-        self._accounts, self._strangers = _Uploads(octets // 2, rules), _Uploads(octets // 8, rules)
-        self._answers = Shares(octets // 4, "octets of answers")
+        self._accounts, self._strangers = _UploadLimits(octets // 2, rules), _UploadLimits(octets // 8, rules)
+        self._responses = Shares(octets // 4, "octets of answers")
 
-    def request(self, who: str) -> AbstractContextManager[None]:
-        """Charge one pending request to client `who` until the context exits. Raises TooMany."""
-        return self._small.hold(who, REQUEST)
+    def request(self, client: str) -> AbstractContextManager[None]:
+        """Charge one pending request to client `client` until the context exits. Raises TooMany."""
+        return self._small.hold(client, REQUEST)
 
     @asynccontextmanager
     async def body(self, scope: Scope, receive: Receive, uploader: Uploader) -> AsyncIterator[bytes]:
@@ -79,20 +79,20 @@ class Traffic:
         Raises TooLarge, TooMany, SlowBody or Refused.
         """
         rule = next((rule for rule in self._rules if rule.path.fullmatch(scope["path"])), self._default)
-        declared = dict(scope["headers"]).get(_LENGTH, str(rule.octets).encode())
+        declared = dict(scope["headers"]).get(_CONTENT_LENGTH, str(rule.octets).encode())
         if not declared.isdigit() or int(declared) > rule.octets:
             raise _too_large(rule)
         octets = int(declared)
-        waits = rule.at_once > 0 and octets > SMALL
+        on_disk = rule.at_once > 0 and octets > SMALL
         uploads = self._strangers if uploader.account is None else self._accounts
-        coming, who = (uploads.coming, uploader.owner) if waits else (self._small, uploader.address)
-        with coming.hold(who, octets), TemporaryFile(dir=self._folder) if waits else BytesIO() as file:
+        budget, client = (uploads.coming, uploader.owner) if on_disk else (self._small, uploader.address)
+        with budget.hold(client, octets), TemporaryFile(dir=self._folder) if on_disk else BytesIO() as file:
             try:
                 async with asyncio.timeout(_timeout_s(octets)):
-                    async for part in _body_chunks(receive):
-                        if file.tell() + len(part) > octets:
+                    async for chunk in _body_chunks(receive):
+                        if file.tell() + len(chunk) > octets:
                             raise _too_large(rule)
-                        file.write(part)
+                        file.write(chunk)
             except TimeoutError:
                 raise SlowBody(
                     f"the body was not complete after {_timeout_s(octets):.0f} s",
@@ -100,40 +100,40 @@ class Traffic:
                     fix=f"send at least {SLOWEST // 1024} KiB a second",
                 ) from None
             file.seek(0)
-            if waits:
+            if on_disk:
                 async with uploads.turns[rule.path]:
                     yield await asyncio.to_thread(file.read)
             else:
                 yield file.read()
 
-    async def answer(self, app: ASGIApp, scope: Scope, receive: Receive, send: Send, who: str) -> None:
+    async def answer(self, app: ASGIApp, scope: Scope, receive: Receive, send: Send, client: str) -> None:
         """Run `app` and send its response. A large response becomes a 429 if too many response bytes are unread."""
-        over = False
-        with ExitStack() as held:
+        aborted = False
+        with ExitStack() as stack:
 
-            async def counted(message: Message) -> None:
-                nonlocal over
+            async def send_limited(message: Message) -> None:
+                nonlocal aborted
                 if message["type"] == "http.response.start":
-                    octets = int(dict(message["headers"]).get(_LENGTH, 0))
+                    octets = int(dict(message["headers"]).get(_CONTENT_LENGTH, 0))
                     try:
                         if octets > SMALL:
-                            held.enter_context(self._answers.hold(who, octets))
+                            stack.enter_context(self._responses.hold(client, octets))
                     except TooMany as error:
-                        over = True
+                        aborted = True
                         await problem_response(problem(error))(scope, receive, send)
-                if over:
+                if aborted:
                     return
                 if len(message.get("body", b"")) <= SMALL:
                     await send(message)
                     return
                 try:
                     async with asyncio.timeout(_timeout_s(len(message["body"]))):
-                        for piece in _split(message):
-                            await send(piece)
+                        for chunk in _split(message):
+                            await send(chunk)
                 except TimeoutError:
-                    over = True  # the HTTP server closes the connection, because the response is incomplete
+                    aborted = True  # the HTTP server closes the connection, because the response is incomplete
 
-            await app(scope, receive, counted)
+            await app(scope, receive, send_limited)
 
 
 def _timeout_s(octets: int) -> float:
@@ -142,21 +142,21 @@ def _timeout_s(octets: int) -> float:
 
 def _split(message: Message) -> list[Message]:
     """Split a large message into chunks. The HTTP server accepts the next chunk only as the client reads."""
-    body, more = message["body"], message.get("more_body", False)
+    body, more_body = message["body"], message.get("more_body", False)
     return [
-        {**message, "body": body[at : at + SMALL], "more_body": more or at + SMALL < len(body)}
-        for at in range(0, len(body), SMALL)
+        {**message, "body": body[start : start + SMALL], "more_body": more_body or start + SMALL < len(body)}
+        for start in range(0, len(body), SMALL)
     ]
 
 
 async def _body_chunks(receive: Receive) -> AsyncIterator[bytes]:
-    more = True
-    while more:
+    more_body = True
+    while more_body:
         message = await receive()
         if message["type"] == "http.disconnect":
             raise Refused("the client left before its body was complete", field="body")
         yield message.get("body", b"")
-        more = message.get("more_body", False)
+        more_body = message.get("more_body", False)
 
 
 def _too_large(rule: BodyRule) -> TooLarge:

@@ -29,8 +29,8 @@ __all__ = ["MAX_TXS", "PostTx", "PostTxs", "router"]
 
 MAX_TXS = 256
 """The maximum number of transactions in one request."""
-_BINARY = frozenset(("application/msgpack", "application/x-msgpack", "application/octet-stream"))
-_one, _many = TypeAdapter(rest.TxOrder), TypeAdapter(rest.TxOrders)
+_BINARY_TYPES = frozenset(("application/msgpack", "application/x-msgpack", "application/octet-stream"))
+_one, _many_txs = TypeAdapter(rest.TxOrder), TypeAdapter(rest.TxOrders)
 _encoder = msgspec.json.Encoder()
 
 
@@ -44,10 +44,10 @@ class Wait(BaseModel, extra="forbid"):
 _query = TypeAdapter(dict[str, Wait])
 
 
-def _wait(query: bytes) -> Wait:
+def _parse_wait(query: bytes) -> Wait:
     """Parse the query string. Raises ValidationError."""
-    given = parse_qs(query.decode("latin-1"), keep_blank_values=True)
-    return _query.validate_python({"query": {name: values[-1] for name, values in given.items()}})["query"]
+    params = parse_qs(query.decode("latin-1"), keep_blank_values=True)
+    return _query.validate_python({"query": {name: values[-1] for name, values in params.items()}})["query"]
 
 
 def _outcome(ordered: Ordered) -> rest.TxOutcome:
@@ -61,7 +61,7 @@ def _outcome(ordered: Ordered) -> rest.TxOutcome:
 
 
 def _is_binary(request: Request) -> bool:
-    return request.headers.get("content-type", "").partition(";")[0].strip().lower() in _BINARY
+    return request.headers.get("content-type", "").partition(";")[0].strip().lower() in _BINARY_TYPES
 
 
 class _Handler:
@@ -91,7 +91,7 @@ class PostTx(_Handler):
     """Submit one transaction, and respond once it has reached the level that `wait` asks for."""
 
     async def _answer(self, request: Request) -> Response:
-        wait, body = _wait(request.scope["query_string"]), await request.body()
+        wait, body = _parse_wait(request.scope["query_string"]), await request.body()
         signed = decode(body, SignedTx) if _is_binary(request) else views.tx_of(_one.validate_json(body))
         self._txs.take(source_of(request.scope))
         tx_hash = self._gateway.check(signed)
@@ -104,11 +104,11 @@ class PostTxs(_Handler):
     """Submit up to MAX_TXS transactions. Each gets its own result, and a refused one does not stop the others."""
 
     async def _answer(self, request: Request) -> Response:
-        wait, body = _wait(request.scope["query_string"]), await request.body()
+        wait, body = _parse_wait(request.scope["query_string"]), await request.body()
         if _is_binary(request):
             orders = list(decode(body, tuple[SignedTx, ...]))
         else:
-            orders = [views.tx_of(order) for order in _many.validate_json(body).txs]
+            orders = [views.tx_of(order) for order in _many_txs.validate_json(body).txs]
         if len(orders) > MAX_TXS:
             raise TooLarge(f"{len(orders)} transactions in one request", field="txs", fix=f"send at most {MAX_TXS}")
         self._txs.take(source_of(request.scope), len(orders))

@@ -20,7 +20,7 @@ from edgora.wire.market import Upload
 
 __all__ = ["PROOF", "Uploader", "Uploaders", "uploader_of"]
 
-_UPLOAD = re.compile("/v1/(?:inputs|modules)/0x([0-9a-f]{64})")
+_UPLOAD_PATH = re.compile("/v1/(?:inputs|modules)/0x([0-9a-f]{64})")
 _HASH, _SIGNATURE = re.compile("0x[0-9a-f]{64}"), re.compile("0x[0-9a-f]{130}")
 _SCOPE_KEY = "edgora.uploader"
 
@@ -56,7 +56,7 @@ class Uploaders:
         return uploader
 
     def _identify(self, scope: Scope, address: str) -> Uploader:
-        path = _UPLOAD.fullmatch(scope["path"]) if scope["method"] == "PUT" and scope["query_string"] else None
+        path = _UPLOAD_PATH.fullmatch(scope["path"]) if scope["method"] == "PUT" and scope["query_string"] else None
         if path is None:
             return Uploader(address)
         query = {name: values[-1] for name, values in parse_qs(scope["query_string"].decode("latin-1")).items()}
@@ -69,8 +69,8 @@ class Uploaders:
 
 
 def uploader_of(scope: Scope) -> Uploader:
-    found: Uploader = scope[_SCOPE_KEY]
-    return found
+    uploader: Uploader = scope[_SCOPE_KEY]
+    return uploader
 
 
 def _parameter(name: str, pattern: str, description: str) -> dict[str, Any]:

@@ -26,11 +26,11 @@ def router(member: Member) -> APIRouter:
         round_, params = core.state.work_round, core.work
         if round_ is None or params is None:
             return []
-        powers, found = dict(round_.grants), []
+        powers, items = dict(round_.grants), []
         for server, _ in round_.trusted:
             miner = miner_of(core, server)
             trust = trust_ppm(miner)
-            found.append(
+            items.append(
                 rest.Miner(
                     server=server,
                     reputation=trust / PPM,
@@ -43,13 +43,13 @@ def router(member: Member) -> APIRouter:
                     reasons=[views.reason(_reason(mark)) for mark in miner.marks],
                 )
             )
-        return found
+        return items
 
     @routes.get("/work")
     async def list_work(cursor: Cursor = None, limit: Limit = DEFAULT_LIMIT) -> rest.WorkPage:
         """Work rounds, newest first, and each server's hash power, reputation and rewards."""
-        found, more = page(archive.listed(archive.work, cursor), cursor, limit)
-        return rest.WorkPage(miners=miners(), items=[_round(record) for record in found], cursor=more)
+        records, next_cursor = page(archive.listed(archive.work, cursor), cursor, limit)
+        return rest.WorkPage(miners=miners(), items=[_work_round(record) for record in records], cursor=next_cursor)
 
     return routes
 
@@ -59,22 +59,22 @@ def _reason(mark: Mark) -> Reason:
     return Reason(code, mark.offer_id.hex(), (mark.actual_ms, mark.desired_ms))
 
 
-def _round(found: WorkRoundRecord) -> rest.WorkRound:
-    opened, won, published = found.opened, found.won, found.published
+def _work_round(record: WorkRoundRecord) -> rest.WorkRound:
+    opened, won, published = record.opened, record.won, record.published
     return views.like(
         rest.WorkRound,
         opened,
-        opened_height=found.opened_height,
-        opened_ms=found.opened_ms,
+        opened_height=record.opened_height,
+        opened_ms=record.opened_ms,
         batch_hash=opened.batch,
         target=opened.base,
         grants=[rest.Grant(server=server, power=power) for server, power in opened.grants],
-        proposals=[views.like(rest.GrantsProposal, item, validator=item.server) for item in found.proposals],
+        proposals=[views.like(rest.GrantsProposal, item, validator=item.server) for item in record.proposals],
         winner=won and won.server,
         nonce=won and won.nonce,
         proof=won and won.proof,
         took_ms=won and won.took_ms,
-        orphans=found.orphans,
+        orphans=record.orphans,
         published=published and published.batch_id,
         reward=published and published.reward,
     )

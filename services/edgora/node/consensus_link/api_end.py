@@ -18,26 +18,26 @@ __all__ = ["SocketConsensus"]
 
 _log = logging.getLogger(__name__)
 
-_FRAME_TXS = 256
+_MAX_FRAME_TXS = 256
 """The maximum number of transactions per frame. A transaction has at most 16 KiB."""
 _CONNECT_S = 5.0
 """How long a request waits for the connection to come up."""
 
 T = TypeVar("T")
 
-_Submitted = tuple[tuple[SignedTx, bytes], asyncio.Future[Admission]]
+_Submission = tuple[tuple[SignedTx, bytes], asyncio.Future[Admission]]
 _CLOSED = "the link to the consensus process is closed"
 
 
-def _answer_all(submitted: Sequence[_Submitted], admissions: Sequence[Admission], why: str) -> None:
+def _resolve_all(submitted: Sequence[_Submission], admissions: Sequence[Admission], reason: str) -> None:
     """Resolve each submission's future with its admission. Futures without one fail with Unavailable(why)."""
-    for (_, answer), admission in zip_longest(submitted, admissions):
-        if answer.done():
+    for (_, future), admission in zip_longest(submitted, admissions):
+        if future.done():
             continue
         if admission is None:
-            answer.set_exception(Unavailable(why))
+            future.set_exception(Unavailable(reason))
         else:
-            answer.set_result(admission)
+            future.set_result(admission)
 
 
 class SocketConsensus:
@@ -47,13 +47,13 @@ class SocketConsensus:
         """Create an unconnected instance. Use `open` to create one that connects."""
         self._path = path
         self._connection: Connection | None = None
-        self._up = asyncio.Event()
+        self._connected = asyncio.Event()
         self._handler: PeerHandler | None = None
         self._height = -1
         self._height_changed = asyncio.Event()
         self._background = Background()
         self._closed = False
-        self._submitted: list[_Submitted] = []
+        self._queued: list[_Submission] = []
         """The transactions queued for the next Submit request."""
 
     @classmethod
@@ -64,28 +64,28 @@ class SocketConsensus:
         return link
 
     async def submit(self, tx: SignedTx, tx_hash: bytes) -> Admission:
-        answer: asyncio.Future[Admission] = asyncio.get_running_loop().create_future()
-        self._submitted.append(((tx, tx_hash), answer))
-        if len(self._submitted) == 1:
-            self._background.start(self._submit())
-        return await answer
+        future: asyncio.Future[Admission] = asyncio.get_running_loop().create_future()
+        self._queued.append(((tx, tx_hash), future))
+        if len(self._queued) == 1:
+            self._background.start(self._submit_batch())
+        return await future
 
-    async def _submit(self) -> None:
-        """Send up to _FRAME_TXS queued transactions in one request, and schedule another request for the rest."""
-        submitted, self._submitted = self._submitted[:_FRAME_TXS], self._submitted[_FRAME_TXS:]
-        if self._submitted:
-            self._background.start(self._submit())
+    async def _submit_batch(self) -> None:
+        """Send up to _MAX_FRAME_TXS queued transactions in one request, and schedule another request for the rest."""
+        batch, self._queued = self._queued[:_MAX_FRAME_TXS], self._queued[_MAX_FRAME_TXS:]
+        if self._queued:
+            self._background.start(self._submit_batch())
         admissions: tuple[Admission, ...] = ()
-        why = _CLOSED
+        reason = _CLOSED
         try:
-            admissions = await self._ask(Submit(tuple(tx for tx, _ in submitted)), tuple[Admission, ...])
+            admissions = await self._request(Submit(tuple(tx for tx, _ in batch)), tuple[Admission, ...])
         except Unavailable as error:
-            why = error.detail
+            reason = error.detail
         finally:
-            _answer_all(submitted, admissions, why)
+            _resolve_all(batch, admissions, reason)
 
     async def status(self) -> ConsensusStatus:
-        return await self._ask(AskStatus(), ConsensusStatus)
+        return await self._request(AskStatus(), ConsensusStatus)
 
     async def heights(self) -> AsyncIterator[int]:
         seen = -1
@@ -100,7 +100,7 @@ class SocketConsensus:
                 await self._height_changed.wait()
 
     async def call(self, server: int, request: bytes, timeout_ms: int) -> bytes:
-        return await self._ask(Call(server, request, timeout_ms), bytes)
+        return await self._request(Call(server, request, timeout_ms), bytes)
 
     def serve(self, handler: PeerHandler) -> None:
         self._handler = handler
@@ -111,43 +111,43 @@ class SocketConsensus:
         self._closed = True
         self._height_changed.set()
         await self._background.stop()
-        _answer_all(self._submitted, (), _CLOSED)  # the `_submit` task may have been cancelled before it ran
+        _resolve_all(self._queued, (), _CLOSED)  # the `_submit_batch` task may have been cancelled before it ran
 
-    async def _ask(self, question: Question, kind: type[T]) -> T:
-        if not self._up.is_set():
+    async def _request(self, request: Question, kind: type[T]) -> T:
+        if not self._connected.is_set():
             try:
-                await asyncio.wait_for(self._up.wait(), _CONNECT_S)
+                await asyncio.wait_for(self._connected.wait(), _CONNECT_S)
             except TimeoutError:
                 raise Unavailable(f"the consensus process does not answer at {self._path}") from None
         if self._connection is None:
             raise Unavailable("the link to the consensus process just broke")
-        return await self._connection.ask(question, kind)
+        return await self._connection.ask(request, kind)
 
     async def _keep_connected(self) -> None:
-        pause = 0.02
+        backoff_s = 0.02
         while True:
             try:
                 reader, writer = await asyncio.open_unix_connection(socket_address(self._path))
             except OSError:
-                await asyncio.sleep(pause)
-                pause = min(2 * pause, 1.0)
+                await asyncio.sleep(backoff_s)
+                backoff_s = min(2 * backoff_s, 1.0)
                 continue
             connection = self._connection = Connection(writer, self._answer)
             if self._handler is not None:
                 connection.send(Serve())
-            self._up.set()
+            self._connected.set()
             try:
                 async for message in connection.heard(reader):
                     if isinstance(message, Stored):
                         self._height = max(self._height, message.height)
                         self._height_changed.set()
             except (OSError, EOFError):
-                pause = 0.02
+                backoff_s = 0.02
             except WireError as error:
                 _log.error("%s", error.detail)
-                pause = 1.0
+                backoff_s = 1.0
             finally:
-                self._up.clear()
+                self._connected.clear()
                 self._connection = None
                 await connection.close("the link to the consensus process broke; the outcome is unknown")
 

@@ -17,17 +17,17 @@ __all__ = ["Connection", "socket_address"]
 
 _log = logging.getLogger(__name__)
 
-_LONG_PATH = 100
+_MAX_PATH_OCTETS = 100
 """Socket paths longer than this many bytes are made relative. The limit is 107 bytes on Linux and 103 on macOS."""
 
 T = TypeVar("T")
 
 
 class Connection:
-    def __init__(self, writer: asyncio.StreamWriter, answer: Callable[[Question], Awaitable[object]]) -> None:
-        """`answer` handles the requests of the other half."""
-        self.writer, self._answer = writer, answer
-        self._questions, self._background = Questions[Answer](), Background()
+    def __init__(self, writer: asyncio.StreamWriter, handler: Callable[[Question], Awaitable[object]]) -> None:
+        """`handler` handles the requests of the other half."""
+        self.writer, self._answer = writer, handler
+        self._pending, self._background = Questions[Answer](), Background()
 
     def send(self, message: Message) -> None:
         write_frame(self.writer, message)
@@ -36,10 +36,10 @@ class Connection:
         """Send a request and decode its answer as `kind`. Raises Unavailable on a refusal or a closed connection."""
         if self.writer.is_closing():
             raise Unavailable("the other half of this node is not up")
-        said = await self._questions.ask(lambda number: self.send(Asked(number, question)))
-        if said.refusal is not None:
-            raise Unavailable(said.refusal)
-        return msgspec.msgpack.decode(said.answer, type=kind)
+        reply = await self._pending.ask(lambda number: self.send(Asked(number, question)))
+        if reply.refusal is not None:
+            raise Unavailable(reply.refusal)
+        return msgspec.msgpack.decode(reply.answer, type=kind)
 
     async def heard(self, reader: asyncio.StreamReader) -> AsyncIterator[Serve | Stored]:
         """Read until the connection ends. Handle requests and answers, and yield all other messages."""
@@ -49,28 +49,28 @@ class Connection:
                 case Asked():
                     self._background.start(self._reply(message))
                 case Answer():
-                    self._questions.answered(message.id, message)
+                    self._pending.answered(message.id, message)
                 case _:
                     yield message
 
-    async def _reply(self, asked: Asked) -> None:
+    async def _reply(self, request: Asked) -> None:
         """Answer a request. Any exception, even an unexpected one, is sent back as a refusal."""
         answer, refusal = None, None
         try:
-            answer = await self._answer(asked.question)
+            answer = await self._answer(request.question)
         except EdgoraError as error:
             refusal = error.detail
         except Exception as error:
             _log.exception("a question of the other half failed")
             refusal = f"the other half of this node failed to handle the request: {type(error).__name__}"
-        self.send(Answer(asked.id, msgspec.Raw(msgspec.msgpack.encode(answer)), refusal))
+        self.send(Answer(request.id, msgspec.Raw(msgspec.msgpack.encode(answer)), refusal))
 
-    async def close(self, why: str) -> None:
+    async def close(self, reason: str) -> None:
         self.writer.close()
-        self._questions.fail(Unavailable(why))
+        self._pending.fail(Unavailable(reason))
         await self._background.stop()
 
 
 def socket_address(path: Path) -> str:
     """Return the address of a socket: its path, made relative to the working directory if it is too long."""
-    return str(path) if len(os.fsencode(path)) <= _LONG_PATH else os.path.relpath(path)
+    return str(path) if len(os.fsencode(path)) <= _MAX_PATH_OCTETS else os.path.relpath(path)

@@ -16,7 +16,7 @@ __all__ = ["ConsensusSocket"]
 
 _log = logging.getLogger(__name__)
 
-_ANSWER_MS = 60_000
+_API_TIMEOUT_MS = 60_000
 """How long the API half may take to answer another node."""
 
 
@@ -33,7 +33,7 @@ class ConsensusSocket:
         # This process has locked the data directory, so an existing socket file is left over from an earlier run.
         self._path.unlink(missing_ok=True)
         try:
-            self._server = await asyncio.start_unix_server(self._connected, socket_address(self._path))
+            self._server = await asyncio.start_unix_server(self._serve_connection, socket_address(self._path))
         except OSError as error:
             fix = "choose a folder with a shorter path, or start from nearer to it"
             raise Refused(f"no socket can be made at {self._path}: {error}", field="socket", fix=fix) from None
@@ -47,20 +47,20 @@ class ConsensusSocket:
         await self._background.stop()
         self._path.unlink(missing_ok=True)
 
-    async def _connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _serve_connection(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         connection = Connection(writer, self._answer)
         self._connections.add(connection)
-        heights = self._background.start(self._send_heights(connection))
+        height_sender = self._background.start(self._send_heights(connection))
         try:
             async for message in connection.heard(reader):
                 if isinstance(message, Serve):
-                    self._consensus.serve(partial(_ask_api, connection))
+                    self._consensus.serve(partial(_forward_to_api, connection))
         except (OSError, EOFError):
             pass
         except WireError as error:
             _log.error("an API process was disconnected: %s", error.detail)
         finally:
-            heights.cancel()
+            height_sender.cancel()
             self._connections.discard(connection)
             await connection.close("the API half of this node just went away")
 
@@ -80,10 +80,10 @@ class ConsensusSocket:
                 return await self._consensus.call(question.server, question.request, question.timeout_ms)
 
 
-async def _ask_api(connection: Connection, server: int, request: bytes) -> bytes:
+async def _forward_to_api(connection: Connection, server: int, request: bytes) -> bytes:
     """Forward another node's request to the API half, and return the answer."""
     try:
-        async with asyncio.timeout(_ANSWER_MS / 1000):
-            return await connection.ask(Call(server, request, _ANSWER_MS), bytes)
+        async with asyncio.timeout(_API_TIMEOUT_MS / 1000):
+            return await connection.ask(Call(server, request, _API_TIMEOUT_MS), bytes)
     except TimeoutError:
         raise Unavailable("the API half of this node does not answer") from None
