@@ -57,23 +57,21 @@ def measure_growth(problems: Sequence[str], note: Callable[[str], None]) -> list
 
 def _measure_curve(problem: str, growth: Growth, solver: str, note: Callable[[str], None]) -> Curve:
     points: list[Point] = []
-    stop_reason = ""
+    cause = ""
     paper_problem, limit_s = registry.problem(problem), growth.limited.get(solver)
     for users, servers in growth.sizes:
         instance = paper_problem.draw(0, {growth.users: users, growth.servers: servers})
         try:
             solution = registry.solve(problem, solver, instance, time_limit_s=limit_s)
         except Refused as error:  # for example, an exhaustive solver refuses a large instance
-            stop_reason = error.detail
+            cause = error.detail
             break
         points.append(Point(users, servers, solution.cpu_s))
         note(f"{problem} {solver} {users} x {servers}: {solution.cpu_s:.3g} s")
         if solution.cpu_s > CAP_S:
-            stop_reason = (
-                f"{users} x {servers} took {solution.cpu_s:.1f} s, and larger sizes are skipped above {CAP_S:g} s"
-            )
+            cause = f"{users} x {servers} took {solution.cpu_s:.1f} s, and larger sizes are skipped above {CAP_S:g} s"
             break
-    return Curve(problem=problem, solver=solver, points=points, exponent=_exponent(points), ended=stop_reason)
+    return Curve(problem=problem, solver=solver, points=points, exponent=_exponent(points), ended=cause)
 
 
 def _exponent(points: Sequence[Point]) -> float | None:

@@ -70,11 +70,9 @@ def places_of(traces: Sequence[Trace]) -> Places:
     return Places(stations, by_kind.get("users"), tuple(trace.source for trace in traces))
 
 
-def _require_enough(kind: Kind, count: int, available: Floats) -> None:
-    if count > len(available):
-        raise Refused(
-            f"{count} {kind} are asked for: the trace has {len(available)}", field="--data", fix="ask for fewer"
-        )
+def _require_enough(kind: Kind, count: int, rows: Floats) -> None:
+    if count > len(rows):
+        raise Refused(f"{count} {kind} are asked for: the trace has {len(rows)}", field="--data", fix="ask for fewer")
 
 
 def _to_metres(degrees: Floats, centre: Floats) -> Floats:

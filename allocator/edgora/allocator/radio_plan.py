@@ -121,22 +121,20 @@ def _shares(request: PlanRequest, arrays: PlanArrays, resources: Resources) -> t
     return tuple(_share(request, arrays, resources, n) for n in range(len(request.users)))
 
 
-def _share(request: PlanRequest, arrays: PlanArrays, resources: Resources, n: int) -> UeShare:
-    user, m = request.users[n], int(resources.assoc[n])
+def _share(request: PlanRequest, arrays: PlanArrays, plan: Resources, n: int) -> UeShare:
+    user, m = request.users[n], int(plan.assoc[n])
     server, gain = request.servers[m], float(arrays.gain[n, m])
     reasons: list[str] = []
-    phi_ppm = min(max(round(float(resources.phi[n]) * PPM), 0), PPM)
+    phi_ppm = min(max(round(float(plan.phi[n]) * PPM), 0), PPM)
     if not user.splittable and phi_ppm < PPM:
-        reasons.append(f"phi {resources.phi[n]:.3f} becomes 1: its tasks cannot be split")
+        reasons.append(f"phi {plan.phi[n]:.3f} becomes 1: its tasks cannot be split")
         phi_ppm = PPM
-    data_speed, block_speed = resources.gamma[n] * resources.fs[n], (1.0 - resources.gamma[n]) * resources.fs[n]
+    data_speed, block_speed = plan.gamma[n] * plan.fs[n], (1.0 - plan.gamma[n]) * plan.fs[n]
     speed = max(1, int(data_speed))
     if speed > server.speed:
         reasons.append(f"its share of {speed:,} fuel/s is more than a slot of server {server.id} gives")
         speed = server.speed
-    band, up_uw, down_uw = (
-        max(1, int(x)) for x in (resources.b[n], _MICRO * resources.pu[n], _MICRO * resources.ps[n])
-    )
+    band, up_uw, down_uw = (max(1, int(x)) for x in (plan.b[n], _MICRO * plan.pu[n], _MICRO * plan.ps[n]))
     noise = request.radio.noise_w_per_hz * band
     costs = request.costs
     bits = phi_ppm / PPM * user.bits
@@ -150,8 +148,8 @@ def _share(request: PlanRequest, arrays: PlanArrays, resources: Resources, n: in
         rate_up=_rate(band, gain * up_uw / _MICRO / noise),
         rate_down=_rate(band, gain * down_uw / _MICRO / noise),
         speed=speed,
-        local_speed=max(1, int(resources.fu[n])),
-        clock=int(resources.fs[n]),
+        local_speed=max(1, int(plan.fu[n])),
+        clock=int(plan.fs[n]),
         chain_us=round(_MICRO * (float(arrays.chain_s[m]) + bits * costs.omega_b * costs.eta_b / float(block_speed))),
         reasons=tuple(reasons),
         expected_ms=Delays(0.0, 0.0, 0.0, 0.0, 0.0),

@@ -138,10 +138,8 @@ def completed(plan: Plan, value: NDArray[Any], weight: Weights, left: Weights, c
     for start in range(0, len(order), _CHUNK):
         pairs = order[start : start + _CHUNK]
         weights = weight[servers[pairs], tasks[pairs]]
-        still_fits = (filled[tasks[pairs]] == REJECTED) & (weights <= left[servers[pairs]])
-        for j, i, w in zip(
-            tasks[pairs[still_fits]].tolist(), servers[pairs[still_fits]].tolist(), weights[still_fits], strict=True
-        ):
+        valid = (filled[tasks[pairs]] == REJECTED) & (weights <= left[servers[pairs]])
+        for j, i, w in zip(tasks[pairs[valid]].tolist(), servers[pairs[valid]].tolist(), weights[valid], strict=True):
             if filled[j] == REJECTED and w <= left[i]:
                 filled[j] = i
                 left[i] -= w

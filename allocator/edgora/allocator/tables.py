@@ -195,7 +195,4 @@ def with_point(cell: str, separator: str) -> str:
 def _axes(kind: msgspec.inspect.Type) -> int:
     """Return the number of axes: 0 for a scalar, 1 for a list, 2 for a matrix."""
     kinds = kind.types if isinstance(kind, msgspec.inspect.UnionType) else (kind,)
-    return max(
-        (1 + _axes(member.item_type) for member in kinds if isinstance(member, msgspec.inspect.CollectionType)),
-        default=0,
-    )
+    return max((1 + _axes(t.item_type) for t in kinds if isinstance(t, msgspec.inspect.CollectionType)), default=0)

@@ -58,7 +58,7 @@ class Planner:
         The format is that of `fleet.allocation`, such as `tcr:module:object`. Running such a policy imports its module,
         so a service must take the allowed names from its operator, not from a request.
         """
-        self._bus, self._solve, self._allowed_policies = bus, solve, own
+        self._bus, self._solve, self._allowed = bus, solve, own
         self._now_ms = now_ms or (lambda: time.time_ns() // 1_000_000)
         self._busy = asyncio.Lock()
         self.plans = 0
@@ -72,11 +72,7 @@ class Planner:
         unavailable, the servers not yet reached keep their old shares, and the plan's `untold` field gives the error.
         """
         user_defined = ":" in request.policy.partition(":")[2]
-        if (
-            user_defined
-            and self._allowed_policies is not None
-            and request.policy not in policies_of(self._allowed_policies)
-        ):
+        if user_defined and self._allowed is not None and request.policy not in policies_of(self._allowed):
             raise Refused(
                 f"{request.policy} is a user's policy that this allocator was not started for",
                 field="policy",

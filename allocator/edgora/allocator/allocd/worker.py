@@ -199,15 +199,11 @@ class AllocatorWorker:
         if isinstance(answer, Allocation):
             executors = {request.instance.tasks[index].offer_id: server for index, server in answer.pairs}
         for task in request.instance.tasks:
-            attributes: dict[str, str | int | bool] = {
-                "policy": self._engine.policy,
-                "round": number,
-                "node": self._node,
-            }
-            attributes["outcome"] = "proposed" if isinstance(answer, Allocation) else answer.code
+            tags: dict[str, str | int | bool] = {"policy": self._engine.policy, "round": number, "node": self._node}
+            tags["outcome"] = "proposed" if isinstance(answer, Allocation) else answer.code
             if task.offer_id in executors:
-                attributes["executor"] = executors[task.offer_id]
-            self._tracing.span(Span(task.offer_id, Stage.SOLVE, began_ms, now, (number, self._node), attributes))
+                tags["executor"] = executors[task.offer_id]
+            self._tracing.span(Span(task.offer_id, Stage.SOLVE, began_ms, now, (number, self._node), tags))
 
     async def _publish(self, number: int, answer: Allocation | Reason) -> None:
         message: Answer

@@ -65,17 +65,15 @@ def run_goals(problems: Sequence[str], note: Note) -> GoalsResult:
     """Measure the goals of these papers. Raises NotFound for an unknown paper, and Refused for one without goals."""
     measures: list[Measure] = [papers.part(name, "goals", "--only") for name in problems]
     began = time.process_time()
-    results = []
+    rows = []
     for measure in measures:
-        for result in measure(note):
-            results.append(result)
-            verdict = "reached" if result.holds else "NOT reached"
-            note(
-                f"{result.problem} {result.goal}: {result.value:.4g} {result.unit} {result.sense} {result.limit:g}: {verdict}"
-            )
+        for row in measure(note):
+            rows.append(row)
+            verdict = "reached" if row.holds else "NOT reached"
+            note(f"{row.problem} {row.goal}: {row.value:.4g} {row.unit} {row.sense} {row.limit:g}: {verdict}")
     return GoalsResult(
         machine=f"{os.cpu_count()} cores {platform.machine()}, Python {platform.python_version()}",
-        figures=results,
-        reached=sum(result.holds for result in results),
+        figures=rows,
+        reached=sum(row.holds for row in rows),
         cpu_s=round(time.process_time() - began, 1),
     )

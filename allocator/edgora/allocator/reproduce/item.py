@@ -299,11 +299,9 @@ def lines(points: Iterable[tuple[str, str, Sequence[Any]]], xlabel: str, ylabel:
     columns = len(panels) // rows
     drawing, axes = figure(columns, 4.2, rows, min(5.2, 16.0 / columns))
     for axis, (title, series) in zip(axes, panels.items(), strict=True):
-        for name, line_points in list(series.items())[:12]:
-            axis.errorbar(
-                *zip(*line_points, strict=True), marker=".", capsize=2, lw=1, color=COLORS.get(name), label=name
-            )
-            if isinstance(line_points[0][0], str):
+        for name, data in list(series.items())[:12]:
+            axis.errorbar(*zip(*data, strict=True), marker=".", capsize=2, lw=1, color=COLORS.get(name), label=name)
+            if isinstance(data[0][0], str):
                 axis.tick_params(axis="x", rotation=20)
         axis.set(title=title, xlabel=xlabel, ylabel=ylabel, **scales)
         axis.legend(fontsize=7, frameon=False)

@@ -60,18 +60,16 @@ class Live(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         means = self._means(-1)
         if not means:
             return self.none
-        summary = f"{self.columns[-1]}: {_span(means)}"
+        text = f"{self.columns[-1]}: {_span(means)}"
         if self.model:
-            summary += f", by the model {_span(self._means(self.columns.index(self.model)))}"
+            text += f", by the model {_span(self._means(self.columns.index(self.model)))}"
         if not self.simulated:
-            return summary
+            return text
         pairs = list(combinations(means, 2))
         agreeing = sum(a < b if self.simulated == "rises" else a > b for a, b in pairs)
         if agreeing == len(pairs):
-            return f"{summary}; {self.simulated}, as simulated"
-        return (
-            f"{summary}; in the simulation it {self.simulated}, and {agreeing} of {len(pairs)} pairs of live rows agree"
-        )
+            return f"{text}; {self.simulated}, as simulated"
+        return f"{text}; in the simulation it {self.simulated}, and {agreeing} of {len(pairs)} pairs of live rows agree"
 
     def _means(self, column: int) -> list[float]:
         return [value.mean for row in self.rows if (value := row.values[column]) is not None]

@@ -42,12 +42,12 @@ def page(results: Path) -> str:
         if not path.exists():
             missing.append(item)
             continue
-        document = msgspec.json.decode(path.read_bytes(), type=Document)
+        result = msgspec.json.decode(path.read_bytes(), type=Document)
         live = msgspec.json.decode(live_path.read_bytes(), type=Live) if live_path.exists() else None
         index.append(
-            f"| [{item}](#{_anchor(document)}) | {document.title} | {'not measured yet' if live is None else live.told()} |"
+            f"| [{item}](#{_anchor(result)}) | {result.title} | {'not measured yet' if live is None else live.told()} |"
         )
-        sections.append(_section(document, live))
+        sections.append(_section(result, live))
     if missing:
         sections.append(f"Not among the committed results: {', '.join(missing)}.\n")
     return _OPENING.format(results=RESULTS.as_posix()) + "\n".join([*index, "", *sections])

@@ -90,10 +90,8 @@ def _draw_instances(size: Size, seeds: int = 5, **settings: object) -> list[Inst
 
 def _with_arrays(instance: Instance, **arrays: object) -> Instance:
     """Return a copy of `instance` with some arrays replaced."""
-    current = {
-        f.name: getattr(instance, f.name) for f in dataclasses.fields(instance) if f.name not in {"seed", "params"}
-    }
-    return make(None, instance.params, {**current, **arrays})
+    old = {f.name: getattr(instance, f.name) for f in dataclasses.fields(instance) if f.name not in {"seed", "params"}}
+    return make(None, instance.params, {**old, **arrays})
 
 
 def _improvements(instance: Instance, limit_s: float) -> list[tuple[float, float]]:
@@ -171,22 +169,24 @@ def _baseline_goals(note: Note, baselines: dict[str, dict[Size, list[float]]]) -
     differences = []
     for instance in (draw(0, {"N": 6, "M": 2}), draw(0, {"N": 10, "M": 2})):
         pairs = Pairs.nominal(instance)
-        known = Coefficients.of(instance, pairs)
-        full, blocks = (Association(instance, lift, 1).relax(1.0, known, pairs).value for lift in ("full", "blocks"))
+        reference = Coefficients.of(instance, pairs)
+        full, blocks = (
+            Association(instance, lift, 1).relax(1.0, reference, pairs).value for lift in ("full", "blocks")
+        )
         differences.append(abs(full - blocks) / max(abs(full), 1.0))
     yield _at_most("2", "greatest relative difference of the two lifts, 6x2 and 10x2", max(differences), "", 1e-5)
     for solver, expected in (("rucaa", 0.5258831827611), ("gucaa", 0.5449099471532)):
-        error_ratio = _relative_error(_objective(_solve(solver, draw(0, {"N": 6, "M": 2}))), expected)
-        yield _at_most("3", f"relative error of {solver}, 6x2", error_ratio, "", 1e-9)
+        deviation = _relative_error(_objective(_solve(solver, draw(0, {"N": 6, "M": 2}))), expected)
+        yield _at_most("3", f"relative error of {solver}, 6x2", deviation, "", 1e-9)
     for solver, means in _MEANS.items():
-        ratio = min(mean(values) / known for values, known in zip(baselines[solver].values(), means, strict=True))
+        ratio = min(
+            mean(values) / reference for values, reference in zip(baselines[solver].values(), means, strict=True)
+        )
         yield _at_least("3", f"least mean of {solver} in parts of the known ones, 3 sizes", ratio, "", 0.99)
 
 
 def _ratios(values: Values, references: Values) -> list[float]:
-    return [
-        value / reference for size in _SIZES for value, reference in zip(values[size], references[size], strict=True)
-    ]
+    return [ours / ref for size in _SIZES for ours, ref in zip(values[size], references[size], strict=True)]
 
 
 def _small_goals() -> Iterator[Measured]:
@@ -211,15 +211,15 @@ def _priced_goals(baselines: Mapping[str, Values]) -> Iterator[Measured]:
     ):
         name = f"{size[0]}x{size[1]}"
         instances = _draw_instances(size)
-        solutions = [_solve("priced", instance) for instance in instances]
-        reached[size] = [_objective(s) for s in solutions]
+        runs = [_solve("priced", instance) for instance in instances]
+        reached[size] = [_objective(s) for s in runs]
         yield _at_most(
-            f"6 {name}", "median CPU time of priced, 5 instances", median(s.cpu_s for s in solutions), "s", solve_s
+            f"6 {name}", "median CPU time of priced, 5 instances", median(s.cpu_s for s in runs), "s", solve_s
         )
         quick = [_improvements(instance, quick_s)[-1][1] for instance in instances]
         quick_wins += sum(tcr >= reference for tcr, reference in zip(quick, _DASHF[size], strict=True))
         times = []
-        for instance, solution, best in zip(instances, solutions, _BEST_KNOWN[size], strict=True):
+        for instance, solution, best in zip(instances, runs, _BEST_KNOWN[size], strict=True):
             bound, cpu_s = timed(upper_bound, instance, decision(solution, instance), Search())
             times.append(cpu_s)
             gaps.append(math.inf if bound is None else 100.0 * (bound / _objective(solution) - 1.0))

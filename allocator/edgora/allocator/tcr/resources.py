@@ -182,18 +182,14 @@ def alone(
     """
     values = np.full(len(users), -np.inf)
     point = Terms.of(instance, users, servers).at(x)
-    feasible = np.flatnonzero(
-        (np.log(point.delay) < tau).all(axis=0) & (_budget_shares(point.shares) < 1.0).all(axis=0)
-    )
-    if len(feasible):
-        fixed = _Fixed(tau, y, rent[:, feasible, None])
-        terms = Terms.of(instance, users[feasible, None], servers[feasible, None])
-        batch = _Batch(terms, np.zeros((len(feasible), 1), dtype=np.int64), 1, x[:, feasible, None], mu, final, fixed)
+    valid = np.flatnonzero((np.log(point.delay) < tau).all(axis=0) & (_budget_shares(point.shares) < 1.0).all(axis=0))
+    if len(valid):
+        fixed = _Fixed(tau, y, rent[:, valid, None])
+        terms = Terms.of(instance, users[valid, None], servers[valid, None])
+        batch = _Batch(terms, np.zeros((len(valid), 1), dtype=np.int64), 1, x[:, valid, None], mu, final, fixed)
         batch.run(bool, enough=_CONVERGED_FRACTION)
         point = batch.value.point
-        values[feasible] = (point.trust - y * point.energy - (fixed.rent * _budget_shares(point.shares)).sum(axis=0))[
-            :, 0
-        ]
+        values[valid] = (point.trust - y * point.energy - (fixed.rent * _budget_shares(point.shares)).sum(axis=0))[:, 0]
     return values
 
 

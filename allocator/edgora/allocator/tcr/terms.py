@@ -169,20 +169,14 @@ class Terms:
 
     @classmethod
     def of(cls, instance: Instance, users: Ints, servers: Ints) -> "Terms":
-        links, p = Links.of(instance, users, servers), instance.params
-        local, local_energy = links.local, links.local_energy
-        times = (local, -links.saved * local, links.result, *links.work, links.chain)
-        energies = (local_energy, -links.saved * local_energy, *links.work_energy)
+        k, p = Links.of(instance, users, servers), instance.params
+        local, local_energy = k.local, k.local_energy
+        times = (local, -k.saved * local, k.result, *k.work, k.chain)
+        energies = (local_energy, -k.saved * local_energy, *k.work_energy)
         parts = np.zeros((3, len(_EXPONENTS)))
         parts[0, [0, 1]] = parts[1, [3, 4, 5, 11]] = parts[2, [6, 7, 8, 9, 12, 13]] = 1.0
         parts[0 if p.ut_on_user else 1, 10], parts[1, 2] = 1.0, p.fin_on_server
-        return cls(
-            instance,
-            np.array((*times, *energies, *links.air, *(links.air * links.power))),
-            links.snr,
-            links.credit,
-            parts,
-        )
+        return cls(instance, np.array((*times, *energies, *k.air, *(k.air * k.power))), k.snr, k.credit, parts)
 
     def at(self, x: Floats) -> Point:
         p = self.instance.params

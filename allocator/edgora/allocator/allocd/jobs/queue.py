@@ -285,7 +285,7 @@ class Jobs:
     async def _run_process(self, entry: _JobEntry) -> tuple[JobState, str]:
         """Run a job, and return its final state and the reason for that state."""
         try:
-            outcome = await run(
+            result = await run(
                 entry.folder, self.limits.memory_mb, entry.stop, lambda step: self._progress(entry, step)
             )
         except Lost as error:
@@ -295,8 +295,8 @@ class Jobs:
         except EdgoraError as error:
             entry.update(error=problem_of(error))
             return "failed", error.detail
-        entry.update(result=outcome.result)
-        if outcome.finished:
+        entry.update(result=result.result)
+        if result.finished:
             return "finished", _summary(entry.job)
         cause = "cancelled" if entry.end == "cancelled" else "the allocator was stopped"
         return entry.end, f"{cause}{_progress_text(entry.job)}: it can be resumed"

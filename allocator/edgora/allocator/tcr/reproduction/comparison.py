@@ -52,7 +52,7 @@ def fig3(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - the ma
                 (*links, inst.pos_s[m]),
             ]  # return to the server, so that one polyline draws a star
     nearest = np.linalg.norm(inst.pos_u[:, None] - inst.pos_s, axis=2).argmin(axis=1)
-    at_nearest = {name: int((assoc == nearest).sum()) for name, assoc in assocs.items()}
+    near = {name: int((assoc == nearest).sum()) for name, assoc in assocs.items()}
     loads = {name: ", ".join(map(str, np.bincount(assoc, minlength=inst.M))) for name, assoc in assocs.items()}
     return Reproduction(
         title="Users and servers of one network, and their links",
@@ -62,7 +62,7 @@ def fig3(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - the ma
         paragraph=(
             "The paper's map is one draw of 20 users and 3 servers on a square of 1000 m, without coordinates; ours is "
             "the draw of seed 0. Places enter through path loss only, and fading can favour a distant server: "
-            f"{at_nearest['dashf']} of 20 users of DASHF and {at_nearest['priced']} of ours are at their nearest server. DASHF "
+            f"{near['dashf']} of 20 users of DASHF and {near['priced']} of ours are at their nearest server. DASHF "
             f"spreads users {loads['dashf']}, since its rounding allows at most seven a server; the better decision "
             f"has {loads['priced']} and TCR {runs['priced'].tcr:.3f} instead of {runs['dashf'].tcr:.3f}."
         ),
@@ -80,8 +80,8 @@ Means = Mapping[tuple[str, str], Mapping[str, Spread]]
 def fig6(setting: Setting, note: Note) -> Reproduction:
     warm()
     table: Rows = []
-    by_profile: dict[str, list[dict[str, Run]]] = {profile: [] for profile in profiles(setting)}
-    for profile, runs in by_profile.items():
+    results: dict[str, list[dict[str, Run]]] = {profile: [] for profile in profiles(setting)}
+    for profile, runs in results.items():
         for seed in seeds(setting):
             note(f"tcr.fig6: {profile}, seed {seed}")
             settings = (("N", 20), ("M", 3), ("profile", profile))
@@ -89,10 +89,10 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
             table += rows("fig6", profile, "20x3", seed, runs[-1])
     means = {
         (profile, field): {name: spread([getattr(one[name], field) for one in runs]) for name in METHODS}
-        for profile, runs in by_profile.items()
+        for profile, runs in results.items()
         for field in PANELS
     }
-    upper = [one["priced"].found.bound or np.inf for one in by_profile["delegate"]]
+    upper = [one["priced"].found.bound or np.inf for one in results["delegate"]]
     points = [
         (f"{profile}: {PANELS[field]}", "mean", (name, one.mean, one.half))
         for (profile, field), by_name in means.items()
@@ -106,10 +106,10 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
     printed.append(Printed("upper bound of TCR", "-", spread(upper).text))
     return Reproduction(
         title="What the methods consume, and their trust-cost ratio",
-        how=f"20 x 3, {len(seeds(setting))} seeds, {' and '.join(by_profile)}; means and 95 % intervals; weights 0.5, 0.5.",
+        how=f"20 x 3, {len(seeds(setting))} seeds, {' and '.join(results)}; means and 95 % intervals; weights 0.5, 0.5.",
         columns=COLUMNS,
         rows=table,
-        paragraph=_paragraph(by_profile["delegate"], means, upper),
+        paragraph=_paragraph(results["delegate"], means, upper),
         figure=lines(points, "", ""),
         printed=printed,
     )
@@ -121,7 +121,7 @@ def _paragraph(runs: Sequence[Mapping[str, Run]], means: Means, upper: Sequence[
     )
     holds = all(value[a] > value[b] for a, b in pairwise(ORDER))
     lost_seeds = [str(seed) for seed, results in enumerate(runs) if results["dashf"].tcr < results["gucro"].tcr]
-    exceptions = (
+    caveat = (
         f"GUCRO beats DASHF at seed {', '.join(lost_seeds)}"
         if lost_seeds
         else "here DASHF wins each, at 10 x 2 seed 4 GUCRO beats it"
@@ -131,7 +131,7 @@ def _paragraph(runs: Sequence[Mapping[str, Run]], means: Means, upper: Sequence[
     text = (
         f"The order of TCR {'holds' if holds else 'does not hold'} on the means: "
         + ", ".join(f"{LABELS[name]} {value[name]:.3f}" for name in ORDER)
-        + f". It does not hold for every network: {exceptions}. Our solver is {gain:.1f} % above DASHF on average and within "
+        + f". It does not hold for every network: {caveat}. Our solver is {gain:.1f} % above DASHF on average and within "
         f"{gap:.2f} % of a proven bound. What the methods gain is energy: {joules['gucaa']:.0f} J of GUCAA, which runs "
         f"every clock at its cap, become {joules['dashf']:.1f} J, at a delay of {delay['dashf']:.1f} s instead of "
         f"{delay['gucaa']:.1f} s. Consumption can therefore not be read off one bar: DASHF is the "
@@ -240,11 +240,11 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
     result = sweep("fig7", {float(x): (("B", x * 1e6),) for x in values}, setting, note)
     first, second, *_, last = result.points()
     ours = {x: result.mean(x, "priced") for x in (first, second, last)}
-    early_share = (ours[second] - ours[first]) / (ours[last] - ours[first])
+    share = (ours[second] - ours[first]) / (ours[last] - ours[first])
     rising = ", ".join(LABELS[name] for name in METHODS if result.rises(name)) or "none"
     text = (
         f"Rises: {rising} at every step. The paper's order stands {result.ordered()}. The gain saturates: of what our "
-        f"solver gains from {first:g} to {last:g} MHz, {100 * early_share:.0f} % comes by {second:g} MHz, for bandwidth "
+        f"solver gains from {first:g} to {last:g} MHz, {100 * share:.0f} % comes by {second:g} MHz, for bandwidth "
         "shortens the transfers only, and the share of it that counts as trust is a share, whatever the total. Ours: "
         f"{result.listed('priced')}; DASHF: {result.listed('dashf')}."
     )
@@ -300,16 +300,11 @@ def fig9(setting: Setting, note: Note) -> Reproduction:
         "TCR at its own weights": attrgetter("tcr"),
         "TCR re-priced at (0.5, 0.5)": repriced,
     }
-    points = [
-        point for label, value in panels.items() for point in result.curves(label, value, ("gucro", "dashf", "priced"))
-    ]
-    own_tcr = {w: result.mean(w, "priced") for w in values}
-    repriced_tcr = {
-        w: float(np.mean([repriced(results["priced"]) for results in runs]))
-        for w, runs in result.runs["delegate"].items()
-    }
-    lowest = min(own_tcr, key=own_tcr.__getitem__)
-    best = max(repriced_tcr, key=repriced_tcr.__getitem__)
+    points = [p for label, value in panels.items() for p in result.curves(label, value, ("gucro", "dashf", "priced"))]
+    tcr = {w: result.mean(w, "priced") for w in values}
+    even_tcr = {w: float(np.mean([repriced(r["priced"]) for r in runs])) for w, runs in result.runs["delegate"].items()}
+    lowest = min(tcr, key=tcr.__getitem__)
+    best = max(even_tcr, key=even_tcr.__getitem__)
 
     def series(field: str) -> str:
         return ", ".join(f"{result.mean(w, 'priced', field):.3g}" for w in values)
@@ -322,16 +317,14 @@ def fig9(setting: Setting, note: Note) -> Reproduction:
         f"and E = {series('E')} J, so the energy-minded weights save energy and are slow. The second half, that "
         f"balanced weights have the higher TCR, does not: TCR at its own weights is {series('tcr')}, lowest at w_t = "
         f"{lowest:g}, because seconds and joules have different units and a weight near 0 on the larger one makes the "
-        f"cost small. Re-priced at (0.5, 0.5) it is {', '.join(f'{repriced_tcr[w]:.3g}' for w in values)}, highest at "
+        f"cost small. Re-priced at (0.5, 0.5) it is {', '.join(f'{even_tcr[w]:.3g}' for w in values)}, highest at "
         f"{best:g} for the trivial reason that this is what was optimised there."
     )
     printed = [
         Printed("energy-minded (0.1, 0.9)", "saves energy, slow", consumption(values[0])),
         Printed("delay-minded (0.9, 0.1)", "fast", consumption(values[-1])),
         Printed(
-            "balanced",
-            "higher TCR",
-            f"lowest at w_t = {lowest:g}: {own_tcr[lowest]:.2f}; re-priced highest at {best:g}",
+            "balanced", "higher TCR", f"lowest at w_t = {lowest:g}: {tcr[lowest]:.2f}; re-priced highest at {best:g}"
         ),
     ]
     title = "Delay, energy and TCR against the weights"

@@ -48,7 +48,7 @@ def stops(surrogate: Sequence[float]) -> str:
 def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - it takes only seconds, so it has no quick mode
     table: Rows = []
     points: list[tuple[str, str, tuple[float, float]]] = []
-    iterations, settled_at, stop_counts, gains = {}, [], {}, []
+    iterations, settles, stop_counts, gains = {}, [], {}, []
     for n, m in SIZES:
         size = f"{n} x {m}"
         note(f"tcr.fig4: {size}")
@@ -58,7 +58,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - it tak
         points += [("part 1: V - yC of the relaxation, by iteration", size, (k, at)) for k, (at, _) in enumerate(part1)]
         points += [("part 2: surrogate of V - yC, by solve", size, at) for at in enumerate(part2, 1)]
         iterations[size], stop_counts[size] = len(part1) - 1, stops(part2)
-        settled_at.append(str(settled([primal for primal, _ in part1])))
+        settles.append(str(settled([primal for primal, _ in part1])))
         gains.append(f"{part2[-1] - part2[CAP - 1]:.2f}")
     return Reproduction(
         title="How the two parts of DASHF converge",
@@ -69,7 +69,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - it tak
         paragraph=(
             "Part 1 holds but for the last digits: the semidefinite program takes "
             f"{', '.join(map(str, iterations.values()))} interior-point iterations, and is within 1 % after "
-            f"{', '.join(settled_at)}; the paper shows at most 15, with another solver. Part 2 rises in every solve, as "
+            f"{', '.join(settles)}; the paper shows at most 15, with another solver. Part 2 rises in every solve, as "
             "promised, but is not converged within the nine that the paper shows: the surrogate changes by less than "
             f"1e-4 after {', '.join(f'{end} solves at {size}' for size, end in stop_counts.items())}, and has "
             f"{', '.join(gains)} to gain after the ninth. Each solve only moves to the next tangent point, so the "
@@ -87,7 +87,7 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
     table: Rows = []
     points: list[tuple[str, str, tuple[float, float]]] = []
     counts: dict[str, list[int]] = {}
-    converged, early_ratios, fell = 0, [], []
+    converged, ratios, fell = 0, [], []
     for n, m in SIZES:
         size = f"{n} x {m}"
         counts[size] = []
@@ -97,16 +97,14 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
             values = [record["tcr"] for record in info["rounds"]]
             converged += info["converged"]
             counts[size].append(len(values))
-            early_ratios.append(values[:3][-1] / max(values))
+            ratios.append(values[:3][-1] / max(values))
             if any(b < a for a, b in itertools.pairwise(values)):
                 fell.append(f"{size} seed {seed}")
             table += [("fig5", f"{n}x{m}", seed, k, value) for k, value in enumerate(values, 1)]
             points += [(size, f"seed {seed}", point) for point in enumerate(values, 1)]
     rounds = [k for size_counts in counts.values() for k in size_counts]
     runs, within = len(rounds), sum(k <= CAP for k in rounds)
-    fell_text = (
-        f"it fell in {len(fell)} of {runs} runs ({'; '.join(fell)})" if fell else f"it fell in none of {runs} runs"
-    )
+    drops = f"it fell in {len(fell)} of {runs} runs ({'; '.join(fell)})" if fell else f"it fell in none of {runs} runs"
     return Reproduction(
         title="DASHF round by round",
         how=f"Three sizes, {len(seeds(setting))} seeds each, `delegate`, whatif=mixed; TCR of each outer round.",
@@ -116,8 +114,8 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
             f"Holds for most runs: {within} of {runs} end within the paper's nine rounds, {runs - converged} run into "
             "the cap of ten; rounds are "
             + "; ".join(f"{size}: {', '.join(map(str, size_counts))}" for size, size_counts in counts.items())
-            + f". Three rounds reach {100 * np.mean(early_ratios):.2f} % of the final value on average. The rise from round to "
-            f"round is not a theorem, since rounding knows nothing of the objective: here {fell_text}; with "
+            + f". Three rounds reach {100 * np.mean(ratios):.2f} % of the final value on average. The rise from round to "
+            f"round is not a theorem, since rounding knows nothing of the objective: here {drops}; with "
             "`whatif=nominal` it falls at 30 x 4 seed 0 from 3.0335 to 3.0122. That the loop settles does not mean "
             "that it settles well: see fig6."
         ),

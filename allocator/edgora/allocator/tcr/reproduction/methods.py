@@ -113,19 +113,5 @@ def profiles(setting: Setting) -> tuple[str, ...]:
 
 def rows(item: str, profile: str, x: Cell, seed: int, runs: Mapping[str, Run]) -> Iterator[tuple[Cell, ...]]:
     """Yield one CSV row per method."""
-    for name, result in runs.items():
-        yield (
-            item,
-            profile,
-            x,
-            name,
-            seed,
-            result.tcr,
-            result.T,
-            result.E,
-            result.trust,
-            result.cost,
-            result.found.bound,
-            result.cpu_s,
-            result.wall_s,
-        )
+    for name, r in runs.items():
+        yield (item, profile, x, name, seed, r.tcr, r.T, r.E, r.trust, r.cost, r.found.bound, r.cpu_s, r.wall_s)
