@@ -82,7 +82,7 @@ def checked(name: str, values: ArrayLike, rule: Field, sizes: Mapping[str, int],
 
     `sizes` gives the length of each axis. With `fill`, a scalar is repeated to the full shape. Raises Refused.
     """
-    shape, noun = tuple(sizes[axis] for axis in rule.shape), "integers" if rule.whole else "numbers"
+    shape = tuple(sizes[axis] for axis in rule.shape)
     try:
         array = np.array(values, dtype=np.float64)
     except (OverflowError, TypeError, ValueError):  # integers of hundreds of digits, text, rows of unequal length
@@ -90,7 +90,7 @@ def checked(name: str, values: ArrayLike, rule: Field, sizes: Mapping[str, int],
     if fill and array.ndim == 0:
         array = np.full(shape, array)
     if array.shape != shape or np.asarray(values).dtype.kind == "b":
-        raise Refused(f"{name} must be {noun} of the shape {shape}", field=name)
+        raise Refused(f"{name} must be {'integers' if rule.whole else 'numbers'} of the shape {shape}", field=name)
     valid = (array >= rule.low) & (array <= rule.high)
     if rule.whole:
         valid &= array == np.rint(array)
@@ -98,7 +98,8 @@ def checked(name: str, values: ArrayLike, rule: Field, sizes: Mapping[str, int],
         valid |= array == 0.0
     if not valid.all():
         index = np.unravel_index(int(np.argmin(valid)), array.shape)
-        path, qualifier = name + "".join(f"[{i}]" for i in index), "0 or " if rule.zero else "whole and " * rule.whole
+        path = name + "".join(f"[{i}]" for i in index)
+        qualifier = "0 or " if rule.zero else ("whole and " if rule.whole else "")
         detail = f"{path} is {array[index].item()!r}: must be {qualifier}within {rule.low:g}..{rule.high:g}"
         raise Refused(detail, field=path)
     array.flags.writeable = False

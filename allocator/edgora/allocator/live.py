@@ -17,6 +17,7 @@ A policy sees W / max W in floats. Its plan is completed with the pairs that sti
 ledger would refuse the proposal, `propose` returns a `Reason` instead.
 """
 
+import math
 import time
 from fractions import Fraction
 from functools import cached_property
@@ -87,9 +88,8 @@ class LiveRound:
         source_live, is_source = self.home != REJECTED, np.arange(len(servers))[:, None] == self.home
         forward_ms = np.zeros(len(tasks), dtype=np.int64)
         forward_ms[source_live] = _ceil_div(1000 * inputs[source_live], uplink[self.home[source_live], 0])
-        self.time_ms: Ints = (
-            _ceil_div(1000 * fuel, speed) + np.where(is_source, 0, forward_ms) + _ceil_div(1000 * outputs, uplink)
-        )
+        run_ms, output_ms = _ceil_div(1000 * fuel, speed), _ceil_div(1000 * outputs, uplink)
+        self.time_ms: Ints = run_ms + np.where(is_source, 0, forward_ms) + output_ms
         """T_ij (n,m). It omits the forwarding time if the task's source is not live."""
         in_time = instance.now_ms + self.time_ms + instance.slack_ms <= deadline
         fits = self.weight <= self.room[:, None]
@@ -98,7 +98,7 @@ class LiveRound:
         for j, task in enumerate(tasks):
             self.ok[[index[i] for i in task.excluded if i in index], j] = False
         forward_cost = [
-            0 if o == REJECTED else servers[o].forward * -(-task.input_octets // 1024)
+            0 if o == REJECTED else servers[o].forward * ((task.input_octets + 1023) // 1024)
             for task, o in zip(tasks, self.home.tolist(), strict=True)
         ]
         max_margin = 1000 * max(fuel.tolist(), default=0) * max([*price.tolist(), *ask[:, 0].tolist(), 0])
@@ -146,7 +146,7 @@ class LiveRound:
 
     def bound(self, found: float, value: int) -> int:
         """Convert a solver's float bound to wei, rounding up. The result is never below the achieved `value`."""
-        return max(value, -int(-Fraction(found) * self.scale * _BOUND_MARGIN // 1))
+        return max(value, math.ceil(Fraction(found) * self.scale * _BOUND_MARGIN))
 
 
 def propose(

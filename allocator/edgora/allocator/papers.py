@@ -168,10 +168,8 @@ def _import(name: str, path: str, field: str) -> Any:
         missing = error.name or ""
         library = missing.partition(".")[0]
         if library == package:
-            detail, fix = (
-                f"the code of {name} is not installed: there is no module {missing}",
-                f"install {package} again",
-            )
+            detail = f"the code of {name} is not installed: there is no module {missing}"
+            fix = f"install {package} again"
         else:
             detail = f"problem {name} needs the library {library}"
             fix = extras.install("solve") if package == "edgora" else f"install what {package} needs"

@@ -89,7 +89,7 @@ def create_app(
             "ready": current.ready,
             "plans": planner.plans,
             "plan_fallbacks": planner.fallbacks,
-            "last_plan": None if planner.last is None else planner.last.fallback or planner.last.status,
+            "last_plan": None if planner.last is None else (planner.last.fallback or planner.last.status),
         }
 
     @app.get("/metrics")

@@ -71,7 +71,7 @@ class Planner:
         Raises Refused for an invalid request, and TooMany while another plan is being computed. If the bus is
         unavailable, the servers not yet reached keep their old shares, and the plan's `untold` field gives the error.
         """
-        user_defined = ":" in request.policy.partition(":")[2]
+        user_defined = request.policy.count(":") > 1  # PAPER:module:object
         if user_defined and self._allowed is not None and request.policy not in policies_of(self._allowed):
             raise Refused(
                 f"{request.policy} is a user's policy that this allocator was not started for",

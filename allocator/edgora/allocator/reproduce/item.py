@@ -200,7 +200,7 @@ def written(out: Path, name: str, columns: Sequence[str], rows: Sequence[Sequenc
         writer = csv.writer(file, lineterminator="\n")
         writer.writerow(columns)
         for row in rows:
-            cells = [value for _, value in zip(columns, row, strict=True)]
+            cells = [value for _, value in zip(columns, row, strict=True)]  # zip checks the length of the row
             writer.writerow(["" if c is None else f"{c:.10g}" if isinstance(c, float) else c for c in cells])
     return [f"{name}.csv", *drawn(out, name, figure)]
 

@@ -44,9 +44,8 @@ def page(results: Path) -> str:
             continue
         result = msgspec.json.decode(path.read_bytes(), type=Document)
         live = msgspec.json.decode(live_path.read_bytes(), type=Live) if live_path.exists() else None
-        index.append(
-            f"| [{item}](#{_anchor(result)}) | {result.title} | {'not measured yet' if live is None else live.told()} |"
-        )
+        summary = "not measured yet" if live is None else live.told()
+        index.append(f"| [{item}](#{_anchor(result)}) | {result.title} | {summary} |")
         sections.append(_section(result, live))
     if missing:
         sections.append(f"Not among the committed results: {', '.join(missing)}.\n")

@@ -203,11 +203,11 @@ def _build_program(users: int, servers: int, low: float, high: float, kind: Kind
         + per_user["saved"] @ phi
         - weight * delay
     )
+    local_delay = per_user["c0"] - cp.multiply(per_user["c1"], phi)
     constraints = [
         *lift.constraints,
         *(cp.sum(cp.multiply(share, x), axis=0) <= 1 for share in shares),
-        per_user["c0"] - cp.multiply(per_user["c1"], phi) + cp.sum(cp.multiply(per_pair["t_user"], product), axis=1)
-        <= delay,
+        local_delay + cp.sum(cp.multiply(per_pair["t_user"], product), axis=1) <= delay,
         cp.sum(cp.multiply(per_pair["t_server"], product), axis=1) + x @ t_chain <= delay,
     ]
     return lift, Program(cp.Problem(cp.Maximize(objective), constraints))
@@ -218,8 +218,7 @@ def offload(e: Instance, y: float, k: Coefficients, assoc: Ints, low: float) -> 
     p, index = e.params, (np.arange(e.N), assoc)
     cost = np.append(y * p.w_e * (k.e[index] - k.e1), y * p.w_t)
     user, server = k.t_user[index] - k.c1, k.t_server[index]
-    rows = np.zeros((2 * e.N, e.N + 1))
-    rows[index[0], index[0]], rows[e.N + index[0], index[0]], rows[:, -1] = user, server, -1.0
+    rows = np.column_stack((np.vstack((np.diag(user), np.diag(server))), np.full(2 * e.N, -1.0)))
     limits = np.concatenate((-k.c0, -e.model.t_chain[assoc]))
     bounds = [(low, p.phi_max)] * e.N + [(0.0, None)]
     result = linprog(cost, A_ub=rows, b_ub=limits, bounds=bounds, method="highs")

@@ -60,26 +60,19 @@ def upper_bound(instance: Instance, incumbent: Decision, search: Search) -> floa
 class _Proof:
     def __init__(self, instance: Instance, incumbent: Decision, search: Search) -> None:
         self.instance, self.search = instance, search
-        inst = instance
-        self.terms = inst.model.terms(incumbent)
-        self.prices = settle(inst, incumbent.assoc[None], variables(inst, incumbent), mu=7e-5).prices[0]
-        self.close = _TOLERANCE * self.terms.trust / inst.N
-        step = max(1, _BATCH_PAIRS // inst.M)
-        self.pairs = [
-            Pairs(
-                inst,
-                np.repeat(np.arange(n, min(n + step, inst.N)), inst.M),
-                np.tile(np.arange(inst.M), min(step, inst.N - n)),
-            )
-            for n in range(0, inst.N, step)
-        ]
+        N, M = instance.N, instance.M
+        self.terms = instance.model.terms(incumbent)
+        self.prices = settle(instance, incumbent.assoc[None], variables(instance, incumbent), mu=7e-5).prices[0]
+        self.close = _TOLERANCE * self.terms.trust / N
+        step = max(1, _BATCH_PAIRS // M)
+        batches = (np.arange(n, min(n + step, N)) for n in range(0, N, step))
+        self.pairs = [Pairs(instance, np.repeat(users, M), np.tile(np.arange(M), len(users))) for users in batches]
 
     def _bounds(self, T: float, y: float, prices: Floats, looseness: float, upto: float) -> tuple[Leaves, Places]:
         """Bound the subproblems of all users, at `looseness` times the usual tolerance."""
         options = {"tolerance": looseness * self.close, "upto": upto}
-        leaves, points = zip(
-            *(pairs.bounds(T, y, prices, over=self.search.over, **options) for pairs in self.pairs), strict=True
-        )
+        results = [pairs.bounds(T, y, prices, over=self.search.over, **options) for pairs in self.pairs]
+        leaves, points = zip(*results, strict=True)
         return joined(leaves), joined(points)
 
     def seek_prices(self) -> float:
@@ -87,7 +80,7 @@ class _Proof:
         inst, y, T = self.instance, self.terms.tcr, self.terms.T
         delay = y * inst.params.w_t * T
         seen: list[Places] = []
-        prices, best, radius = self.prices, np.inf, 0.15  # reach: the relative trust-region radius
+        prices, best, radius = self.prices, np.inf, 0.15  # the trust-region radius is relative
         for _ in range(_MAX_ITERATIONS):
             if self.search.over():
                 break
@@ -114,15 +107,11 @@ class _Proof:
         y = incumbent.tcr + max(gap, 0.5 * self.close) / incumbent.C
         # T is at least `shortest`, even if each user has the whole CPU of its fastest server. A decision with T above
         # `longest` cannot beat the incumbent.
-        min_delays = (
-            p.phi_min * inst.d[:, None] * (inst.eta_s + p.omega_b * inst.eta_b) / inst.fs_max + inst.model.t_chain
-        )
-        shortest = float(min_delays.min(axis=1).max())
+        min_cycles = p.phi_min * inst.d[:, None] * (inst.eta_s + p.omega_b * inst.eta_b)
+        shortest = float((min_cycles / inst.fs_max + inst.model.t_chain).min(axis=1).max())
         longest = inst.N * p.v1 * float(np.log1p(p.v2 * (3.0 + inst.score.max()))) / (incumbent.tcr * p.w_t)
-        coarse, fine = (
-            np.geomspace(shortest, max(longest, 2.0 * incumbent.T), 150),
-            incumbent.T * np.linspace(0.8, 1.25, 181),
-        )
+        coarse = np.geomspace(shortest, max(longest, 2.0 * incumbent.T), 150)
+        fine = incumbent.T * np.linspace(0.8, 1.25, 181)
         grid = np.unique(np.concatenate((coarse, fine[fine >= shortest])))
         open_ = np.ones(len(grid) - 1, dtype=bool)
         T, upto, target = incumbent.T, 1.03 * incumbent.T, None

@@ -153,10 +153,9 @@ class Climb:
                 trial = assoc.copy()
                 trial[n] = m
                 trials.append(trial)
-            move_gain = gains[:, assoc]  # there[n, k]: the benefit of moving user n to the server of user k
-            for n, other in _top_entries(
-                np.where(np.tri(inst.N, dtype=bool), -np.inf, move_gain + move_gain.T), _SWAPS
-            ):
+            move_gain = gains[:, assoc]  # entry [n, k]: the benefit of moving user n to the server of user k
+            swap_gain = np.where(np.tri(inst.N, dtype=bool), -np.inf, move_gain + move_gain.T)
+            for n, other in _top_entries(swap_gain, _SWAPS):
                 trial = assoc.copy()
                 trial[[n, other]] = assoc[[other, n]]
                 trials.append(trial)

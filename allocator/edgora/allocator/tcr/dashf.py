@@ -75,7 +75,7 @@ class _Loop(Strict, frozen=True, kw_only=True):
     ) -> Found:
         """Iterate until y converges.
 
-        `one(y)` runs one iteration. It returns a decision and its record for `info`, or None if time has run out.
+        `iterate(y)` runs one iteration. It returns a decision and its record for `info`, or None if time has run out.
         """
         y, converged = best.tcr, False
         records: list[dict[str, Any]] = []

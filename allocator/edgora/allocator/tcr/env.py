@@ -17,9 +17,8 @@ class TcrEnv(AssociationEnv):
         return draw(seed, settings)
 
     def radio(self, instance: Instance) -> Radio:
-        inst = instance
-        snr = inst.gain * inst.pu_max[:, None] / (inst.params.N0 * inst.B)
-        return Radio(snr, inst.d, inst.B, inst.fs_max, inst.score / (1.0 + inst.score))
+        snr = instance.gain * instance.pu_max[:, None] / (instance.params.N0 * instance.B)
+        return Radio(snr, instance.d, instance.B, instance.fs_max, instance.score / (1.0 + instance.score))
 
     def shared(self, instance: Instance, assoc: Ints) -> tuple[Decision, float]:
         optimised = decision(instance, settle(instance, assoc[None], final=_FINAL_MU), 0)

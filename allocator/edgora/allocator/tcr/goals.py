@@ -80,7 +80,6 @@ def _objective(solution: Solution) -> float:
 
 
 def _relative_error(value: float, reference: float) -> float:
-    """Relative error."""
     return abs(value / reference - 1.0)
 
 
@@ -126,13 +125,11 @@ def _worked_example() -> float:
 
 
 def _model_goals() -> Iterator[Measured]:
-    yield _at_most(
-        "1", "relative error of the worked example", _relative_error(_worked_example(), 0.294767972861), "", 1e-9
-    )
+    error = _relative_error(_worked_example(), 0.294767972861)
+    yield _at_most("1", "relative error of the worked example", error, "", 1e-9)
     small, paper = draw(0, {"N": 6, "M": 2}), draw(0, {"N": 6, "M": 2, "profile": "paper"})
-    yield _at_most(
-        "1", "relative error of a drawn gain", _relative_error(small.gain[0, 0], 2.240323204967e-12), "", 1e-12
-    )
+    error = _relative_error(small.gain[0, 0], 2.240323204967e-12)
+    yield _at_most("1", "relative error of a drawn gain", error, "", 1e-12)
     local = local_only(paper)
     reached = paper.model.terms(local).tcr if local else 0.0
     yield _at_most("1", "relative error of the closed form, 6x2", _relative_error(reached, _LOCAL_OPTIMUM), "", 1e-6)
@@ -206,16 +203,14 @@ def _priced_goals(baselines: Mapping[str, Values]) -> Iterator[Measured]:
     reached: dict[Size, list[float]] = {}
     gaps: list[float] = []
     quick_wins = bad_bounds = 0
-    for size, solve_s, quick_s, bound_s in zip(
-        _SIZES, (1.2, 2.5, 5.0), (0.15, 0.25, 0.5), (1.5, 3.0, 6.0), strict=True
-    ):
+    limits_s = ((1.2, 0.15, 1.5), (2.5, 0.25, 3.0), (5.0, 0.5, 6.0))
+    for size, (solve_s, quick_s, bound_s) in zip(_SIZES, limits_s, strict=True):
         name = f"{size[0]}x{size[1]}"
         instances = _draw_instances(size)
         runs = [_solve("priced", instance) for instance in instances]
         reached[size] = [_objective(s) for s in runs]
-        yield _at_most(
-            f"6 {name}", "median CPU time of priced, 5 instances", median(s.cpu_s for s in runs), "s", solve_s
-        )
+        median_s = median(s.cpu_s for s in runs)
+        yield _at_most(f"6 {name}", "median CPU time of priced, 5 instances", median_s, "s", solve_s)
         quick = [_improvements(instance, quick_s)[-1][1] for instance in instances]
         quick_wins += sum(tcr >= reference for tcr, reference in zip(quick, _DASHF[size], strict=True))
         times = []

@@ -158,9 +158,8 @@ class Pairs:
         parts = []
         for cell in np.ndindex(_INITIAL_SPLITS):
             start, end = (corner * (1.0 - (np.array(cell) + side) / _INITIAL_SPLITS)[:, None] for side in (0, 1))
-            parts.append(
-                _Boxes(viable, np.vstack((p.phi_min * ones, start)), np.vstack((p.phi_max * ones, end)), z.copy())
-            )
+            lower, upper = np.vstack((p.phi_min * ones, start)), np.vstack((p.phi_max * ones, end))
+            parts.append(_Boxes(viable, lower, upper, z.copy()))
         return joined(parts)
 
     def _bound_boxes(self, boxes: _Boxes, T: float, y: float, rent: Floats, iterations: int, upto: float) -> _BoxBounds:
@@ -186,9 +185,8 @@ class Pairs:
             z_upload = on_user * zu + (1 - on_user) * zs
             unclipped = 1.0 + np.asarray(lambertw((z_upload / (upload_energy * b) - 1.0) / np.e)).real
             local = 1.0 - k.saved * phi
-            fu = np.cbrt(
-                (zu * k.local * local + zs * on_server * phi * k.result) / (2.0 * y * k.local_energy * local + 1e-300)
-            )
+            delay_cost = zu * k.local * local + zs * on_server * phi * k.result
+            fu = np.cbrt(delay_cost / (2.0 * y * k.local_energy * local + 1e-300))
             g = _best_cpu_shares(s - r[2], zs * phi * k.work, y * phi * k.work_energy)
             return _Choice(np.clip(unclipped, 1e-9, max_nats), np.clip(fu, 1e-12, 1.0), g)
 

@@ -72,33 +72,19 @@ def decision(instance: Instance, points: Points, at: int) -> Decision:
     """Convert point `at` into a decision in SI units."""
     inst, a = instance, points.assoc[at]
     phi, fu, pu, g1, g2, b, ps = np.exp(points.x[at])
-    return Decision(
-        a.copy(),
-        phi,
-        g1 / (g1 + g2),
-        inst.B[a] * b,
-        inst.pu_max * pu,
-        inst.ps_max[a] * ps,
-        inst.fu_max * fu,
-        inst.fs_max[a] * (g1 + g2),
-    )
+    gamma, fs = g1 / (g1 + g2), inst.fs_max[a] * (g1 + g2)
+    return Decision(a.copy(), phi, gamma, inst.B[a] * b, inst.pu_max * pu, inst.ps_max[a] * ps, inst.fu_max * fu, fs)
 
 
 def variables(instance: Instance, chosen: Decision) -> Floats:
     """Return a decision's variables (1, 7, N), moved strictly inside the constraints for a warm start."""
     inst, a, c = instance, chosen.assoc, chosen
     clock = c.fs / inst.fs_max[a]
-    parts = (
-        c.fu / inst.fu_max,
-        c.pu / inst.pu_max,
-        c.gamma * clock,
-        (1.0 - c.gamma) * clock,
-        c.b / inst.B[a],
-        c.ps / inst.ps_max[a],
-    )
+    user = c.fu / inst.fu_max, c.pu / inst.pu_max
+    server = c.gamma * clock, (1.0 - c.gamma) * clock, c.b / inst.B[a], c.ps / inst.ps_max[a]
     low, high = _phi_range(inst)
     margin = 2e-3 * (high - low)
-    x = np.log(np.array((np.maximum(c.phi, np.exp(low)), *parts)))
+    x = np.log(np.array((np.maximum(c.phi, np.exp(low)), *user, *server)))
     x[PHI] = np.clip(x[PHI], low + margin, high - margin)
     return inside(x[None])
 
@@ -189,7 +175,8 @@ def alone(
         batch = _Batch(terms, np.zeros((len(valid), 1), dtype=np.int64), 1, x[:, valid, None], mu, final, fixed)
         batch.run(bool, enough=_CONVERGED_FRACTION)
         point = batch.value.point
-        values[valid] = (point.trust - y * point.energy - (fixed.rent * _budget_shares(point.shares)).sum(axis=0))[:, 0]
+        paid = (fixed.rent * _budget_shares(point.shares)).sum(axis=0)
+        values[valid] = (point.trust - y * point.energy - paid)[:, 0]
     return values
 
 

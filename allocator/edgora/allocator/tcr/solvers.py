@@ -93,7 +93,7 @@ class Exact(Options, frozen=True):
             detail = f"exact enumerates M^N associations, at most {MOST}: N = {N}, M = {M} has more; use priced"
             raise Refused(detail, field="N")
         climb = _initial_climb(instance, search)
-        assocs = np.arange(M**N)[:, None] // M ** np.arange(N - 1, -1, -1) % M
+        assocs = np.arange(M**N)[:, None] // M ** np.arange(N - 1, -1, -1) % M  # row k: the digits of k in base M
         values = np.full(len(assocs), -np.inf)
         for first in range(0, len(assocs), _CHUNK):
             if search.over():

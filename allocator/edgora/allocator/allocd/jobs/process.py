@@ -156,7 +156,7 @@ def verify(request: JobRequest, root: Path) -> None:
 def _field_prefix(prefix: str, keys: Mapping[str, object] | None = None) -> Iterator[None]:
     """Rewrite the field name of a Refused error to its path in the request: `U` becomes `settings.U`.
 
-    `prefix` is the prefix to add, and `keys` holds the keys of that part of the request. A field that is not in `keys`
+    `keys` holds the keys of the part of the request that `prefix` names. A field that is not in `keys`
     is a top-level field and gets no prefix: `--algo` becomes `algo`. Without `keys`, every field gets the prefix.
     """
     try:
@@ -164,7 +164,7 @@ def _field_prefix(prefix: str, keys: Mapping[str, object] | None = None) -> Iter
     except Refused as error:
         name = (error.field or "").removeprefix("--").removeprefix("$")
         nested = keys is None or name.partition("[")[0] in keys
-        error.field = f"{prefix}.{name}" if name and nested else name or prefix
+        error.field = f"{prefix}.{name}" if name and nested else (name or prefix)
         raise
 
 

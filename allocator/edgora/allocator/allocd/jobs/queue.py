@@ -285,13 +285,11 @@ class Jobs:
     async def _run_process(self, entry: _JobEntry) -> tuple[JobState, str]:
         """Run a job, and return its final state and the reason for that state."""
         try:
-            result = await run(
-                entry.folder, self.limits.memory_mb, entry.stop, lambda step: self._progress(entry, step)
-            )
+            result = await run(entry.folder, self.limits.memory_mb, entry.stop, lambda s: self._progress(entry, s))
         except Lost as error:
             last_line = entry.folder.complaint()
             why = f"its process ended with {error.detail}" + (f": {last_line}" if last_line else "")
-            return entry.end if entry.stop.is_set() else "interrupted", f"{why}; it can be resumed"
+            return (entry.end if entry.stop.is_set() else "interrupted"), f"{why}; it can be resumed"
         except EdgoraError as error:
             entry.update(error=problem_of(error))
             return "failed", error.detail

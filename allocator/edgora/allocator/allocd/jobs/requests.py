@@ -180,13 +180,11 @@ def read_job(data: bytes) -> JobRequest:
         request: JobRequest = read_json(data, cast("type[JobRequest]", JobRequest), "job")
     except Refused as error:
         about_seeds = error.field == "$" and "seeds are" in error.detail
-        raise Refused(
-            error.detail, field="seeds" if about_seeds else (error.field or "$").removesuffix("[...]")
-        ) from None
+        field = "seeds" if about_seeds else (error.field or "$").removesuffix("[...]")
+        raise Refused(error.detail, field=field) from None
     if request.problem not in papers.names():
         raise Refused(f"problem is {request.problem!r}: use one of {', '.join(papers.names())}", field="problem")
-    for key in request.settings:
-        value = request.settings[key]
+    for key, value in request.settings.items():
         if key == "trace" or (key == "file" and not (isinstance(value, str) and _REFERENCE.fullmatch(value))):
             raise Refused(
                 f"settings.{key} is {value!r}: a job names no path of this machine",

@@ -47,10 +47,7 @@ def fig3(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - the ma
     for name, result in runs.items():
         for user, m in zip(inst.pos_u, assocs[name], strict=True):
             links = (f"{LABELS[name]}: TCR {result.tcr:.3f}", f"server {m}")
-            points += [
-                (*links, user),
-                (*links, inst.pos_s[m]),
-            ]  # return to the server, so that one polyline draws a star
+            points += [(*links, user), (*links, inst.pos_s[m])]  # back to the server: one polyline draws a star
     nearest = np.linalg.norm(inst.pos_u[:, None] - inst.pos_s, axis=2).argmin(axis=1)
     near = {name: int((assoc == nearest).sum()) for name, assoc in assocs.items()}
     loads = {name: ", ".join(map(str, np.bincount(assoc, minlength=inst.M))) for name, assoc in assocs.items()}

@@ -97,7 +97,7 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
             values = [record["tcr"] for record in info["rounds"]]
             converged += info["converged"]
             counts[size].append(len(values))
-            ratios.append(values[:3][-1] / max(values))
+            ratios.append(values[:3][-1] / max(values))  # the third round, or the last if there are fewer
             if any(b < a for a, b in itertools.pairwise(values)):
                 fell.append(f"{size} seed {seed}")
             table += [("fig5", f"{n}x{m}", seed, k, value) for k, value in enumerate(values, 1)]

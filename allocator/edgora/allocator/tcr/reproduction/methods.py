@@ -114,4 +114,4 @@ def profiles(setting: Setting) -> tuple[str, ...]:
 def rows(item: str, profile: str, x: Cell, seed: int, runs: Mapping[str, Run]) -> Iterator[tuple[Cell, ...]]:
     """Yield one CSV row per method."""
     for name, r in runs.items():
-        yield (item, profile, x, name, seed, r.tcr, r.T, r.E, r.trust, r.cost, r.found.bound, r.cpu_s, r.wall_s)
+        yield item, profile, x, name, seed, r.tcr, r.T, r.E, r.trust, r.cost, r.found.bound, r.cpu_s, r.wall_s
