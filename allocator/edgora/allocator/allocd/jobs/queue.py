@@ -169,11 +169,11 @@ class Jobs:
 
     def job(self, name: str) -> Job:
         """Return the current state of a job. Raises NotFound."""
-        return self._snapshot(self._find(name))
+        return self._describe(self._find(name))
 
     def listing(self, state: JobState | None = None) -> JobList:
         """All jobs, or those in a state; newest first."""
-        jobs = [self._snapshot(entry) for entry in self._held.values() if state in {None, entry.job.state}]
+        jobs = [self._describe(entry) for entry in self._held.values() if state in {None, entry.job.state}]
         jobs.sort(key=lambda job: (job.submitted_ms, job.id), reverse=True)
         return JobList(tuple(jobs), self._running, len(self._queue), self.limits.running, self.limits.kept)
 
@@ -307,7 +307,7 @@ class Jobs:
             raise NotFound(f"no job {name}", field="path.id", fix="see GET /jobs")
         return entry
 
-    def _snapshot(self, entry: _JobEntry) -> Job:
+    def _describe(self, entry: _JobEntry) -> Job:
         why, queue = entry.job.why, self._queue
         if entry in queue:
             why = f"waits for {self._running} running and {queue.index(entry)} queued before it; "
@@ -333,7 +333,7 @@ class Jobs:
     async def _enqueue(self, entry: _JobEntry) -> Job:
         await self._set_state(entry, "queued", "waits to be started")
         self._start()
-        return self._snapshot(entry)
+        return self._describe(entry)
 
     async def _set_state(self, entry: _JobEntry, state: JobState, why: str) -> None:
         """Change a job's state: save the record first, then emit the event."""
