@@ -121,11 +121,8 @@ class ArtifactCache:
         try:
             path = self._folder / digest.hex()
             stored = path.read_bytes()
-            artifact = (
-                decode(stored[_CHECKSUM_BYTES:], Artifact)
-                if _with_checksum(stored[_CHECKSUM_BYTES:]) == stored
-                else None
-            )
+            payload = stored[_CHECKSUM_BYTES:]
+            artifact = decode(payload, Artifact) if _with_checksum(payload) == stored else None
         except (OSError, WireError):
             return None
         with suppress(OSError):  # a read-only folder still works

@@ -33,7 +33,8 @@ def compile_bounded(wasm: bytes, cpu_ms: Millis = COMPILE_MS, memory: int = COMP
 
     Raises BadModule if the module is invalid or exceeds a limit, and Unavailable if the problem lies with this machine.
     """
-    command = [sys.executable, "-P", "-m", "edgora.compute.compiler", str(memory), str(-(-cpu_ms // 1000))]
+    cpu_s = -(-cpu_ms // 1000)  # rounded up
+    command = [sys.executable, "-P", "-m", "edgora.compute.compiler", str(memory), str(cpu_s)]
     try:
         with _CHILD_LIMIT:
             child = subprocess.run(command, input=wasm, capture_output=True, check=False, timeout=_TIMEOUT_S)

@@ -41,6 +41,7 @@ from edgora.wire.units import Fuel, ModuleDigest
 __all__ = ["Ended", "Stop", "Stopped", "execute"]
 
 _LOW: Final = 0xFFFFFFFF
+"""The mask of the low 32 bits. It makes an i32 unsigned."""
 _SAMPLE_BYTES = 4_096
 """The size in bytes of each memory sample that a trace hashes."""
 _SAMPLES = 64
@@ -146,6 +147,7 @@ class _Run:
         """Write the input, call `run`, read the output."""
         buffer = task.args + task.data
         try:
+            # A bare module can import only env.abort, but may import it more than once.
             aborts = [] if self._abort_exports is None else [self._abort_exports["abort"]] * len(self._module.imports)
             exports = self._instantiate(lambda: wasmtime.Instance(self._store, self._module, aborts))
             address = self._call(exports, "alloc", len(buffer)) & _LOW
@@ -262,7 +264,8 @@ class _Run:
 
     def trace(self) -> bytes:
         """Return a digest of the memory. To stay fast, hash only evenly spaced samples of a large memory."""
-        memory, hasher = self._memory, sha256()
+        memory = self._memory
+        hasher = sha256()
         if memory is not None and (size := memory.data_len(self._store) - _UNTRACED_TAIL) > 0:
             octets = memoryview(memory.get_buffer_ptr(self._store, size))
             for offset in range(0, size, max(_SAMPLE_BYTES, size // _SAMPLES)):
@@ -289,11 +292,10 @@ class _Run:
     def _read_string(self, address: int) -> str:
         """Read an AssemblyScript string: UTF-16 at `address`, preceded by its length in bytes."""
         length_prefix = self.read(address - 4, 4) if address >= 4 else None
-        octets = (
-            None
-            if length_prefix is None
-            else self.read(address, min(int.from_bytes(length_prefix, "little"), wasi.LOG_OCTETS))
-        )
+        if length_prefix is None:
+            return ""
+        length = int.from_bytes(length_prefix, "little")
+        octets = self.read(address, min(length, wasi.LOG_OCTETS))
         return "" if octets is None else octets.decode("utf-16-le", errors="replace")
 
     # ---- Meter

@@ -35,7 +35,8 @@ def release_ms(fuel_used: Fuel, speed: SlotSpeed, wall_ms: Millis) -> Millis:
     """Return how long after its start a run that is paced to `speed` releases its result."""
     if speed <= 0:
         raise ValueError(f"speed is {speed} fuel/s; it must be positive")
-    return Millis(max(wall_ms, -(-1000 * fuel_used // speed)))
+    paced_ms = -(-1000 * fuel_used // speed)  # rounded up
+    return Millis(max(wall_ms, paced_ms))
 
 
 def calibrate(
@@ -58,16 +59,18 @@ def calibrate(
         """Run a module, and return its fuel and CPU seconds. The fuel is 0 if the run failed."""
         start = clock()
         result = sandbox.run(wasm, TaskInput(b"", rounds.to_bytes(4, "little")).pack(), _LIMITS, digest=digests[wasm])
-        return result.fuel_used if result.code is ResultCode.OK else 0, clock() - start
+        fuel = result.fuel_used if result.code is ResultCode.OK else 0
+        return fuel, clock() - start
 
     def measure() -> None:
         for wasm in digests:
             # Both the short and the long run include the setup cost, so their difference excludes it.
             short_fuel, first_s = run(wasm, 1)
-            long_fuel, long_s = run(wasm, steps // 64 + 2)
+            long_fuel, long_s = run(wasm, steps // 64 + 2)  # a round has 64 steps
             _, last_s = run(wasm, 1)
             if long_fuel > short_fuel > 0:
-                speeds.append((long_fuel - short_fuel) / max(long_s - min(first_s, last_s), 1e-9))
+                extra_s = long_s - min(first_s, last_s)
+                speeds.append((long_fuel - short_fuel) / max(extra_s, 1e-9))
 
     thread_count = min(slots, cores or _usable_cores())
     threads = [threading.Thread(target=measure) for _ in range(thread_count)]
@@ -77,7 +80,9 @@ def calibrate(
         thread.join()
     if len(speeds) < thread_count * len(digests):
         raise Unavailable("the calibration did not run to its end in every slot")
-    return int(min(speeds)) * thread_count * _MARGIN[0] // (slots * _MARGIN[1])
+    total_speed = int(min(speeds)) * thread_count
+    numerator, denominator = _MARGIN
+    return total_speed * numerator // (slots * denominator)
 
 
 def speed_here(slots: int) -> SlotSpeed:

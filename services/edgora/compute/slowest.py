@@ -10,7 +10,8 @@ from edgora.compute.engine import assemble
 
 __all__ = ["MIXES", "module"]
 
-_STEPS_PER_ROUND: Final = 64
+_UNROLL: Final = 64
+"""How many times a loop body repeats its slow instruction."""
 _POINTER_CYCLE: Final = """
     ;; 2^19 lines of 64 octets. Each holds the address of another one, in one circle through all of them.
     ;; Each address lies across the border of two lines.
@@ -23,17 +24,16 @@ _POINTER_CYCLE: Final = """
 
 
 def _chain(instruction: str, variable: str) -> str:
-    """Return WAT that applies `instruction` _STEPS_PER_ROUND times to the local `variable`, each time to the previous result."""
-    return (
-        f"(local.set {variable} {f'({instruction} ' * _STEPS_PER_ROUND}(local.get {variable}){')' * _STEPS_PER_ROUND})"
-    )
+    """Return WAT that applies `instruction` _UNROLL times to a local variable, each time to the previous result."""
+    nested = f"({instruction} " * _UNROLL + f"(local.get {variable})" + ")" * _UNROLL
+    return f"(local.set {variable} {nested})"
 
 
 MIXES: Final = {
     "loads that miss the cache": (_POINTER_CYCLE, _chain("i32.load", "$x")),
-    "references to functions": ("", "(drop (ref.func $none))" * _STEPS_PER_ROUND),
-    "growing the memory too far": ("", "(drop (memory.grow (i32.const -1)))" * _STEPS_PER_ROUND),
-    "filling nothing": ("", "(memory.fill (i32.const 0) (i32.const 0) (local.get $x))" * _STEPS_PER_ROUND),
+    "references to functions": ("", "(drop (ref.func $none))" * _UNROLL),
+    "growing the memory too far": ("", "(drop (memory.grow (i32.const -1)))" * _UNROLL),
+    "filling nothing": ("", "(memory.fill (i32.const 0) (i32.const 0) (local.get $x))" * _UNROLL),
     "products of tiny numbers": ("(local.set $tiny (f64.const 1e-310))", _chain("f64.mul (f64.const 0.999)", "$tiny")),
 }
 """For each mix of instructions, its setup code and its loop body, in WAT."""
@@ -42,6 +42,7 @@ MIXES: Final = {
 def module(mix: str) -> bytes:
     """Build the module for `mix`. The module's input is a u32: the number of loop iterations."""
     setup, loop_body = MIXES[mix]
+    output_location = 8 << 32 | 16  # what `run` returns: address 8, length 16
     return assemble(f"""(module
   (memory (export "memory") 1000)
   (elem declare func $none)
@@ -56,4 +57,4 @@ def module(mix: str) -> bytes:
       (br_if $round (local.tee $rounds (i32.sub (local.get $rounds) (i32.const 1)))))
     (i32.store (i32.const 8) (local.get $x))
     (f64.store (i32.const 16) (local.get $tiny))
-    (i64.const {8 << 32 | 16})))""")
+    (i64.const {output_location})))""")

@@ -78,6 +78,7 @@ _MAX_IOVECS: Final = 1024
 """The maximum number of buffers in one call. A call with more returns INVAL, as in preview 1."""
 _STDIN, _STDOUT, _STDERR = 0, 1, 2
 _MONOTONIC_CLOCK = 1
+_CLOCK_COUNT = 4
 
 
 class GuestMemory(Protocol):
@@ -108,7 +109,7 @@ class World:
         self._args = b"task\0" + (args + b"\0" if args else b"")
         self._arg_count = self._args.count(b"\0")  # cached: counting can be slow, and args_sizes_get costs little fuel
         self._stdin = memoryview(stdin)
-        self._at = 0
+        self._at = 0  # the read position in stdin
         self._seed = seed
         self._random_calls = 0
         self._output_limit = output_limit
@@ -151,12 +152,12 @@ class World:
     # ---- clock and random
 
     def _clock_res_get(self, memory: GuestMemory, clock: int, result_ptr: int) -> int:
-        return _write_errno(memory.write(result_ptr, (1).to_bytes(8, "little"))) if clock < 4 else _INVAL
+        return _write_errno(memory.write(result_ptr, (1).to_bytes(8, "little"))) if clock < _CLOCK_COUNT else _INVAL
 
     def _clock_time_get(self, memory: GuestMemory, clock: int, precision: int, result_ptr: int) -> int:
         """Report time 0, but 1 for the monotonic clock with precision 0: Go's runtime uses it and fails on 0."""
         now = 1 if clock == _MONOTONIC_CLOCK and precision == 0 else 0
-        return _write_errno(memory.write(result_ptr, now.to_bytes(8, "little"))) if clock < 4 else _INVAL
+        return _write_errno(memory.write(result_ptr, now.to_bytes(8, "little"))) if clock < _CLOCK_COUNT else _INVAL
 
     def _random_get(self, memory: GuestMemory, buffer_ptr: int, count: int) -> int:
         """Fill the buffer with SHAKE-256(seed || call number)."""
@@ -165,11 +166,8 @@ class World:
         if memory.read(buffer_ptr, 0) is None or memory.read(buffer_ptr + count, 0) is None:
             return _FAULT
         self._random_calls += 1
-        return _write_errno(
-            memory.write(
-                buffer_ptr, hashlib.shake_256(self._seed + self._random_calls.to_bytes(8, "big")).digest(count)
-            )
-        )
+        octets = hashlib.shake_256(self._seed + self._random_calls.to_bytes(8, "big")).digest(count)
+        return _write_errno(memory.write(buffer_ptr, octets))
 
     # ---- stdin, stdout, stderr
 

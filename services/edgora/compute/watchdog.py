@@ -47,7 +47,8 @@ class _Watchdog:
             with self._changed:
                 while not self._deadlines or self._deadlines[0][0] > time.monotonic():
                     self._changed.wait(self._deadlines[0][0] - time.monotonic() if self._deadlines else None)
-                engine = heapq.heappop(self._deadlines)[2].engine
+                _, _, expired = heapq.heappop(self._deadlines)
+                engine = expired.engine
             if engine is not None:
                 engine.increment_epoch()
 

@@ -84,7 +84,9 @@ def check_handover(
 ) -> str | None:
     """Check that a quorum of `epoch` certified its last header, and that this header names the next validators."""
     error = _check_chain((handover.header,), handover.certificate, validators, domain, epoch, recover)
-    return error or (None if handover.consistent() else "the header names other validators for the next epoch")
+    if error:
+        return error
+    return None if handover.consistent() else "the header names other validators for the next epoch"
 
 
 def check_receipt_proof(
@@ -92,7 +94,9 @@ def check_receipt_proof(
 ) -> str | None:
     """Check that a quorum of `epoch` certified the receipt."""
     error = _check_chain(proof.headers, proof.certificate, validators, domain, epoch, recover)
-    return error or (None if proof.included() else "the receipt is not under the first header's receipt root")
+    if error:
+        return error
+    return None if proof.included() else "the receipt is not under the first header's receipt root"
 
 
 def check_tx_proof(
@@ -102,7 +106,8 @@ def check_tx_proof(
     error = _check_chain(proof.headers, proof.certificate, validators, domain, epoch, recover)
     if error:
         return error
-    header, (leaf,) = proof.headers[0], tx_leaves([proof.tx], [proof.tx.tx.digest(domain)])
+    header = proof.headers[0]
+    (leaf,) = tx_leaves([proof.tx], [proof.tx.tx.digest(domain)])
     if not merkle_verify(leaf, proof.index, header.tx_count, proof.path, header.tx_root):
         return "the transaction is not under the first header's transaction root"
     return None

@@ -46,9 +46,8 @@ def proof_of_run(key: SigningKey, offer_id: bytes, server: int, domain: Domain) 
 
 
 def _derive_key_iv(secret: bytes, offer_id: bytes, result_digest: bytes) -> bytes:
-    return HKDF(SHA256(), _KEY_OCTETS + _IV_OCTETS, salt=offer_id, info=b"edgora sealed result" + result_digest).derive(
-        secret
-    )
+    info = b"edgora sealed result" + result_digest
+    return HKDF(SHA256(), _KEY_OCTETS + _IV_OCTETS, salt=offer_id, info=info).derive(secret)
 
 
 def seal_result(
@@ -67,7 +66,7 @@ def open_result(
     rsa_key: SealingKey,
     context: Context,
 ) -> bytes:
-    """Decrypt a result with the derived key, or else with the RSA key `rsa_key`. Raises TooLarge or a SealError.
+    """Decrypt a result with the derived key, or else with `rsa_key`. Raises TooLarge or a SealError.
 
     `secret` is None if the task was submitted by release 398c6e2, which did not keep the secret.
     """

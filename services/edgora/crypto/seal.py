@@ -196,7 +196,8 @@ class Envelope(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fiel
     @classmethod
     def from_jwe(cls, jwe: JweEnvelope) -> "Envelope":
         """Parse a JWE. Raises TooLarge, or WireError if the JWE is not in the form that `to_jwe` produces."""
-        if len(jwe.ciphertext) > -(-MAX_SEALED_OCTETS * 4 // 3):
+        max_chars = -(-MAX_SEALED_OCTETS * 4 // 3)  # the length in base64, rounded up
+        if len(jwe.ciphertext) > max_chars:
             raise TooLarge(f"sealed content is over {MAX_SEALED_OCTETS} octets", field="ciphertext")
         if jwe.protected != _PROTECTED.decode():
             raise WireError('the protected header must be {"enc":"A256GCM"} and nothing else', field="protected")
@@ -211,9 +212,8 @@ class Envelope(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fiel
             digest = _kid_digest(recipient.header.kid)
             if digest is None:
                 raise WireError("a recipient's kid must be its key digest, 0x first", field="recipients.header.kid")
-            recipients.append(
-                Recipient(digest, cls._decode_field(recipient.encrypted_key, "recipients.encrypted_key", 384, 512))
-            )
+            wrapped = cls._decode_field(recipient.encrypted_key, "recipients.encrypted_key", _RSA_WRAP_OCTETS, 512)
+            recipients.append(Recipient(digest, wrapped))
         return cls(aad, iv, ciphertext, tag, tuple(recipients))
 
     @staticmethod
@@ -252,7 +252,9 @@ def seal(
         raise TooLarge(f"{len(plaintext)} octets to seal; at most {MAX_SEALED_OCTETS} are allowed")
     if not 1 <= len(recipients) <= MAX_RECIPIENTS:
         raise ValueError(f"{len(recipients)} recipients; 1 to {MAX_RECIPIENTS} are allowed")
-    key, iv, aad = ContentKey(entropy(_KEY_OCTETS)), entropy(_IV_OCTETS), context.aad()
+    key = ContentKey(entropy(_KEY_OCTETS))
+    iv = entropy(_IV_OCTETS)
+    aad = context.aad()
     if len(iv) != _IV_OCTETS:
         raise ValueError("the entropy source gave too few octets")
     sealed = AESGCM(key.octets).encrypt(iv, plaintext, _gcm_aad(aad))
@@ -281,7 +283,8 @@ def content_key(envelope: Envelope, unwrapped: bytes | None, commit: bytes | Non
     """
     if unwrapped is None or len(unwrapped) != _KEY_OCTETS:
         raise KeyMismatch("the content key for us does not unwrap")
-    octets, shared_id = unwrapped, _shared_key_id(unwrapped)
+    octets = unwrapped
+    shared_id = _shared_key_id(unwrapped)
     for recipient in envelope.recipients:
         if recipient.key == shared_id:
             iv, encrypted = recipient.wrapped[:_IV_OCTETS], recipient.wrapped[_IV_OCTETS:_SHARED_WRAP_OCTETS]

@@ -164,7 +164,8 @@ def _resend_last_messages(core: ReplicaState) -> None:
     for height in sorted(view.accepted):
         core.send(ALL, view.accepted[height].message)
     for height in sorted(view.commits):
-        core.send(ALL, view.commits[height][1])
+        _, commit, _ = view.commits[height]
+        core.send(ALL, commit)
     if view.own_change is not None:
         core.send(ALL, view.own_change)
     checkpoint_vote = core.checkpoints.own

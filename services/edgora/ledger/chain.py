@@ -144,7 +144,8 @@ def learn_certificate(core: ReplicaState, certificate: Certificate) -> bool:
 
 def learn_valid(core: ReplicaState, certificate: Certificate) -> None:
     """Record a commit certificate that is known to be valid."""
-    chain, vote, is_new = core.chain, certificate.vote, False
+    chain, vote = core.chain, certificate.vote
+    is_new = False
     if chain.committed.get(vote.height) == vote.block_hash:
         chain.certificates.setdefault(vote.height, certificate)
     elif (
@@ -204,19 +205,20 @@ def _path_from_head(core: ReplicaState, block_hash: bytes) -> list[bytes]:
 
 
 def _commit_along(core: ReplicaState, path: list[bytes], certificate: Certificate) -> bool:
-    chain, commit_count = core.chain, 0
+    chain = core.chain
+    commit_count = 0
     for block_hash in path:
         known = chain.known.get(block_hash)
         if known is None or core.halted is not None:
             break
         chain.proof = certificate
-        _commit(core, known, certificate if block_hash == certificate.vote.block_hash else chain.heard.get(block_hash))
+        own_certificate = certificate if block_hash == certificate.vote.block_hash else chain.heard.get(block_hash)
+        _commit(core, known, own_certificate)
         commit_count += 1
     if commit_count < len(path) and core.halted is None:
         # A block is missing below the certified one. A restart needs all headers between that and the head.
-        core.persist_links(
-            [header for pending_hash in path[commit_count:] if (header := chain.header(pending_hash)) is not None]
-        )
+        headers = map(chain.header, path[commit_count:])
+        core.persist_links([header for header in headers if header is not None])
     return commit_count > 0
 
 

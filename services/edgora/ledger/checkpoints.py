@@ -70,7 +70,7 @@ def count(core: ReplicaState, signer: int, vote: pbft.CheckpointVote) -> None:
 def _stabilize_on_quorum(core: ReplicaState, height: int) -> None:
     """Make the checkpoint of this height stable if a quorum votes for the same state."""
     votes = core.checkpoints.votes.get(height, {})
-    for body in {vote.body: None for vote in votes.values()}:
+    for body in dict.fromkeys(vote.body for vote in votes.values()):  # each body once, in a fixed order
         signatures = [(signer, vote.signature) for signer, vote in votes.items() if vote.body == body]
         if len(signatures) >= core.q:
             certificate = certify_checkpoint(body, signatures, core.q)

@@ -72,7 +72,9 @@ def _report(
 
 def receive(core: ReplicaState, peer: int, item: pbft.Evidence) -> None:
     """Store evidence from a peer. It is not forwarded, because the finder broadcasts it."""
-    if not _has_evidence(core, item.accused, item.offence) and not _store(core, item) and not proven(core, item):
+    if _has_evidence(core, item.accused, item.offence) or _store(core, item):
+        return
+    if not proven(core, item):  # valid evidence beyond the limit is not the peer's fault
         core.fault(peer, "evidence that proves nothing")
 
 
@@ -91,13 +93,11 @@ def double_vote(
 
 def show_primary_vote(core: ReplicaState, dest: int, view: int, height: int, block_hash: bytes) -> None:
     """Send `dest` the primary's vote if `dest` voted for a different block than the primary proposed to us."""
-    primary_vote, peer = _primary_vote(core, view, height), core.peers.get(dest)
-    if (
-        primary_vote is None
-        or primary_vote.block_hash == block_hash
-        or peer is None
-        or dest == core.config.primary(view)
-    ):
+    primary_vote = _primary_vote(core, view, height)
+    peer = core.peers.get(dest)
+    if primary_vote is None or primary_vote.block_hash == block_hash:
+        return
+    if peer is None or dest == core.config.primary(view):
         return
     message = pbft.PrimaryVote(core.config.epoch, view, height, *primary_vote)
     if peer.contradicts is None or (view, height) < (peer.contradicts.view, peer.contradicts.height):
@@ -137,7 +137,8 @@ def _primary_vote(core: ReplicaState, view: int, height: int) -> Cast | None:
 
 def on_primary_vote(core: ReplicaState, peer: int, message: pbft.PrimaryVote) -> None:
     """Compare what the primary proposed to a peer with what it proposed to us."""
-    slot, primary = (Phase.PREPARE, message.view, message.height), core.config.primary(message.view)
+    slot = (Phase.PREPARE, message.view, message.height)
+    primary = core.config.primary(message.view)
     cast = _primary_vote(core, message.view, message.height)
     if cast is None or cast.block_hash == message.block_hash:
         return
@@ -152,7 +153,9 @@ def compare(core: ReplicaState, certificate: Certificate) -> None:
     vote = certificate.vote
     slot: Slot = (Phase(vote.phase), *vote.rank)
     received_votes = core.votes.votes(slot)
-    for signer, signature in zip(certificate.signers(), certificate.signatures, strict=True) if received_votes else ():
+    if not received_votes:
+        return
+    for signer, signature in zip(certificate.signers(), certificate.signatures, strict=True):
         cast = received_votes.get(signer)
         if cast is not None and cast.block_hash != vote.block_hash:
             double_vote(core, signer, slot, cast, vote.block_hash, signature)
@@ -165,13 +168,14 @@ def fork(core: ReplicaState, ours: Certificate, theirs: Certificate) -> None:
     they left the earlier view with a VIEW_CHANGE that omitted the block of their COMMIT.
     """
     older, newer = sorted((ours, theirs), key=lambda certificate: certificate.vote.view)
-    slot, new_view = (Phase.COMMIT, *older.vote.rank), core.view.new_view
+    slot = (Phase.COMMIT, *older.vote.rank)
+    view_changes = () if core.view.new_view is None else core.view.new_view.view_changes
     for signer, signature in zip(older.signers(), older.signatures, strict=True):
         cast = Cast(older.vote.block_hash, signature)
         if older.vote.view == newer.vote.view and signer in newer.signers():
             second_signature = newer.signatures[newer.signers().index(signer)]
             double_vote(core, signer, slot, cast, newer.vote.block_hash, second_signature)
-        for change in () if new_view is None else new_view.view_changes:
+        for change in view_changes:
             if change.signer == signer:
                 forgotten_tip(core, slot, cast, change)
     core.halt(f"two quorums committed different blocks at height {theirs.vote.height}")

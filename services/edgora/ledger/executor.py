@@ -63,13 +63,14 @@ class Executor:
     def __init__(self, application: Application, validators: Sequence[bytes], params: Params, version: int = 1) -> None:
         """`version` is the initial version of the rules. Raises Refused if this release does not know it."""
         check_version(version)
-        self._application, self.upgrades = application, Upgrades(version, validators)
+        self._application = application
+        self.upgrades = Upgrades(version, validators)
         self.members = Electorate(validators, params, application.may_validate)
         self._lanes_per_sender = params.lanes_per_sender
         self._tree = StateTree(application.snapshot())
         self._lanes: dict[bytes, dict[int, int]] = {}
         self._outcomes: dict[int, _Results] = {0: _Results(self._tree.root, ())}
-        self._uncertified: dict[int, None] = {}  # heights whose results are in no header yet, ascending
+        self._pending_heights: dict[int, None] = {}  # heights whose results are in no header yet, ascending
         self.height = 0
 
     @property
@@ -78,7 +79,8 @@ class Executor:
 
     def next_seq(self, lane: Lane) -> int:
         """The sequence number that runs next in this lane."""
-        return self._lanes.get(lane[0], {}).get(lane[1], 0)
+        sender, number = lane
+        return self._lanes.get(sender, {}).get(number, 0)
 
     def lanes(self, sender: bytes) -> Sequence[Lane]:
         """Return all lanes of a sender, sorted by number."""
@@ -90,9 +92,10 @@ class Executor:
 
     def lane_open(self, lane: Lane) -> bool:
         """Whether the sender has this lane or may still open it."""
-        lanes = self._lanes.get(lane[0])
-        within_limit = lanes is None or lane[1] in lanes or len(lanes) < self._lanes_per_sender
-        return within_limit or lane[0] in self.members.validators
+        sender, number = lane
+        lanes = self._lanes.get(sender)
+        within_limit = lanes is None or number in lanes or len(lanes) < self._lanes_per_sender
+        return within_limit or sender in self.members.validators
 
     def value(self, key: bytes) -> bytes | None:
         """A state value as of the executed height."""
@@ -101,7 +104,7 @@ class Executor:
     def freeze(self) -> FrozenState:
         return self._tree.freeze()
 
-    # ---- what headers name ------------------------------------------------------------------------------------------
+    # ---- header results ---------------------------------------------------------------------------------------------
 
     def root_after(self, height: int) -> Digest | None:
         """Return the state root after this height; None if it is not executed yet, or was dropped."""
@@ -110,7 +113,7 @@ class Executor:
 
     def latest_receipts(self) -> int:
         """Return the highest height with receipts that are in no header yet; 0 if there is none."""
-        return max((h for h in self._uncertified if self._outcomes[h].leaves), default=0)
+        return max((h for h in self._pending_heights if self._outcomes[h].leaves), default=0)
 
     def receipts_between(self, above: int, upto: int) -> tuple[Digest, int] | None:
         """Return the Merkle root and count of the receipts of blocks `above + 1` to `upto`; None if any is unknown."""
@@ -147,11 +150,11 @@ class Executor:
         )
         leaves = tuple(receipt.struct_hash() for receipt in receipts)
         writes.update(applied.writes)
-        for height in [h for h in self._uncertified if h <= header.exec_height]:
-            del self._uncertified[height]
+        for height in [h for h in self._pending_heights if h <= header.exec_height]:
+            del self._pending_heights[height]
             writes[_result_key(height)] = None
         writes[_result_key(header.height)] = self._tree.root + b"".join(leaves)
-        self._uncertified[header.height] = None
+        self._pending_heights[header.height] = None
         self._tree.write(writes)
         self.height = header.height
         root = self._tree.root
@@ -209,12 +212,13 @@ class Executor:
         self._restore_rules(state)
         check_version(self.upgrades.version(header.height + 1), header.height + 1)
         self._application.restore({key: value for key, value in state.items() if not key.startswith(LEDGER_KEYS)})
-        self._lanes, self._uncertified = {}, {}
+        self._lanes, self._pending_heights = {}, {}
         self._outcomes = {header.exec_height: _Results(Digest(header.state_root), ())}
         self.height = header.height
         for key in sorted(key for key in state if key.startswith(_LANE_PREFIX)):
             self._take(key, state[key], root)
         result_keys = sorted(key for key in state if key.startswith(_RESULT_PREFIX))
+        # Each entry begins with the state root before its block, which is the root after the previous block.
         roots = [state[key][:32] for key in result_keys[1:]] + [root]
         for key, root_after in zip(result_keys, roots, strict=True):
             self._take(key, state[key], root_after)
@@ -235,9 +239,9 @@ class Executor:
         elif key.startswith(_RESULT_PREFIX):
             height = int.from_bytes(key[-8:], "big")
             if value is None:
-                self._uncertified.pop(height, None)
+                self._pending_heights.pop(height, None)
             else:
-                self._uncertified[height] = None
+                self._pending_heights[height] = None
                 leaves = tuple(value[i : i + 32] for i in range(32, len(value), 32))
                 self._outcomes[height] = _Results(Digest(root), leaves)
         else:

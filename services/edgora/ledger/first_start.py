@@ -30,7 +30,8 @@ def advance_first_start(core: ReplicaState) -> bool:
         return False
     head = core.chain.head.height
     matched_peers = sum(peer.status is not None and peer.status.height <= head for peer in core.peers.values())
-    if matched_peers < core.q - (core.me >= 0) or sync.behind_target(core) > head:
+    needed_peers = core.q - 1 if core.me >= 0 else core.q  # a validator counts towards the quorum itself
+    if matched_peers < needed_peers or sync.behind_target(core) > head:
         return False
     core.voting_status = VotingStatus.LOST_LOG if core.executor.lanes(core.address) else VotingStatus.VOTES
     core.out.voting_status = core.voting_status

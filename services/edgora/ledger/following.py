@@ -60,7 +60,10 @@ class Following(Executor):
     # ---- overrides of Executor
 
     def value(self, key: bytes) -> bytes | None:
-        return next((writes[key] for _, writes in reversed(self._pending_writes) if key in writes), super().value(key))
+        for _, writes in reversed(self._pending_writes):
+            if key in writes:
+                return writes[key]
+        return super().value(key)
 
     @property
     def state_root(self) -> Digest:
@@ -72,7 +75,7 @@ class Following(Executor):
     def execute(
         self, header: Header, block_hash: bytes, txs: Sequence[SignedTx], hashes: Sequence[bytes]
     ) -> BlockResult:
-        self.freeze()
+        self.freeze()  # applies the pending writes to the tree
         return super().execute(header, block_hash, txs, hashes)
 
     def restore(self, header: Header, state: dict[bytes, bytes], root: bytes) -> None:

@@ -50,10 +50,12 @@ def repeat(core: ReplicaState) -> None:
 
     If no other replica knew that oldest transaction, we alone would suspect the primary, forever.
     """
-    cutoff_ms, oldest = core.now - core.params.timeout_ms, core.pool.oldest_ready()
+    cutoff_ms = core.now - core.params.timeout_ms
+    oldest = core.pool.oldest_ready()
     hashes: list[bytes] = []
     for entry in core.pool.entries():
-        if (entry.own or (oldest is not None and entry is oldest[0])) and entry.gossiped_ms <= cutoff_ms:
+        is_oldest = oldest is not None and entry is oldest[0]
+        if (entry.own or is_oldest) and entry.gossiped_ms <= cutoff_ms:
             entry.gossiped_ms = core.now
             hashes.append(entry.hash)
             if len(hashes) == _MAX_RESENT:

@@ -95,14 +95,17 @@ class Electorate:
             return Outcome(LedgerCode.EPOCH_DECIDED, encode((self.upcoming.first_height,)))
         if proposal.epoch != self.epoch + 1:
             return Outcome(LedgerCode.EPOCH_OTHER, encode((proposal.epoch, self.epoch + 1)))
-        old_set, new_set = self.validators, {member.address for member in proposal.members}
-        link_keys, servers = {m.link_key for m in proposal.members}, {m.server for m in proposal.members}
+        old_set = self.validators
+        new_set = {member.address for member in proposal.members}
+        link_keys = {member.link_key for member in proposal.members}
+        servers = {member.server for member in proposal.members}
         server_ids = dict(zip(self.addresses, self.servers, strict=True))
         renumbered = any(server_ids.get(member.address, member.server) != member.server for member in proposal.members)
         all_distinct = len(proposal.members) == len(new_set) == len(link_keys) == len(servers)
         if not all_distinct or len(new_set) < FEWEST or bytes(20) in new_set or renumbered:
             return Outcome(LedgerCode.SET_INVALID)
-        joining, leaving, max_changes = len(new_set - old_set), len(old_set - new_set), faulty(len(old_set))
+        joining, leaving = len(new_set - old_set), len(old_set - new_set)
+        max_changes = faulty(len(old_set))
         if max(joining, leaving) > max_changes:
             return Outcome(LedgerCode.SET_TOO_DIFFERENT, encode((joining, leaving, max_changes)))
         for member in proposal.members:
@@ -171,5 +174,6 @@ class Electorate:
             for key, value in state.items()
             if key.startswith(_APPROVAL_PREFIX)
         }
-        for active_term in (self.term, self.upcoming):
-            self.named.extend(active_term.members if active_term is not None else ())
+        for term in (self.term, self.upcoming):
+            if term is not None:
+                self.named.extend(term.members)

@@ -237,7 +237,7 @@ def _reject_proposal(core: ReplicaState, proposal: Proposal, reason: str) -> Non
 
 
 def _check_proposal(core: ReplicaState, proposal: Proposal) -> Known | None:
-    """Return the proposed block if it can be accepted now, or None if it must wait. Raises _InvalidProposal if invalid."""
+    """Return the proposed block if it can be accepted now, or None if it must wait. Raises _InvalidProposal."""
     view, message = core.view, proposal.message
     base = view.pending_base
     if base is not None and proposal.block_hash != base.hash:
@@ -305,6 +305,7 @@ def _check_form(core: ReplicaState, proposal: Proposal, known: Known, parent: He
             raise _InvalidProposal(reason)
     version = core.executor.upgrades.version(header.height)
     for signed in txs:
+        # The pool has already checked the size of its transactions.
         octets = 0 if core.pool.same(signed) is not None else len(encode(signed))
         defect = malformed(signed, octets, header.height, version, params)
         if defect is not None:
@@ -326,4 +327,6 @@ def _is_timely(core: ReplicaState, proposal: Proposal, parent: Header) -> bool:
     time_ms, tolerance = proposal.message.header.time_ms, core.params.clock_tolerance_ms
     earliest = proposal.received_ms - max(tolerance, 2 * core.timeout_ms)
     latest = core.wall + tolerance
-    return earliest <= time_ms <= latest or (time_ms == parent.time_ms + 1 and parent.time_ms >= latest)
+    # Time must increase, so a parent that is ahead of our clock allows its child the smallest possible step.
+    is_minimal_step = time_ms == parent.time_ms + 1 and parent.time_ms >= latest
+    return earliest <= time_ms <= latest or is_minimal_step

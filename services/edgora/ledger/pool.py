@@ -92,7 +92,7 @@ class Pool:
         self._by_signature: dict[bytes, Entry] = {}
         self._lanes: dict[Lane, dict[int, Entry]] = {}
         self._sender_counts: dict[bytes, int] = {}
-        self._expiry_heap: list[tuple[int, int, bytes]] = []
+        self._expiry_heap: list[tuple[int, int, bytes]] = []  # (valid_until, arrival, hash)
         self._arrival_count = 0
         self.octets = 0
         self.ready: dict[Lane, int] = {}
@@ -253,7 +253,7 @@ class Selection:
         """The next sequence number to propose in each lane that has transactions in flight or in the batch."""
         self._selected: set[bytes] = set()
         """The hashes of the transactions that are in flight or in the batch."""
-        self._heap: list[tuple[int, bytes]] = []
+        self._heap: list[tuple[int, bytes]] = []  # (arrival, hash) of the transactions that may be selected next
         self.batch: list[Entry] = []
         self.octets = 0
         for tx_hash, signed in in_flight:

@@ -110,7 +110,9 @@ def _min_gap_ms(core: ReplicaState) -> int:
 
 
 def _build_block(core: ReplicaState, selection: Selection, parent: Header) -> Known:
-    view, height, exec_height = core.view, core.view.last_height + 1, core.executor.height
+    view = core.view
+    height = view.last_height + 1
+    exec_height = core.executor.height
     batch = selection.close(height)
     view.batch_since = None
     txs, hashes = tuple(entry.signed for entry in batch), tuple(entry.hash for entry in batch)
@@ -118,6 +120,7 @@ def _build_block(core: ReplicaState, selection: Selection, parent: Header) -> Kn
     root = core.executor.root_after(exec_height)
     assert receipts is not None
     assert root is not None
+    receipt_root, receipt_count = receipts
     header = Header(
         epoch=core.config.epoch,
         height=height,
@@ -126,8 +129,8 @@ def _build_block(core: ReplicaState, selection: Selection, parent: Header) -> Kn
         tx_count=len(txs),
         exec_height=exec_height,
         state_root=root,
-        receipt_root=receipts[0],
-        receipt_count=receipts[1],
+        receipt_root=receipt_root,
+        receipt_count=receipt_count,
         next_epoch=core.executor.members.named_by(height),
         time_ms=max(core.wall, parent.time_ms + 1),
         proposer=core.config.validators[core.me],

@@ -68,7 +68,7 @@ class CertificateCheck:
         """Cache a certificate as valid. The caller has verified it, or built it from verified signatures."""
         self._good[certificate] = None
         if len(self._good) > _CACHE_SIZE:
-            del self._good[next(iter(self._good))]
+            del self._good[next(iter(self._good))]  # the oldest entry
 
     def good(self, certificate: Certificate, phase: Phase) -> bool:
         """Whether the certificate is for this phase and is signed by a quorum."""
@@ -81,10 +81,13 @@ class CertificateCheck:
         if certificate in self._good:
             return True
         if body.height > self._last_heights.get(body.epoch, body.height):
-            return False
+            return False  # an epoch that has ended certifies nothing above its last block
         validators = self._epochs.get(body.epoch, ())
         need = quorum(len(validators))
-        if not validators or check_signatures(certificate, body.digest(self._domain), validators, need, self._recover):
+        if not validators:
+            return False
+        error = check_signatures(certificate, body.digest(self._domain), validators, need, self._recover)
+        if error:
             return False
         self.trust(certificate)
         return True
@@ -142,7 +145,9 @@ class VoteBook:
         votes, verified = self._slots[slot], self._verified.setdefault(slot, set())
         phase, view, height = slot
         vote = Vote(phase, self._epoch, view, height, block_hash)
-        digest, valid_votes, bad_signers = vote.digest(self._domain), list[tuple[int, bytes]](), list[int]()
+        digest = vote.digest(self._domain)
+        valid_votes: list[tuple[int, bytes]] = []
+        bad_signers: list[int] = []
         for signer in sorted(votes):
             cast = votes[signer]
             if cast.block_hash != block_hash:
@@ -178,7 +183,10 @@ class VoteBook:
 
     def prune(self, lowest_height: int, lowest_view: int) -> None:
         """Forget slots below a height or a view."""
-        for slot in [s for s in self._slots if s[2] < lowest_height or s[1] < lowest_view]:
+        obsolete = [
+            (phase, view, height) for phase, view, height in self._slots if height < lowest_height or view < lowest_view
+        ]
+        for slot in obsolete:
             del self._slots[slot]
             self._verified.pop(slot, None)
             self._certified.discard(slot)

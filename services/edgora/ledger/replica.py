@@ -65,11 +65,8 @@ class Replica:
                 raise ValueError("the first input of a replica is Boot")
             case Recv(node, message):
                 self._receive(self._core.peer_of(node), message)
-                if (
-                    isinstance(message, pbft.Prepare | pbft.Commit)
-                    and not core.votes.ripe
-                    and not self._advance_deferred
-                ):
+                is_vote = isinstance(message, pbft.Prepare | pbft.Commit)
+                if is_vote and not core.votes.ripe and not self._advance_deferred:
                     return out  # shortcut: this vote completed no quorum, so nothing can advance
             case TimerFired(name):
                 timers.on_timer(core, name)

@@ -65,13 +65,15 @@ def on_status(core: ReplicaState, peer: int, status: pbft.Status) -> None:
 
 def repair(core: ReplicaState, peer: int, status: pbft.Status) -> bool:
     """Send a peer the certificates and votes that it should have received by now. Return True if any were sent."""
-    sent_before, view = len(core.out.send), core.view
+    view = core.view
+    sent_before = len(core.out.send)
     cutoff_ms = core.now - core.params.status_interval_ms
     head = core.chain.head.height
     peer_lags = core.chain.committed_ms <= cutoff_ms or status.height + core.params.buffer < head
     if status.height < head and peer_lags and core.chain.best is not None:
         core.send(peer, pbft.PutCertificate(core.config.epoch, core.chain.best))
-    if view.active and view.new_view is not None and (status.view, status.active) < (view.view, True):
+    lacks_view = status.view < view.view or (status.view == view.view and not status.active)
+    if view.active and view.new_view is not None and lacks_view:
         core.send(peer, view.new_view)
     if view.active and status.view == view.view and core.may_sign:
         _resend_votes(core, peer, status, cutoff_ms)
@@ -94,21 +96,21 @@ def _resend_votes(core: ReplicaState, peer: int, status: pbft.Status, cutoff_ms:
             continue
         if isinstance(accepted.message, pbft.Prepare) or height > status.accepted:
             core.send(peer, accepted.message)
-        if height in view.commits and view.commits[height][2] <= cutoff_ms:
-            core.send(peer, view.commits[height][1])
+        if height in view.commits:
+            _, commit, sent_ms = view.commits[height]
+            if sent_ms <= cutoff_ms:
+                core.send(peer, commit)
 
 
 def on_put_certificate(core: ReplicaState, peer: int, message: pbft.PutCertificate) -> None:
     """Handle a commit certificate that the peer thinks we lack, or that conflicts with ours."""
     vote = message.certificate.vote
-    own_certificate = core.chain.certificates.get(vote.height)
-    if own_certificate is not None and own_certificate.vote.block_hash != vote.block_hash:
+    existing = core.chain.certificates.get(vote.height)
+    if existing is not None and existing.vote.block_hash != vote.block_hash:
         if core.check.good(message.certificate, Phase.COMMIT):
             if core.halted is None:
-                core.send(
-                    peer, pbft.PutCertificate(core.config.epoch, own_certificate)
-                )  # the peer must see the fork too
-            evidence.fork(core, own_certificate, message.certificate)
+                core.send(peer, pbft.PutCertificate(core.config.epoch, existing))  # the peer must see the fork too
+            evidence.fork(core, existing, message.certificate)
         else:
             core.fault(peer, "an invalid commit certificate")
         return
@@ -256,14 +258,16 @@ def on_put_blocks(core: ReplicaState, peer: int, message: pbft.PutBlocks) -> Non
         core.fault(peer, "blocks under an invalid certificate")
         return
     for block in blocks:
-        known = core.chain.known.get(block_hash := block.header.hash) or chain.identify(core, block, block_hash)
+        block_hash = block.header.hash
+        known = core.chain.known.get(block_hash) or chain.identify(core, block, block_hash)
         if known is None:
             core.fault(peer, "a block whose body is not its header's")
             return
         if block_hash not in core.chain.known:
             core.chain.keep(known)
     core.chain.keep_headers(message.links)
-    sync.blocks, sync.behind_since = None, core.now - _FETCH_DELAY_MS
+    sync.blocks = None
+    sync.behind_since = core.now - _FETCH_DELAY_MS  # backdated, so that the next request goes out at once
 
 
 # ---- bodies ----------------------------------------------------------------------------------------------------------

@@ -103,9 +103,8 @@ def _heartbeat_deadline(core: ReplicaState) -> int | None:
     if not core.peers:
         return None
     interval = heartbeat_interval(core)
-    return core.timers.heartbeat_ms + (
-        interval if core.is_primary else max(_MISSED_HEARTBEATS * interval, core.timeout_ms)
-    )
+    wait_ms = interval if core.is_primary else max(_MISSED_HEARTBEATS * interval, core.timeout_ms)
+    return core.timers.heartbeat_ms + wait_ms
 
 
 def _follow_deadline(core: ReplicaState, peer: PeerState) -> int | None:
@@ -113,7 +112,8 @@ def _follow_deadline(core: ReplicaState, peer: PeerState) -> int | None:
     silent = core.now - peer.heard_ms > _MISSED_HEARTBEATS * core.params.status_interval_ms
     if peer.ahead_since is None or peer.status is None or peer.status.view <= core.view.view or silent:
         return None
-    return peer.ahead_since + (_STRANDED_TIMEOUTS * core.params.timeout_ms << min(peer.followed, 16))
+    backoff = 1 << min(peer.followed, 16)
+    return peer.ahead_since + _STRANDED_TIMEOUTS * core.params.timeout_ms * backoff
 
 
 def _stranded_deadline(core: ReplicaState) -> int | None:
@@ -124,7 +124,8 @@ def _stranded_deadline(core: ReplicaState) -> int | None:
 def update(core: ReplicaState) -> None:
     """Recompute the deadlines. Broadcast a STATUS if we have started or stopped suspecting the primary."""
     timers, params = core.timers, core.params
-    is_voting, awaits_view = core.may_sign and core.view.active, core.may_sign and not core.view.active
+    is_voting = core.may_sign and core.view.active
+    awaits_view = core.may_sign and not core.view.active
     quorum_since = timers.new_view_since
     for name, deadline in (
         ("progress", _progress_deadline(core) if is_voting else None),
@@ -142,8 +143,9 @@ def update(core: ReplicaState) -> None:
         core.set_timer(name, deadline)
     for reason in timers.overdue.values():
         timers.suspicion = core.now + _SUSPICION_INTERVALS * params.resend_view_change_ms, reason
-    if timers.told != bool(timers.overdue):
-        timers.told = not timers.told
+    suspects = bool(timers.overdue)
+    if timers.told != suspects:
+        timers.told = suspects
         _broadcast_status(core)
 
 

@@ -94,10 +94,11 @@ def on_get_chunk(core: ReplicaState, peer: int, message: pbft.GetChunk) -> None:
         if offer is not None and message.height < stable_height:
             core.send(peer, offer)
         return
+    _, frozen = snapshot
     buckets: list[tuple[tuple[bytes, bytes], ...]] = []
     octets = 0
     for bucket in range(message.first, pbft.BUCKETS):
-        pairs = snapshot[1].pairs(bucket)
+        pairs = frozen.pairs(bucket)
         size = len(encode(pairs))
         if buckets and octets + size > core.params.sync_octets:
             break
@@ -114,7 +115,8 @@ def on_put_chunk(core: ReplicaState, peer: int, message: pbft.PutChunk) -> None:
         return
     if message.height != fetch.offer.checkpoint.body.height:
         return
-    requested_bucket, honest = next_bucket(fetch), True
+    requested_bucket = next_bucket(fetch)
+    honest = True
     for bucket, pairs in enumerate(message.buckets, message.first):
         if bucket >= pbft.BUCKETS or bucket_hash(pairs) != _hash_at(fetch.offer, bucket):
             core.fault(peer, f"bucket {bucket} of the snapshot of height {message.height} is forged")

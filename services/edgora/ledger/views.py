@@ -37,7 +37,9 @@ def leave(core: ReplicaState, new_view: int, why: str) -> None:
     if not core.may_sign:
         return
     tip, best, view = core.chain.tip, core.chain.best, core.view
-    new_view = max(new_view, *(c.vote.view + 1 for c in (tip, best) if c is not None), view.view + 1)
+    certified_views = [certificate.vote.view for certificate in (tip, best) if certificate is not None]
+    highest_view = max([view.view, *certified_views])
+    new_view = max(new_view, highest_view + 1)
     if not view.committed_here:
         view.failures += 1
     headers = _tip_headers(core)
@@ -52,7 +54,8 @@ def leave(core: ReplicaState, new_view: int, why: str) -> None:
     core.send(ALL, change)
     core.out.views.append(ViewLeft(view.view, new_view, core.config.primary(new_view), why))
     for peer in core.peers.values():
-        peer.followed += peer.ahead_since is not None
+        if peer.ahead_since is not None:
+            peer.followed += 1
     view.view, view.active, view.own_change, view.left_because = new_view, False, change, why
     view.changes[core.me] = change
     _forget_view(core)
@@ -132,11 +135,8 @@ def on_view_change(core: ReplicaState, peer: int, change: pbft.ViewChange) -> No
 def _resend_new_view(core: ReplicaState, peer: int) -> None:
     """Send our NEW_VIEW to a peer that asks for this view or an older one."""
     peer_state, view = core.peers[peer], core.view
-    if (
-        view.active
-        and view.new_view is not None
-        and core.now - peer_state.new_view_ms >= core.params.status_interval_ms
-    ):
+    is_due = core.now - peer_state.new_view_ms >= core.params.status_interval_ms
+    if view.active and view.new_view is not None and is_due:
         peer_state.new_view_ms = core.now
         core.send(peer, view.new_view)
 
@@ -173,11 +173,14 @@ def valid_change(core: ReplicaState, change: pbft.ViewChange, new_view: int) -> 
         return False
     if (body.tip_view, body.tip_height, body.tip_hash) != _block_fields(change.tip, None):
         return False
-    return not change.headers if change.tip is None else _is_valid_tip(core, change, change.tip)
+    if change.tip is None:
+        return not change.headers
+    return _is_valid_tip(core, change, change.tip)
 
 
 def _is_valid_tip(core: ReplicaState, change: pbft.ViewChange, tip: Certificate) -> bool:
-    body, distance = change.body, change.body.tip_height - change.body.commit_height
+    body = change.body
+    distance = body.tip_height - body.commit_height
     if body.tip_view >= body.new_view or not 0 < distance <= core.params.buffer:
         return False
     if len(change.headers) != distance or tip.vote.epoch != body.epoch or not core.check.good(tip, Phase.PREPARE):
@@ -254,7 +257,8 @@ def on_new_view(core: ReplicaState, peer: int, message: pbft.NewView) -> None:
     if message.view < view.view or (message.view == view.view and view.active):
         return
     changes = message.view_changes
-    if [c.signer for c in changes] != sorted({c.signer for c in changes}) or len(changes) != core.q:
+    signers = [change.signer for change in changes]
+    if signers != sorted(set(signers)) or len(changes) != core.q:
         core.fault(peer, "a NEW_VIEW without exactly q view changes by ascending signer")
         return
     body = pbft.NewViewBody(config.epoch, message.view, pbft.view_changes_hash(changes, config.domain))

@@ -53,9 +53,8 @@ def _view_reason(core: ReplicaState, head: int) -> WaitReason:
             "need": quorum,
             "primary": core.config.primary(view.view),
         }
-        return WaitReason(
-            "new_view" if len(requesters) >= quorum else "view_change", numbers, _silent_validators(core, requesters)
-        )
+        code = "new_view" if len(requesters) >= quorum else "view_change"
+        return WaitReason(code, numbers, _silent_validators(core, requesters))
     if view.pending_base is not None:
         return _vote_reason(core, "base", Phase.PREPARE, view.pending_base.height)
     height = head + 1
@@ -63,8 +62,9 @@ def _view_reason(core: ReplicaState, head: int) -> WaitReason:
         return WaitReason("checkpoint", {"height": height, "stable": core.checkpoints.stable_height})
     accepted = view.accepted.get(height)
     if accepted is not None:
-        phase = Phase.COMMIT if height in view.commits else Phase.PREPARE
-        return _vote_reason(core, "commit" if phase == Phase.COMMIT else "prepare", phase, height)
+        if height in view.commits:
+            return _vote_reason(core, "commit", Phase.COMMIT, height)
+        return _vote_reason(core, "prepare", Phase.PREPARE, height)
     proposal = view.proposals.get((view.view, height))
     if proposal is not None and proposal.token is not None:
         return WaitReason("signatures", {"height": height})

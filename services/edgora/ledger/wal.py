@@ -72,14 +72,16 @@ class LogCursor:
     def place(self, records: Sequence[pbft.WalRecord]) -> list[Write]:
         """Return the writes that append these records, one per segment, and advance the cursor."""
         writes: list[Write] = []
-        start, parts, size = self.offset, list[bytes](), 0
+        parts: list[bytes] = []  # the next write: `size` bytes at offset `start`
+        start, size = self.offset, 0
         for record in records:
             data = frame(self.next_index, record)
             if self.segment is None or self.offset + size + len(data) > self.segment_octets:
                 if parts and self.segment is not None:
                     writes.append(Write(self.segment, start, b"".join(parts)))
                 self.segment, self.offset = self.next_index, 0
-                start, parts, size = 0, [_MAGIC + self.next_index.to_bytes(8, "big")], HEADER_OCTETS
+                parts = [_MAGIC + self.next_index.to_bytes(8, "big")]
+                start, size = 0, HEADER_OCTETS
             parts.append(data)
             size += len(data)
             self.next_index += 1
@@ -112,11 +114,12 @@ def _record_at(data: bytes, offset: int) -> tuple[int, int, pbft.WalRecord] | No
         record = pbft.decode_record(data[offset + _FRAME_OCTETS : end])
     except WireError:
         return None
-    if record.__struct_config__.tag != data[offset + 8] or record.epoch != int.from_bytes(
-        data[offset + 9 : offset + 17], "big"
-    ):
+    kind = data[offset + 8]
+    epoch = int.from_bytes(data[offset + 9 : offset + 17], "big")
+    index = int.from_bytes(data[offset + 17 : offset + 25], "big")
+    if record.__struct_config__.tag != kind or record.epoch != epoch:
         return None
-    return int.from_bytes(data[offset + 17 : offset + 25], "big"), end, record
+    return index, end, record
 
 
 def _find_later_record(data: bytes, offset: int, expected: int) -> int | None:
@@ -124,6 +127,7 @@ def _find_later_record(data: bytes, offset: int, expected: int) -> int | None:
     # The upper five bytes of a later index equal those of the expected index, or are greater by one.
     index_prefixes = [(expected >> 24) + carry for carry in (0, 1)]
     prefix_pattern = b"|".join(re.escape(value.to_bytes(5, "big")) for value in index_prefixes)
+    # Match a type byte, any epoch, and such an index. The type byte is 8 bytes into a record.
     candidates = re.compile(b"(?s)(?=[\\x01-\\x7f].{8}(?:" + prefix_pattern + b"))")
     for match in candidates.finditer(data, offset + 9):
         parsed = _record_at(data, match.start() - 8)
@@ -140,7 +144,7 @@ def scan(segments: Sequence[tuple[int, bytes]], segment_octets: int = SEGMENT_OC
     torn_octets = 0
     for position, (first_index, data) in enumerate(segments):
         is_last = position == len(segments) - 1
-        if position and first_index != cursor.next_index:
+        if position > 0 and first_index != cursor.next_index:
             raise Broken(f"log segment {first_index} follows record {cursor.next_index - 1}: records are missing")
         if position == 0:
             cursor.next_index = first_index
@@ -153,7 +157,8 @@ def scan(segments: Sequence[tuple[int, bytes]], segment_octets: int = SEGMENT_OC
                 # The segment was created but never synced, so nothing relies on it.
                 return Scan(tuple(records), tuple(indices), _new_segment_cursor(cursor), len(data.rstrip(b"\0")))
             raise Broken(f"log segment {first_index} has a wrong header; a log is not repaired, restore it or re-join")
-        offset, content_end = HEADER_OCTETS, len(data.rstrip(b"\0"))
+        offset = HEADER_OCTETS
+        content_end = len(data.rstrip(b"\0"))
         while offset < content_end:
             parsed = _record_at(data, offset)
             if parsed is None:

@@ -50,7 +50,8 @@ def table() -> str:
             start = time.perf_counter()
             fuel = sandbox.run(kernel.wasm, plaintext, limits, digest=kernel.digest).fuel_used
             wall_times.append(time.perf_counter() - start)
-        wall_s, fuel_bound = min(wall_times), kernel.manifest.fuel_limit(octets, arguments)
+        wall_s = min(wall_times)
+        fuel_bound = kernel.manifest.fuel_limit(octets, arguments)
         lines.append(
             f"{name:<12}{fuel:>16,}{fuel_bound:>16,}{1e3 * wall_s:>9.1f}{fuel / wall_s:>10.1e}{1e3 * compile_s:>12.1f}"
         )

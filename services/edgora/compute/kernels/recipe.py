@@ -45,6 +45,6 @@ def write() -> None:
         wasm, manifest_path = binary(name), _TARGET / f"{name}.json"
         document = msgspec.json.decode(manifest_path.read_bytes(), type=dict[str, object])
         document["digest"] = inspect(wasm).digest.hex()
-        msgspec.convert(document, Manifest)
+        msgspec.convert(document, Manifest)  # only to validate it
         (_TARGET / f"{name}.wasm").write_bytes(wasm)
         manifest_path.write_bytes(msgspec.json.format(msgspec.json.encode(document), indent=2) + b"\n")
