@@ -262,8 +262,8 @@ def ending(status: int) -> str:
     return f"was ended by {signal.Signals(-status).name}" if status < 0 else f"ended with status {status}"
 
 
-async def keep_running(name: str, run: Callable[[], Awaitable[tuple[str, int]]], report: Callable[[str], None]) -> int:
-    """Call `run` again whenever it returns, with backoff, and report each restart through `report`.
+async def keep_running(name: str, run: Callable[[], Awaitable[tuple[str, int]]], notify: Callable[[str], None]) -> int:
+    """Call `run` again whenever it returns, with backoff, and report each restart through `notify`.
 
     `run` returns the name and status of the process that exited. After too many quick exits in a row, give up and
     return that status if it is positive, else 1.
@@ -274,7 +274,7 @@ async def keep_running(name: str, run: Callable[[], Awaitable[tuple[str, int]]],
         process, status = await run()
         quick_exits = quick_exits + 1 if loop.time() - began < _QUICK_EXIT_S else 1
         if quick_exits > _MAX_RESTARTS:
-            report(f"{process} {ending(status)}, {quick_exits} times in a row; giving up")
+            notify(f"{process} {ending(status)}, {quick_exits} times in a row; giving up")
             return max(status, 0) or 1
-        report(f"{process} {ending(status)}; starting {name} again")
+        notify(f"{process} {ending(status)}; starting {name} again")
         await asyncio.sleep(PAUSE_S * (quick_exits - 1))

@@ -167,13 +167,13 @@ class LiveTown:
             return None
         return 1000 * (time.monotonic() - began)
 
-    async def _measure(self, phones: int, latencies: Sequence[float | None], until: Awaitable[object]) -> Live:
-        """Measure the platform until `until` completes. Meanwhile the caller appends task latencies to `latencies`."""
+    async def _measure(self, phones: int, latencies: Sequence[float | None], period: Awaitable[object]) -> Live:
+        """Measure the platform until `period` completes. Meanwhile the caller appends task latencies to `latencies`."""
         network, node = self._network, self._cluster.nodes[0]
         messages, octets, height = network.messages, network.octets, node.consensus.store.height()
         first_view = (await node.consensus.consensus.status()).view
         cpu, began = time.process_time(), time.monotonic()
-        await until
+        await period
         seconds, cpu = time.monotonic() - began, time.process_time() - cpu
         blocks = max(1, node.consensus.store.height() - height)
         delivered = [ms for ms in latencies if ms is not None]

@@ -134,11 +134,11 @@ class _Load:
                 f"{self._under_way + len(self._backlog)} requests had no answer after {_DRAIN_TIMEOUT_S:.0f} s"
             ) from None
 
-    def _due(self, due: float) -> None:
+    def _due(self, due_at: float) -> None:
         if self.free:
-            self._send(self.free.popleft(), due)
+            self._send(self.free.popleft(), due_at)
         else:
-            self._backlog.append(due)
+            self._backlog.append(due_at)
 
     def _send(self, connection: "_Connection", due: float) -> None:
         self._under_way += 1

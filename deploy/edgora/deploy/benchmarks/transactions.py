@@ -46,15 +46,12 @@ class Senders:
         await asyncio.gather(*(client.aclose() for client in clients))
         return cls([wallet.signing for wallet in wallets])
 
-    def lanes(self, connections: int, per_connection: int) -> Sequence[Sequence[tuple[SigningKey, int]]]:
-        """Reserve `per_connection` new lanes for every connection. Return each connection's pairs of key and lane number."""
-        sharers = _CONNECTIONS_PER_SENDER if per_connection == 1 else 1
-        first_lane, self._next_lane = self._next_lane, self._next_lane + sharers * per_connection
+    def lanes(self, connections: int, count: int) -> Sequence[Sequence[tuple[SigningKey, int]]]:
+        """Reserve `count` new lanes for every connection. Return each connection's pairs of key and lane number."""
+        sharers = _CONNECTIONS_PER_SENDER if count == 1 else 1
+        first_lane, self._next_lane = self._next_lane, self._next_lane + sharers * count
         return [
-            [
-                (self._keys[i // sharers], first_lane + i % sharers * per_connection + lane)
-                for lane in range(per_connection)
-            ]
+            [(self._keys[i // sharers], first_lane + i % sharers * count + lane) for lane in range(count)]
             for i in range(connections)
         ]
 

@@ -64,10 +64,10 @@ def _draw_faults(scenario: Scenario) -> Iterable[PlannedFault]:
         for_s = min(round(chaos.every_s * rng.uniform(0.3, 1.5), 1), left_s)
         kind = rng.choices(list(kinds), list(kinds.values()))[0]
         roll = rng.random()
-        victims = (
+        victim_count = (
             count if roll < 0.1 else min(count, faulty(count) + 1) if roll < 0.25 else rng.randint(1, faulty(count))
         )
-        nodes = tuple(sorted(rng.sample(range(count), victims)))
+        nodes = tuple(sorted(rng.sample(range(count), victim_count)))
         fault = PlannedFault(at_s=round(at_s, 1), for_s=for_s, kind=kind, nodes=nodes)  # type: ignore[arg-type]
         others = [node for node in range(count) if node not in nodes]
         match kind:

@@ -151,9 +151,9 @@ def plan_lines(run: FleetRun, paces: Mapping[bytes, Pace]) -> list[PlanLine]:
     ue_numbers = {address: ue for ue, address in enumerate(run.addresses)}
     lines = []
     for wave in run.waves:
-        wave_records = _wave_records(run.records, wave.number)
+        in_wave = _wave_records(run.records, wave.number)
         for share in wave.plan.ues:
-            records = [r for r in wave_records if r.ue == ue_numbers[share.ue]]
+            records = [r for r in in_wave if r.ue == ue_numbers[share.ue]]
             outcomes = [r.followed for r in records if r.followed is not None]
             task_paces = (paces.get(bytes.fromhex(r.task[2:])) for r in records if r.task)
             speeds = [pace.speed for pace in task_paces if pace is not None and pace.speed is not None]
