@@ -133,7 +133,8 @@ class ApiNode:
         keys.check(genesis, index)
         self._ports, self._data_dir = ports, settings.data_dir
         settings.data_dir.mkdir(parents=True, exist_ok=True)
-        self._journal, self._blobs = NodeDb(settings.data_dir / "journal.sqlite"), BlobFiles(settings.data_dir)
+        self._journal = NodeDb(settings.data_dir / "journal.sqlite")
+        self._blobs = BlobFiles(settings.data_dir)
         self._metrics = NodeMetrics()
         trace_settings = TraceSettings(settings.trace, settings.trace_endpoint, settings.trace_file)
         self._spans = open_tracing("node", str(index), trace_settings)
@@ -158,15 +159,18 @@ class ApiNode:
         default_total = sum(DEFAULT_QUOTA.values())
         quota = {room: octets * limits.disk_octets // default_total for room, octets in DEFAULT_QUOTA.items()}
         storage = Storage(member, self._blobs, quota)
-        bulk, proofs = Bulk(member, storage, peers), Proofs(follower)
+        bulk = Bulk(member, storage, peers)
+        proofs = Proofs(follower)
         self._peer_answers = PeerAnswers(member, self._directory, bulk, content_keys)
 
         # ---- duties
 
-        runner, chains = task_runner(genesis, content_keys, ports.runner), AuditChains(self._journal)
+        runner = task_runner(genesis, content_keys, ports.runner)
+        chains = AuditChains(self._journal)
         self._registration = Registration(member, ports.chain, documents[0].hash, settings.code_hash)
         facts = ChainFacts(member, ports.chain, self._journal, settings.confirmations, settings.contract_block)
-        rounds, pacing = Rounds(member, ports.bus), Pacing(member, ports.bus, settings.advert.speed)
+        rounds = Rounds(member, ports.bus)
+        pacing = Pacing(member, ports.bus, settings.advert.speed)
         self._runs = Runs(member, bulk, runner, pacing)
         settle = Settle(member, ports.chain, proofs, facts)
         self.paces: Mapping[bytes, Pace] = pacing.paces
@@ -256,7 +260,7 @@ class ApiNode:
         if params is None:
             return
         yield Mine(member, self._ports.bus, params)
-        if deployer is not None and member.index == 0 and params.fixed_gwei + params.line_gwei:
+        if deployer is not None and member.index == 0 and params.fixed_gwei + params.line_gwei != 0:
             outbox = _create_outbox(deployer, member.genesis, member.follower, self._ports.consensus)
             yield Pool(member, self._ports.chain, outbox, params)
 
@@ -365,7 +369,7 @@ def _check_documents(documents: Sequence[ServerMetadata], member: Member) -> Non
     certified = [server.meta_hash for server in member.genesis.servers if server.id == member.index]
     if member.own is not None:
         certified.append(member.own.meta_hash)
-    if certified and not {document.hash for document in documents} & {*certified}:
+    if certified and not any(document.hash in certified for document in documents):
         raise Refused(
             f"the key document of server {member.index} hashes to 0x{documents[0].hash.hex()}, certified is "
             f"0x{certified[0].hex()}",

@@ -165,5 +165,10 @@ def _verify(manifest: _Manifest, home: Path, *, votes: bool) -> None:
 
 def _clear(home: Path) -> None:
     """Delete the contents of `home`. Keep the folder itself, because it may be a mount point."""
-    for path in home.iterdir() if home.is_dir() else ():
-        shutil.rmtree(path) if path.is_dir() and not path.is_symlink() else path.unlink()
+    if not home.is_dir():
+        return
+    for path in home.iterdir():
+        if path.is_dir() and not path.is_symlink():
+            shutil.rmtree(path)
+        else:
+            path.unlink()

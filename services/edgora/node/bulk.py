@@ -48,8 +48,10 @@ class Bulk:
         blobs = self._storage.blobs
         octets = blobs.octets(room, key)
         self._storage.used(room, key)
-        if octets is None or octets <= SMALL:
-            return None if octets is None else blobs.get(room, key)
+        if octets is None:
+            return None
+        if octets <= SMALL:
+            return blobs.get(room, key)
         async with self._large_reads:
             return await asyncio.to_thread(blobs.get, room, key)
 
@@ -119,7 +121,13 @@ class Bulk:
             fetch = self._fetching[key] = asyncio.ensure_future(
                 self._fetch_result(offer_id, code, cipher_digest, servers)
             )
-            fetch.add_done_callback(lambda future: (self._fetching.pop(key), future.cancelled() or future.exception()))
+
+            def on_done(future: asyncio.Future[tuple[Envelope, int]]) -> None:
+                self._fetching.pop(key)
+                if not future.cancelled():
+                    future.exception()  # marks an error as retrieved, in case every caller has been cancelled
+
+            fetch.add_done_callback(on_done)
         return await asyncio.shield(self._fetching[key])
 
     async def _fetch_result(
@@ -155,8 +163,8 @@ class Bulk:
     async def spread(self, result: ResultRecord, on_progress: Callable[[int, int], None]) -> tuple[HeldPart, ...]:
         """Store a result locally and replicate it to f+1 other servers. Return their signed confirmations.
 
-        `on_progress` is called with the number of servers that hold the result and the number needed. The method retries until
-        it succeeds or is cancelled.
+        `on_progress` is called with the number of servers that hold the result and the number needed. The method
+        retries until it succeeds or is cancelled.
         """
         await self.put(Room.RESULTS, result.offer_id, encode(result), durable=False)
         needed = self._member.market.core.f + 1
@@ -198,7 +206,7 @@ class Bulk:
                     else:
                         confirmations[reply.server] = HeldPart(reply.server, reply.seen_ms, reply.signature or b"")
                 on_progress(len(confirmations), needed)
-                request_copies(failures if done else 1)
+                request_copies(failures if done else 1)  # `done` is empty after a timeout
         finally:
             for task in pending:
                 task.cancel()
@@ -213,4 +221,6 @@ class Bulk:
         servers = self._other_servers([server.id for server in self._member.market.servers() if server.registered])
         start = int.from_bytes(offer_id[:4], "big") % len(servers) if servers else 0
         task = self._member.market.task(offer_id)
-        return sorted(servers[start:] + servers[:start], key=lambda server: task is None or server != task.offer.source)
+        source = None if task is None else task.offer.source
+        rotated = servers[start:] + servers[:start]
+        return sorted(rotated, key=lambda server: server != source)  # False sorts first

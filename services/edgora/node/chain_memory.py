@@ -29,6 +29,10 @@ class _BlockRef(NamedTuple):
     hash: bytes
 
 
+def _decode_ref(entry: bytes) -> _BlockRef:
+    return _BlockRef(int.from_bytes(entry[:8], "big"), entry[8:])
+
+
 class ChainMemory:
     """Checks that the chain is still the one that the ledger knows.
 
@@ -43,12 +47,10 @@ class ChainMemory:
         """
         self._journal, self._tolerates_rollback = journal, forgives
         self._before_deployment = _BlockRef(max(0, first_block - 1), b"")
-        stored = {key: journal.get(key) or b"" for key in (_READ_KEY, _FACT_KEY)}
-        self._last_read, self._fact = (
-            _BlockRef(int.from_bytes(entry[:8], "big"), entry[8:]) for entry in stored.values()
-        )
-        if not stored[_READ_KEY]:
-            self._last_read = self._before_deployment
+        read_entry = journal.get(_READ_KEY) or b""
+        fact_entry = journal.get(_FACT_KEY) or b""
+        self._last_read = _decode_ref(read_entry) if read_entry else self._before_deployment
+        self._fact = _decode_ref(fact_entry)
         self.log = FactLog(journal, self._before_deployment.number, self._fact)
         self._head_hash = b""
         self.trouble = ""
@@ -62,7 +64,7 @@ class ChainMemory:
         return self._last_read.number
 
     async def advance(self, chain: Chain, number: int, facts: Sequence[FoundFact]) -> None:
-        """Record that all blocks up to `number` were read, and that the facts `facts` in them were attested."""
+        """Record that all blocks up to `number` were read, and that the `facts` in them were attested."""
         if facts:
             self.log.add(facts)
             self._fact = await self._remember_block(chain, _FACT_KEY, facts[-1].block_number)
@@ -96,12 +98,8 @@ class ChainMemory:
 
         If only blocks after the last attested fact were replaced, rewind `read` to the block of that fact.
         """
-        if (
-            self._head_hash
-            and self._head_hash in {latest.hash, latest.parent}
-            and not self.trouble
-            and not self.rolled_back_to
-        ):
+        continues_head = self._head_hash and self._head_hash in {latest.hash, latest.parent}
+        if continues_head and not self.trouble and not self.rolled_back_to:
             self._head_hash = latest.hash
             return
         self.rolled_back_to = 0

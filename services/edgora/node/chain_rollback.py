@@ -88,14 +88,15 @@ class FactLog:
     def __init__(self, journal: Journal, start_block: int, last_fact: tuple[int, bytes]) -> None:
         """`start_block` is the number of the block before the deployment.
 
-        `last_fact` is the (number, hash) of the newest block with an attested fact. It seeds the log if the journal comes
-        from an earlier release that kept no log.
+        `last_fact` is the (number, hash) of the newest block with an attested fact. It seeds the log if the journal
+        comes from an earlier release that kept no log.
         """
         self._journal, self._start_block = journal, start_block
         count = journal.get(_COUNT_KEY)
         self._count = int.from_bytes(count or b"", "big")
-        if count is None and last_fact[1]:
-            self.add([FoundFact(last_fact[0], ChainFact(last_fact[1], 0, 0, Head(last_fact[0], 0)))])
+        number, block_hash = last_fact
+        if count is None and block_hash:
+            self.add([FoundFact(number, ChainFact(block_hash, 0, 0, Head(number, 0)))])
         self._missing = decode(journal.get(_MISSING_KEY) or encode(()), tuple[ChainFact, ...])
 
     def add(self, facts: Sequence[FoundFact]) -> None:
@@ -147,8 +148,6 @@ class FactLog:
             for lost in self._missing
             if isinstance(lost.fact, Deposited)
         ]
-        return (
-            f"a rollback of the chain lost deposits: {', '.join(deposits)}; they have to be made again"
-            if deposits
-            else ""
-        )
+        if not deposits:
+            return ""
+        return f"a rollback of the chain lost deposits: {', '.join(deposits)}; they have to be made again"

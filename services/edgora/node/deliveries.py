@@ -40,7 +40,8 @@ class Deliveries:
         Raises Conflict if the result is withheld (NOT_SERVED), NotFound if there is no result, and Unavailable if no
         holder can be reached.
         """
-        filed, state = record.result, record.cause or self._queries.state(record)
+        filed = record.result
+        state = record.cause or self._queries.state(record)
         if state in NOT_SERVED:
             raise Conflict(
                 f"the task is {state.name}: its result is not served",

@@ -120,6 +120,7 @@ class Driver:
         self._height_changed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._waiting: dict[bytes, list[asyncio.Future[Admission]]] = {}
         self._credit: dict[int, tuple[float, int]] = {}
+        """By peer: (violations that it may still commit, time of the last update in ms)."""
         self._tasks: list[asyncio.Task[None]] = []
 
     # ---- lifecycle ---------------------------------------------------------------------------------------------------
@@ -227,7 +228,7 @@ class Driver:
             await asyncio.sleep(0)
 
     def _take(self, budget: int) -> tuple[Sequence[Input], int]:
-        """Take inputs from the inbox until the budget `budget` is used up. Return them and the remaining budget."""
+        """Take inputs from the inbox until `budget` is used up. Return them and the remaining budget."""
         events: list[Input] = []
         while budget > 0 and (item := self._inbox.take()) is not None:
             budget -= 1
@@ -363,7 +364,9 @@ class Driver:
 def _admission_reason(answer: Answer) -> str:
     """Translate the pool's answer into a reason of `ports.consensus.Admission`."""
     code = answer.reason.upper()
-    return "" if answer.admitted else "LANE_GAP" if code == "GAP" else code
+    if answer.admitted:
+        return ""
+    return "LANE_GAP" if code == "GAP" else code
 
 
 Core = StateMachine  # released name

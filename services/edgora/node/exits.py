@@ -46,7 +46,8 @@ class Exits:
         """Announce a signed exit or move on the chain. Do nothing if an exit is already pending."""
         status = await self._checked_status(address)
         if status.exit_at_s is None:
-            ue, signature, due = unhex(address, "address"), unhex(order.signature, "signature"), order.valid_until_s
+            ue, signature = unhex(address, "address"), unhex(order.signature, "signature")
+            due = order.valid_until_s
             to_sign = f"Exit({status.nonce}, valid_until_s)"
             try:
                 if isinstance(order, rest.MoveOrder):

@@ -285,7 +285,10 @@ class Follower:
     def receipt(self, tx_hash: bytes) -> Receipt | None:
         """Return the receipt of a transaction, or None if no applied block has executed it."""
         location = self.executed(tx_hash)
-        return None if location is None else location[0].receipts[location[1]]
+        if location is None:
+            return None
+        stored, index = location
+        return stored.receipts[index]
 
     def executed(self, tx_hash: bytes) -> tuple[StoredBlock, int] | None:
         """Return the block that executed a transaction and the transaction's index in it, or None."""
@@ -340,8 +343,9 @@ class Follower:
         certified = self.store.certificate_from(height)
         if certified is None:
             return None
-        headers = tuple(self.store.headers(height, certified[0]))
-        return (headers, certified[1]) if len(headers) == certified[0] - height + 1 else None
+        last_height, certificate = certified
+        headers = tuple(self.store.headers(height, last_height))
+        return (headers, certificate) if len(headers) == last_height - height + 1 else None
 
     def handover(self, epoch: int) -> Handover | None:
         """Return the handover that ends `epoch` and proves the validators of the next epoch.
@@ -350,9 +354,12 @@ class Follower:
         """
         term = self.executor.members.terms.get(epoch + 1)
         signed = None if term is None else self.signed_from(term.first_height - 1)
-        if term is None or signed is None or len(signed[0]) > 1:  # the epoch's last header needs its own certificate
+        if term is None or signed is None:
             return None
-        return Handover(signed[0][0], signed[1], term.members)
+        headers, certificate = signed
+        if len(headers) > 1:  # the epoch's last header needs its own certificate
+            return None
+        return Handover(headers[0], certificate, term.members)
 
     def certified_by(self, height: int) -> Signed | None:
         """Return the headers and the certificate that prove the execution results of `height`, or None.

@@ -28,10 +28,13 @@ class Health:
 
     async def status(self) -> rest.Status:
         """Return the body of /v1/status. Raises Unavailable if the consensus half cannot be reached."""
-        status, market, follower = await self._consensus.status(), self._member.market, self._member.follower
+        status = await self._consensus.status()
+        market, follower = self._member.market, self._member.follower
         chain_seen = follower.chain_seen(self._member.clock.now_ms())
         unseen_text = sentence(Reason("CHAIN_NOT_SEEN_SINCE", "", (market.chain_seen_ms(),)))
-        round_, trouble, missing = market.round_state(), self._chain_trouble(), self._missing_deposits()
+        seen_text = "a quorum of validators sees the chain" if chain_seen else unseen_text
+        round_ = market.round_state()
+        trouble, missing = self._chain_trouble(), self._missing_deposits()
         return views.like(
             rest.Status,
             status,
@@ -39,9 +42,7 @@ class Health:
             server=self._member.index,
             follower_height=follower.height,
             chain_seen=chain_seen,
-            chain_sentence=trouble
-            or missing
-            or ("a quorum of validators sees the chain" if chain_seen else unseen_text),
+            chain_sentence=trouble or missing or seen_text,
             chain_trouble=trouble,
             chain_missing=missing,
             open_tasks=len(market.core.state.open),

@@ -25,7 +25,7 @@ class Holdings:
     """An index of the blobs within one quota. It chooses which blobs to evict, and the caller deletes them."""
 
     def __init__(self, quota: int, is_needed: Callable[[bytes], bool]) -> None:
-        """`quota` is the quota in bytes. `is_needed` returns whether the blob with a given key must be kept."""
+        """`quota` is in bytes. `is_needed` returns whether the blob with a given key must be kept."""
         self._quota, self._is_needed = quota, is_needed
         self._blobs: dict[Owner, OrderedDict[bytes, int]] = {}
         """For each owner, blob sizes by key, least recently used first."""
@@ -75,9 +75,12 @@ class Holdings:
 
     def _choose_victims(self, owner: Owner, octets: int) -> list[bytes]:
         """Return the keys to evict so that `owner` can store `octets` more bytes. Raises TooMany."""
-        owner_total, free, victims = self._sizes[owner] + octets, self._quota - self.octets, list[bytes]()
+        owner_total = self._sizes[owner] + octets
+        free = self._quota - self.octets
+        victims: list[bytes] = []
         if owner_total <= free:
             return victims
+        # A max-heap of the owners by size. The sizes are negated, because heapq keeps the smallest entry on top.
         largest = [(-owner_total if holder == owner else -size, holder) for holder, size in self._sizes.items()]
         heapify(largest)
         candidates: dict[Owner, Iterator[tuple[bytes, int]]] = {}
@@ -95,7 +98,8 @@ class Holdings:
                 continue
             victims.append(key)
             free += freed
-            owner_total -= freed if holder == owner else 0
+            if holder == owner:
+                owner_total -= freed
             heapreplace(largest, (size + freed, holder))
         return victims
 

@@ -79,7 +79,8 @@ class Inbox:
         self._take_count += 1
         if self._own_events:
             return self._own_events.popleft()
-        for traffic in reversed(TrafficClass) if self._take_count % _REVERSE_EVERY == 0 else TrafficClass:
+        lowest_first = self._take_count % _REVERSE_EVERY == 0
+        for traffic in reversed(TrafficClass) if lowest_first else TrafficClass:
             if self._queues[traffic]:
                 item = self._queues[traffic].popleft()
                 self._release_space(item)

@@ -45,6 +45,7 @@ class Load:
         """`index` is this node's server id."""
         self._clock_s, self._index = clock_s, index
         self._begun: dict[int, float] = {}
+        """The start time of each request in progress, oldest first."""
         self._request_ids = count()
         self._unassigned: dict[bytes, tuple[int, bool]] = {}
         """Unassigned tasks, oldest first: (ledger time of opening in ms, whether this node is the source)."""
@@ -54,7 +55,7 @@ class Load:
         self._waiting = 0
         """The number of unassigned tasks that were opened after the oldest task in `_assigned`."""
         self._next_accept_s = self._last_retry_s = 0.0
-        """`_next_accept_s` is when the next task may be accepted. `_last_retry_s` is the retry time of the last refused client."""
+        """When the next task may be accepted, and when the last refused client was told to retry."""
 
     def block(self, happened: Iterable[tuple[int, msgspec.Struct]]) -> None:
         """Update the statistics from the events of an applied block, given as (header time in ms, event)."""
@@ -80,7 +81,8 @@ class Load:
         self._forget()
         if self._waiting < MANY or not self._assigned:
             return
-        now, wait_s = self._clock_s(), self._waiting * RECENT_S / len(self._assigned)
+        now = self._clock_s()
+        wait_s = self._waiting * RECENT_S / len(self._assigned)  # queue length divided by assignment rate
         local_per_s = max(1, sum(is_local for *_, is_local in self._assigned)) / RECENT_S
         # Accept tasks faster than they are assigned while the wait is below SLOW_S, and slower while it is above.
         interval_s = 1 / (local_per_s * max(0.25, 1.5 - wait_s / SLOW_S / 2))
@@ -99,7 +101,8 @@ class Load:
     def one_more(self) -> Iterator[None]:
         """Count a request as in progress during the `with` block. Raises TooMany if the node is overloaded."""
         now, request_id = self._clock_s(), next(self._request_ids)
-        waited_s = now - next(iter(self._begun.values()), now)
+        oldest_start_s = next(iter(self._begun.values()), now)
+        waited_s = now - oldest_start_s
         if len(self._begun) >= MOST or (len(self._begun) >= MANY and waited_s > SLOW_S):
             raise TooMany(
                 f"this node is busy: {len(self._begun)} requests are in progress, the oldest for {waited_s:.1f} s",

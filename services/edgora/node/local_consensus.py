@@ -32,7 +32,8 @@ class LocalConsensus:
         committing = replica.waiting.code == "commit"
         voted = {servers[index] for index in (replica.votes.committed if committing else replica.votes.prepared)}
         waiting = CONSENSUS[replica.waiting.code].status
-        if waiting not in {"ALARM", "SYNCING"} and 1 + sum(link.connected for link in links.values()) < quorum_size:
+        reachable = 1 + sum(link.connected for link in links.values())  # 1 for this node
+        if waiting not in {"ALARM", "SYNCING"} and reachable < quorum_size:
             waiting = "NO_QUORUM"
         quiet_ms = driver.quiet_ms()
 

@@ -23,7 +23,7 @@ __all__ = ["Member", "within"]
 
 
 async def within(seconds: float, awaitable: Awaitable[object]) -> None:
-    """Await `awaitable` for at most `seconds`. On timeout, cancel it and return without an error."""
+    """Wait for `awaitable` for at most `seconds`. On timeout, cancel it and return without an error."""
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(seconds):  # not wait_for: Python 3.11's may swallow a cancellation
             await awaitable

@@ -103,6 +103,7 @@ class Outbox:
         self._sign(order)
 
     def _sign(self, order: _Order) -> None:
+        # A transaction that is signed again gets a later `valid_until` than all before it, and so a new hash.
         later_heights = [signed.tx.valid_until + 1 for signed in order.txs.values() if signed.tx.seq == order.seq]
         valid_until = max([self._ledger.height + self._valid_blocks, *later_heights])
         tx = Tx(int(order.kind), self.key.address, order.lane, order.seq, valid_until, order.payload)

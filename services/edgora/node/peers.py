@@ -76,7 +76,8 @@ class Peers:
         data = bytearray()
         while True:
             data += part.data
-            if part.total > limit or len(data) > part.total or (not part.data and len(data) < part.total):
+            stalled = not part.data and len(data) < part.total
+            if part.total > limit or len(data) > part.total or stalled:
                 raise Unavailable(f"a peer announced {part.total} octets and sent {len(data)}")
             if len(data) == part.total:
                 return first, bytes(data)

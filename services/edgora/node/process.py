@@ -91,7 +91,7 @@ async def ended(stop: asyncio.Event, *jobs: Awaitable[None]) -> None:
         for future in done:
             await future
     finally:
-        futures[0].cancel()
+        futures[0].cancel()  # only the wait for `stop`; the caller ends the jobs
 
 
 def _new_loop() -> asyncio.AbstractEventLoop:

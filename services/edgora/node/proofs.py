@@ -58,8 +58,9 @@ class Proofs:
         signed = self.follower.certified_by(receipt.height)
         if signed is None:
             raise _not_certified(tx_hash)
-        receipts, position = self._receipts_under(signed[0][0], receipt)
-        return prove_receipt(receipts, position, *signed)
+        headers, certificate = signed
+        receipts, position = self._receipts_under(headers[0], receipt)
+        return prove_receipt(receipts, position, headers, certificate)
 
     def _receipts_under(self, header: Header, receipt: Receipt) -> tuple[list[Receipt], int]:
         """Return all receipts that `header` commits to, and the index of `receipt` among them."""
@@ -82,7 +83,8 @@ class Proofs:
         archive = self.follower.archive
         task = archive.task(views.unhex(task_id, "id"))
         live_task = self.follower.market.task(task.offer_id)
-        batch = archive.batches.get((live_task.batch if live_task else 0) or task.batch or 0)
+        live_batch = live_task.batch if live_task else 0
+        batch = archive.batches.get(live_batch or task.batch or 0)
         tx_hashes: dict[ProofName, bytes | None] = {
             "TASK": task.tx_hash,
             "RESULT_HASH": task.result_tx,

@@ -32,7 +32,8 @@ def page(items: Iterable[tuple[int, T]], cursor: str | None, limit: int) -> tupl
     """
     below_cursor = (item for item in items if cursor is None or item[0] < int(cursor))
     entries = list(islice(below_cursor, limit + 1))
-    return [item for _, item in entries[:limit]], str(entries[limit - 1][0]) if len(entries) > limit else None
+    next_cursor = str(entries[limit - 1][0]) if len(entries) > limit else None
+    return [item for _, item in entries[:limit]], next_cursor
 
 
 class Queries:
@@ -68,13 +69,14 @@ class Queries:
         """Explain what the task waits for, or how it ended."""
         state = self.state(record)
         since = {TaskState.OPEN: record.opened_ms, TaskState.ASSIGNED: record.assigned_ms}
+        default_since_ms = record.ended_ms if state in FINISHED else record.done_ms
         return rest.Why(
             task=views.hex_of(record.offer_id),
             state=views.state_name(state),
             sentence=self._sentence(record),
             reasons=[views.reason(reason) for reason in self._reasons(record)],
             choice=None if record.choice is None else views.choice(record.choice),
-            since_ms=since.get(state, record.ended_ms if state in FINISHED else record.done_ms),
+            since_ms=since.get(state, default_since_ms),
             height=self._follower.height,
             time_ms=self._follower.header_time_ms,
         )
@@ -140,9 +142,5 @@ def consensus_sentence(status: ConsensusStatus) -> str:
     silent = [voter for voter in others if not voter.connected]
     silent_text = f"; silent: {', '.join(str(voter.index) for voter in silent)}" if silent else ""
     since_text = "" if status.waiting == "IDLE" else f"; since {status.waiting_since_ms} ms"
-    return (
-        text
-        + silent_text
-        + since_text
-        + "".join(f"; {voter.index}: {voter.problem}" for voter in silent if voter.problem)
-    )
+    problems = "".join(f"; {voter.index}: {voter.problem}" for voter in silent if voter.problem)
+    return text + silent_text + since_text + problems

@@ -32,7 +32,7 @@ class Buckets:
         required = min(count, self._burst)
         self._buckets[key] = (tokens - count if tokens >= required else tokens, now)
         if tokens < required:
-            wait_s = max(1, -int(-(required - tokens) // self._rate))
+            wait_s = max(1, -int(-(required - tokens) // self._rate))  # the double negation rounds up
             raise TooMany(
                 f"over {self._rate} {self._name} per second from this source or sender",
                 retry_after_s=wait_s,

@@ -207,12 +207,11 @@ def read_settings(file: Path | None = None, **overrides: Any) -> NodeSettings:
     except ValidationError as error:
         first = error.errors()[0]
         path = ".".join(str(part) for part in first["loc"])
-        message, fix = first["msg"], f"change it in the settings file, or set EDGORA_{path.upper().replace('.', '__')}"
+        message = first["msg"]
+        fix = f"change it in the settings file, or set EDGORA_{path.upper().replace('.', '__')}"
         if first["type"] == "extra_forbidden":
-            message, fix = (
-                "there is no such setting",
-                "remove it, or look its name up in docs/reference/configuration.md",
-            )
+            message = "there is no such setting"
+            fix = "remove it, or look its name up in docs/reference/configuration.md"
         elif isinstance(first["input"], (str, int, float)):
             message += f", not {first['input']!r}"
         raise Refused(f"setting {path}: {message}", field=path, fix=fix) from None

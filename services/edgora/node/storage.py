@@ -41,6 +41,7 @@ class Storage:
         """Evicted blobs. Their files are deleted before the next write."""
         self._write_lock = asyncio.Lock()
         self._modules, self._modules_height = frozenset[bytes](), -1
+        """The modules of unfinished tasks, and the height at which that set was computed."""
         for room in Room:
             for stored in sorted(blobs.all(room), key=lambda stored: stored.stored_ms):
                 payer = self._payer(stored.key)

@@ -88,7 +88,7 @@ class Submissions:
 
     async def _open_task(self, body: rest.TaskSubmission, timeout_ms: int, key: str | None) -> rest.TaskAccepted:
         member, offer = self._member, views.offer_of(body.offer)
-        result_key(body.result_key, offer)
+        result_key(body.result_key, offer)  # only to validate it
         stored = views.unhex(body.stored, "stored")
         voucher = None if body.voucher is None else views.voucher_of(body.voucher)
         signed = _signed(Kind.TASK, offer.ue, body, encode(TaskPayload(offer, stored, voucher)))
@@ -151,7 +151,8 @@ class Submissions:
                 "the validators have not seen the chain in time; the task was not ordered",
                 fix="send the identical bytes again",
             ) from None
-        return max(1, int(1000 * ((timer.when() or 0) - asyncio.get_running_loop().time())))
+        remaining_s = (timer.when() or 0) - asyncio.get_running_loop().time()
+        return max(1, int(1000 * remaining_s))
 
     def _predicted_code(self, tx: Tx, tx_hash: bytes, *, may_wait: bool = False) -> int:
         """Predict the ledger's code for `tx`. Return 0, or CHAIN_NOT_SEEN if `waits`; otherwise raise RuleRefused."""

@@ -66,7 +66,8 @@ class TaskRunner:
             return Ran(ResultCode.UNAVAILABLE, detail=error.detail)
         except (SealError, Refused) as error:
             return Ran(ResultCode.BAD_INPUT, detail=error.detail)
-        module, wall = ModuleDigest(offer.module_digest), Millis(min(max(wall_ms, 1), MAX_WALL_MS))
+        module = ModuleDigest(offer.module_digest)
+        wall = Millis(min(max(wall_ms, 1), MAX_WALL_MS))
         limits = Limits(Fuel(offer.fuel_limit), offer.memory_pages, Octets(offer.output_octets), wall)
         job = Job(module, wasm, decrypted.plaintext, limits, speed)
         try:

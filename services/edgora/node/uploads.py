@@ -129,7 +129,8 @@ class Uploads:
     async def _put(
         self, digest: str, upload: rest.InputUpload, owner_of: Callable[[bytes], Owner]
     ) -> tuple[rest.StoredInput, bool]:
-        member, genesis, start_ms = self._member, self._member.genesis, self._member.clock.now_ms()
+        member, genesis = self._member, self._member.genesis
+        start_ms = member.clock.now_ms()
         record = checked_input(member, digest, upload)
         offer, module = record.offer, record.offer.module_digest
         if offer.source == member.index and not self._bulk.has(Room.MODULES, module):

@@ -94,7 +94,7 @@ def _field_names(kind: type[Any]) -> tuple[str, ...]:
 def like(kind: type[T], value: object = None, /, **overrides: object) -> T:
     """Build the resource `kind` from the same-named attributes of `value`, converted with `plain`.
 
-    `overrides` overrides fields, or supplies those that `value` lacks.
+    `overrides` replaces fields, or supplies those that `value` lacks.
     """
     values = {
         name: overrides[name] if name in overrides else getattr(value, name) for name in _field_names(cast(Any, kind))

@@ -80,7 +80,7 @@ class Edge:
                 if scope["method"] not in ("GET", "HEAD", "OPTIONS"):
                     async with self._traffic.body(scope, receive, uploader) as body:
                         replay = _replay_body(body, receive)
-                        del body
+                        del body  # otherwise this name would keep the body in memory while the response is sent
                         app = await _buffer_response(app, scope, replay)
             except EdgoraError as error:
                 await _refuse(error, receive, send)

@@ -149,7 +149,8 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
         else:
             if read == "linear":
                 await catch_up_with_quorum()
-            value, height, root = follower.value(raw_key), follower.height, Digest(follower.state_root)
+            value = follower.value(raw_key)
+            height, root = follower.height, Digest(follower.state_root)
             time_ms = follower.header_time_ms
         return rest.StateValue(
             key=key,
@@ -197,7 +198,8 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
     @routes.get("/checkpoints", responses=errors(503))
     async def list_checkpoints() -> rest.CheckpointList:
         """The checkpoints (states that a quorum signed) that became stable on this node, newest first."""
-        status, every = await consensus.status(), genesis.consensus.checkpoint_every
+        status = await consensus.status()
+        every = genesis.consensus.checkpoint_every
         return rest.CheckpointList(
             server=status.own_index,
             every=every,

@@ -105,7 +105,8 @@ def router(
     # ---- servers
 
     def server_of(server: Server) -> rest.Server:
-        advert, document, position = server.advert, directory.get(server.id), directory.position_mm(server.id)
+        advert = server.advert
+        document, position = directory.get(server.id), directory.position_mm(server.id)
         if document is not None and document.hash != server.meta_hash:
             document = None  # the server is replacing its key document
         score = server.desired_ms / server.actual_ms if server.actual_ms else None
@@ -197,11 +198,12 @@ def router(
 
     def batch_of(record: BatchRecord) -> rest.Batch:
         frozen, fact = record.frozen, record.fact
+        unsettled_state = "CERTIFIED" if record.certified else "FROZEN"
         return views.like(
             rest.Batch,
             record,
             id=frozen.batch_id,
-            state="SETTLED" if fact else "CERTIFIED" if record.certified else "FROZEN",
+            state="SETTLED" if fact else unsettled_state,
             batch_hash=frozen.batch_hash,
             task_root=frozen.task_root,
             payload_octets=frozen.octets,

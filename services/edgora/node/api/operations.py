@@ -18,7 +18,8 @@ def router(
     ready: Callable[[], Awaitable[rest.Health]], metrics: Callable[[], Awaitable[bytes]], faucet: Faucet | None
 ) -> APIRouter:
     """Build the operations routes. `faucet` is None except on a development chain."""
-    routes, positions = APIRouter(tags=["operations"]), Positions()
+    routes = APIRouter(tags=["operations"])
+    positions = Positions()
 
     @routes.get("/healthz")
     async def healthz() -> rest.Health:

@@ -32,7 +32,9 @@ class Paths:
         async def send_allowed(message: Message) -> None:
             if message["type"] == "http.response.start" and message["status"] == 405:
                 methods = self._methods(scope["path"])
-                allowed = ", ".join(sorted(methods | {"HEAD"} if "GET" in methods else methods)).encode()
+                if "GET" in methods:
+                    methods.add("HEAD")
+                allowed = ", ".join(sorted(methods)).encode()
                 other_headers = [(name, value) for name, value in message["headers"] if name != b"allow"]
                 message = {**message, "headers": [*other_headers, (b"allow", allowed)]}
             await send(message)

@@ -116,6 +116,7 @@ class Shortcuts:
             await self._app(scope, replay, send)
             return
         try:
+            # Only a GET has no buffered body. It may wait long, so it is cancelled if the client leaves.
             response = await (handler if buffered else _unless_disconnected(handler, receive))
         except EdgoraError as error:
             response = answer_to(error)

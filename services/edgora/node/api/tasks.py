@@ -105,7 +105,7 @@ def router(
     ) -> Response:
         """Stream the task's events from the start, or after the given event id. The stream ends when the task ends."""
         offer_id = views.unhex(id, "id")
-        archive.task(offer_id)
+        archive.task(offer_id)  # raises NotFound before the stream begins
         start = resume_from(last_event_id, after)
         return event_stream(streams, streams.of_task(offer_id, 0 if start is None else start))
 

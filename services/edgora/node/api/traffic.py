@@ -45,7 +45,7 @@ class BodyRule(NamedTuple):
     at_once: int = 0
     """How many large bodies may be in memory at a time; the others wait on disk. 0 disables buffering on disk.
 
-    Strangers and known accounts each have this many places.
+    Strangers and known accounts each have a limit of this size.
     """
 
 
@@ -69,7 +69,7 @@ class Traffic:
         self._responses = Shares(octets // 4, "octets of answers")
 
     def request(self, client: str) -> AbstractContextManager[None]:
-        """Charge one pending request to client `client` until the context exits. Raises TooMany."""
+        """Charge one pending request to `client` until the context exits. Raises TooMany."""
         return self._small.hold(client, REQUEST)
 
     @asynccontextmanager

@@ -51,12 +51,14 @@ def _parse_wait(query: bytes) -> Wait:
 
 
 def _outcome(ordered: Ordered) -> rest.TxOutcome:
-    receipt = ordered.receipt
+    tx_hash, receipt = views.hex_of(ordered.tx_hash), ordered.receipt
+    if receipt is None:
+        return rest.TxOutcome(tx_hash=tx_hash, level="ADMITTED", height=None, receipt=None)
     return rest.TxOutcome(
-        tx_hash=views.hex_of(ordered.tx_hash),
-        level="ADMITTED" if receipt is None else "CERTIFIED" if ordered.certified else "COMMITTED",
-        height=None if receipt is None else receipt.height,
-        receipt=None if receipt is None else views.receipt(receipt),
+        tx_hash=tx_hash,
+        level="CERTIFIED" if ordered.certified else "COMMITTED",
+        height=receipt.height,
+        receipt=views.receipt(receipt),
     )
 
 
