@@ -23,6 +23,7 @@ from edgora.compute.sandbox import Sandbox
 from edgora.node import consensus as consensus_process
 from edgora.node.api_node import ApiNode, MakeTaskRunner, MoreDuties, Ports, no_more
 from edgora.node.consensus_link import SocketConsensus
+from edgora.node.member import Member
 from edgora.node.process import (
     end_signal,
     ended,
@@ -104,10 +105,12 @@ async def run_api(settings: NodeSettings) -> None:
             from edgora.node.lies import FalseAllocations, FalseSeals, FalsifyingRunner, LieFile, WrongClock
 
             active_lie, clock = LieFile(settings.lie_file), WrongClock(settings.lie_file)
-            runner, extra_duties = (
-                FalsifyingRunner(runner, active_lie),
-                lambda member: (FalseAllocations(member, active_lie),),
-            )
+
+            def false_duties(member: Member) -> tuple[FalseAllocations]:
+                return (FalseAllocations(member, active_lie),)
+
+            runner = FalsifyingRunner(runner, active_lie)
+            extra_duties = false_duties
             task_runner = partial(FalseSeals, active_lie)
         ports = Ports(consensus, store, chain, bus, runner, clock)
         node = ApiNode(genesis, keys, settings, ports, extra_duties, task_runner)

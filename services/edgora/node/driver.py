@@ -296,8 +296,8 @@ class Driver:
     def _count_fault(self, fault: Fault) -> None:
         """Count a protocol violation by a peer (ledger.md 16).
 
-        A token bucket allows a burst of _FAULT_BURST violations and one more per second. Beyond that, the peer's links are
-        cut for a while.
+        A token bucket allows a burst of _FAULT_BURST violations and one more per second. Beyond that, the peer's
+        links are cut for a while.
         """
         now = self._clock.now_ms()
         credit, updated_ms = self._credit.get(fault.peer, (_FAULT_BURST, now))

@@ -285,10 +285,7 @@ class Follower:
     def receipt(self, tx_hash: bytes) -> Receipt | None:
         """Return the receipt of a transaction, or None if no applied block has executed it."""
         location = self.executed(tx_hash)
-        if location is None:
-            return None
-        stored, index = location
-        return stored.receipts[index]
+        return None if location is None else location[0].receipts[location[1]]
 
     def executed(self, tx_hash: bytes) -> tuple[StoredBlock, int] | None:
         """Return the block that executed a transaction and the transaction's index in it, or None."""

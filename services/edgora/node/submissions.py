@@ -155,7 +155,7 @@ class Submissions:
         return max(1, int(1000 * remaining_s))
 
     def _predicted_code(self, tx: Tx, tx_hash: bytes, *, may_wait: bool = False) -> int:
-        """Predict the ledger's code for `tx`. Return 0, or CHAIN_NOT_SEEN if `waits`; otherwise raise RuleRefused."""
+        """Predict the ledger's code for `tx`. Return 0, or CHAIN_NOT_SEEN if `may_wait`; else raise RuleRefused."""
         outcome = self._member.follower.advise(OrderedTx(tx_hash, tx), self._member.clock.now_ms())
         if outcome.code != LedgerCode.OK and not (may_wait and outcome.code == Code.CHAIN_NOT_SEEN):
             raise rule_refused(Receipt(tx_hash, 0, 0, outcome.code, bytes(2) + outcome.output))
