@@ -178,7 +178,7 @@ def main(arguments: list[str] | None = None) -> int:
     differing = 0
     for name, text in build().items():
         path = _ARTIFACTS / name
-        Artifact.from_json(text)
+        Artifact.from_json(text)  # raises if the artifact could not be loaded
         if path.exists() and path.read_text("utf-8") == text:
             continue
         differing += 1

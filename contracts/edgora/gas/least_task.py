@@ -28,6 +28,7 @@ class LeastTask(NamedTuple):
 def least_tasks() -> Iterator[LeastTask]:
     for gwei in _GAS_GWEI:
         params = PricedParams(gas_price=round(gwei * GAS_PRICE_UNIT))
-        pay_wei, alone_wei = (wei(params, MIN_VALIDATORS) for wei in (least_pay, most_share))
+        pay_wei = least_pay(params, MIN_VALIDATORS)
+        alone_wei = most_share(params, MIN_VALIDATORS)
         dollars = tuple(float(f"{pay_wei * coin / 1e18:.2g}") for coin in COINS)
-        yield LeastTask(gwei, -(-pay_wei // 10**9), dollars, -(-alone_wei // 10**9))
+        yield LeastTask(gwei, -(-pay_wei // 10**9), dollars, -(-alone_wei // 10**9))  # gwei, rounded up

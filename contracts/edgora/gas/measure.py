@@ -113,7 +113,8 @@ async def _case_payload(bench: Testbed, case: _Case) -> Payload:
     for number in range(case.locks):
         ue = SigningKey.derived("gas lock ue")
         await bench.fund(ue.address)
-        line, offer = rng.line(servers), keccak(b"gas offer" + bytes([number]))
+        line = rng.line(servers)
+        offer = keccak(b"gas offer" + bytes([number]))
         await bench.tick()
         # Without a remainder the lock is emptied, as when a task runs to its limit. Zeroing its word earns a refund.
         await bench.chain.open(ue, offer, TIME_S + 86_400, line_amount(line) + case.remainder)
@@ -183,7 +184,8 @@ async def _measure_slash(bench: Testbed) -> None:
 
 async def _measure_epoch(bench: Testbed, name: str) -> None:
     # Reverse the same servers: they are registered and staked, yet the contract must store a new validator list.
-    next_validators, params = bench.quorum.addresses[::-1], keccak(b"gas params")
+    next_validators = bench.quorum.addresses[::-1]
+    params = keccak(b"gas params")
     header, certificate = bench.quorum.hand_over(2_047, next_validators, params)
     async with bench.untouched():
         await bench.tick()

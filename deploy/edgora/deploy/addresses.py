@@ -76,6 +76,8 @@ def listens(url: str, links: str) -> Listens:
     ports on all interfaces. An https URL implies a reverse proxy on the same machine, so REST then stays on loopback.
     """
     host, port = _host_and_port(url)
-    if _is_loopback(LinkEndpoint.of(links, "links").host):
+    link_endpoint = LinkEndpoint.of(links, "links")
+    if _is_loopback(link_endpoint.host):
         return Listens(f"{host}:{port}", links)
-    return Listens(LOCAL.api if url.startswith("https") else f":{port}", f":{LinkEndpoint.of(links, 'links').port}")
+    api = LOCAL.api if url.startswith("https") else f":{port}"
+    return Listens(api, f":{link_endpoint.port}")

@@ -53,7 +53,8 @@ def file_pool(homes: Path, url: str, cap: int) -> None:
     with httpx2.Client(timeout=TIMEOUT_S) as http:
         info = ask(http, f"{url}/v1/info", rest.Info)
     genesis = Genesis.read(bytes.fromhex(info.genesis[2:]))
-    key, valid_until = read_deployer_key(homes, genesis), info.time_ms // 1_000 + POOL_VALID_S
+    key = read_deployer_key(homes, genesis)
+    valid_until = info.time_ms // 1_000 + POOL_VALID_S
     signature = key.sign(Voucher(cap, valid_until).digest(genesis.market_domain()))
     _submit(url, key, Kind.POOL, VoucherPart(to_u96(cap), valid_until, signature))
 

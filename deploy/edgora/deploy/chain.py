@@ -94,7 +94,9 @@ def chain_kind(wanted: str) -> str:
     """
     if wanted == "anvil" and find_anvil() is None:
         raise Unavailable("anvil was not found", field="chain.kind", fix=f"{GET_ANVIL}, or take chain.kind=evm")
-    return ("anvil" if find_anvil() else "evm") if wanted == "auto" else wanted
+    if wanted != "auto":
+        return wanted
+    return "anvil" if find_anvil() else "evm"
 
 
 async def fund(chain: RpcChain, addresses: Sequence[tuple[bytes, int]]) -> None:
@@ -109,7 +111,8 @@ async def fund(chain: RpcChain, addresses: Sequence[tuple[bytes, int]]) -> None:
             try:
                 await chain.rpc("hardhat_setBalance", "0x" + address.hex(), hex(wei))  # anvil supports it, too
             except Refused:
-                unfunded += [] if balance else ["0x" + address.hex()]
+                if not balance:
+                    unfunded.append("0x" + address.hex())
     if unfunded:
         raise Refused(
             f"no ether for gas: {', '.join(unfunded)}", field="chain", fix="send some to each, and start again"
@@ -130,9 +133,10 @@ async def server_number(chain: RpcChain, genesis: Genesis, signer: bytes) -> int
         raise Unavailable(
             f"there is no contract yet at 0x{genesis.market_address.hex()}; `edgora deploy` puts it there"
         )
-    server_id, stake = await chain.server_of(signer), Wei(genesis.min_stake_gwei * 10**9)
+    server_id = await chain.server_of(signer)
     if server_id is not None:
         return server_id
+    stake = Wei(genesis.min_stake_gwei * 10**9)
     if genesis.chain_id == DEVELOPMENT_CHAIN:
         await fund(chain, [(signer, GAS_MONEY)])
     if await chain.balance(signer) <= stake:
@@ -170,9 +174,8 @@ async def open_chain(kind: str, setup: Setup, port: int = 0) -> RunningChain:
 
         chain: Chain = EvmChain(market, dict(accounts(setup.genesis)))
         gas = GasMeter(chain)
-        return RunningChain(
-            cast("Chain", gas), gas, kind, None, await deploy(chain, setup.deployer, setup.genesis), lambda: None
-        )
+        deployment = await deploy(chain, setup.deployer, setup.genesis)
+        return RunningChain(cast("Chain", gas), gas, kind, None, deployment, lambda: None)
     url = setup.scenario.chain.rpc_url if kind == "rpc" else ""
     with ExitStack() as cleanup:
         if not url:

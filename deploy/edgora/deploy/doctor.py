@@ -137,7 +137,8 @@ async def _node(http: httpx2.AsyncClient, url: str) -> list[Finding]:
     except (httpx2.HTTPError, httpx2.InvalidURL, msgspec.DecodeError) as error:
         reason = str(error) or type(error).__name__
         return [Finding(f"node {url}", "bad", f"does not answer: {reason}", "start it, or look into its log")]
-    skew_ms = info.time_ms - 500 * (sent + received)
+    midpoint_ms = 1000 * (sent + received) / 2
+    skew_ms = info.time_ms - midpoint_ms
     verdict, fix = ("ok", None) if abs(skew_ms) < _MAX_SKEW_MS else ("bad", "set both clocks by NTP")
     healthy = status.alarm is None and all(voter.connected for voter in status.voters)
     trouble, _, remedy = status.chain_trouble.partition("; ")

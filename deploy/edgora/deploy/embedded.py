@@ -176,7 +176,8 @@ class Cluster:
         scenario, clock = self.scenario, SystemClock()
         kind = chain_kind(scenario.chain.kind)
         chain_id = EVM_CHAIN_ID if kind == "evm" else scenario.chain.chain_id
-        first_port, count = scenario.ports.api if self._own_ports else 0, scenario.consortium.nodes
+        first_port = scenario.ports.api if self._own_ports else 0
+        count = scenario.consortium.nodes
         ports = [first_port + i * scenario.ports.api_step if first_port else free_port() for i in range(count)]
         endpoints = [Endpoint(f"http://127.0.0.1:{p}", f"http://127.0.0.1:{p}") for p in ports]
         self.setup = await asyncio.to_thread(draw_setup, scenario, endpoints, clock.now_ms(), chain_id)
@@ -189,8 +190,9 @@ class Cluster:
         self._cleanup.push_async_callback(self._stop_nodes)
         for index in range(count):
             self.nodes.append(await self.start_node(index))
-        for index in range(count if self._allocators else 0):
-            await self._start_worker(index)
+        if self._allocators:
+            for index in range(count):
+                await self._start_worker(index)
         self.on_done = partial(client_span, self._open_tracing("client", "fleet"))
         if self._board_port is not None:
             await self._start_board(self._board_port)
@@ -200,7 +202,9 @@ class Cluster:
     async def start_node(self, index: int) -> EmbeddedNode:
         """Start or restart one node, using the data in its folder."""
         setup = self.setup
-        keys, home, clock = setup.nodes[index], self.folder / f"node{index}", SystemClock()
+        keys = setup.nodes[index]
+        home = self.folder / f"node{index}"
+        clock = SystemClock()
         identity = Identity(setup.genesis, index, keys.signing, keys.link)
         links: Transport = self.network.links(identity, clock)
         if self.faults is not None:
@@ -237,7 +241,8 @@ class Cluster:
         extra_duties: MoreDuties = no_more
         task_runner: MakeTaskRunner = TaskRunner
         if self.faults is not None:
-            runner, extra_duties = self.faults.runner(index, runner), self.faults.duties(index)
+            runner = self.faults.runner(index, runner)
+            extra_duties = self.faults.duties(index)
             task_runner = self.faults.task_runner(index)
         node_keys = NodeKeys(keys.signing, keys.sealing, keys.link.spki, setup.deployer)
         ports = Ports(consensus.consensus, consensus.store, self.chain.chain, self._bus, runner, clock)
@@ -267,7 +272,8 @@ class Cluster:
         # Load in a thread: if numba is installed, a solver's first use on this machine triggers JIT compilation.
         policy = await asyncio.to_thread(live_policy, name, seed=seed)
         engine = ThreadEngine(policy, floor_bps=self.setup.genesis.market.floor_bps)
-        solve_ms, spans = self.setup.genesis.market.solve_ms, self._open_tracing("allocator", str(index))
+        solve_ms = self.setup.genesis.market.solve_ms
+        spans = self._open_tracing("allocator", str(index))
         worker = AllocatorWorker(self._bus, index, engine, solve_ms=solve_ms, tracing=spans)
         task = asyncio.create_task(worker.run())
         self._cleanup.push_async_callback(asyncio.wait, [task])

@@ -152,4 +152,7 @@ class EmbeddedFaults:
         """Cut every link of the nodes in state CUT, and restore all other links."""
         isolated = {index for index, node in nodes.items() if node.state is State.CUT}
         for a, b in combinations(range(self._count), 2):
-            (self._network.mend if isolated.isdisjoint((a, b)) else self._network.cut)(a, b)
+            if a in isolated or b in isolated:
+                self._network.cut(a, b)
+            else:
+                self._network.mend(a, b)

@@ -29,11 +29,10 @@ def measure(item: str, out: Path, setting: Setting, note: Note, work: Callable[[
     """
     make_folder(out)
     points = LIVE.get(item, "none: its paper does not say how a platform could show it")
-    result = (
-        Live(item=item, none=points)
-        if isinstance(points, str)
-        else _measure_points(item, points, out, setting, note, work)
-    )
+    if isinstance(points, str):  # the reason why the item has no live runs
+        result = Live(item=item, none=points)
+    else:
+        result = _measure_points(item, points, out, setting, note, work)
     (out / f"{item}.live.json").write_bytes(msgspec.json.format(msgspec.json.encode(result)) + b"\n")
     return result
 
@@ -41,10 +40,11 @@ def measure(item: str, out: Path, setting: Setting, note: Note, work: Callable[[
 def _measure_points(
     item: str, spec: Points, out: Path, setting: Setting, note: Note, work: Callable[[str], Work]
 ) -> Live:
-    platform, seeds = work(spec.scenario), setting.seeds(spec.seeds, 1)
+    platform = work(spec.scenario)
+    seeds = setting.seeds(spec.seeds, 1)
     names = list(spec.points)
     if setting.quick:
-        names = list(dict.fromkeys([names[0], names[-1]]))
+        names = list(dict.fromkeys([names[0], names[-1]]))  # only the first and the last point
     pieces: dict[str, list[Piece]] = {}
     for name in names:
         note(f"{spec.across} {name}")

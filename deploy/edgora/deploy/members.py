@@ -111,7 +111,7 @@ def _parse_member(octets: bytes, path: Path) -> MemberDocument:
         raise Refused(
             f"{path} is not a member document: {error}", field="members", fix="`edgora keys new` makes one"
         ) from None
-    LinkEndpoint.of(member.links, "links")
+    LinkEndpoint.of(member.links, "links")  # raises Refused if the address is malformed
     if signer != member.signer:
         raise Refused(f"{path} is not signed by its member 0x{member.signer.hex()}", field="members")
     return member
@@ -174,7 +174,8 @@ def listens_of(home: Path) -> Listens:
 def signed(folder: Path) -> Signed:
     """Read the genesis document in `folder`, and check which members have signed it."""
     genesis = read_genesis(folder)
-    digest, agreed = Agreement.to_sign(genesis), []
+    digest = Agreement.to_sign(genesis)
+    agreed = []
     for i, address in enumerate(genesis.addresses):
         try:
             signature = bytes.fromhex(_signature_path(folder, i).read_text().strip())
@@ -213,7 +214,8 @@ def check_agreed(home: Path, folder: Path) -> None:
     """Raise Refused if the member of `home` is a founder and some founder has not signed the genesis document."""
     if not (home / "member.json").exists():
         return
-    signer, status = read_member(home / "member.json").signer, signed(folder)
+    signer = read_member(home / "member.json").signer
+    status = signed(folder)
     missing = [str(i) for i, agreed in enumerate(status.agreed) if not agreed]
     if signer in status.genesis.addresses and missing:
         raise Refused(

@@ -61,7 +61,8 @@ def approve(home: Path, joining: Sequence[MemberDocument], leaving: Sequence[int
 
     `leaving` holds server ids. Raises Refused if the node is not a validator or the change is not allowed.
     """
-    url, key = read_endpoint(home).network_url, read_signing_key(home / "signer.key", "home")
+    url = read_endpoint(home).network_url
+    key = read_signing_key(home / "signer.key", "home")
     status = validators(url)
     own_address = "0x" + key.address.hex()
     if own_address not in {validator.address for validator in status.validators}:
@@ -75,7 +76,7 @@ def approve(home: Path, joining: Sequence[MemberDocument], leaving: Sequence[int
 
 
 def _registered(url: str, joining: Sequence[MemberDocument]) -> Mapping[str, int]:
-    """Return the ledger's server ids by signer. Waits up to `_JOIN_TIMEOUT_S` for the joining members to appear there."""
+    """Return the ledger's server ids by signer. Waits up to `_JOIN_TIMEOUT_S` for the joining members to appear."""
     deadline = time.monotonic() + _JOIN_TIMEOUT_S
     with httpx2.Client(timeout=TIMEOUT_S) as http:
         while True:

@@ -77,7 +77,8 @@ def kept_certificate(folder: Path, address: str) -> Path:
 
     The file is reused until it nearly expires, so a phone that has accepted the certificate does not warn again.
     """
-    path, now = folder / "phones" / f"{address}.pem", dt.datetime.now(dt.UTC)
+    path = folder / "phones" / f"{address}.pem"
+    now = dt.datetime.now(dt.UTC)
     if path.exists() and x509.load_pem_x509_certificate(path.read_bytes()).not_valid_after_utc > now + _RENEWED:
         return path
     key = ec.generate_private_key(ec.SECP256R1())

@@ -225,9 +225,8 @@ def start_services(
     if not redis_url:
         return Services(chain_url, None, parts, backing)
     ports = [free_port() for _ in setup.nodes]
-    for i, child in enumerate(
-        allocator_children(setup.scenario, redis_url, ports, jobs=folder / "jobs" if jobs else None)
-    ):
+    jobs_folder = folder / "jobs" if jobs else None
+    for i, child in enumerate(allocator_children(setup.scenario, redis_url, ports, jobs=jobs_folder)):
         parts[f"allocator {i}"] = _single_process(child)
     return Services(chain_url, f"http://127.0.0.1:{ports[0]}", parts, backing)
 
@@ -269,9 +268,9 @@ def run_platform(
         phones = phones_url(address, board) if address else ""
         if address:
             listening(board, "ports.board", "stop it, or give another address or port", address).close()
-        chain_port = (
-            0 if _external_chain_url(setup.scenario) else _choose_port(ports.chain or 8545, "the chain", report)
-        )
+        chain_port = 0
+        if not _external_chain_url(setup.scenario):
+            chain_port = _choose_port(ports.chain or 8545, "the chain", report)
         services = start_services(
             setup, folder, stack, chain_port=chain_port, origins=origins, jobs=True, group=lock.group
         )
@@ -279,13 +278,8 @@ def run_platform(
         local_args = [*board_args, "--listen", f"127.0.0.1:{board}", "--phones", phones]
         parts = {**services.parts, "the board": _single_process(Child("board", "edgora.board.app", local_args))}
         if address:
-            phone_args = [
-                *board_args,
-                "--listen",
-                f"{address}:{board}",
-                "--certificate",
-                str(kept_certificate(folder, address)),
-            ]
+            certificate = kept_certificate(folder, address)
+            phone_args = [*board_args, "--listen", f"{address}:{board}", "--certificate", str(certificate)]
             parts["the page for phones"] = _single_process(Child("phones", "edgora.board.app", phone_args))
         report(f"starting {len(nodes)} nodes")
         locations = {

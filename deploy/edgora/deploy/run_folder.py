@@ -172,9 +172,10 @@ def stays(setup: Setup, asked: Scenario) -> str:
     entries = [
         f"{name} = {msgspec.json.encode(stored[name]).decode()}" if name in stored else f"no {name}" for name in changed
     ]
-    return ", ".join(entries[:_MAX_LISTED]) + (
-        f" and {len(entries) - _MAX_LISTED} more" if len(entries) > _MAX_LISTED else ""
-    )
+    text = ", ".join(entries[:_MAX_LISTED])
+    if len(entries) > _MAX_LISTED:
+        text += f" and {len(entries) - _MAX_LISTED} more"
+    return text
 
 
 def _flat(table: object, prefix: str = "") -> dict[str, object]:
@@ -211,9 +212,10 @@ def lay_out(
             )
         return setup
     homes = homes or folder
-    for key_file in (*homes.glob("deployer/deployer.key"), *homes.glob("node*/signer.key")):
+    key_files = [*homes.glob("deployer/deployer.key"), *homes.glob("node*/signer.key")]
+    if key_files:
         raise Refused(
-            f"{key_file} is a key of another consortium",
+            f"{key_files[0]} is a key of another consortium",
             field="folder" if homes == folder else "homes",
             fix="take a new folder",
         )
@@ -277,7 +279,8 @@ def read_node_keys(home: Path) -> NodeKeys:
 
 def rotate_sealing_key(home: Path) -> SealingKey:
     """Generate a new sealing key for task inputs. The node uses it from its next start, and keeps the old key."""
-    path, new_key = home / "sealing.pem", SealingKey.generate()
+    path = home / "sealing.pem"
+    new_key = SealingKey.generate()
     if not path.exists():
         raise Refused(f"{home} is not a node's home: it has no sealing.pem", field="home")
     retired = retired_keys(path)

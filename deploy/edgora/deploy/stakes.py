@@ -27,12 +27,13 @@ def stake_gwei(scenario: Scenario) -> int:
             )
         return chain.min_stake_gwei
     max_ask = max(scenario.server(i).ask for i in range(scenario.consortium.nodes))
-    needed = -(-least_stake(params, max_ask) // 10**9)
+    needed = -(-least_stake(params, max_ask) // 10**9)  # in gwei, rounded up
     if needed > _MAX_STAKE_GWEI:
+        min_audit_bps = min(10_000, -(-params.audit_bps * needed // _MAX_STAKE_GWEI))
         raise Refused(
             f"market.audit_bps is {params.audit_bps}: fines for {params.credit0} fuel at {max_ask} gwei/Mfuel need a stake "
             f"of {needed} gwei, at most {_MAX_STAKE_GWEI} are allowed",
             field="market.audit_bps",
-            fix=f"set it to {min(10_000, -(-params.audit_bps * needed // _MAX_STAKE_GWEI))} or more, or lower market.credit0",
+            fix=f"set it to {min_audit_bps} or more, or lower market.credit0",
         )
     return max(chain.min_stake_gwei, needed)

@@ -204,7 +204,7 @@ async def start_children(
 
 
 async def stop_children(running: Sequence[asyncio.subprocess.Process]) -> None:
-    """Send SIGTERM to all processes, and SIGKILL to those still running after `_STOP_GRACE_S`. Wait until all have exited."""
+    """Send SIGTERM to all processes, and SIGKILL to those that outlast `_STOP_GRACE_S`. Wait until all have exited."""
     for process in running:
         if process.returncode is None:
             with contextlib.suppress(ProcessLookupError):
@@ -254,7 +254,7 @@ async def run_children(children: Sequence[Child]) -> int:
         return 0
     name, status = first_exit
     sys.stderr.write(f"edgora: {name} {ending(status)}; the rest is stopped\n")
-    return max(status, 0) or 1
+    return max(status, 1)
 
 
 def ending(status: int) -> str:
@@ -268,13 +268,14 @@ async def keep_running(name: str, run: Callable[[], Awaitable[tuple[str, int]]],
     `run` returns the name and status of the process that exited. After too many quick exits in a row, give up and
     return that status if it is positive, else 1.
     """
-    loop, quick_exits = asyncio.get_running_loop(), 0
+    loop = asyncio.get_running_loop()
+    quick_exits = 0
     while True:
         began = loop.time()
         process, status = await run()
         quick_exits = quick_exits + 1 if loop.time() - began < _QUICK_EXIT_S else 1
         if quick_exits > _MAX_RESTARTS:
             notify(f"{process} {ending(status)}, {quick_exits} times in a row; giving up")
-            return max(status, 0) or 1
+            return max(status, 1)
         notify(f"{process} {ending(status)}; starting {name} again")
         await asyncio.sleep(PAUSE_S * (quick_exits - 1))

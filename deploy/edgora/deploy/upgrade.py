@@ -75,7 +75,12 @@ def _validators(info: rest.Info) -> Sequence[int]:
 
 
 def _node(number: int, url: str, info: rest.Info | None, rules: rest.Rules) -> NodeRules:
-    knows = 0 if info is None else 1 if info.rules is None else info.rules.newest
+    if info is None:
+        knows = 0
+    elif info.rules is None:  # a release that does not report its rules knows only the first version
+        knows = 1
+    else:
+        knows = info.rules.newest
     approved = next((approval.version for approval in rules.approvals if approval.server == number), None)
     return NodeRules(number, url, info.version if info else "", knows, approved)
 
@@ -87,7 +92,8 @@ def approve(home: Path, from_height: int = 0) -> RulesStatus:
     """
     url = read_endpoint(home).network_url
     status = rules_status(url)
-    if (status.upcoming.version if status.upcoming else status.version) >= NEWEST:
+    decided_version = status.upcoming.version if status.upcoming else status.version
+    if decided_version >= NEWEST:
         return status
     outdated = [str(node.server) for node in status.nodes if node.release and node.knows < NEWEST]
     if outdated:

@@ -143,7 +143,8 @@ class _GrowthBenchmark:
     def __init__(self, wanted: Wanted, progress: Console) -> None:
         self._options, self._progress = wanted, progress
         self._scale = _QUICK if wanted.quick else _FULL
-        (self._prices, self._tls_us), self._sync_ms = measured(), sync_ms()
+        self._prices, self._tls_us = measured()
+        self._sync_ms = sync_ms()
 
     def _report(self, line: str) -> None:
         self._progress.print(f"bench growth: {line}", highlight=False)
@@ -176,14 +177,18 @@ class _GrowthBenchmark:
 
     async def _run_live(self) -> _LiveRuns:
         phones, seconds, steady_phones = self._options.phones, self._scale.seconds, self._scale.steady
-        spent_s, steady = 0.0, list[Live]()
+        spent_s = 0.0
+        steady: list[Live] = []
         idle_us, single_phone, crowd = 0, None, None
         for servers, next_size in zip(_LIVE_SIZES, (*_LIVE_SIZES[1:], 0), strict=True):
             self._report(f"{servers} servers live")
             started = time.monotonic()
-            async with live_town(servers, steady_phones if steady else max(phones, steady_phones)) as town:
+            # Only the first, smallest consortium also serves the crowd.
+            funded_phones = steady_phones if steady else max(phones, steady_phones)
+            async with live_town(servers, funded_phones) as town:
                 if single_phone is None:
-                    idle_us, single_phone = await town.idle(seconds), await town.steady(1, seconds)
+                    idle_us = await town.idle(seconds)
+                    single_phone = await town.steady(1, seconds)
                 steady.append(await town.steady(steady_phones, seconds))
                 took_s = time.monotonic() - started
                 if crowd is None:

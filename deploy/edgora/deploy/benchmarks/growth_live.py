@@ -90,7 +90,8 @@ class _CountingNetwork(MemoryNetwork):
         send = links.send
 
         def counting_send(peer: int, traffic: TrafficClass, data: bytes) -> None:
-            self.messages += traffic is not TrafficClass.GOSSIP
+            if traffic is not TrafficClass.GOSSIP:
+                self.messages += 1
             self.octets += len(data)
             send(peer, traffic, data)
 
@@ -127,7 +128,9 @@ class LiveTown:
         After a warm-up, the measurement lasts `seconds`. On a slow machine it goes on until at least one task has
         ended.
         """
-        latencies, running, warmed_up, task_ended = list[float | None](), True, asyncio.Event(), asyncio.Event()
+        latencies: list[float | None] = []
+        running = True
+        warmed_up, task_ended = asyncio.Event(), asyncio.Event()
 
         async def repeat(phone: AsyncClient) -> None:
             while running:

@@ -66,11 +66,12 @@ def _time_rounds(what: str, solve: Callable[[RoundInstance], None], limit_ms: in
     points = []
     for tasks, servers in _ROUNDS:
         instance = _build_round(tasks, servers)
-        solve(instance)
+        solve(instance)  # warm-up
         began = time.process_time()
         solve(instance)
         points.append((tasks * servers, round(1000 * (time.process_time() - began), 2)))
-    exponent, (max_size, last_ms) = exponent_of(points[1:]), points[-1]
+    exponent = exponent_of(points[1:])
+    max_size, last_ms = points[-1]
     limit_size = max_size * (limit_ms / last_ms) ** (1 / exponent) if exponent else max_size
     return Growth(
         what=what,
@@ -115,7 +116,7 @@ def gas() -> Growth:
     `edgora gas` measures the same on a chain.
     """
     points = [(tasks, round(payload_gas(_build_batch(tasks)) / tasks)) for tasks in _BATCH_SIZES]
-    low, high = 1, 2**20
+    low, high = 1, 2**20  # bisect for the smallest batch that does not fit
     while high - low > 1:
         middle = (low + high) // 2
         low, high = (middle, high) if fits(_build_batch(middle)) else (low, middle)

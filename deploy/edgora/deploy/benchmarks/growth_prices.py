@@ -80,7 +80,8 @@ def measured() -> Measured:
 
     The prices `block`, `request`, `ask`, `run` and `phone` are initial guesses, which `live_prices` replaces.
     """
-    key, digests = SigningKey.derived("growth"), [keccak(b"%d" % i) for i in range(_SIGNATURES)]
+    key = SigningKey.derived("growth")
+    digests = [keccak(b"%d" % i) for i in range(_SIGNATURES)]
     signatures = list(map(key.sign, digests))
     guess = Prices(
         message=60,
@@ -134,10 +135,8 @@ def live_prices(prices: Prices, idle: int, one: Live, many: Live) -> Prices:
             town.watch(_WARM_UP_MS)
             seen = town.watch(_MAX_RUN_MS, tasks=_DELIVERED_TASKS)
             counts, tasks = seen.done, max(1, seen.delivered)
-            remainder_us = (
-                1000 * (live.cpu_ms or 0)
-                - sum(counts.get(work, 0) * us for work, us in asdict(known_prices).items()) / tasks
-            )
+            known_us = sum(counts.get(work, 0) * us for work, us in asdict(known_prices).items()) / tasks
+            remainder_us = 1000 * (live.cpu_ms or 0) - known_us
             shares = sum(counts.get(work, 0) * share for work, share in _SHARES.items()) / tasks
             rows.append((counts.get("block", 0) / tasks, shares, remainder_us))
         (a, b, x), (c, d, y) = rows  # a * block + b * unit = x, and c * block + d * unit = y
@@ -226,14 +225,17 @@ async def _memory_and_tls_us() -> tuple[int, int]:
 
 async def _message_us(links: Sequence[Links]) -> int:
     """Send messages from the first link to the second. Return the CPU microseconds per message, for both ends."""
-    receivers, data, sent = [_CountingReceiver(), _CountingReceiver()], bytes(_MESSAGE_BYTES), 0
+    receivers = [_CountingReceiver(), _CountingReceiver()]
+    data = bytes(_MESSAGE_BYTES)
+    sent = 0
     try:
         for number, (link, receiver) in enumerate(zip(links, receivers, strict=True), 1):
             await link.start(receiver, number)
         while not receivers[1].heard:  # messages sent before the link is up are lost
             links[0].send(1, TrafficClass.CONSENSUS, data)
             await asyncio.sleep(0.02)
-        receivers[1].heard, began = 0, time.process_time()
+        receivers[1].heard = 0
+        began = time.process_time()
         while sent < _MESSAGES:
             links[0].send(1, TrafficClass.CONSENSUS, data)
             sent += 1

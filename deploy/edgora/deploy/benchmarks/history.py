@@ -83,7 +83,8 @@ class Scribe:
     """Writes a ledger block by block. Each block holds the transactions that servers and users are due to send."""
 
     def __init__(self, folder: Path) -> None:
-        self.folder, self.consortium = folder, Consortium("history", time_ms=1_700_000_000_000)
+        self.folder = folder
+        self.consortium = Consortium("history", time_ms=1_700_000_000_000)
         self.genesis = self.consortium.genesis
         self.market = Market.from_genesis(self.genesis)
         self.params = params_of(self.genesis.consensus)
@@ -96,12 +97,14 @@ class Scribe:
         for ue in self.ues:
             self.chain.deposit(ue.address, _DEPOSIT)
         self.parent = genesis_header(self.genesis.id, self.genesis.time_ms)
-        self.opened, self.settled = list[bytes](), 0
+        self.opened: list[bytes] = []
+        self.settled = 0
         self.spent = defaultdict[str, float](float)
         """CPU milliseconds by kind of work. The keys `snapshots` and `transactions` hold counts instead."""
         self._facts_reported = 0
         """The number of chain facts, from the first on, that every validator has reported."""
         self._next = Counter[tuple[bytes, int]]()
+        """The next sequence number, by sender and lane."""
 
     def followed(self) -> Follower:
         return Follower(self.genesis, self.store, ShelfDb(self.folder / "archive.sqlite"))
@@ -139,17 +142,15 @@ class Scribe:
 
     @contextmanager
     def timed(self, kind: str) -> Iterator[None]:
-        """Add the CPU milliseconds of the `with` block to `spent[what]`."""
+        """Add the CPU milliseconds of the `with` block to `spent[kind]`."""
         began = time.process_time()
         yield
         self.spent[kind] += 1000 * (time.process_time() - began)
 
     def _header(self, txs: tuple[SignedTx, ...], hashes: Sequence[bytes], now_ms: int) -> Header:
         parent, executed = self.parent, self.executor.height
-        receipts, root = (
-            self.executor.receipts_between(parent.exec_height, executed),
-            self.executor.root_after(executed),
-        )
+        receipts = self.executor.receipts_between(parent.exec_height, executed)
+        root = self.executor.root_after(executed)
         assert receipts is not None
         assert root is not None
         return Header(
@@ -168,9 +169,11 @@ class Scribe:
         )
 
     def _certificate(self, header: Header) -> Certificate:
-        vote, signers = Vote(Phase.COMMIT, 0, 0, header.height, header.hash), quorum(len(self.consortium.keys))
+        vote = Vote(Phase.COMMIT, 0, 0, header.height, header.hash)
+        signers = quorum(len(self.consortium.keys))
         digest = vote.digest(self.consortium.ledger_domain)
-        return Certificate(vote, 2**signers - 1, tuple(key.sign(digest) for key in self.consortium.keys[:signers]))
+        bitmap = 2**signers - 1  # the first validators sign
+        return Certificate(vote, bitmap, tuple(key.sign(digest) for key in self.consortium.keys[:signers]))
 
     # ---- the transactions of servers and users
 
@@ -202,12 +205,14 @@ class Scribe:
 
     def _server_txs(self, seller: Seller, now_ms: int) -> Iterator[SignedTx]:
         """Yield the transactions that one server is due to send."""
-        market, others = self.market, [s.id for s in self.consortium.sellers if s is not seller]
+        market = self.market
+        others = [s.id for s in self.consortium.sellers if s is not seller]
         record = market.server(seller.id)
         if record is None:
             return
         if duties.head_due(market, seller.id, now_ms, posted_ms=now_ms):
-            yield self._signed(seller.key, Kind.CHAIN_FACT, ChainFact(bytes(32), 0, 0, Head(*[now_ms // 1000] * 2)))
+            now_s = now_ms // 1000
+            yield self._signed(seller.key, Kind.CHAIN_FACT, ChainFact(bytes(32), 0, 0, Head(now_s, now_s)))
         exhausted = record.tip is not None and not seller.chain.left(record.tip)
         if exhausted or duties.advert_due(market, seller.id, now_ms, 60_000):
             if exhausted:
@@ -260,7 +265,8 @@ def _measure_costs(scribe: Scribe) -> Costs:
     before = scribe.settled
     _write(scribe, before + _WINDOW_TASKS)
     scribe.snapshot()
-    spent, count, archive = scribe.spent, scribe.settled - before, scribe.follower.archive
+    spent, archive = scribe.spent, scribe.follower.archive
+    count = scribe.settled - before
     for offer_id in scribe.opened[:_QUERIES]:
         with scribe.timed("find"):
             archive.task(offer_id)

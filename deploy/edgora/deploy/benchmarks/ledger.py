@@ -67,7 +67,7 @@ async def _measure(
         )
         progress.print("the senders make their deposits", highlight=False)
         senders = await Senders.with_deposits(list(nodes.urls.values()), connections)
-        batch_connections = -(-connections // _CONNECTION_DIVISOR)
+        batch_connections = -(-connections // _CONNECTION_DIVISOR)  # rounded up
         subjects = [
             Transactions(nodes, senders, connections, octets=_WRITE_OCTETS, goal_per_s=2_500),
             Transactions(

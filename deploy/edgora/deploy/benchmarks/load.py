@@ -137,7 +137,8 @@ def bench_load(clients: int, seconds: float, progress: Console, wanted: Wanted) 
 
 
 async def _measure(clients: int, seconds: float, progress: Console, options: Wanted) -> LoadResult:
-    machine, order = Machine.now(), order_for_kernel("sobel", picture(), {})
+    machine = Machine.now()
+    order = order_for_kernel("sobel", picture(), {})
     async with _platform(clients, order, progress, options) as (nodes, ues):
         aged = None
         if options.history:
@@ -268,16 +269,18 @@ async def _run_tasks(ues: Sequence[AsyncClient], order: Order, count: int, progr
 
 async def _run_closed_loop(ues: Sequence[AsyncClient], order: Order, deadline: float) -> Sequence[float | None]:
     """Run a closed loop on all clients until `deadline`. Return each task's latency in ms, or None if it failed."""
-    return [
-        ms for latencies in await asyncio.gather(*(_repeat_task(ue, order, deadline) for ue in ues)) for ms in latencies
-    ]
+    by_client = await asyncio.gather(*(_repeat_task(ue, order, deadline) for ue in ues))
+    return [ms for latencies in by_client for ms in latencies]
 
 
 async def _measure_overload(
     nodes: NodeProcesses, ues: Sequence[AsyncClient], order: Order, best_per_s: float, seconds: float
 ) -> Overload:
     """Submit tasks at three times `best_per_s`, without waiting for earlier tasks (an open loop)."""
-    memory, start, per_s = nodes.memory_mib(), time.monotonic(), 3 * best_per_s
+    memory = nodes.memory_mib()
+    start = time.monotonic()
+    per_s = 3 * best_per_s
+    count = int(per_s * seconds)
     deliveries: list[tuple[float, float]] = []
 
     async def run_task(ue: AsyncClient, due: float) -> None:
@@ -286,7 +289,7 @@ async def _measure_overload(
             deliveries.append((time.monotonic() - start, 1000 * (time.monotonic() - due)))
 
     async with asyncio.TaskGroup() as tasks:
-        for number in range(count := int(per_s * seconds)):
+        for number in range(count):
             due = start + number / per_s
             await asyncio.sleep(due - time.monotonic())
             tasks.create_task(run_task(ues[number % len(ues)], due))

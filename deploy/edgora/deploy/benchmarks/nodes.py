@@ -168,9 +168,8 @@ def processor_ms(pid: int) -> float:
         times = psutil.Process(pid).cpu_times()
     except psutil.Error:
         return 0.0
-    children_s = getattr(times, "children_user", 0.0) + getattr(
-        times, "children_system", 0.0
-    )  # missing on some systems
+    # Some systems do not report the children's times.
+    children_s = getattr(times, "children_user", 0.0) + getattr(times, "children_system", 0.0)
     return float(1000 * (times.user + times.system + children_s))
 
 
@@ -196,10 +195,10 @@ async def node_processes(
     """
     directory = tempfile.TemporaryDirectory(prefix="edgora-bench-") if folder is None else nullcontext(str(folder))
     with directory as name, ExitStack() as stack:
-        logs, folder = folder is not None, Path(name)
-        setup = lay_out_local(
-            msgspec.structs.replace(scenario, ports=msgspec.structs.replace(scenario.ports, api=0)), folder
-        )
+        logs = folder is not None
+        folder = Path(name)
+        free_ports = msgspec.structs.replace(scenario.ports, api=0)
+        setup = lay_out_local(msgspec.structs.replace(scenario, ports=free_ports), folder)
         services = await asyncio.to_thread(
             start_services,
             setup,

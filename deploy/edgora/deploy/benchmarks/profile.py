@@ -65,7 +65,8 @@ class Causes:
             stack, _, count = line.rpartition(" ")
             thread, *frames = stack.split(";")
             if frames and _FSYNC_FILE not in frames[-1]:  # a thread that has just started has no frames
-                by_thread[int(thread.partition("(")[2].partition(")")[0])][_cause(frames)] += int(count)
+                thread_id = int(thread.partition("(")[2].partition(")")[0])
+                by_thread[thread_id][_cause(frames)] += int(count)
         for thread_id, causes in by_thread.items():
             for cause, samples in causes.items():
                 ms = thread_ms.get(thread_id, 0.0) * samples / causes.total()

@@ -88,15 +88,14 @@ async def measure_rates(
     for number in range(runs):
         progress.print(f"closed loop {number + 1} of {runs}", highlight=False)
         for subject, warm_up, history in zip(subjects, warm_ups, closed_loops, strict=True):
-            last = (history or [warm_up])[-1]
+            last = history[-1] if history else warm_up
             history.append(await closed_loop(subject, seconds, last.per_s))
     peak_rates = [statistics.median(run.per_s for run in history) for history in closed_loops]
     for number in range(runs):
         progress.print(f"open loop at half the rate {number + 1} of {runs}", highlight=False)
         for subject, rate, history in zip(subjects, peak_rates, open_loops, strict=True):
-            history.append(
-                await _run(subject, seconds, _posts_needed(subject, _HEADROOM * rate / 2 * seconds), rate / 2)
-            )
+            posts = _posts_needed(subject, _HEADROOM * rate / 2 * seconds)
+            history.append(await _run(subject, seconds, posts, rate / 2))
     return [_summarize(*each, machine, goal_p99_ms) for each in zip(subjects, closed_loops, open_loops, strict=True)]
 
 
@@ -114,15 +113,17 @@ def _posts_needed(subject: Writes, writes: float) -> int:
 
 
 async def _run(subject: Writes, seconds: float, posts: int, per_s: float | None = None) -> Run:
-    writes, requests = subject.expected.times, subject.requests(posts)
+    writes_per_post = subject.expected.times
+    posts_per_s = None if per_s is None else per_s / writes_per_post
+    requests = subject.requests(posts)
     before, own_cpu_s = subject.cpu_ms(), time.process_time()
-    driven = await drive(subject.urls, requests, subject.expected, seconds, None if per_s is None else per_s / writes)
+    driven = await drive(subject.urls, requests, subject.expected, seconds, posts_per_s)
     own_cpu_s = time.process_time() - own_cpu_s
     spent = {part: ms - before[part] for part, ms in subject.cpu_ms().items()} | {"generator": 1000 * own_cpu_s}
     subject.answered(driven.used)
-    answered = writes * len(driven.answers)
+    answered = writes_per_post * len(driven.answers)
     return Run(
-        per_s=writes * driven.per_s,
+        per_s=writes_per_post * driven.per_s,
         times_ms=[1000 * latency_s for _, latency_s in driven.answers],
         cpu_ms={part: ms / answered for part, ms in spent.items()},
         repeated=driven.repeated,

@@ -78,7 +78,8 @@ def bench_recovery(
 
 
 async def _measure(kills: int, log_mib: int, missed: int, progress: Console, *, against_etcd: bool) -> RecoveryResult:
-    machine, caught_up_s, start_s = Machine.now(), None, None
+    machine = Machine.now()
+    caught_up_s = start_s = None
     async with AsyncExitStack() as stack:
         etcd = await stack.enter_async_context(etcd_members()) if against_etcd else None
         nodes = await stack.enter_async_context(
@@ -170,7 +171,7 @@ async def _restart_backup(nodes: NodeProcesses, subject: Transactions, missed: i
 async def _commit_txs(subject: Transactions, count: int, urls: Sequence[str]) -> None:
     """Send transactions until at least `count` are ordered."""
     while count > 0:
-        needed = -(-count // subject.expected.times // subject.connections)
+        needed = -(-count // subject.expected.times // subject.connections)  # POSTs per connection, rounded up
         driven = await drive(urls, subject.requests(min(needed, _MAX_PRESIGNED)), subject.expected, _SEND_TIMEOUT_S)
         subject.answered(driven.used)
         count -= len(driven.answers) * subject.expected.times

@@ -98,7 +98,8 @@ def bench_spine(tasks: int, modes: Sequence[str], progress: Console) -> SpineRes
             "plan.expired=0",
         ],
     )
-    results, records = [], list[TaskRecord]()
+    results = []
+    records: list[TaskRecord] = []
     for mode in modes:
         progress.print(f"bench spine: {tasks} tasks, {mode}", highlight=False)
         run = asyncio.run(_run_embedded(scenario) if mode == "embedded" else _run_processes(scenario, progress))
@@ -128,7 +129,7 @@ async def _run_processes(scenario: Scenario, progress: Console) -> _Run:
 
 
 async def _run_load(scenario: Scenario, urls: Mapping[int, str], store: BlockReader) -> _Run:
-    positions = {i: (server.x_m, server.y_m) for i in urls for server in [scenario.server(i)]}
+    positions = {i: (scenario.server(i).x_m, scenario.server(i).y_m) for i in urls}
     arrivals = draw_arrivals(scenario.fleet, scenario.plan, scenario.seed)
     run = await run_fleet(scenario.fleet, arrivals, scenario.seed, urls, positions)
     return run, latencies(read_events(store), run.records), await _executor_stages(list(urls.values()))
@@ -141,7 +142,8 @@ def _mode_result(mode: str, run: FleetRun, ledger: Sequence[Latency], executor: 
     settled_ms = [r.at_ms + r.seen_ms["ended"] for r in verified if r.state == "SETTLED"]
     order = ("admit", "order", "allocate", "transfer", "run", "hold", "certify", "settle", "deliver", "total")
     # The ledger's own "run" spans transfer, run and hold; the executors' histograms take it apart.
-    rows = {row.stage: row for row in [*(row for row in ledger if row.stage != "run"), *executor]}
+    rows = {row.stage: row for row in ledger if row.stage != "run"}
+    rows |= {row.stage: row for row in executor}
     return ModeResult(
         mode=mode,
         tasks=len(run.records),
@@ -190,7 +192,8 @@ def _quantile_ms(cumulative: Mapping[float, float], share: float) -> float:
 
 def _time_kernels(records: Sequence[TaskRecord]) -> list[Direct]:
     """Time each kernel of the run directly in the sandbox: the median of a few precompiled calls on a demo input."""
-    sandbox, results = Sandbox(), []
+    sandbox = Sandbox()
+    results = []
     delivered: dict[str, list[float]] = defaultdict(list)
     for record in records:
         if record.verified:

@@ -38,9 +38,8 @@ class Senders:
     async def with_deposits(cls, urls: Sequence[str], connections: int) -> "Senders":
         """Create and fund enough senders for `connections` single-lane connections."""
         sealing = SealingKey.generate()
-        wallets = [
-            Wallet(SigningKey(os.urandom(32)), sealing) for _ in range(-(-connections // _CONNECTIONS_PER_SENDER))
-        ]
+        count = -(-connections // _CONNECTIONS_PER_SENDER)  # rounded up
+        wallets = [Wallet(SigningKey(os.urandom(32)), sealing) for _ in range(count)]
         clients = [AsyncClient(urls, wallet) for wallet in wallets]
         await asyncio.gather(*(client.fund(1) for client in clients))
         await asyncio.gather(*(client.aclose() for client in clients))
@@ -49,7 +48,8 @@ class Senders:
     def lanes(self, connections: int, count: int) -> Sequence[Sequence[tuple[SigningKey, int]]]:
         """Reserve `count` new lanes for every connection. Return each connection's pairs of key and lane number."""
         sharers = _CONNECTIONS_PER_SENDER if count == 1 else 1
-        first_lane, self._next_lane = self._next_lane, self._next_lane + sharers * count
+        first_lane = self._next_lane
+        self._next_lane += sharers * count
         return [
             [(self._keys[i // sharers], first_lane + i % sharers * count + lane) for lane in range(count)]
             for i in range(connections)

@@ -56,7 +56,8 @@ class Injuries:
             down, paused, disk_full = (_affected_nodes(faults, kind) for kind in ("kill", "pause", "full_disk"))
             for node in down - self._down:
                 await self._nodes.kill(node)
-            starting, self._down = self._down - down, down
+            starting = self._down - down
+            self._down = down
             self._paused -= down | starting
             for node in self._paused - paused:
                 self._signal(node, signal.SIGCONT)

@@ -47,7 +47,9 @@ async def until_caught_up(nodes: NodeProcesses, timeout_s: float) -> list[str]:
 
     Return one message for each node that is not there after `timeout_s`; [] on success.
     """
-    deadline, height, behind = time.monotonic() + timeout_s, 0, ["no node answers"]
+    deadline = time.monotonic() + timeout_s
+    height = 0  # set by the first poll that gets an answer
+    behind = ["no node answers"]
     while behind and time.monotonic() < deadline:
         statuses = {status.server: status for status in await nodes.statuses()}
         height = height or max((status.committed_height for status in statuses.values()), default=0)
@@ -86,7 +88,7 @@ async def _prove(nodes: NodeProcesses, stores: Mapping[int, SqliteReader], run: 
     events, genesis = read_events(*stores.values()), nodes.genesis
     chain = RpcChain(nodes.chain_url, genesis.market_address)
     try:
-        money = await count_money(genesis, events, chain, [bytes.fromhex(on_ledger[2:]) for on_ledger in run.addresses])
+        money = await count_money(genesis, events, chain, [bytes.fromhex(address[2:]) for address in run.addresses])
     finally:
         await chain.close()
     losses = [
@@ -114,7 +116,8 @@ def lost_tasks(records: Sequence[TaskRecord], events: Sequence[TimedEvent]) -> I
 
     A client may have timed out before its task ended. The ledger alone then decides whether the task is finished.
     """
-    opened, settled = {e.offer_id for _, e in of_kind(events, TaskOpened)}, _settled_ids(events)
+    opened = {e.offer_id for _, e in of_kind(events, TaskOpened)}
+    settled = _settled_ids(events)
     for record in records:
         if record.task is None:
             continue
@@ -124,7 +127,7 @@ def lost_tasks(records: Sequence[TaskRecord], events: Sequence[TimedEvent]) -> I
             continue
         if record.verified is False and record.state == "SETTLED":
             yield f"task {record.task} was paid for a wrong result"
-        if (record.state, task in settled) in {("SETTLED", False), ("REFUNDED", True)}:
+        if (record.state == "SETTLED" and task not in settled) or (record.state == "REFUNDED" and task in settled):
             yield f"task {record.task}: its client was told that it is {record.state}, and the ledger says otherwise"
     for task in opened - settled - _refunded_ids(events):
         yield f"task 0x{task.hex()} is neither settled nor refunded"
@@ -146,7 +149,10 @@ def forks(stores: Mapping[int, SqliteReader]) -> Iterable[str]:
         while page := store.roots(after, _PAGE_SIZE):
             for height, block, root in page:
                 first_node, *expected = first_seen.setdefault(height, (node, block, root))
-                if expected != [block, root] and (differences := differences + 1) <= _MAX_FORKS_LISTED:
+                if expected == [block, root]:
+                    continue
+                differences += 1
+                if differences <= _MAX_FORKS_LISTED:
                     yield f"nodes {first_node} and {node} have different blocks or states at height {height}"
             after = page[-1][0]
 

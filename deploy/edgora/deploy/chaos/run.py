@@ -91,9 +91,11 @@ def run_chaos(scenario: Scenario, folder: Path | None, progress: Console) -> Cha
 
 
 async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResult:
-    machine, chaos, wires = Machine.now(), scenario.chaos, Wires()
-    fleet = scenario.fleet
-    fleet = lasting(fleet, 60 * fleet.rate_per_s, (chaos.seconds + _EXTRA_LOAD_S) / 60)
+    machine = Machine.now()
+    chaos = scenario.chaos
+    wires = Wires()
+    minutes = (chaos.seconds + _EXTRA_LOAD_S) / 60
+    fleet = lasting(scenario.fleet, 60 * scenario.fleet.rate_per_s, minutes)
     arrivals = draw_arrivals(fleet, scenario.plan, scenario.seed)
     started = time.monotonic()
 
@@ -101,7 +103,8 @@ async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResu
         progress.print(f"{time.monotonic() - started:7.1f} s  {line}", highlight=False, soft_wrap=True)
 
     async with node_processes(scenario, progress, allocators=False, folder=folder, wires=wires) as nodes:
-        injuries, first_change = Injuries(nodes, wires, folder, report), asyncio.Event()
+        injuries = Injuries(nodes, wires, folder, report)
+        first_change = asyncio.Event()
         tally = Counter[str]()
 
         def on_change(record: TaskRecord) -> None:
@@ -167,6 +170,5 @@ async def _inject_faults(chaos: Chaos, injuries: Injuries, tally: Counter[str], 
 
 def _describe_tally(tally: Counter[str]) -> str:
     labels = {"SEALING": "never accepted"}
-    return (
-        ", ".join(f"{n} {labels.get(state, state.lower())}" for state, n in sorted(tally.items())) or "none has ended"
-    )
+    counts = [f"{n} {labels.get(state, state.lower())}" for state, n in sorted(tally.items())]
+    return ", ".join(counts) or "none has ended"

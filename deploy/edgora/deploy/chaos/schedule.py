@@ -56,7 +56,8 @@ def _with_peers(fault: PlannedFault, nodes: Sequence[int]) -> PlannedFault:
 
 def _draw_faults(scenario: Scenario) -> Iterable[PlannedFault]:
     """Generate random faults. 75 % hit at most the f nodes that PBFT tolerates, 15 % hit f + 1, and 10 % hit all."""
-    rng, count, chaos = random.Random(f"chaos {scenario.seed}"), scenario.consortium.nodes, scenario.chaos
+    rng = random.Random(f"chaos {scenario.seed}")
+    count, chaos = scenario.consortium.nodes, scenario.chaos
     kinds = {kind: weight for kind, weight in _KIND_WEIGHTS.items() if kind != "full_disk" or sys.platform == "linux"}
     at_s = _FIRST_FAULT_S
     while at_s + _MIN_FAULT_S <= chaos.seconds:
@@ -64,9 +65,12 @@ def _draw_faults(scenario: Scenario) -> Iterable[PlannedFault]:
         for_s = min(round(chaos.every_s * rng.uniform(0.3, 1.5), 1), left_s)
         kind = rng.choices(list(kinds), list(kinds.values()))[0]
         roll = rng.random()
-        victim_count = (
-            count if roll < 0.1 else min(count, faulty(count) + 1) if roll < 0.25 else rng.randint(1, faulty(count))
-        )
+        if roll < 0.1:
+            victim_count = count
+        elif roll < 0.25:
+            victim_count = min(count, faulty(count) + 1)
+        else:
+            victim_count = rng.randint(1, faulty(count))
         nodes = tuple(sorted(rng.sample(range(count), victim_count)))
         fault = PlannedFault(at_s=round(at_s, 1), for_s=for_s, kind=kind, nodes=nodes)  # type: ignore[arg-type]
         others = [node for node in range(count) if node not in nodes]
@@ -84,7 +88,8 @@ def _draw_faults(scenario: Scenario) -> Iterable[PlannedFault]:
 
 def told(fault: PlannedFault) -> str:
     """Describe a fault in words."""
-    subject = f"node{'s' * (len(fault.nodes) > 1)} {', '.join(map(str, fault.nodes))}"
+    noun = "nodes" if len(fault.nodes) > 1 else "node"
+    subject = f"{noun} {', '.join(map(str, fault.nodes))}"
     peers = ", ".join(map(str, fault.peers))
     match fault.kind:
         case "kill":

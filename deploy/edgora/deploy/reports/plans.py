@@ -108,7 +108,8 @@ def _delivered_tasks(
     """Each UE's delivered tasks, with planned or with measured delays."""
     if wave.request is None:
         return []
-    servers, ran = {server.id: server for server in wave.request.servers}, []
+    servers = {server.id: server for server in wave.request.servers}
+    ran = []
     for user in wave.request.users:
         share = wave.plan.of(user.ue)
         outcomes = [r.followed for r in records if r.followed is not None and r.ue == ue_numbers[user.ue]]
@@ -122,12 +123,10 @@ def _delivered_tasks(
 
 def _wave_line(wave: Wave, records: Sequence[TaskRecord], ue_numbers: Mapping[str, int]) -> WaveLine:
     plan = wave.plan
-    planned, met = (
-        None
-        if wave.request is None
-        else reached(wave.request, _delivered_tasks(wave, records, ue_numbers, planned=planned))
-        for planned in (True, False)
-    )
+    planned = met = None
+    if wave.request is not None:
+        planned = reached(wave.request, _delivered_tasks(wave, records, ue_numbers, planned=True))
+        met = reached(wave.request, _delivered_tasks(wave, records, ue_numbers, planned=False))
     return WaveLine(
         wave=wave.number,
         at_ms=wave.at_ms,

@@ -173,9 +173,9 @@ def problems_of(
         if ledger != chain
     ]
     problems += [
-        f"round {record.round} was won by {record.value} wei, above its optimum {record.optimum}"
-        for record in rounds
-        if record.value > record.optimum
+        f"round {line.round} was won by {line.value} wei, above its optimum {line.optimum}"
+        for line in rounds
+        if line.value > line.optimum
     ]
     return problems
 

@@ -99,12 +99,14 @@ def compared(events: Sequence[TimedEvent], params: WorkParams) -> list[Compared]
     ]
     if not races:
         return []
+    # A lag is the part of a round's time that was not spent on hashing.
     lags = [e.took_ms - 1_000 * e.nonce / params.tries_per_s for e in won.values()]
     predictions = predict(races, max(statistics.median(lags), 0.0), _DRAWS)
     live = {"orphans": float(len(of_kind(events, WorkOrphaned)))}
     live["round ms"] = statistics.fmean(e.took_ms for e in won.values())
     for line in miner_lines(events):
         live |= {f"wins {line.server}": float(line.wins), f"reward {line.server}": float(line.reward_gwei)}
+    # Wins come first, then rewards, then the rest.
     names = sorted(live, key=lambda name: (name.split()[0] != "wins", name.split()[0] != "reward", name))
     rows = [_comparison(_label(name), live[name], predictions[name]) for name in names if name in predictions]
     return [*rows, *_compare_latency(events)]
@@ -124,7 +126,8 @@ def _compare_latency(events: Sequence[TimedEvent]) -> list[Compared]:
     keys = [key for key in actual_ms if key in expected_ms]
     if not keys:
         return []
-    rng, times = random.Random("latency"), [expected_ms[key] for key in keys]
+    rng = random.Random("latency")
+    times = [expected_ms[key] for key in keys]
     means = [statistics.fmean(rng.choices(times, k=len(times))) for _ in range(_DRAWS)]
     return [_comparison("task, ms, mean", statistics.fmean(actual_ms[key] for key in keys), Prediction.of(means))]
 
