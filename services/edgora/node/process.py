@@ -83,7 +83,7 @@ def end_signal() -> asyncio.Event:
 
 
 async def ended(stop: asyncio.Event, *jobs: Awaitable[None]) -> None:
-    """Wait until `enough` is set or one of `works` finishes. If that work raised an error, raise it here."""
+    """Wait until `stop` is set or one of `jobs` finishes. If that job raised an error, raise it here."""
     awaitables: list[Awaitable[object]] = [stop.wait(), *jobs]
     futures = [asyncio.ensure_future(awaitable) for awaitable in awaitables]
     try:

@@ -15,7 +15,7 @@ AGAIN_S = 5
 
 
 class Shares:
-    """Tracks how much of the capacity `room` each client holds.
+    """Tracks how much of `capacity` each client holds.
 
     The caller identifies a client by its authenticated account (bytes) or its network address (str).
     """
