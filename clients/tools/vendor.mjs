@@ -1,35 +1,39 @@
-// Writes what the client in JavaScript holds of others: library files from node_modules, and the shipped kernels as a module.
+// Copies libraries from node_modules into the JavaScript client and the board, and writes the shipped kernels as a module.
 //
 //   node clients/tools/vendor.mjs            writes them
 //   node clients/tools/vendor.mjs --check    says what differs; make check runs it
 
 import { createHash } from "node:crypto";
 import { mkdirSync, readFileSync, readdirSync, writeFileSync } from "node:fs";
+import { basename } from "node:path";
 import { fileURLToPath } from "node:url";
 
 const ROOT = new URL("../../", import.meta.url);
-const CLIENT = new URL("clients/edgora/js/", ROOT);
+const PACKAGE = new URL("clients/edgora/", ROOT);
 const KERNELS = new URL("services/edgora/wire/kernels/", ROOT);
 const LIBRARIES = {
-  "@noble/secp256k1": ["index.js", "index.d.ts", "LICENSE"],
-  "@noble/hashes": ["sha3.js", "sha3.d.ts", "utils.js", "utils.d.ts", "_u64.js", "_u64.d.ts", "LICENSE"],
+  "js/vendor": {
+    "@noble/secp256k1": ["index.js", "index.d.ts", "LICENSE"],
+    "@noble/hashes": ["sha3.js", "sha3.d.ts", "utils.js", "utils.d.ts", "_u64.js", "_u64.d.ts", "LICENSE"],
+  },
+  "board/static/vendor": { uplot: ["dist/uPlot.esm.js", "dist/uPlot.min.css", "LICENSE"] },
 };
 
-/** @returns {Map<string, Buffer | string>} path in the client's folder, and content */
-function made() {
+/** @returns {Map<string, Buffer | string>} path and content of each file of one vendor folder */
+function vendorFiles(folder, libraries) {
   const files = new Map();
   const rows = [];
-  for (const [library, names] of Object.entries(LIBRARIES)) {
+  for (const [library, names] of Object.entries(libraries)) {
     const source = new URL(`node_modules/${library}/`, ROOT);
     const { version, license } = JSON.parse(readFileSync(new URL("package.json", source), "utf8"));
     for (const name of names) {
       const content = readFileSync(new URL(name, source));
-      const place = `${library.replace("@", "").replace("/", "-")}/${name}`;
-      files.set(`vendor/${place}`, content);
+      const place = `${library.replace("@", "").replace("/", "-")}/${basename(name)}`;
+      files.set(`${folder}/${place}`, content);
       rows.push(`| ${place} | ${version} | ${license} | ${createHash("sha256").update(content).digest("hex")} |`);
     }
   }
-  files.set("vendor/README.md", `# Libraries of others
+  return files.set(`${folder}/README.md`, `# Libraries of others
 
 Copied from npm, unchanged, by \`clients/tools/vendor.mjs\`; \`make check\` compares them.
 
@@ -37,12 +41,17 @@ Copied from npm, unchanged, by \`clients/tools/vendor.mjs\`; \`make check\` comp
 |---|---|---|---|
 ${rows.join("\n")}
 `);
+}
+
+/** @returns {Map<string, Buffer | string>} path below clients/edgora, and content */
+function expectedFiles() {
+  const files = new Map(Object.entries(LIBRARIES).flatMap(([folder, libraries]) => [...vendorFiles(folder, libraries)]));
   const kernels = readdirSync(KERNELS).filter((name) => name.endsWith(".json")).sort().map((name) => {
     const manifest = JSON.parse(readFileSync(new URL(name, KERNELS), "utf8"));
     const wasm = readFileSync(new URL(name.replace(".json", ".wasm"), KERNELS)).toString("base64");
     return `  ${manifest.name}: ${JSON.stringify({ ...manifest, wasm })},\n`;
   });
-  files.set("shipped.js", `// Made by clients/tools/vendor.mjs from services/edgora/wire/kernels.
+  files.set("js/shipped.js", `// Made by clients/tools/vendor.mjs from services/edgora/wire/kernels.
 
 /** @type {Record<string, import("./manifest.js").Manifest & {wasm: string}>} */
 export const SHIPPED = {
@@ -52,8 +61,8 @@ ${kernels.join("")}};
 }
 
 const old = [];
-for (const [name, content] of made()) {
-  const place = new URL(name, CLIENT);
+for (const [name, content] of expectedFiles()) {
+  const place = new URL(name, PACKAGE);
   if (process.argv.includes("--check")) {
     let now = null;
     try {

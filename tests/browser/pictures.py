@@ -95,7 +95,7 @@ def take(folder: Path) -> None:
             ("round", f"round/{busy['round']}", "text=proven bound"),
             ("market", "market", "main a[href^='#/round/']"),
             ("ledger", "ledger", "main a[href^='#/block/']"),
-            ("servers", "servers", "main td"),
+            ("servers", "servers", "main .plot-canvas canvas"),
         ):
             _show(page, f"{platform.url}/#/{tail}")
             expect(page.locator(wait).first).to_be_visible(timeout=30_000)

@@ -11,6 +11,7 @@ import pytest
 from playwright.sync_api import Locator, Page, expect
 
 from board_platform import BoardPlatform
+from browser import canvas
 
 pytestmark = pytest.mark.browser
 PAID = {"FINAL", "CERTIFIED", "SETTLED"}
@@ -18,11 +19,6 @@ PAID = {"FINAL", "CERTIFIED", "SETTLED"}
 
 def plot(page: Page, title: str) -> Locator:
     return page.locator("figure.plot", has=page.locator("figcaption", has_text=title))
-
-
-def drawn(figure: Locator, shape: str) -> Locator:
-    """The first of a plot's shapes. The legend beside the drawing has the same shapes before there is any data."""
-    return figure.locator(f".plot-canvas {shape}").first
 
 
 def data_of(page: Page, figure: Locator) -> list[dict[str, str]]:
@@ -56,9 +52,9 @@ def values_along(figure: Locator) -> list[str]:
         slider.focus();
         press('Home');
         return Array.from({ length: Number(slider.getAttribute('aria-valuemax')) + 1 }, () => {
-            const words = slider.getAttribute('aria-valuetext');
+            const text = slider.getAttribute('aria-valuetext');
             press('ArrowRight');
-            return words;
+            return text;
         });
     }""")
     return found
@@ -143,8 +139,8 @@ def test_utility_is_plotted_as_it_was(platform: BoardPlatform, page: Page) -> No
                 assert int(row[f"{proposal['policy']}_wei"]) >= int(proposal["value"])
     read = values_along(figure)
     assert len(read) == len({r["closed_ms"] for r in closed})
-    for words, truth in zip(read, closed, strict=False):
-        assert f"greedy (built in) {shown(int(truth['greedy_value']) / 1e9)} gwei" in words
+    for text, truth in zip(read, closed, strict=False):
+        assert f"greedy (built in) {shown(int(truth['greedy_value']) / 1e9)} gwei" in text
     figure.get_by_text("values as a table").click()
     cells = figure.locator("table tbody tr").first.locator("td")
     expect(cells).to_have_text(list(rows[0].values()))
@@ -154,7 +150,7 @@ def test_a_plots_table_stays_under_its_reader(platform: BoardPlatform, page: Pag
     """The page updates each few seconds; focus, selection and scroll are the reader's."""
     page.goto(f"{platform.url}/#/market")
     figure = plot(page, "Utility of each round")
-    expect(drawn(figure, "path.plot-line")).to_be_attached()
+    canvas.wait_for_series(figure)
     summary = figure.get_by_text("values as a table")
     summary.press("Enter")
     row = figure.locator("table tbody tr").last
@@ -200,7 +196,7 @@ def test_spending_and_gas_equal_tasks_and_batches(
 ) -> None:
     page.goto(f"{platform.url}/#/market")
     spending = plot(page, "UEs' spending")
-    expect(drawn(spending, "rect.plot-bar")).to_be_attached()
+    canvas.wait_for_series(spending)
     sums: dict[str, tuple[int, int]] = {}
     for task in everything(platform, "/v1/tasks"):
         count, charged = sums.get(task["offer"]["ue"], (0, 0))
@@ -293,9 +289,9 @@ def test_servers_show_load_earnings_and_reputation(
         assert {name: int(row[name]) for name in ("done", "late", "failed", "disputed")} == {
             name: server["reputation"][name] for name in ("done", "late", "failed", "disputed")
         }
-    held = plot(page, "Tasks held")
-    expect(drawn(held, "path.plot-line")).to_be_attached()
-    last = values_along(held)[-1]
+    tasks = plot(page, "Tasks held")
+    canvas.wait_for_series(tasks)
+    last = values_along(tasks)[-1]
     for server in truth:
         if f"server {server['id']} " in last:
             assert f"server {server['id']} {server['tasks']}" in last, "the curve ends where the server is now"
@@ -305,12 +301,14 @@ def test_servers_show_load_earnings_and_reputation(
 def test_plots_keep_their_text_readable_on_a_phone(
     platform: BoardPlatform, page: Page, shot: Callable[[str], Path]
 ) -> None:
+    canvas.record(page)
     page.set_viewport_size({"width": 360, "height": 740})
     page.goto(f"{platform.url}/#/market")
     figure = plot(page, "Utility of each round")
-    expect(drawn(figure, "path.plot-line")).to_be_attached()
-    assert figure.locator("svg").first.evaluate("drawing => drawing.getBoundingClientRect().right") <= 360
-    heights = "ticks => ticks.map(tick => tick.getBoundingClientRect().height)"
-    assert min(figure.locator("text.plot-tick").evaluate_all(heights)) >= 10
+    canvas.wait_for_series(figure)
+    assert figure.evaluate("figure => figure.querySelector('.plot-canvas canvas').getBoundingClientRect().right") <= 360
+    texts = canvas.calls(figure, "fillText")
+    assert len(texts) > 4, "two labels, and ticks"
+    assert min(text["height"] for text in texts) >= 10
     assert page.evaluate("document.documentElement.scrollWidth") <= 360
     shot("market-phone")

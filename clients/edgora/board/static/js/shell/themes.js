@@ -3,9 +3,21 @@
 import { announce, say } from "../dom.js";
 
 const dark = matchMedia("(prefers-color-scheme: dark)");
+const forced = matchMedia("(forced-colors: active)");
 
 function currentTheme() {
   return document.documentElement.dataset.theme ?? (dark.matches ? "dark" : "light");
+}
+
+// Call `listener` whenever the page's colours may have changed. Return a function that stops this.
+export function onThemeChange(listener) {
+  const observer = new MutationObserver(listener);
+  observer.observe(document.documentElement, { attributeFilter: ["data-theme"] });
+  for (const query of [dark, forced]) query.addEventListener("change", listener);
+  return () => {
+    observer.disconnect();
+    for (const query of [dark, forced]) query.removeEventListener("change", listener);
+  };
 }
 
 export function themeButton(button) {

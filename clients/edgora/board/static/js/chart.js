@@ -1,0 +1,128 @@
+// The drawing of a plot (plot.js): an element that configures uPlot and destroys it when it leaves the page.
+
+import uPlot from "../vendor/uplot/uPlot.esm.js";
+import { clear, h } from "./dom.js";
+import { clockText, figure } from "./formats.js";
+import { legendSample, markers, readColours, seriesStyle } from "./series.js";
+import { onThemeChange } from "./shell/themes.js";
+
+const Y_AXIS = 68; // px, with its label
+const WIDEST_BAR = 48; // px
+// Steps between y ticks. uPlot would also take 2.5, which needs one more digit.
+const Y_STEPS = Array.from({ length: 30 }, (_, at) => [1, 2, 5].map((factor) => Number(`${factor}e${at - 12}`))).flat();
+
+function yRange(min, max, zero) {
+  if (!min && !max) return [0, 1];
+  if (zero) return uPlot.rangeNum(Math.min(0, min), Math.max(0, max), 0.05, true);
+  // The ticks of a narrower range would need more digits than `figure` prints.
+  const margin = Math.abs(max) / (figure(min) === figure(max) ? 10 : 2000);
+  return uPlot.rangeNum(min - margin, max + margin, 0.05, true);
+}
+
+function lineOptions({ series, time, step }, columns, styles) {
+  const [first, last] = [columns[0][0], columns[0].at(-1)];
+  const margin = first < last ? 0 : time ? 5_000 : 1;
+  return {
+    data: columns,
+    xScale: { time: Boolean(time), range: [first - margin, last + margin] },
+    xAxis: { space: 90, values: (_, ticks, _axis, _space, tickStep) => ticks.map((x) => (time ? clockText(x, tickStep) : figure(x))) },
+    series: styles.map(({ colour, dash, shape }, index) => ({
+      stroke: colour, width: 2, dash, paths: step ? uPlot.paths.stepped({ align: 1 }) : uPlot.paths.linear(),
+      points: { show: true, width: 1.5, fill: colour, paths: (u) => markers(u, series[index].points, shape) },
+    })),
+  };
+}
+
+function barOptions({ names }, columns, styles, width) {
+  const xs = names.map((_, at) => at);
+  const groupWidth = width / names.length;
+  const size = Math.min(0.8 / styles.length, WIDEST_BAR / groupWidth); // in x units: a group is 1 wide
+  const longest = Math.max(...names.map((name) => name.length));
+  const slanted = longest * 7.5 > groupWidth ? { rotate: 40, size: Math.min(92, 24 + longest * 5) } : {};
+  const disp = { x0: { unit: 1, values: (_, series) => xs.map((x) => x + (series - 1 - styles.length / 2) * size) }, size: { unit: 1, values: () => [size] } };
+  return {
+    data: [xs, ...columns.slice(1).map((values) => xs.map((x) => values[x] || null))],
+    xScale: { time: false, range: [-0.5, names.length - 0.5] },
+    xAxis: { space: 1, splits: xs, values: () => names, ...slanted },
+    series: styles.map(({ colour, fill }) => ({ stroke: colour, fill, width: 1, paths: uPlot.paths.bars({ disp }), points: { show: false } })),
+  };
+}
+
+export class Chart extends HTMLElement {
+  // `redraw` is called when the element enters the page and when its width or the theme changes.
+  constructor(redraw, onResize) {
+    super();
+    this.redraw = redraw;
+    this.observer = new ResizeObserver(() => {
+      if (Math.abs(this.clientWidth - this.width) <= 1) return;
+      onResize();
+      redraw();
+    });
+  }
+
+  connectedCallback() {
+    this.observer.observe(this);
+    this.stopWatchingTheme = onThemeChange(this.redraw);
+    this.redraw();
+  }
+
+  disconnectedCallback() {
+    this.observer.disconnect();
+    this.stopWatchingTheme();
+    this.destroy();
+  }
+
+  destroy() {
+    this.plot?.destroy();
+    this.plot = null;
+  }
+
+  // Draw at the real pixel width, so that text keeps its size on a phone. Return a legend sample for each series.
+  draw(spec, columns) {
+    this.width = this.clientWidth;
+    this.bars = Boolean(spec.bars);
+    const colours = readColours(this);
+    const styles = spec.series.map(({ style }, index) => seriesStyle(style ?? index, colours));
+    this.destroy();
+    clear(this, columns[0].length ? null : h("p", {}, spec.empty));
+    if (columns[0].length) this.plot = this.createPlot(spec, columns, styles, colours);
+    return styles.map((style) => legendSample(style, this.bars));
+  }
+
+  createPlot(spec, columns, styles, { ink, grid }) {
+    const width = Math.max(240, this.width);
+    const right = this.bars ? 14 : 28; // room for half of the last tick's text
+    const { data, xScale, xAxis, series } = (this.bars ? barOptions : lineOptions)(spec, columns, styles, width - Y_AXIS - right);
+    const { fontFamily } = getComputedStyle(this);
+    const line = { show: true, stroke: ink, width: 1, size: 4 };
+    const axis = { stroke: ink, font: `12px ${fontFamily}`, labelFont: `600 12px ${fontFamily}`, labelSize: 18, gap: 3, border: line, ticks: line };
+    return new uPlot({
+      width, height: 260, padding: [12, right, 0, 0], ms: 1, legend: { show: false }, series: [{}, ...series],
+      scales: { x: xScale, y: { range: (_, min, max) => yRange(min, max, spec.zero ?? true) } },
+      axes: [
+        { ...axis, label: spec.xLabel, size: 28, grid: { show: false }, ...xAxis },
+        { ...axis, label: spec.yLabel, size: Y_AXIS - 18, grid: { stroke: grid, width: 1 }, values: (_, ticks) => ticks.map(figure), incrs: Y_STEPS.filter((step) => step >= 1 || !spec.whole) },
+      ],
+      cursor: { y: false, dataIdx: (_, _series, index) => index, points: { size: 14, width: 2.5, fill: "transparent" } },
+      hooks: { ready: [() => this.setCursor(this.cursorIndex)] },
+    }, data, this);
+  }
+
+  // Return the index of the x value nearest to a pointer, or null if nothing is drawn.
+  indexAt(clientX) {
+    return this.plot?.posToIdx(clientX - this.plot.over.getBoundingClientRect().left) ?? null;
+  }
+
+  // Mark the x value at `index`, or none if it is null. uPlot draws in a microtask, and calls this again when it is ready.
+  setCursor(index) {
+    this.cursorIndex = index;
+    const { plot } = this;
+    if (!plot?.status) return;
+    const left = index === null ? -10 : plot.valToPos(plot.data[0][index], "x");
+    const width = index === null ? 0 : plot.over.clientWidth / plot.data[0].length;
+    if (this.bars) plot.setSelect({ left: left - width / 2, width, top: 0, height: plot.over.clientHeight });
+    else plot.setCursor({ left, top: 0 });
+  }
+}
+
+customElements.define("plot-chart", Chart);
