@@ -20,9 +20,8 @@ REMEMBERED_MS = 30_000
 def movable(core: Execution, server: int) -> list[Task]:
     """The tasks of a server that others could take now."""
     tasks = (core.state.tasks[offer_id] for offer_id in core.state.assigned)
-    server_tasks = sorted(
-        (task for task in tasks if task.executor == server and not task.reopened), key=lambda task: task.order
-    )
+    server_tasks = [task for task in tasks if task.executor == server and not task.reopened]
+    server_tasks.sort(key=lambda task: task.order)
     return [task for task in server_tasks if lifecycle.another_pair_ok(core, task, server)]
 
 

@@ -53,7 +53,8 @@ _DISPUTE_WINDOW_MS = 2_000
 
 
 def file_result(core: Execution, given: ExecutorFiling) -> None:
-    task, payload, code = given.task, given.filing, ResultCode(given.filing.code)
+    task, payload = given.task, given.filing
+    code = ResultCode(payload.code)
     executor = task.executor
     assert executor is not None
     filing = Filing(code, payload.result_digest, payload.fuel_used)

@@ -69,11 +69,8 @@ def draw_auditors(core: Execution, task: Task, number: int, seed: bytes, witness
         drawn.append(Auditor(server.id, number, by_ms, weight))
         core.state.put_server(replace(server, used=server.used + weight))
     ends_ms = max((a.by_ms for a in drawn), default=core.now_ms + _offline_grace_ms(core))
-    core.state.put_task(
-        replace(
-            task, audit=replace(audit, number=number, seed=seed, ends_ms=ends_ms, auditors=(*audit.auditors, *drawn))
-        )
-    )
+    audit = replace(audit, number=number, seed=seed, ends_ms=ends_ms, auditors=(*audit.auditors, *drawn))
+    core.state.put_task(replace(task, audit=audit))
     parts = tuple(events.AuditorDrawn(a.server, a.by_ms) for a in drawn)
     core.emit(events.AuditDrawn(task.offer_id, number, witness, audited=True, auditors=parts))
 

@@ -145,8 +145,9 @@ def result(core: Execution, sender: bytes, filing: ResultHash) -> ExecutorFiling
     if task is None:
         raise Refusal(Code.TASK_UNKNOWN)
     require(filing.fuel_used <= task.offer.fuel_limit, Code.FUEL_OVER, filing.fuel_used, task.offer.fuel_limit)
-    by_executor = task.executor == server.id
-    return (_check_executor_filing if by_executor else _check_audit_filing)(core, server, task, filing)
+    if task.executor == server.id:
+        return _check_executor_filing(core, server, task, filing)
+    return _check_audit_filing(core, server, task, filing)
 
 
 def _check_executor_filing(core: Execution, server: Server, task: Task, filing: ResultHash) -> ExecutorFiling:
@@ -160,7 +161,8 @@ def _check_executor_filing(core: Execution, server: Server, task: Task, filing: 
         raise Refusal(Code.AUDIT_FORM)
     seen = _held(core, server, filing, filing.cipher_digest)
     require(len(seen) > core.f, Code.HELD_SHORT, len(seen), core.f + 1)
-    done_ms, run_key = min(core.now_ms, max(seen.values())), None
+    done_ms = min(core.now_ms, max(seen.values()))
+    run_key = None
     if core.version >= 2:
         run_key = _recover_run_key(core, server, filing)
         require(run_key is not None, Code.AUDIT_FORM)
@@ -199,10 +201,9 @@ def _check_audit_filing(core: Execution, server: Server, task: Task, filing: Res
     require(filing.code in AUDITOR_CODES, Code.RESULT_CODE, filing.code)
     needs_proof = filing.code in PAID_CODES and task.offer_id in core.state.proofs
     run_key = _recover_run_key(core, server, filing) if needs_proof else None
-    well_formed = (
-        filing.cipher_digest is None and len(filing.held) == needs_proof and needs_proof == (run_key is not None)
-    )
-    require(well_formed, Code.AUDIT_FORM)
+    # In an auditor's filing, `held` carries the proof of its run if one is needed, and nothing else.
+    held_ok = (len(filing.held) == 1 and run_key is not None) if needs_proof else not filing.held
+    require(filing.cipher_digest is None and held_ok, Code.AUDIT_FORM)
     for auditor in drawn:
         if not auditor.closed and core.now_ms <= auditor.by_ms:
             return AuditFiling(task, filing, auditor, run_key)
@@ -239,10 +240,8 @@ def dispute(core: Execution, sender: bytes, payload: Dispute) -> Task:
     task = _sender_task(core, sender, payload.offer_id)
     require(task.state == TaskState.DONE, Code.NOT_DISPUTABLE, task.state)
     disputed_tasks = (core.state.tasks[offer_id] for offer_id in core.state.disputes.ordered())
-    require(
-        not any(other.offer.ue == sender and _has_underpaid_auditors(core, other) for other in disputed_tasks),
-        Code.DISPUTE_UNPAID,
-    )
+    has_underpaid = any(other.offer.ue == sender and _has_underpaid_auditors(core, other) for other in disputed_tasks)
+    require(not has_underpaid, Code.DISPUTE_UNPAID)
     return task
 
 

@@ -183,18 +183,16 @@ class Execution:
     def least_ms(self, fuel: int, input_octets: int, output_octets: int, source: int) -> int:
         """The shortest time in which any server with an advert could finish such a task; 0 if there is no advert."""
         source_server = self.state.servers.get(source)
-        forward_ms = (
-            transfer_ms(input_octets, source_server.advert.uplink)
-            if source_server is not None and source_server.advert
-            else 0
-        )
+        forward_ms = 0
+        if source_server is not None and source_server.advert:
+            forward_ms = transfer_ms(input_octets, source_server.advert.uplink)
         return min(
             (
-                run_ms(fuel, advert.speed)
-                + transfer_ms(output_octets, advert.uplink)
-                + (forward_ms if i != source else 0)
-                for i, advert in ((server.id, server.advert) for server in self.state.servers.values())
-                if advert is not None
+                run_ms(fuel, server.advert.speed)
+                + transfer_ms(output_octets, server.advert.uplink)
+                + (forward_ms if server.id != source else 0)
+                for server in self.state.servers.values()
+                if server.advert is not None
             ),
             default=0,
         )
@@ -229,9 +227,8 @@ class Execution:
     def chain_seen_ms(self) -> int:
         """The latest time since which a quorum of validators has reported a chain head; 0 if no quorum ever has."""
         heads = self.state.heads
-        report_times = sorted(
-            (heads[i].filed_ms for i in heads.ordered() if self.place_of(i) is not None), reverse=True
-        )
+        report_times = [heads[server].filed_ms for server in heads.ordered() if self.place_of(server) is not None]
+        report_times.sort(reverse=True)
         return report_times[self.q - 1] if len(report_times) >= self.q else 0
 
     def chain_seen(self) -> bool:

@@ -71,19 +71,14 @@ class SettlementDuty(NamedTuple):
 
 def runs_owed(market: Market, server: int) -> list[RunDuty]:
     """Tasks to run, the most urgent deadline first."""
-    file_ms = market.params.file_ms
-    owed = [
-        RunDuty(
-            task.offer_id,
-            task.offer,
-            task.assigned_ms,
-            task.expected_ms,
-            min(task.file_by_ms or task.offer.deadline_ms + file_ms, task.offer.deadline_ms + file_ms),
-            task.withheld,
-        )
-        for task in market.tasks(TaskState.ASSIGNED)
-        if task.executor == server
-    ]
+    owed = []
+    for task in market.tasks(TaskState.ASSIGNED):
+        if task.executor == server:
+            closes_ms = task.offer.deadline_ms + market.params.file_ms
+            file_by_ms = min(task.file_by_ms or closes_ms, closes_ms)
+            owed.append(
+                RunDuty(task.offer_id, task.offer, task.assigned_ms, task.expected_ms, file_by_ms, task.withheld)
+            )
     return sorted(owed, key=lambda duty: (duty.offer.deadline_ms, duty.offer_id))
 
 

@@ -62,7 +62,8 @@ def check_attestation(core: Execution, server: Server, fact: ChainFact) -> None:
     content = _content_hash(fact)
     own_content = next((a.content for a in record.attestations if a.server == server.id), None)
     require(own_content != content, Code.FACT_GIVEN)
-    require((record.applied or own_content or content) == content, Code.FACT_CONFLICT)
+    earlier_content = record.applied or own_content
+    require(earlier_content is None or earlier_content == content, Code.FACT_CONFLICT)
 
 
 def attest(core: Execution, server: Server, fact: ChainFact) -> None:

@@ -39,13 +39,8 @@ def check_offer(core: Execution, offer: Offer) -> None:
         return
     require(not by_lock(offer), Code.LOCK_UNPRICED)
     min_pay, max_pay = least_pay(core.params, core.founders), maximum(offer)
-    require(
-        max_pay >= min_pay,
-        Code.TASK_TOO_SMALL,
-        gwei_down(max_pay),
-        gwei_up(min_pay),
-        ceil_div(min_pay, 1000 * offer.fuel_limit),
-    )
+    min_price = ceil_div(min_pay, 1000 * offer.fuel_limit)
+    require(max_pay >= min_pay, Code.TASK_TOO_SMALL, gwei_down(max_pay), gwei_up(min_pay), min_price)
 
 
 def payee(core: Execution, batch_id: int) -> int:

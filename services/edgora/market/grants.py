@@ -68,8 +68,9 @@ def check(params: WorkParams, miners: Sequence[Trust], proposal: GrantsPayload) 
     for (server, power), (_, trust) in zip(proposal.grants, miners, strict=True):
         max_power = limit(params, trust)
         require(params.least <= power <= max_power, Code.GRANT_LIMIT, server, params.least, max_power, power)
-    total, max_power = sum(power for _, power in proposal.grants), budget(params, len(miners))
-    require(total <= max_power, Code.GRANTS_BUDGET, total, max_power)
+    total = sum(power for _, power in proposal.grants)
+    max_total = budget(params, len(miners))
+    require(total <= max_total, Code.GRANTS_BUDGET, total, max_total)
     return score(proposal.grants, miners)
 
 
@@ -104,11 +105,11 @@ def choose(core: Execution, params: WorkParams, miners: Sequence[Trust]) -> Chos
     grants = tuple(grant for grant in best.grants if grant[0] in miner_ids)
     if grants:
         return best._replace(grants=grants)
-    default_grants = built_in(
-        params, miners
-    )  # all earlier miners have left, and a round without grants would never end
+    # All earlier miners have left, and a round without grants would never end.
+    default_grants = built_in(params, miners)
     return ChosenGrants(None, BUILT_IN, default_grants, score(default_grants, miners))
 
 
 def _rank(params: WorkParams, chosen: ChosenGrants) -> tuple[bool, int]:
-    return chosen.proposer is not None and bool(params.prefer) and chosen.policy == params.prefer, chosen.score
+    preferred = chosen.proposer is not None and bool(params.prefer) and chosen.policy == params.prefer
+    return preferred, chosen.score

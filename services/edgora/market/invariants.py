@@ -100,9 +100,9 @@ def _check_reservations(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
             reserved[task.offer.ue] = reserved.get(task.offer.ue, 0) + maximum(task) + most_gas(market)
             unfinished[task.offer.ue] = unfinished.get(task.offer.ue, 0) + 1
     for account in market.accounts():
-        expected = reserved.pop(account.ue, 0)
-        if account.reserved != expected or account.unfinished != unfinished.get(account.ue, 0):
-            yield f"J3: account {account.ue.hex()[:8]} reserves {account.reserved}, its unfinished tasks need {expected}"
+        needed = reserved.pop(account.ue, 0)
+        if account.reserved != needed or account.unfinished != unfinished.get(account.ue, 0):
+            yield f"J3: account {account.ue.hex()[:8]} reserves {account.reserved}, its unfinished tasks need {needed}"
     for ue in reserved:
         yield f"J3: unfinished tasks of {ue.hex()[:8]}, which has no account"
 
@@ -123,9 +123,8 @@ def _task(market: Market, task: Task) -> Iterator[str]:
         yield f"J1: still open, {deadline} cannot be met at {now}"
     if task.state == S.ASSIGNED and now > deadline + params.file_ms:
         yield f"J1: still assigned, filing closed at {deadline + params.file_ms}"
-    if task.state in {S.OPEN, S.ASSIGNED, S.DONE} and now >= deadline + params.file_ms + 2 * (
-        params.draw_ms + params.audit_max_ms
-    ):
+    resolved_ms = deadline + params.file_ms + 2 * (params.draw_ms + params.audit_max_ms)
+    if task.state in {S.OPEN, S.ASSIGNED, S.DONE} and now >= resolved_ms:
         yield "J6: neither FINAL nor ended when it could become payable"
     if task.state in _PAID_PATH | {S.DONE}:
         if task.result is None:
@@ -288,16 +287,16 @@ class Watch:
         f = faulty(self._market.core.validators)
         if len(set(event.agreeing)) < f + 1:
             yield f"J4: a verdict of {len(event.agreeing)} filings, {f + 1} are needed"
-        params, fine_due = self._market.params, self._market.params.audit_pay
+        params = self._market.params
+        fine_due = params.audit_pay
         if self._market.core.version >= 2:  # twice the possible gain of a lie, divided by the audit rate
             fine_due = max(fine_due, 20_000 * self._max_costs[event.offer_id] // (params.audit_bps or 1))
         for server in event.against:
             fines = [from_u96(part.wei) for part in event.penalties if part.server == server]
             if sum(fines) != fine_due:
                 yield f"J4: server {server} is fined {sum(fines)} wei, {fine_due} are due"
-            if sum(from_u96(part.wei) for part in event.penalties if part.to is not None) > params.audit_pay * len(
-                event.against
-            ):
+            auditors_pay = sum(from_u96(part.wei) for part in event.penalties if part.to is not None)
+            if auditors_pay > params.audit_pay * len(event.against):
                 yield "J4: auditors get more than audit_pay"
         task = self._market.task(event.offer_id)
         paid_to = {part.to for part in event.penalties} - {None}
@@ -349,9 +348,8 @@ class Watch:
                 yield f"J5: round {event.round} took {winning_value} wei and had {best}"
             if not any(part.dropped for part in event.accepted):
                 best_accepted = max(self._accepted.values(), default=0)
-                if winning_value < best_accepted and all(
-                    self._accepted.get(p.server) == from_u128(p.value) for p in event.accepted
-                ):
+                values_match = all(self._accepted.get(part.server) == from_u128(part.value) for part in event.accepted)
+                if winning_value < best_accepted and values_match:
                     yield f"J5: round {event.round} took {winning_value} wei, a proposal was worth {best_accepted}"
         self._instance, self._accepted = None, {}
 
@@ -371,11 +369,8 @@ class Watch:
             before = self._accounts.get(ue) or Account(ue)
             if ue not in senders and (after.reserved > before.reserved or after.voucher != before.voucher):
                 yield f"J8: account {ue.hex()[:8]} was charged without an offer of its own"
-            if not has_chain_fact and (after.balance, after.spent, after.exit_at_s) != (
-                before.balance,
-                before.spent,
-                before.exit_at_s,
-            ):
+            moved = (after.balance, after.spent, after.exit_at_s) != (before.balance, before.spent, before.exit_at_s)
+            if moved and not has_chain_fact:
                 yield f"J8: the money of {ue.hex()[:8]} moved without a fact of the chain"
             if after.spent < before.spent:
                 yield f"J4: the spent total of {ue.hex()[:8]} decreased"
@@ -388,7 +383,10 @@ class Watch:
         view = self._market.batch()
         after = (view.record.id, view.record.payload) if view is not None else None
         before, self._frozen = self._frozen, after
-        if before is not None and after is not None and after[0] == before[0] and after[1] != before[1]:
-            yield f"J4: batch {after[0]} changed after it was frozen"
-        if before is not None and after is not None and after[0] not in {before[0], before[0] + 1}:
-            yield f"J4: batch {after[0]} follows batch {before[0]}"
+        if before is None or after is None:
+            return
+        (old_id, old_payload), (new_id, new_payload) = before, after
+        if new_id == old_id and new_payload != old_payload:
+            yield f"J4: batch {new_id} changed after it was frozen"
+        if new_id not in {old_id, old_id + 1}:
+            yield f"J4: batch {new_id} follows batch {old_id}"

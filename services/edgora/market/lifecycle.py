@@ -210,25 +210,18 @@ def assign(core: Execution, task: Task, executor: int, round_: int, weight: int,
         )
     )
     closes_ms = task.offer.deadline_ms + params.file_ms
-    core.emit(
-        events.TaskAssigned(task.offer_id, executor, round_, expected_ms, min(file_by or closes_ms, closes_ms), weight)
-    )
+    due_ms = min(file_by or closes_ms, closes_ms)
+    core.emit(events.TaskAssigned(task.offer_id, executor, round_, expected_ms, due_ms, weight))
 
 
 def another_pair_ok(core: Execution, task: Task, without: int) -> bool:
     """Whether a live server other than `without` could take the task in the next round."""
     view = core.as_open(replace(task, excluded=(*task.excluded, without)))
     sellers = {seller.id: seller for seller in core.sellers()}
+    source = sellers.get(view.source)
     round_close_ms = core.now_ms + core.params.proposal_ms
     return any(
-        pair_ok(
-            view,
-            seller,
-            sellers.get(view.source),
-            now_ms=round_close_ms,
-            slack_ms=core.params.slack_ms,
-            room=room_of(seller),
-        )
+        pair_ok(view, seller, source, now_ms=round_close_ms, slack_ms=core.params.slack_ms, room=room_of(seller))
         for seller in sellers.values()
     )
 

@@ -117,7 +117,8 @@ class Market(MarketView):
 
     def _begin_block(self, block: BlockContext) -> None:
         core = self.core
-        core.now_ms, core.height, core.block_hash, core.events = block.time_ms, block.height, block.hash, []
+        core.now_ms, core.height, core.block_hash = block.time_ms, block.height, block.hash
+        core.events = []
         core.version = block.version
 
     def knows(self, sender: bytes) -> bool:
@@ -148,7 +149,8 @@ class Market(MarketView):
         core = self.core
         core.state.restore(state)
         core.count_validators()
-        core.now_ms, core.height, core.events = core.state.meta.time_ms, core.state.meta.height, []
+        core.now_ms, core.height = core.state.meta.time_ms, core.state.meta.height
+        core.events = []
         self._open_book()
 
     def _open_book(self) -> None:
@@ -279,6 +281,7 @@ class Market(MarketView):
     # ---- time
 
     def _recover(self) -> None:
+        """Restore reduced credits and lift expired bans."""
         lifecycle.recover_credits(self.core)
         state = self.core.state
         for pair in state.bans.ordered():

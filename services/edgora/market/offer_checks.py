@@ -62,16 +62,12 @@ def task(core: Execution, sender: bytes, payload: TaskPayload) -> CheckedOffer:
         _lock(core, offer, offer_id, payload.voucher)
     else:
         _check_voucher(core, offer, payload.voucher)
-    require(
-        recover(Stored(offer_id).digest(core.ledger_domain), payload.stored) == source.signer,
-        Code.STORED_INVALID,
-        offer.source,
-    )
+    stored_by = recover(Stored(offer_id).digest(core.ledger_domain), payload.stored)
+    require(stored_by == source.signer, Code.STORED_INVALID, offer.source)
     if payload.voucher is not None:
         signed = Voucher(from_u96(payload.voucher.cap), payload.voucher.valid_until_s)
-        require(
-            recover(signed.digest(core.market_domain), payload.voucher.signature) == offer.ue, Code.VOUCHER_SIGNATURE
-        )
+        signer = recover(signed.digest(core.market_domain), payload.voucher.signature)
+        require(signer == offer.ue, Code.VOUCHER_SIGNATURE)
     return CheckedOffer(offer_id, offer, payload.voucher)
 
 
@@ -132,10 +128,8 @@ def _lock(core: Execution, offer: Offer, offer_id: bytes, voucher: VoucherPart |
     if lock is None:
         raise Refusal(Code.LOCK_UNKNOWN)
     require(lock.wei >= maximum(offer), Code.LOCK_SHORT, gwei_down(lock.wei), gwei_up(maximum(offer)))
-    needed_until_ms = core.end_ms(offer.deadline_ms) + core.params.margin_ms
-    require(
-        lock.deadline_s * 1000 >= needed_until_ms, Code.LOCK_DEADLINE, lock.deadline_s, ceil_div(needed_until_ms, 1000)
-    )
+    payable_until = core.end_ms(offer.deadline_ms) + core.params.margin_ms
+    require(lock.deadline_s * 1000 >= payable_until, Code.LOCK_DEADLINE, lock.deadline_s, ceil_div(payable_until, 1000))
 
 
 def _check_voucher(core: Execution, offer: Offer, voucher: VoucherPart | None) -> None:
@@ -146,7 +140,8 @@ def _check_voucher(core: Execution, offer: Offer, voucher: VoucherPart | None) -
     if voucher is None:
         raise Refusal(Code.VOUCHER_MISSING)
     require(core.chain_seen(), Code.CHAIN_NOT_SEEN, core.now_ms - core.chain_seen_ms())
-    account, max_cost = core.state.accounts.get(offer.ue), gas.reserve(core, offer)
+    account = core.state.accounts.get(offer.ue)
+    max_cost = gas.reserve(core, offer)
     if account is None:
         raise Refusal(Code.DEPOSIT_SHORT, 0, gwei_up(max_cost))
     require(not account.exit_at_s, Code.EXIT_PENDING, account.exit_at_s)

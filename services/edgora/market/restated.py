@@ -28,11 +28,10 @@ def least_ms(market: Market, task: Task) -> int:
     times = []
     for server in market.servers():
         if server.advert is not None:
-            time = -(-1000 * offer.fuel_limit // server.advert.speed) - (
-                -1000 * offer.output_octets // server.advert.uplink
-            )
+            time = _ceil_div(1000 * offer.fuel_limit, server.advert.speed)
+            time += _ceil_div(1000 * offer.output_octets, server.advert.uplink)
             if server.id != offer.source and source is not None and source.advert is not None:
-                time -= -1000 * offer.input_octets // source.advert.uplink
+                time += _ceil_div(1000 * offer.input_octets, source.advert.uplink)
             times.append(time)
     return min(times, default=0)
 

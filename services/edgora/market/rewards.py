@@ -58,7 +58,9 @@ def fund(core: Execution, sender: bytes, voucher: VoucherPart, *, dry: bool) -> 
 
 def due(core: Execution, tasks: int) -> Reward | None:
     """The reward for a batch that freezes now and pays `tasks` tasks; None if there is no winner or no money."""
-    params, winner, pool = core.work, work.publisher(core), _pool(core)
+    params = core.work
+    winner = work.publisher(core)
+    pool = _pool(core)
     if params is None or winner is None or pool.voucher is None or pool.exit_at_s:
         return None
     reward = Reward(winner, params.fixed_gwei + params.line_gwei * tasks)

@@ -200,7 +200,7 @@ def try_proposal(core: Execution, book: Book | None, server: int, allocation: Al
 
 
 def propose(core: Execution, book: Book | None, server: int, allocation: Allocation) -> None:
-    """Accept a proposal or raise Refusal. Either uses up one of the validator's tries, except for `_FREE_REFUSALS` codes."""
+    """Accept a proposal or raise Refusal. Either uses up one of the validator's tries, except for `_FREE_REFUSALS`."""
     try:
         value = try_proposal(core, book, server, allocation)
     except rules.Refusal as refusal:
@@ -376,7 +376,8 @@ def _why_not_chosen(
 ) -> Reason:
     """Explain why task `j` did not go to `server`.
 
-    `chosen_value` is the value of the task's chosen pair, if any. `room_left` is each server's room after the winning plan.
+    `chosen_value` is the value of the task's chosen pair, if any. `room_left` is each server's room after the winning
+    plan.
     """
     i, task, instance = table.place[server], table.instance.tasks[j], table.instance
     source = by_id.get(task.source)

@@ -297,7 +297,7 @@ def check_plan(table: Table, pairs: Sequence[tuple[int, int]]) -> int:
         value += table.W[j][i]
         previous_j = j
     for i, room_left in enumerate(room):
-        if room_left < 0 and room_left != table.room[i]:
+        if room_left < 0 and room_left != table.room[i]:  # an overfull server is fine if the plan gives it nothing
             raise Refusal(Code.ROOM_EXCEEDED, table.ids[i], table.room[i] - room_left, max(0, table.room[i]))
     return value
 

@@ -136,7 +136,7 @@ def _draft_batch(core: Execution, count: int) -> Draft | None:
 
 
 def _latency_sums(entries: Sequence[Entry], payees: Sequence[int | None]) -> dict[int, list[int]]:
-    """Sum the desired and the actual ms for each server in the payload. A server that is only in `payees` gets zeros."""
+    """Sum the desired and the actual ms for each server in the payload. One that is only in `payees` gets zeros."""
     sums = {server: [0, 0] for server in payees if server is not None}
     for entry in entries:
         row = sums.setdefault(entry.server, [0, 0])
@@ -192,7 +192,7 @@ def _triggers(core: Execution) -> list[tuple[int, str]]:
     """Return (time, reason code) for each timeout that freezes a batch. Empty if nothing waits or one is unsettled."""
     if not core.state.queue or core.state.batch is not None:
         return []
-    waiting = map(core.state.entries.__getitem__, core.state.queue)
+    waiting = (core.state.entries[order] for order in core.state.queue)
     oldest = next((entry for entry in waiting if entry.line or not gas.priced(core)), None)
     if oldest is None:
         return []
@@ -221,7 +221,9 @@ def _freeze_reason(core: Execution, triggers: Sequence[tuple[int, str]]) -> Reas
     if gas.priced(core):
         _, draft = _longest_draft(core)
         pay = [lifecycle.cost(core, task) for task in draft.lines]
-        return Reason("WORTH", "", (waiting,)) if draft.settling and gas.worthwhile(core, draft.settling, pay) else None
+        if draft.settling and gas.worthwhile(core, draft.settling, pay):
+            return Reason("WORTH", "", (waiting,))
+        return None
     return None if state.open or state.assigned or state.done else Reason("IDLE", "", (waiting,))
 
 
@@ -293,7 +295,8 @@ def close_batch(core: Execution, fact: BatchSettled) -> None:
     for offer_id in batch.lines:
         task = core.state.tasks[offer_id]
         ue = task.offer.ue
-        if (lock_key(ue, offer_id) in skipped_locks) if by_lock(task.offer) else (ue in skipped_ues):
+        was_skipped = (lock_key(ue, offer_id) in skipped_locks) if by_lock(task.offer) else (ue in skipped_ues)
+        if was_skipped:
             skipped.append(task)
         else:
             lifecycle.settle(core, task, batch.id)

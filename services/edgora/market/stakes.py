@@ -73,7 +73,8 @@ def audit_rates(core: Execution, drawn: Sequence[Task]) -> dict[int, int]:
     if core.version < 2 or not base_rate:
         return rates
     gains = dict.fromkeys(rates, 0)
-    for task in (*map(core.state.tasks.__getitem__, core.state.in_audit), *drawn):
+    in_audit = [core.state.tasks[offer_id] for offer_id in core.state.in_audit]
+    for task in (*in_audit, *drawn):
         if task.executor in gains:
             gains[task.executor] += maximum(task.offer)
     collectable = {server: least_left(core, core.state.servers[server]) // 10 for server in rates}

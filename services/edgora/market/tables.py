@@ -55,7 +55,7 @@ class Table(Generic[K, R]):
     def put(self, key: K, row: R | None) -> None:
         """Set a record, or delete it with None."""
         self._before.setdefault(key, self._rows.get(key))
-        if (row is None) == (key in self._rows):
+        if (row is None) == (key in self._rows):  # a key is removed or added
             self._sorted_keys = None
         if row is None:
             self._rows.pop(key, None)
@@ -95,6 +95,7 @@ class Table(Generic[K, R]):
 
 
 def number(width: int) -> tuple[Callable[[int], bytes], Callable[[bytes], int]]:
+    """The encoder and the decoder for integer keys of `width` bytes."""
     return lambda key: key.to_bytes(width, "big"), lambda data: int.from_bytes(data, "big")
 
 

@@ -18,7 +18,8 @@ __all__ = ["close_auditors", "conclude", "file_audit", "no_verdict"]
 
 
 def file_audit(core: Execution, given: AuditFiling) -> None:
-    task, payload, auditor, result = given.task, given.filing, given.auditor, given.task.result
+    task, payload, auditor = given.task, given.filing, given.auditor
+    result = task.result
     assert result is not None
     digest = payload.result_digest
     if given.run_key is not None:

@@ -120,14 +120,15 @@ def _open_round(core: Execution, params: WorkParams, batch_hash: bytes) -> None:
     miners, last_round = grants.trusted(core), core.state.work_round
     chosen = grants.choose(core, params, miners)
     if last_round is None:
-        number, previous, spent_ms, base = 1, bytes(core.genesis_id), 0, first_base(params, len(miners))
+        number = 1
+        previous = bytes(core.genesis_id)
+        spent_ms = 0
+        base = first_base(params, len(miners))
     else:
-        number, previous, spent_ms, base = (
-            last_round.number + 1,
-            last_round.proof,
-            last_round.spent_ms,
-            int.from_bytes(last_round.base, "big"),
-        )
+        number = last_round.number + 1
+        previous = last_round.proof
+        spent_ms = last_round.spent_ms
+        base = int.from_bytes(last_round.base, "big")
         if last_round.number % RETARGET == 0:
             base, spent_ms = retargeted(params, base, spent_ms), 0
     encoded_base = base.to_bytes(32, "big")

@@ -124,4 +124,7 @@ def span_id(task: bytes, stage: Stage, which: tuple[int, ...]) -> int:
 def parent_id(span: Span) -> int | None:
     """The id of the parent span; None for the root."""
     parent = PARENT[span.stage]
-    return None if parent is None else span_id(span.task, parent[0], span.which[: parent[1]])
+    if parent is None:
+        return None
+    stage, prefix_length = parent
+    return span_id(span.task, stage, span.which[:prefix_length])

@@ -76,7 +76,8 @@ class Adverts:
         if server.leaving:
             self.says = "this server is leaving and sells nothing more"
             return False
-        now, tip = member.ledger_ms(), self._tip(server)
+        now = member.ledger_ms()
+        tip = self._tip(server)
         advert = Advert(*_terms(settings), now + settings.valid_ms, tip)
         changed = server.advert is not None and _terms(server.advert) != _terms(settings)
         if not (advert_due(member.market, member.index, now, settings.valid_ms // 2) or changed or tip):

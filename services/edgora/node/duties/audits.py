@@ -140,7 +140,8 @@ class Audits:
                 if member.ledger_ms() + KEY_LEAD_MS >= duty.by_ms:
                     return Ran(ResultCode.NO_KEY, detail=error.detail)
                 await asyncio.sleep(RETRY_S)
-        module, servers = offer.module_digest, [*holders, *(s.id for s in member.market.servers())]
+        module = offer.module_digest
+        servers = [*holders, *(server.id for server in member.market.servers())]
         wasm = None if self._runner.knows(module) else await self._bulk.module(module, servers)
         result = await self._runner.run(record, wasm, duty.by_ms - member.ledger_ms())
         if result.code is ResultCode.UNAVAILABLE and result.digest == NO_DIGEST:

@@ -206,8 +206,9 @@ class ChainFacts:
         confirmed = self.memory.read
         known_hashes = {latest.number: latest.hash, latest.number - 1: latest.parent}  # known without a query
         for number in reversed(old_blocks):
-            seen = self._first_seen[number][0]
-            if seen == known_hashes.get(number) or ((block := await self._chain.block(number)) and seen == block.hash):
+            seen_hash, _ = self._first_seen[number]
+            is_known = seen_hash == known_hashes.get(number)
+            if is_known or ((block := await self._chain.block(number)) and seen_hash == block.hash):
                 confirmed = number
                 break
             del self._first_seen[number]

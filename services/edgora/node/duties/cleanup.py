@@ -51,7 +51,8 @@ class Cleanup:
 
     def _is_expired(self, stored: Stored) -> bool:
         member, now = self._member, self._member.ledger_ms()
-        task, record = member.market.task(stored.key), member.follower.archive.tasks.peek(stored.key)
+        task = member.market.task(stored.key)
+        record = member.follower.archive.tasks.peek(stored.key)
         keep_ms = member.genesis.market.keep_ms
         if task is not None and task.state not in FINISHED:
             return False

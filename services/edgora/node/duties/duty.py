@@ -57,7 +57,8 @@ async def keep(duty: Duty) -> None:
         except Exception as error:
             duty.says = f"failed: {type(error).__name__}; it is tried again"
             _log.exception("duty failed", extra={"duty": duty.name})
-        backoff_s = FIRST_PAUSE_S if loop.time() - started_at > LONGEST_PAUSE_S else min(2 * backoff_s, LONGEST_PAUSE_S)
+        ran_long = loop.time() - started_at > LONGEST_PAUSE_S
+        backoff_s = FIRST_PAUSE_S if ran_long else min(2 * backoff_s, LONGEST_PAUSE_S)
         await asyncio.sleep(backoff_s)
 
 

@@ -58,8 +58,9 @@ class EvidenceDuty:
 
     async def _file_or_slash(self, evidence: Evidence, accused: bytes) -> None:
         accused_hex = f"0x{accused.hex()}"
+        first_turn = accused[-1]  # any number will do on which all validators agree
         if self._member.market.guilt(accused) is None:
-            if self._turns.ours((accused, "file"), accused[-1]):
+            if self._turns.ours((accused, "file"), first_turn):
                 receipt = await self._member.file(Kind.EVIDENCE, evidence)
                 _log.warning("evidence filed", extra={"accused": accused_hex, "rule": code_name(receipt.code)})
         elif (
@@ -69,7 +70,7 @@ class EvidenceDuty:
         ):
             self.says = f"validator {accused_hex} stands convicted"
             can_slash = evidence.offence == Offence.DOUBLE_VOTE and not self._validator_change_pending
-            if can_slash and self._turns.ours((accused, "fine"), accused[-1], self._chain.block_ms):
+            if can_slash and self._turns.ours((accused, "fine"), first_turn, self._chain.block_ms):
                 await self._slash(accused, evidence.first, evidence.second)
 
     @property

@@ -115,9 +115,8 @@ class Mine:
             if not code:
                 receipt = await self._member.file(Kind.WORK, proof)
                 code = receipt.code
-                self.says = f"work round {round_.number}: " + (
-                    "won" if not code else refusal_sentence(code, refusal_numbers(receipt.output[2:]))
-                )
+                outcome = refusal_sentence(code, refusal_numbers(receipt.output[2:])) if code else "won"
+                self.says = f"work round {round_.number}: {outcome}"
                 _log.info("proof filed", extra={"round": round_.number, "rule": code_name(code)})
             if code != Code.TOO_MANY_HASHES:
                 return

@@ -45,10 +45,11 @@ class OldKeys:
         if not keys.retired or server is None or server.meta_hash != self._meta_hash:
             return
         input_times = await asyncio.to_thread(lambda: [stored.stored_ms for stored in self._blobs.all(Room.INPUTS)])
-        unused = {
-            digest for digest in keys.retired if self._used_ms[digest] < min([now - MAX_DEADLINE_MS, *input_times])
-        }
-        for path in retired_keys(self._file) if unused else ():
+        cutoff_ms = min([now - MAX_DEADLINE_MS, *input_times])
+        unused = {digest for digest in keys.retired if self._used_ms[digest] < cutoff_ms}
+        if not unused:
+            return
+        for path in retired_keys(self._file):
             digest = read_sealing_key(path, "sealing_key_file").public.digest
             if digest in unused - keys.used:
                 try:

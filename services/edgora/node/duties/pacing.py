@@ -50,7 +50,7 @@ def pace(offer_id: bytes, share: int | None, advertised: int, fuel_limit: int, l
     subject = offer_id.hex()
     if share > advertised:
         return Pace(advertised, Reason("PACED_FULL", subject, (advertised, share)))
-    slowest = advertised if left_ms <= 0 else min(advertised, -(-1000 * fuel_limit // left_ms))
+    slowest = advertised if left_ms <= 0 else min(advertised, -(-1000 * fuel_limit // left_ms))  # rounded up
     if share < slowest:
         return Pace(slowest, Reason("PACED_UP", subject, (slowest, share)))
     return Pace(share, Reason("PACED", subject, (share, advertised)))

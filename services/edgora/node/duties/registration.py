@@ -52,6 +52,7 @@ class Registration:
         await asyncio.Event().wait()
 
     async def _try(self) -> bool:
+        """Make one attempt to register. Return whether the registration is complete."""
         self._failed = True
         try:
             done = await self.check() and await self._registered()
@@ -83,6 +84,7 @@ class Registration:
         return True
 
     async def _registered(self) -> bool:
+        """Return whether the chain knows this server. If it does not, register once our id is the next one."""
         chain, signer, index = self._chain, self._member.signer, self._member.index
         chain_index = await chain.server_of(signer.address)
         if chain_index is not None:

@@ -107,8 +107,10 @@ class Rounds:
 
     def _propose(self, allocation: Allocation) -> None:
         """File a proposal, unless it is a duplicate, its round is over, or the ledger would refuse it."""
-        member, payload, policy, number = self._member, encode(allocation), allocation.policy, allocation.round
-        proposed = self._proposed[1] if self._proposed[0] == number else set()
+        member, policy, number = self._member, allocation.policy, allocation.round
+        payload = encode(allocation)
+        last_round, last_payloads = self._proposed
+        proposed = last_payloads if last_round == number else set()
         if payload in proposed:
             return
         view = member.market.round_state()

@@ -91,6 +91,7 @@ class Runs:
         return isinstance(event, (TaskReopened, TaskEnded)) and event.offer_id in self._workers
 
     def _claim_start(self, duty: RunDuty) -> bool:
+        """Count one more start of this assignment, and return whether it is within the limit."""
         assigned_ms, starts = self._starts.get(duty.offer_id, (duty.assigned_ms, 0))
         starts = starts if assigned_ms == duty.assigned_ms else 0
         self._starts[duty.offer_id] = (duty.assigned_ms, starts + 1)
@@ -119,7 +120,8 @@ class Runs:
 
     async def _serve(self, duty: RunDuty) -> str | None:
         """Fetch, run, replicate and file one task. Return why the run is not paid, or None if it is paid."""
-        now_ms, began_ms = self._member.clock.now_ms, self._member.clock.now_ms()
+        now_ms = self._member.clock.now_ms
+        began_ms = now_ms()
         try:
             record, wasm = await self._fetch_with_retries(duty)
         except Unavailable as error:
@@ -156,7 +158,8 @@ class Runs:
         offer = duty.offer
         servers = [offer.source, *(s.id for s in self._member.market.servers() if s.id != offer.source)]
         self._set_progress(duty, "INPUT_NOT_FETCHED", 0, offer.input_octets)
-        for _ in range((FETCHES_OF_WITHHELD if duty.withheld else FETCHES) - 1):
+        attempts = FETCHES_OF_WITHHELD if duty.withheld else FETCHES
+        for _ in range(attempts - 1):
             try:
                 return await self._fetch(duty, servers)
             except Unavailable:
@@ -185,7 +188,8 @@ class Runs:
 
     def _seal_log(self, record: InputRecord, outcome: Ran) -> Envelope:
         """Seal the run's log so that only the task's owner can read it."""
-        key, context = public_key(record.result_key), context_of(self._member.genesis, record.offer)
+        key = public_key(record.result_key)
+        context = context_of(self._member.genesis, record.offer)
         return seal(outcome.log.pack(), [key], context, secrets.token_bytes)[0]
 
     async def _file(

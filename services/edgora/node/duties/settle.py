@@ -131,9 +131,9 @@ class Settle:
         else:
             self._last_paid = record.id
             self.gas_used[record.id] = mined.gas_used
-            span_key, gas, lines = (record.id, member.index), mined.gas_used, len(tasks)
+            span_key = (record.id, member.index)
             for task in tasks:
-                member.over(task, Stage.CHAIN, now, *span_key, batch=record.id, gas=gas, lines=lines)
+                member.over(task, Stage.CHAIN, now, *span_key, batch=record.id, gas=mined.gas_used, lines=len(tasks))
             _log.info("batch settled", extra={"batch": record.id, "gas": mined.gas_used, "chain_tx": mined.tx_hash})
 
     async def _gas_too_expensive(self, batch: BatchRecord, now: int) -> bool:
@@ -147,7 +147,8 @@ class Settle:
                 self._gas_price = await self._chain.gas_price()
             self._gas_queried_ms = now
         if self._gas_price > paid_price:
-            self.says = f"batch {batch.id} waits until gas is cheaper: it costs {self._gas_price:,} wei, users pay {paid_price:,}"
+            prices = f"it costs {self._gas_price:,} wei, users pay {paid_price:,}"
+            self.says = f"batch {batch.id} waits until gas is cheaper: {prices}"
         return self._gas_price > paid_price
 
     # ---- refunds

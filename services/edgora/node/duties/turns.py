@@ -19,7 +19,7 @@ class Turns:
         self._since: dict[Hashable, int] = {}
 
     def ours(self, job: Hashable, first: int = 0, block_ms: int = 0) -> bool:
-        """Return whether our turn for the job `job` has come. The first call for a job starts its turns.
+        """Return whether our turn for `job` has come. The first call for a job starts its turns.
 
         `first` is the position of the validator that goes first. For a job on the chain, pass the chain's block
         interval as `block_ms`: a turn then lasts at least two blocks. A server that is not a validator never gets a
@@ -27,8 +27,12 @@ class Turns:
         """
         step_ms = min(max(self._step_ms, 2 * block_ms), MOST_STEP_MS)
         core, now = self._member.market.core, self._member.clock.now_ms()
-        index, since_ms = core.place_of(self._member.index), self._since.setdefault(job, now)
-        return index is not None and now - since_ms >= (index - first) % core.validators * step_ms
+        index = core.place_of(self._member.index)
+        since_ms = self._since.setdefault(job, now)
+        if index is None:
+            return False
+        turns_before_ours = (index - first) % core.validators
+        return now - since_ms >= turns_before_ours * step_ms
 
     def pause(self, job: Hashable) -> None:
         """Restart the turns for `job` after a delay of `step_ms` per validator.
