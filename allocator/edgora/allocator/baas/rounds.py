@@ -149,7 +149,7 @@ def work_slot(instance: GrantsInstance) -> Slots:
     params = instance.params
     Y = np.array([[trust / PPM for _, trust in instance.trusted]])
     share = (params.mean - params.least) / max(params.greatest - params.least, 1)
-    model_params = Params(
+    model = Params(
         profile="paper",
         U=1,
         M=Y.shape[1],
@@ -157,10 +157,10 @@ def work_slot(instance: GrantsInstance) -> Slots:
         p_mean=P_MIN + (P_MAX - P_MIN) * share,
         Y_star=params.best_ppm / PPM,
     )
-    c = model_params.c_r
+    c = model.c_r
     ones = np.ones((1, 1))
     return Slots(
-        params=model_params,
+        params=model,
         d=8.0 * ones,
         xi=ones,
         tau=4.0 * ones,

@@ -61,9 +61,7 @@ class ProblemWork:
         registry.policy(self.name, solver, settings=options)
         registry.draw(self._problem, 0, draw, self._places)
         inputs = {"problem": self.name, "solver": solver, "own": options, "time_limit_s": limit_s, "draw": draw}
-        return (
-            inputs if self._places is None else {**inputs, "data": [source.sha256 for source in self._places.sources]}
-        )
+        return inputs if self._places is None else {**inputs, "data": [file.sha256 for file in self._places.sources]}
 
     def run(self, settings: Settings, seed: int) -> Mapping[str, Cell]:
         solver, options, limit_s, draw = _split_solver_settings(self._problem, settings)

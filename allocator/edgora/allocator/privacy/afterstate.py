@@ -74,14 +74,12 @@ class _Agent(Agent):
         D0 = np.broadcast_to(c.grid * np.repeat(np.arange(c.buffers), B)[:, None, None], (len(rows), *x.shape[1:]))
         terms = stakes(model, State(state.D1[rows], D0, state.g[rows], state.level[rows], state.backlog[rows]))
         shape = (c.buffers, *x.shape)
-        next_fill = c.steps(model.left(D0 + state.D1[rows])).reshape(shape)
+        fill = c.steps(model.left(D0 + state.D1[rows])).reshape(shape)
         g, level = state.g[:, :, None], state.level[:, None, None]
         device_wait = 0.5 * terms.device_price * (other_bits + terms.bits.reshape(shape) * others(~x, 2))
         server_wait = 0.5 * terms.wait_price * (other_work + terms.work.reshape(shape) * others(x, 1, 2))
         stay, gain = terms.stay.reshape(shape), terms.gain.reshape(shape)
-        values: Floats = np.maximum(
-            stay - device_wait + W[next_fill, g, level], stay + gain - server_wait + W[0, g, level]
-        )
+        values: Floats = np.maximum(stay - device_wait + W[fill, g, level], stay + gain - server_wait + W[0, g, level])
         return values
 
 

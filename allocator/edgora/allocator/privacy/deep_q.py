@@ -184,19 +184,19 @@ class _DdqnVec(DeepAgent):
         kb = state.D0 + state.D1
         work, left = model.work(kb), model.left(kb)
         n_others, W_others = others(x.sum(axis=2), 1), others((work * x).sum(axis=2), 1)
-        wait_rewards, next_features, next_rewards = [], [], []
+        penalties, next_obs, rewards = [], [], []
         for bits in actions_to_bits(np.arange(2**instance.M), instance.M):
             waits = W_others * bits.sum()
             if not self.options.own:
                 waits = waits + n_others * (work * bits).sum(axis=2)
-            wait_rewards.append(-0.5 * scale * model.wait_price * waits)
+            penalties.append(-0.5 * scale * model.wait_price * waits)
             next_state = replace(after, D0=np.where(bits, 0.0, left))
-            next_features.append(self._features(next_state, after))
-            next_rewards.append(scale * known(next_state, instance))
+            next_obs.append(self._features(next_state, after))
+            rewards.append(scale * known(next_state, instance))
         rows = {
-            "rest": np.stack(wait_rewards, axis=2),
-            "after": np.stack(next_features, axis=2),
-            "known": np.stack(next_rewards, axis=2),
+            "rest": np.stack(penalties, axis=2),
+            "after": np.stack(next_obs, axis=2),
+            "known": np.stack(rewards, axis=2),
         }
         rows["seen"] = self._features(state, before)
         self.memory.add(**{name: array.reshape(-1, *array.shape[2:]) for name, array in rows.items()})

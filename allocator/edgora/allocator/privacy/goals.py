@@ -100,12 +100,10 @@ def many(note: Note) -> Iterator[Measured]:
     yield _figure("N=5 afterstate beats myopic", label, min(gains)[0], "", 2.0, least=True)
 
 
-def _measure_learner(
-    learner: str, slots: int, miner_counts: tuple[int, ...], streams: int, note: Note
-) -> tuple[float, float]:
-    """Return a learner's worst score and longest training time over all miner counts (`miner_counts`), betas and seeds."""
+def _measure_learner(learner: str, slots: int, sizes: tuple[int, ...], streams: int, note: Note) -> tuple[float, float]:
+    """Return a learner's worst score and longest training time over all miner counts (`sizes`), betas and seeds."""
     scores, cpu_s = [], []
-    for miners, beta in product(miner_counts, BETAS):
+    for miners, beta in product(sizes, BETAS):
         instance = make(N=miners, M=streams, beta=beta)
         low, high = score(instance, EVALUATED)
         for seed in SEEDS:

@@ -360,9 +360,9 @@ class Params(dict[str, Any]):
         return self.get(name.rstrip("_"))
 
 
-def make(seed: int | None = None, *, params: Mapping[str, object] | None = None, **system_fields: object) -> Instance:
-    """Validate the values and build an instance. `system_fields` are fields of `System`. Raises Refused, naming the field."""
-    system, overrides = read_settings(system_fields, System, "privacy instance"), params or {}
+def make(seed: int | None = None, *, params: Mapping[str, object] | None = None, **fields: object) -> Instance:
+    """Validate the values and build an instance. `fields` are fields of `System`. Raises Refused, naming the field."""
+    system, overrides = read_settings(fields, System, "privacy instance"), params or {}
     if system.N * system.M > MAX_STREAMS:
         raise Refused(f"N x M is {system.N} x {system.M}: at most {MAX_STREAMS} streams", field="N")
     sizes = {name: kb / min(system.M, 2) for name, kb in _DEFAULT_SIZES_KB.items()}
