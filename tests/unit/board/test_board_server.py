@@ -212,6 +212,8 @@ def test_the_page_asks_no_other_host_and_holds_nothing_inline() -> None:
     """The policy would stop it at run time; here it is found in any view, mounted or not."""
     for file in [*STATIC.rglob("*.js"), *STATIC.rglob("*.css"), *STATIC.rglob("*.html")]:
         text = file.read_text()
+        if file.is_relative_to(STATIC / "vendor"):  # a library's comments cite their sources
+            text = re.sub(r"(?m)^\s*(//|\* ).*$", "", text)
         # XML namespaces are names, not addresses; nodes on this machine are examples.
         found = [
             url

@@ -73,7 +73,8 @@ def network(params: Params, hidden: Sequence[int], rng: np.random.Generator) -> 
 class DeepQ(Learner):
     def start(self) -> None:
         options, params = self.options, self.params
-        self._double, self._ablation = self.algo.startswith("ddqn"), self.algo.partition("dqn-")[2]
+        self._double = self.algo.startswith("ddqn")
+        self._ablation = self.algo.partition("dqn-")[2]  # "no-alloc", "no-select" or ""
         trained_for = {name: getattr(params, name) for name in ("U", "M", "profile", "obs")}
         self.header = {"form": "flat", "algo": self.algo, "ablation": self._ablation, **trained_for}
         self._network = Trainable(network(params, options.hidden, self.rng), options.polyak)
@@ -93,7 +94,8 @@ class DeepQ(Learner):
         options = self.options
         self._memory.remember(step.slots, step.outcome, step.choice.request, step.after)
         if step.before < options.warm_slots:
-            reward, (count, total, low, high) = step.outcome.reward, self._warmup_stats
+            reward = step.outcome.reward
+            count, total, low, high = self._warmup_stats
             self._warmup_stats[:] = count + len(reward), total + reward.sum(), min(low, *reward), max(high, *reward)
         if step.done < options.warm_slots:
             return

@@ -37,7 +37,7 @@ def measure(note: Note) -> Iterator[Measured]:
         ("struct-ddqn", 10_000, 0.92, 30.0),
     ):
         policies, cpu_s = _train_policies(algo, slots, note)
-        pair_q_policies = pair_q_policies or policies
+        pair_q_policies = pair_q_policies or policies  # keeps those of the first row
         label = f"score after {slots:,} slots, worst of 5 seeds"
         yield _figure(f"2 {algo}", label, _worst_score(policies), "", min_score, least=True)
         yield _figure(f"2 {algo}", f"training CPU, {slots:,} slots, worst of 5 seeds", cpu_s, "s", max_cpu_s)

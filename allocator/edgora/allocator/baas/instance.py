@@ -314,7 +314,7 @@ def load(data: bytes) -> Instance:
 
 
 def _read_arrays(entry: Any, params: Params, t: int, prefix: str) -> dict[str, Floats]:
-    """Validate and return the arrays of slot t. Error messages put the prefix `prefix` before field names."""
+    """Validate and return the arrays of slot t. Error messages put `prefix` before field names."""
     sizes, arrays = {"U": params.U, "M": params.M}, dict[str, Floats]()
     unwanted = {"A": "only slot 0 carries a history", "B": "only slot 0 carries a history"} if t else {}
     if params.profile == "paper":

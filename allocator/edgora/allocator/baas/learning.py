@@ -114,7 +114,8 @@ def play(
             if trace:
                 row |= {name: getattr(state, name) for name in ("d", "xi", "tau", "b", "f")}
                 row |= {"hash": outcome.hash, "assign": outcome.assign, "start": np.full(state.copies, episode_start)}
-                row |= {} if state.rate is None else {"rate": state.rate}
+                if state.rate is not None:
+                    row["rate"] = state.rate
             rows.append(row)
             done += state.copies
             progress(done)

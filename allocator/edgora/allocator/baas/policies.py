@@ -69,7 +69,8 @@ def pair_features(slots: Slots) -> Floats32:
     The features are the UE's work, data size and desired time, the server's speed and reputation, the computing time
     and the upload time. Each feature is contiguous in memory, which halves the networks' run time for many pairs.
     """
-    work, rate = slots.d * slots.xi, np.inf if slots.rate is None else slots.rate
+    work = slots.d * slots.xi
+    rate = np.inf if slots.rate is None else slots.rate
     per_ue = (values[:, :, None] for values in (work / 25.0, slots.d / 25.0, slots.tau / 10.0))
     per_server = (values[:, None] for values in (slots.f / 5.0, slots.Y))
     times = (work / 5.0)[:, :, None] / slots.f[:, None], (slots.d / 5.0)[:, :, None] / rate

@@ -57,10 +57,8 @@ class TableQ(Learner):
         next_value = self._table[table_states(step.after)].max(axis=2)
         targets = step.outcome.worth + step.outcome.income + self.options.gamma * next_value
         cells, cell_index = np.unique(table_states(step.slots) * ACTIONS + self._actions, return_inverse=True)
-        error = (
-            np.bincount(cell_index.ravel(), weights=targets.ravel()) / np.bincount(cell_index.ravel())
-            - self._table.flat[cells]
-        )
+        mean_target = np.bincount(cell_index.ravel(), weights=targets.ravel()) / np.bincount(cell_index.ravel())
+        error = mean_target - self._table.flat[cells]
         self._table.flat[cells] += self.options.alpha * error
         self.note(loss=np.square(error))
         self.updates += 1

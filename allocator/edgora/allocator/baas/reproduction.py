@@ -18,7 +18,7 @@ from matplotlib.figure import Figure
 from edgora.allocator.baas.learning import LEARNING, play
 from edgora.allocator.baas.model import Params
 from edgora.allocator.baas.policies import LEARNERS, SOLVERS, Policy, load_policy
-from edgora.allocator.learn.problem import Note as Heard
+from edgora.allocator.learn.problem import Note as OnProgress
 from edgora.allocator.learn.problem import Progress, never, silent
 from edgora.allocator.reproduce.item import Note, Printed, Reproduction, Setting, lines
 from edgora.contracts import gas_table
@@ -54,9 +54,8 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
     slots, seeds = (400, range(1)) if setting.quick else (2_000, range(5))
     params, rows = Params(profile="paper"), []
     for scheme in ("qlearning", "dqn", "ddqn", "pair-q"):
-        options = {"copies": 1, "log_slots": _WINDOW_SLOTS, "slots": slots} | (
-            {"warm_slots": 128} if "dqn" in scheme else {}
-        )
+        warm_up = {"warm_slots": 128} if "dqn" in scheme else {}
+        options = {"copies": 1, "log_slots": _WINDOW_SLOTS, "slots": slots} | warm_up
         curve: dict[int, list[float]] = {}
         for seed in seeds:
             note(f"baas.fig4: {scheme}, seed {seed}")
@@ -66,9 +65,8 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
                 curve.setdefault(line.done, []).append(line.figures["reward"])
         rows += [(scheme, slot, float(np.mean(rewards)), float(np.std(rewards))) for slot, rewards in curve.items()]
     optimum = play(params, SOLVERS["exact"]().policy(0), range(2000, 2004), 50).metrics["utility"].mean()
-    endings = {
-        name: f"ends at {mean:.2f} +- {std:.2f} of {optimum:.2f}" for name, _, mean, std in rows
-    }  # the last row wins
+    ends = {name: f"ends at {mean:.2f} +- {std:.2f} of {optimum:.2f}" for name, _, mean, std in rows}  # last row wins
+    points = ((f"per-slot optimum: {optimum:.2f}", name, xy) for name, *xy in rows)
     return Reproduction(
         title="Convergence: utility over slots of training",
         how=f"Profile paper, U = 20, M = 10, {len(seeds)} seeds, one environment, one update a slot, epsilon 1 to 0.05 "
@@ -79,15 +77,11 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
         "there is no over-estimation for the double target to cure. The paper's curve is flat after 250 slots. A flat "
         "network cannot learn that fast from one slot at a time; the paper trains on 100,000 prepared samples. pair-q, "
         "a scorer that all pairs share, gets there from what the ledger records of each served pair.",
-        figure=lines(
-            ((f"per-slot optimum: {optimum:.2f}", name, xy) for name, *xy in rows),
-            "slots of training",
-            "utility, token",
-        ),
+        figure=lines(points, "slots of training", "utility, token"),
         printed=[
-            Printed("ddqn is flat after", "about 250 slots", endings["ddqn"]),
-            Printed("dqn is flat after", "about 400 slots, lower", endings["dqn"]),
-            Printed("Q-learning", "slowest and lowest", endings["qlearning"]),
+            Printed("ddqn is flat after", "about 250 slots", ends["ddqn"]),
+            Printed("dqn is flat after", "about 400 slots, lower", ends["dqn"]),
+            Printed("Q-learning", "slowest and lowest", ends["qlearning"]),
         ],
     )
 
@@ -95,9 +89,8 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
 def fig5(setting: Setting, note: Note) -> Reproduction:
     """Fig. 5: utility against the number of users."""
     users = (5, 20) if setting.quick else (5, 10, 15, 20, 25, 30)
-    rows = _evaluate_schemes(
-        "fig5", [(u, Params(profile=p, U=u)) for p in ("paper", "hetero") for u in users], _ALL_SCHEMES, setting, note
-    )
+    points = [(u, Params(profile=profile, U=u)) for profile in ("paper", "hetero") for u in users]
+    rows = _evaluate_schemes("fig5", points, _ALL_SCHEMES, setting, note)
     means = {scheme: np.mean([row.utility for row in rows if row.scheme == scheme]) for scheme in PAPERS}
     order = sorted(PAPERS, key=means.__getitem__)
     return _sweep_reproduction(
@@ -211,16 +204,15 @@ def _evaluate_schemes(
     item: str, points: Sequence[tuple[float, Params]], schemes: Sequence[str], setting: Setting, note: Note
 ) -> list[Row]:
     """Evaluate every scheme at every point on the same held-out layouts. Learners are trained first."""
-    train_slots, (seeds, slots) = (640, (4, 20)) if setting.quick else (8_000, (16, 60))
+    train_slots, seeds, slots = (640, 4, 20) if setting.quick else (8_000, 16, 60)
     rows = []
     for point, params in points:
         for scheme in schemes:
             note(f"baas.{item}: {params.profile}, {point:g}, {scheme}")
             began = time.process_time()
             if scheme in LEARNERS:
-                policy = _train_policy(
-                    scheme, params, {"slots": 1_000 if scheme == "pair-q" else train_slots}, 0, silent
-                )
+                options = {"slots": 1_000 if scheme == "pair-q" else train_slots}
+                policy = _train_policy(scheme, params, options, 0, silent)
             else:
                 policy = SOLVERS[scheme]().policy(0)
             statistics = play(params, policy, range(2000, 2000 + seeds), slots).statistics()
@@ -231,7 +223,9 @@ def _evaluate_schemes(
     return rows
 
 
-def _train_policy(scheme: str, params: Params, options: Mapping[str, object], seed: int, on_progress: Heard) -> Policy:
+def _train_policy(
+    scheme: str, params: Params, options: Mapping[str, object], seed: int, on_progress: OnProgress
+) -> Policy:
     settings = {**msgspec.to_builtins(params), **options}
     with tempfile.TemporaryDirectory() as folder:
         trained = LEARNING.train(scheme, Path(folder), seed, settings, on_progress, never)
@@ -248,23 +242,15 @@ def _sweep_reproduction(
     metric: str = "utility",
 ) -> Reproduction:
     """Build a reproduction that plots the rows, with one curve per scheme and one panel per profile."""
-    points = (
-        (
-            row.profile,
-            row.scheme,
-            (row.point, getattr(row, metric), *([row.half_width_95] if metric == "utility" else [])),
-        )
-        for row in rows
-    )
-    run_sizes = (
-        "640 slots of 32 environments; 4 layouts of 20"
-        if setting.quick
-        else "8,000 slots of 32 environments; 16 layouts of 60"
-    )
+    points = []
+    for row in rows:
+        error_bar = [row.half_width_95] if metric == "utility" else []
+        points.append((row.profile, row.scheme, (row.point, getattr(row, metric), *error_bar)))
+    train_slots, layouts = ("640", "4 layouts of 20") if setting.quick else ("8,000", "16 layouts of 60")
     return Reproduction(
         title=title,
-        how=f"Learners: one training seed, {run_sizes} slots that no training saw, the same for all. Intervals of 95 % "
-        "over layouts.",
+        how=f"Learners: one training seed, {train_slots} slots of 32 environments; {layouts} slots that no training "
+        "saw, the same for all. Intervals of 95 % over layouts.",
         columns=Row._fields,
         rows=rows,
         paragraph=paragraph,
@@ -288,6 +274,10 @@ _ETHER_PER_GAS = 20e-9
 """Ether per unit of gas (20 gwei)."""
 _USD_PER_ETHER = 195.0
 """USD per ether."""
+
+
+def _usd(gas: float) -> float:
+    return gas * _ETHER_PER_GAS * _USD_PER_ETHER
 
 
 def table3(setting: Setting, note: Note) -> Reproduction:
@@ -322,21 +312,14 @@ def table3(setting: Setting, note: Note) -> Reproduction:
         + (" Our contract's row from its reviewed gas table." if setting.quick else ""),
         columns=("trade", "gas", "ether", "usd", "times_less_than_printed", "times_less_than_plain"),
         rows=[
-            (
-                name,
-                float(gas),
-                gas * _ETHER_PER_GAS,
-                gas * _ETHER_PER_GAS * _USD_PER_ETHER,
-                paper_total / gas,
-                plain_total / gas,
-            )
+            (name, float(gas), gas * _ETHER_PER_GAS, _usd(gas), paper_total / gas, plain_total / gas)
             for name, gas in trades.items()
         ],
         paragraph=f"The arithmetic of the table carries over: {paper_total:,} gas at 20 gwei and 195 USD are "
-        f"{paper_total * _ETHER_PER_GAS:.4f} ether and {paper_total * _ETHER_PER_GAS * _USD_PER_ETHER:.4f} USD, as printed. Its two rows add up to "
-        f"{sum(usd for _, usd in _PAPER_COSTS.values()):.4f} only, because the first was computed from a rounded 0.0034 "
-        "ether. The gas does not carry over. The paper's two functions written plainly, one stored record and one "
-        f"payment, cost {creation:,.0f} and {trading:,.0f}, so the printed Trading must hold more than a payment. In "
+        f"{paper_total * _ETHER_PER_GAS:.4f} ether and {_usd(paper_total):.4f} USD, as printed. Its two rows add up "
+        f"to {sum(usd for _, usd in _PAPER_COSTS.values()):.4f} only, because the first was computed from a rounded "
+        "0.0034 ether. The gas does not carry over. The paper's two functions written plainly, one stored record and "
+        f"one payment, cost {creation:,.0f} and {trading:,.0f}, so the printed Trading must hold more than a payment. In "
         f"our contract a trade that is paid by lock costs {lock:,.0f} in all: {paper_total / lock:.0f} times less than "
         f"printed, and {plain_total / lock:.1f} times less than written plainly. Repeat users, who pay by voucher, pay "
         f"{voucher:,.0f} for each task of a batch of 1,000, with deposit, exit and withdrawal apart.",
@@ -346,7 +329,7 @@ def table3(setting: Setting, note: Note) -> Reproduction:
                 Printed(
                     name,
                     f"{gas:,} gas, {usd:.4f} USD",
-                    f"{plain_gas[name]:,.0f} gas, {plain_gas[name] * _ETHER_PER_GAS * _USD_PER_ETHER:.4f} USD, written plainly",
+                    f"{plain_gas[name]:,.0f} gas, {_usd(plain_gas[name]):.4f} USD, written plainly",
                 )
                 for name, (gas, usd) in _PAPER_COSTS.items()
             ),

@@ -104,10 +104,9 @@ def _build_plan(live: LiveRound, policy: Policy, search: Search) -> tuple[Plan, 
 def slot_of(live: LiveRound, tasks: Ints, fits: Bools) -> Slots:
     """Convert `tasks` and all servers to one slot. A pair that `fits` excludes gets a very long upload time."""
     open_tasks, servers = [live.instance.tasks[j] for j in tasks], live.instance.servers
-    fuel, octets, speed = (
-        np.maximum([getattr(row, name) for row in rows], 1).astype(np.float64)
-        for rows, name in ((open_tasks, "fuel_limit"), (open_tasks, "input_octets"), (servers, "speed"))
-    )
+    fuel = np.maximum([task.fuel_limit for task in open_tasks], 1).astype(np.float64)
+    octets = np.maximum([task.input_octets for task in open_tasks], 1).astype(np.float64)
+    speed = np.maximum([server.speed for server in servers], 1).astype(np.float64)
     work, d, f = (
         values * (mean / values.mean()) for values, mean in zip((fuel, octets, speed), _TRAINING_MEANS, strict=True)
     )
@@ -149,14 +148,8 @@ def work_slot(instance: GrantsInstance) -> Slots:
     params = instance.params
     Y = np.array([[trust / PPM for _, trust in instance.trusted]])
     share = (params.mean - params.least) / max(params.greatest - params.least, 1)
-    model = Params(
-        profile="paper",
-        U=1,
-        M=Y.shape[1],
-        k_T=1e6,
-        p_mean=P_MIN + (P_MAX - P_MIN) * share,
-        Y_star=params.best_ppm / PPM,
-    )
+    p_mean = P_MIN + (P_MAX - P_MIN) * share
+    model = Params(profile="paper", U=1, M=Y.shape[1], k_T=1e6, p_mean=p_mean, Y_star=params.best_ppm / PPM)
     c = model.c_r
     ones = np.ones((1, 1))
     return Slots(

@@ -179,8 +179,9 @@ class Genetic:
     def decide(self, slots: Slots) -> Choice:
         rng, copies, M = self._rng, np.arange(slots.copies)[:, None], slots.params.M
         repeated_slots = slots.of(copies.repeat(self._population))
-        shape, limits = (slots.copies, self._population, M, 2), ((IDLE, 0), (slots.params.U, len(LEVELS)))
-        genes = rng.integers(*limits, shape)  # a UE and a level for each server
+        shape = (slots.copies, self._population, M, 2)  # a UE and a level for each server
+        low, high = (IDLE, 0), (slots.params.U, len(LEVELS))
+        genes = rng.integers(low, high, shape)
         for generation in range(self._generations + 1):
             ue, level = np.moveaxis(genes.reshape(-1, M, 2), 2, 0)
             fitness = settle(repeated_slots, Choice(ue, np.asarray(LEVELS)[level])).reward.reshape(shape[:2])
@@ -188,7 +189,7 @@ class Genetic:
             if generation < self._generations:
                 mother, father = (genes[copies, self._tournament(fitness)] for _ in range(2))
                 genes = np.where(rng.random(shape) < 0.5, mother, father)
-                genes = np.where(rng.random(shape) < self._mutation, rng.integers(*limits, shape), genes)
+                genes = np.where(rng.random(shape) < self._mutation, rng.integers(low, high, shape), genes)
                 genes[:, :1] = fittest
         return Choice(fittest[:, 0, :, 0], np.asarray(LEVELS)[fittest[:, 0, :, 1]])
 

@@ -105,11 +105,8 @@ class StructQ(Learner):
             target = batch.reward - self._centre + options.gamma * next_value
             error = _q_value(self._online, batch.slots, batch.assign, batch.power) - target
             slope = (2.0 * error / len(error))[:, None]
-            slopes = {
-                "pair": slope * (batch.assign >= 0),
-                "block": slope * _relative_power(batch.power),
-                "state": slope,
-            }
+            served = batch.assign >= 0
+            slopes = {"pair": slope * served, "block": slope * _relative_power(batch.power), "state": slope}
             rate = options.rate * (1.0 - 0.9 * (step.before / options.slots))
             for name, x in _network_inputs(batch.slots, batch.assign).items():
                 self._online[name].descend(x.reshape(-1, x.shape[-1]), slopes[name].reshape(-1, 1), rate)

@@ -136,11 +136,8 @@ class Memory(Replay):
         self._params, U, M = params, (params.U,), (params.M,)
         self._slot_shapes = {"d": U, "xi": U, "tau": U, "b": M, "A": M, "B": M}
         self._layout_shapes = {"f": M} | ({"rate": U + M} if params.profile == "hetero" else {})
-        shapes = (
-            self._layout_shapes
-            | self._slot_shapes
-            | {f"next.{name}": shape for name, shape in self._slot_shapes.items()}
-        )
+        next_shapes = {f"next.{name}": shape for name, shape in self._slot_shapes.items()}
+        shapes = self._layout_shapes | self._slot_shapes | next_shapes
         fields: dict[str, tuple[tuple[int, ...], DTypeLike]] = {
             name: (shape, np.float32) for name, shape in shapes.items()
         }

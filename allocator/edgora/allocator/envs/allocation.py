@@ -78,7 +78,7 @@ class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
         if self._episode.over:
             raise Refused("an instance without tasks leaves nothing to decide", field="settings")
         self.servers = self._episode.servers
-        self._action_count = self.servers + self.optional
+        self._action_count = self.servers + self.optional  # one more action rejects the task
         per_server, general = self._episode.figures()
         self.observation_space = spaces.Box(-1.0, 1.0, (per_server.size + general.size,), np.float32)
         self.action_space = spaces.Discrete(self._action_count)

@@ -36,11 +36,11 @@ class Radio(NamedTuple):
 class _AssociationEpisode(Episode):
     def __init__(self, env: "AssociationEnv", instance: Any) -> None:
         self._env, self._instance, radio = env, instance, env.radio(instance)
-        (N, self.servers), self._position = radio.snr.shape, 0
+        N, self.servers = radio.snr.shape
+        self._position = 0
         self._efficiency, self._data = np.log2(1.0 + radio.snr) / _EFFICIENCY_SCALE, radio.data / radio.data.sum()
-        self._server_features = np.stack(
-            (radio.band / radio.band.max(), radio.clock / radio.clock.max(), radio.trust), axis=1
-        )
+        columns = (radio.band / radio.band.max(), radio.clock / radio.clock.max(), radio.trust)
+        self._server_features = np.stack(columns, axis=1)
         self._order, self._assoc = np.argsort(-radio.data, kind="stable"), np.full(N, -1)
 
     @property

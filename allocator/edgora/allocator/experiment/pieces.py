@@ -259,7 +259,7 @@ class _PieceStore:
             file.write(msgspec.json.encode(piece) + b"\n")
 
 
-# ---- what decides an outcome -----------------------------------------------------------------------------------------
+# ---- what determines a result ----------------------------------------------------------------------------------------
 
 
 def key_of(inputs: object) -> str:

@@ -88,9 +88,7 @@ def _split_solver_settings(
         raise Refused("no solver is named" if solver is None else f"solver is {solver!r}", field="solver", fix=fix)
     if limit_s is not None and (isinstance(limit_s, bool) or not isinstance(limit_s, int | float) or limit_s <= 0):
         raise Refused(f"time_limit_s is {limit_s!r}", field="time_limit_s", fix="give seconds above 0")
-    options = {
-        name.removeprefix(_SOLVER_PREFIX): draw.pop(name) for name in settings if name.startswith(_SOLVER_PREFIX)
-    }
+    options = {key.removeprefix(_SOLVER_PREFIX): draw.pop(key) for key in settings if key.startswith(_SOLVER_PREFIX)}
     return solver, options, limit_s, draw
 
 

@@ -83,7 +83,7 @@ class Results:
         return lines
 
     def write(self, out: Path, metadata: Mapping[str, object]) -> str:
-        """Write `results.parquet` into `out` and return its name. `metadata` is stored as the file's metadata."""
+        """Write `results.parquet` into `out` and return its name. `metadata` is stored in the file as JSON."""
         arrow = needed()
         names = list(dict.fromkeys(name for piece in self._pieces for name in piece.figures))
         settings = [*self._plan.swept, *self._plan.fixed]
@@ -113,8 +113,8 @@ class Results:
         for line in lines:
             low = line.value.mean if line.value.low is None else line.value.low
             label = _legend_label({key: value for key, value in line.settings.items() if key != x_setting})
-            place = (label, "mean") if x_setting is None else (line.settings[x_setting], label)
-            points.append((_escape(line.figure), place[1], (place[0], line.value.mean, line.value.mean - low)))
+            x, curve = (label, "mean") if x_setting is None else (line.settings[x_setting], label)
+            points.append((_escape(line.figure), curve, (x, line.value.mean, line.value.mean - low)))
         drawing = item.lines(points, _escape(x_setting or ""), "")
         drawing.suptitle(f"{_escape(name)}: means and 95 % intervals over seeds", fontsize=9)
         return drawing
@@ -155,9 +155,5 @@ def _escape(text: str) -> str:
 
     Unprintable characters are replaced.
     """
-    printable = "".join(char if char.isprintable() else "\ufffd" for char in text)
-    return (
-        printable.replace("_", " _", 1).replace("$", r"\$")
-        if printable.startswith("_")
-        else printable.replace("$", r"\$")
-    )
+    escaped = "".join(char if char.isprintable() else "\ufffd" for char in text).replace("$", r"\$")
+    return f" {escaped}" if escaped.startswith("_") else escaped

@@ -46,9 +46,8 @@ def measure_environments(note: Callable[[str], None], only: str = "") -> Iterato
         settings: dict[str, Any] = dict(case.settings)
         env = gymnasium.make_vec(case.env, num_envs=case.batch, vectorization_mode="vector_entry_point", **settings)
         rate = _measure_rate(env)
-        yield Speed(
-            case.env, case.settings, case.batch, rate, case.goal, None if case.goal is None else rate >= case.goal
-        )
+        reached = None if case.goal is None else rate >= case.goal
+        yield Speed(case.env, case.settings, case.batch, rate, case.goal, reached)
 
 
 def _measure_rate(env: Any) -> float:

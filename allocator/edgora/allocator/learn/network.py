@@ -152,7 +152,8 @@ class Perceptron:
         `x` (n, inputs) is the batch, and `slope` (n, outputs) is the derivative of the loss with respect to the
         outputs.
         """
-        gradients, delta = {"skip": slope.T @ x} if "skip" in self.weights else {}, slope.T
+        gradients = {"skip": slope.T @ x} if "skip" in self.weights else {}
+        delta = slope.T
         for k, layer_input in reversed(list(enumerate(self._layer_inputs(x.T)))):
             gradients |= {f"{k}.weight": delta @ layer_input.T, f"{k}.bias": delta.sum(axis=1)}
             delta = self.weights[f"{k}.weight"].T @ delta * (layer_input > 0.0)
@@ -174,9 +175,8 @@ class Trainable(Perceptron):
         self._steps += 1
         mean_correction, square_correction = (1.0 - decay ** int(self._steps) for decay in (0.9, 0.999))
         for name, gradient in self.gradient(x, slope).items():
-            mean, square, weight, target = (
-                group[name] for group in (self._mean, self._square, self.weights, self.target.weights)
-            )
+            mean, square = self._mean[name], self._square[name]
+            weight, target = self.weights[name], self.target.weights[name]
             mean += 0.1 * (gradient - mean)
             square += 0.001 * (gradient * gradient - square)
             weight -= rate / mean_correction * mean / (np.sqrt(square / square_correction) + 1e-8)

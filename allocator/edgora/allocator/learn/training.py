@@ -79,11 +79,8 @@ class Run:
                 self._resume_from(Checkpoint(*read(out / "checkpoint.npz", "checkpoint", "--out")))
             elif (out / "policy.npz").exists():
                 raise Refused(f"--out {out} holds a policy of another run: choose an empty folder", field="--out")
-            self._events = (
-                _TensorBoardLog(out / "tensorboard", self._record["done"])
-                if tensorboard and not self.finished
-                else None
-            )
+            logs_events = tensorboard and not self.finished
+            self._events = _TensorBoardLog(out / "tensorboard", self._record["done"]) if logs_events else None
             self._log = (out / "log.jsonl").open("ab")
         except OSError as error:
             raise Refused(f"--out {out} cannot be written: {error}", field="--out") from None

@@ -108,7 +108,7 @@ class _Drlo(DeepAgent):
         return clipped * (error - 0.5 * clipped), slope.reshape(len(slope), -1)
 
     def _q_values(self, network: Perceptron, observations: Floats) -> Floats:
-        """Return the Q-values for the observations `observations`, with shape (rows, heads, choices)."""
+        """Return the Q-values for `observations`, with shape (rows, heads, choices)."""
         return network(observations).reshape(-1, self._heads, self._choices)
 
     def learned(self) -> Arrays:
@@ -169,7 +169,7 @@ class _DdqnVec(DeepAgent):
     def _store_transitions(self, before: State, x: Bits, after: State) -> None:
         """Store one transition per miner, with the result of each action that the miner could have taken.
 
-        The other miners' actions stay as played. A fraction `redrawn` of the miners gets random buffer fills in place of
+        The other miners' actions stay as played. A fraction `anew` of the miners gets random buffer fills in place of
         the real ones. A transition has these fields:
 
             seen     the observation
@@ -202,7 +202,7 @@ class _DdqnVec(DeepAgent):
         self.memory.add(**{name: array.reshape(-1, *array.shape[2:]) for name, array in rows.items()})
 
     def _features(self, state: State, real_state: State) -> Floats32:
-        """Return the observation of `state`, whose buffers were changed. The mean buffer fill comes from `real_state`."""
+        """Return the observation of `state`, whose buffers were changed. The mean fill comes from `real_state`."""
         observation = features(state, self.instance)
         if self.instance.N > 1:
             observation[:, :, -1] = features(real_state, self.instance)[:, :, -1]

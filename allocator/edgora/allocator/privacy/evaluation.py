@@ -41,7 +41,7 @@ Seed = int | Sequence[int]
 _UP_TO_LEVEL_0, _UP_TO_LEVEL_1 = np.cumsum(np.array(CHAIN), axis=1)[:, :2].T.copy()
 """Cumulative transition probabilities, indexed by the current load level.
 
-A uniform random number below `_UP_TO_LEVEL_0` leads to level 0, else one below `_UP_TO_LEVEL_1` to level 1, else to level 2.
+The next level is the number of these two thresholds that a uniform random number reaches.
 """
 
 
@@ -95,7 +95,7 @@ class TableSimulation:
     def __init__(self, tables: Miner, batch: int, seed: int) -> None:
         self.batch, self._constants = batch, tables.instance.constants
         self._data_stride = tables.afterstates
-        self._left = tables.after // 6 * 6
+        self._left = tables.after // 6 * 6  # the buffer's part of each afterstate index, without 3 g + level
         self.index = self.reset(seed)
 
     def reset(self, seed: int) -> Ints:
@@ -204,9 +204,8 @@ def play(
     averages = Averages(**{name: float(np.mean([row[name] for row in rows])) for name in rows[0]})
     power = averages.energy * instance.N / instance.constants.L_0
     table_cost = instance.beta * power + (1.0 - instance.beta) * 1e3 * averages.latency
-    return Played(
-        averages, power, late, np.mean([row["reward"] for row in rows], axis=0), backlog_share / slots, table_cost
-    )
+    copy_rewards = np.mean([row["reward"] for row in rows], axis=0)
+    return Played(averages, power, late, copy_rewards, backlog_share / slots, table_cost)
 
 
 def score(instance: Instance, seed: int, **size: int) -> tuple[float, float]:

@@ -122,7 +122,7 @@ class Miner:
 
     @cached_property
     def best(self) -> tuple[float, Floats]:
-        """The best average reward and the afterstate values, cached. They take a second or two for M = 2, which has 700,000 states."""
+        """The best average reward and the afterstate values. They take a second or two for M = 2 (700,000 states)."""
         return self.relative()
 
     def relative(self, discount: float = 1.0) -> tuple[float, Floats]:
@@ -133,9 +133,8 @@ class Miner:
         """
         sigma = self.instance.constants.sigma
         if sigma == discount == 1.0:
-            raise Refused(
-                "sigma is 1: the channel never changes, so the best average depends on the start", field="sigma"
-            )
+            detail = "sigma is 1: the channel never changes, so the best average depends on the start"
+            raise Refused(detail, field="sigma")
         damping = 1.0 if sigma > 0.0 else 0.5  # a channel that always changes makes the chain periodic
         U = np.zeros(self.afterstates)
         tolerance = (_PRECISION if self.M == 1 else 1e-7) * max(1.0, float(np.abs(self.reward).max()))

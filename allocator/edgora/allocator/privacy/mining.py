@@ -57,9 +57,8 @@ class PrivacyMiners:
         """
         instance = draw(0, {"beta": beta})
         pretrained = shipped(policy, instance) if policy in LEARNERS else None
-        return PrivacyMiner(
-            instance, pretrained or planned(registry.policy("privacy", policy).propose(instance, _BUDGET_S))
-        )
+        player = pretrained or planned(registry.policy("privacy", policy).propose(instance, _BUDGET_S))
+        return PrivacyMiner(instance, player)
 
 
 def _to_state(observation: Seen) -> State:

@@ -89,16 +89,15 @@ class Stakes:
         return replace(self, **{name: array[:, i : i + 1] for name, array in arrays.items() if array is not None})
 
     def worth(self, x: Bits, n: Ints | int = 0, W: Floats | float = 0.0) -> Floats:
-        """Return each miner's value of offloading the streams where x is 1, not counting `local` (B,N).
+        """Return each miner's value of offloading the streams where x is 1, not counting `stay` (B,N).
 
         The other miners have `n` streams with `W` cycles in total at the server. Their waiting is counted too.
         """
         local = ~x
         server_wait = (W + np.vecdot(self.work, x)) * np.maximum(n + x.sum(axis=2) - 1, 0)
         device_wait = np.vecdot(self.bits, local) * np.maximum(local.sum(axis=2) - 1, 0)
-        value: Floats = np.vecdot(self.gain, x) - 0.5 * (
-            self.wait_price * server_wait + self.device_price * device_wait
-        )
+        wait_cost = 0.5 * (self.wait_price * server_wait + self.device_price * device_wait)
+        value: Floats = np.vecdot(self.gain, x) - wait_cost
         if self.joint is not None:
             actions = x @ (1 << np.arange(x.shape[2]))
             value += self.joint[np.arange(len(x))[:, None], np.arange(x.shape[1]), actions]
@@ -132,7 +131,8 @@ def flips(slot: Stakes) -> Bits:
 
     A miner optimises its streams four at a time. So the result is optimal for a single miner with up to four streams.
     """
-    (_, N, M), x = slot.gain.shape, np.zeros(slot.gain.shape, dtype=np.bool_)
+    _, N, M = slot.gain.shape
+    x = np.zeros(slot.gain.shape, dtype=np.bool_)
     for _ in range(SWEEPS):
         before = x.copy()
         for i in range(N):
@@ -269,10 +269,8 @@ class Table(Uniform):
         return cls(instance, array)
 
     def chances(self, state: State) -> Floats:
-        data_index, buffer_index = (
-            self._constants.steps(state.D1 - self._constants.D1_lo),
-            self._constants.steps(state.D0),
-        )
+        data_index = self._constants.steps(state.D1 - self._constants.D1_lo)
+        buffer_index = self._constants.steps(state.D0)
         return self._table[data_index, buffer_index, state.g[:, :, None], state.level[:, None, None]]
 
 

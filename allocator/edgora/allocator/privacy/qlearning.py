@@ -49,7 +49,8 @@ class QAgent(Agent):
     """Q-learning with one table for all streams."""
 
     def start(self) -> None:
-        c, levels = self.instance.constants, 3 if self.options.level else 1
+        c = self.instance.constants
+        levels = 3 if self.options.level else 1
         self.table = Streams(self.instance, np.zeros((c.K, c.buffers, 2, levels, 2)))
         self.tables["Q"] = self.table.Q
 

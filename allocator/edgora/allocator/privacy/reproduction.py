@@ -85,7 +85,8 @@ class Row(NamedTuple):
 
 def _evaluate_algorithms(item: str, systems: Iterable[Instance], setting: Setting, note: Note) -> list[Row]:
     """Evaluate every algorithm on every system. Learners are trained first."""
-    slots, rows = 400 if setting.quick else 10_000, []
+    slots = 400 if setting.quick else 10_000
+    rows = []
     for instance in systems:
         for name in ("DRLO", "RLO", "EO", "NO", "afterstate", *(["lookahead"] if instance.M <= 2 else [])):
             note(f"privacy.{item}: N = {instance.N}, M = {instance.M}, {name}")
@@ -109,7 +110,7 @@ def _comparison(
     paragraph: str,
     printed: Sequence[Printed],
 ) -> Reproduction:
-    """Build a reproduction that compares the algorithms, with one panel per measure and column `x_column` on the x axis."""
+    """Build a reproduction that compares the algorithms, with one panel per measure, plotted against `x_column`."""
     points = (
         (label, row.algorithm, (getattr(row, x_column), getattr(row, name)))
         for name, label in measures.items()
@@ -227,6 +228,7 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
             rows.append((kb, name, result.privacy, result.cost, result.reward))
             curves.setdefault(name, []).append((kb, result.privacy))
     paper = {(0, "RL-privacy"): "5.2 %", (0, "CMDP"): "12.7 %", (-1, "RL-privacy"): "5.5 %", (-1, "CMDP"): "13.4 %"}
+    points = (("beta = 0.5, w_P = 50", name, point) for name, curve in curves.items() for point in curve)
     return Reproduction(
         title="Fig. 7: privacy against the size of new data",
         how=f"N = M = 1, D1 uniform on x/2..3x/2 kb in steps of 5, {slots:,} slots of training, one seed, exact "
@@ -236,11 +238,7 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
         paragraph="Privacy rises with the data, as printed. That DRLO is above CMDP is no finding: CMDP keeps whatever "
         f"floor it is given, here {FLOOR_SHARE:g} of DRLO's privacy, at the least cost. The gap to RL-privacy is set "
         "by how long its table trains. Neither of them is paid for privacy alone.",
-        figure=lines(
-            (("beta = 0.5, w_P = 50", name, index) for name, curve in curves.items() for index in curve),
-            "mean new data, kb",
-            "average privacy P",
-        ),
+        figure=lines(points, "mean new data, kb", "average privacy P"),
         printed=[
             Printed(
                 f"DRLO above {other} at {sizes[index]} kb",

@@ -99,7 +99,7 @@ def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: floa
 def load(data: bytes, instance: Instance) -> Solution:
     """Parse and validate a solution file. Raises Refused."""
     solution = read_json(data, Solution, "privacy solution")
-    if is_exact(instance) is (solution.policy is None):
+    if is_exact(instance) != (solution.policy is not None):
         raise Refused("policy must be there for one miner with one stream, and only then", field="policy")
     if solution.policy is not None:
         Table.of(solution.policy, instance)

@@ -55,10 +55,9 @@ class Agent(training.Agent):
 
     def epsilon(self, slot: int) -> float:
         """Return the probability of a random action in this slot, and log it."""
-        options, phase_slots = self.options, -self.first or self.slots
-        epsilon = Linear(options.epsilon_first, options.epsilon_last, options.explore * phase_slots).at(
-            slot - self.first
-        )
+        phase_slots = -self.first if self.first else self.slots  # epsilon decays during the pretraining, if any
+        schedule = Linear(self.options.epsilon_first, self.options.epsilon_last, self.options.explore * phase_slots)
+        epsilon = schedule.at(slot - self.first)
         self.note(epsilon=epsilon)
         return epsilon
 
