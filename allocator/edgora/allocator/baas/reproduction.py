@@ -223,12 +223,10 @@ def _evaluate_schemes(
     return rows
 
 
-def _train_policy(
-    scheme: str, params: Params, options: Mapping[str, object], seed: int, on_progress: OnProgress
-) -> Policy:
+def _train_policy(scheme: str, params: Params, options: Mapping[str, object], seed: int, report: OnProgress) -> Policy:
     settings = {**msgspec.to_builtins(params), **options}
     with tempfile.TemporaryDirectory() as folder:
-        trained = LEARNING.train(scheme, Path(folder), seed, settings, on_progress, never)
+        trained = LEARNING.train(scheme, Path(folder), seed, settings, report, never)
         return load_policy(Path(str(trained.policy)), seed)
 
 
@@ -306,6 +304,12 @@ def table3(setting: Setting, note: Note) -> Reproduction:
     axis.set(xscale="log", xlabel="gas of a trade")
     axis.invert_yaxis()
     creation, trading = plain_gas.values()
+    printed = []
+    for name, (gas, usd) in _PAPER_COSTS.items():
+        ours = f"{plain_gas[name]:,.0f} gas, {_usd(plain_gas[name]):.4f} USD, written plainly"
+        printed.append(Printed(name, f"{gas:,} gas, {usd:.4f} USD", ours))
+    total = f"{paper_total:,} gas, 15.8955 USD, 3.1791 USD a user for five users"
+    printed.append(Printed("total", total, f"{lock:,.0f} gas in our contract, paid by lock"))
     return Reproduction(
         title="Gas of a trade (Table III)",
         how="Receipts of transactions on anvil; 20 gwei for a gas, 195 USD for an ether."
@@ -319,24 +323,10 @@ def table3(setting: Setting, note: Note) -> Reproduction:
         f"{paper_total * _ETHER_PER_GAS:.4f} ether and {_usd(paper_total):.4f} USD, as printed. Its two rows add up "
         f"to {sum(usd for _, usd in _PAPER_COSTS.values()):.4f} only, because the first was computed from a rounded "
         "0.0034 ether. The gas does not carry over. The paper's two functions written plainly, one stored record and "
-        f"one payment, cost {creation:,.0f} and {trading:,.0f}, so the printed Trading must hold more than a payment. In "
-        f"our contract a trade that is paid by lock costs {lock:,.0f} in all: {paper_total / lock:.0f} times less than "
-        f"printed, and {plain_total / lock:.1f} times less than written plainly. Repeat users, who pay by voucher, pay "
-        f"{voucher:,.0f} for each task of a batch of 1,000, with deposit, exit and withdrawal apart.",
+        f"one payment, cost {creation:,.0f} and {trading:,.0f}, so the printed Trading must hold more than a payment. "
+        f"In our contract a trade that is paid by lock costs {lock:,.0f} in all: {paper_total / lock:.0f} times less "
+        f"than printed, and {plain_total / lock:.1f} times less than written plainly. Repeat users, who pay by "
+        f"voucher, pay {voucher:,.0f} for each task of a batch of 1,000, with deposit, exit and withdrawal apart.",
         figure=figure,
-        printed=[
-            *(
-                Printed(
-                    name,
-                    f"{gas:,} gas, {usd:.4f} USD",
-                    f"{plain_gas[name]:,.0f} gas, {_usd(plain_gas[name]):.4f} USD, written plainly",
-                )
-                for name, (gas, usd) in _PAPER_COSTS.items()
-            ),
-            Printed(
-                "total",
-                f"{paper_total:,} gas, 15.8955 USD, 3.1791 USD a user for five users",
-                f"{lock:,.0f} gas in our contract, paid by lock",
-            ),
-        ],
+        printed=printed,
     )
