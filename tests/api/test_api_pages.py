@@ -7,7 +7,7 @@ import pytest
 import pytest_asyncio
 
 from api.world import Platform
-from edgora.node.development import MOST
+from edgora.node.development import MAX_POSITIONS
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 BOARD = "http://127.0.0.1:8080"
@@ -106,12 +106,12 @@ async def test_what_papers_did_is_kept_by_paper_the_newest_word(node: httpx2.Asy
 
 
 async def test_positions_are_bounded_and_the_oldest_go_first(node: httpx2.AsyncClient) -> None:
-    for start in range(0, MOST, 256):
+    for start in range(0, MAX_POSITIONS, 256):
         answer = await node.put("/v1/dev/positions", json={"items": [place(1_000 + start + i) for i in range(256)]})
         assert answer.status_code == 200
     await node.put("/v1/dev/positions", json={"items": [place(9_999)]})
     items = (await node.get("/v1/positions")).json()["items"]
-    assert len(items) == MOST
+    assert len(items) == MAX_POSITIONS
     assert items[-1] == place(9_999)
     assert place(1_000) not in items
     assert place(1_001) in items

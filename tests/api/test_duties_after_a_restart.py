@@ -13,7 +13,7 @@ from api.world import PARAMS, Platform
 from edgora.adapters.shelf_db import ShelfDb
 from edgora.client import Trust
 from edgora.ledger.effects import SnapshotImage
-from edgora.node.follower import COMPARED, Follower
+from edgora.node.follower import COMPARE_EVERY, Follower
 from edgora.wire import rest
 from edgora.wire.errors import Broken
 
@@ -118,7 +118,7 @@ async def test_another_contract_is_a_refusal_to_start_and_a_diverging_state_an_e
             honest(stored._replace(state_root=bytes(32)), events, writes)
 
         ledger.store.append = forged
-        for _ in range(COMPARED):
+        for _ in range(COMPARE_EVERY):
             ledger.make([], [])
         assert node.failed is not None
         async with asyncio.timeout(20):

@@ -66,21 +66,21 @@ async def test_the_ledger_is_told_what_a_rollback_lost(anvil: RpcChain, told: To
     await deposit(anvil, FIRST, 5)
     snapshot = await anvil.rpc("evm_snapshot")
     await deposit(anvil, SECOND, 7)
-    await duty.once()
+    await duty.poll_once()
     assert [fact.fact for fact in told.facts] == [Deposited(FIRST, to_u96(5)), Deposited(SECOND, to_u96(7))]
 
     await lose(anvil, snapshot, DEEP)
-    await duty.once()
+    await duty.poll_once()
     assert "another one now" in duty.says
     assert len(told.facts) == 2, "the new blocks may go as well"
     await anvil.rpc("anvil_mine", hex(1))
-    await duty.once()
+    await duty.poll_once()
     assert told.facts[2].fact == Exited(SECOND, to_u96(7))
     assert f"0.000000000000000007 ether of 0x{SECOND.hex()}" in duty.says
     assert not duty.memory.trouble
 
     await deposit(anvil, SECOND, 7)
-    await duty.once()
+    await duty.poll_once()
     assert told.facts[3].fact == Deposited(SECOND, to_u96(7))
     assert len(told.facts) == 4
     assert not duty.memory.log.missing
@@ -90,12 +90,12 @@ async def test_nothing_is_paid_while_the_chain_lacks_a_payment(anvil: RpcChain, 
     await deposit(anvil, FIRST, 5)
     snapshot = await anvil.rpc("evm_snapshot")
     await deposit(anvil, SECOND, 7)
-    await duty.once()
+    await duty.poll_once()
     place = told.facts[1].block_hash
     paid = ChainFact(place, 0, 9, BatchSettled(1, bytes(32), to_u96(0), (), ()))
     duty.memory.log.add([FoundFact(duty.memory.read, paid)])
     await lose(anvil, snapshot, 2 * DEEP)
-    await duty.once()
+    await duty.poll_once()
     assert "lost the payment of batch 1" in duty.memory.trouble
     assert len(told.facts) == 2
 

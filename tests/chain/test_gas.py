@@ -7,15 +7,15 @@ import pytest
 from edgora.adapters.anvil_chain import find_anvil
 from edgora.contracts import gas_table
 from edgora.gas.compare import compare
-from edgora.gas.measure import GOALS, MUST, PAPER_GAS, gas_json, measure_on_fresh_anvil, ratios
+from edgora.gas.measure import BUDGETS, GOALS, PAPER_GAS, gas_json, measure_on_fresh_anvil, ratios
 from edgora.wire.settlement import MAX_GAS, Line, LockLine, Payload, Section, ServerRow, payload_gas
 
 
 def test_reviewed_table_is_within_its_limits() -> None:
     table = gas_table()
-    over = {name: (table[name], most) for name, most in MUST.items() if table[name] > most}
+    over = {name: (table[name], most) for name, most in BUDGETS.items() if table[name] > most}
     assert not over
-    assert set(GOALS) <= set(MUST)
+    assert set(GOALS) <= set(BUDGETS)
 
 
 SHAPES = {

@@ -29,8 +29,8 @@ __all__ = [
     "Strict",
     "Switch",
     "checked",
-    "decided",
     "part",
+    "read_decision",
 ]
 
 T = TypeVar("T")
@@ -106,7 +106,7 @@ def checked(name: str, values: ArrayLike, rule: Field, sizes: Mapping[str, int],
     return array
 
 
-def decided(kind: type[T], source: object, users: int, servers: int) -> T:
+def read_decision(kind: type[T], source: object, users: int, servers: int) -> T:
     """Build a decision of the dataclass `kind` from an object or a mapping.
 
     Each field is an array with one entry per user. `assoc` must hold valid server indices, and all other fields finite

@@ -11,7 +11,17 @@ from edgora.allocator.arrays import NotNegative, Seed
 from edgora.allocator.files import write_json
 from edgora.allocator.solvers import Found
 
-__all__ = ["Score", "Solution", "differences", "dump", "finite", "proven", "shown", "slacks", "wrong"]
+__all__ = [
+    "Score",
+    "Solution",
+    "check_claim",
+    "checked_bound",
+    "differences",
+    "dump",
+    "finite",
+    "format_value",
+    "slacks",
+]
 
 Name = TypeVar("Name")
 
@@ -59,7 +69,7 @@ def dump(solution: Solution[Any]) -> bytes:
     return write_json(solution)
 
 
-def proven(found: Found, objective: float | None, tolerance: float) -> tuple[float | None, dict[str, object]]:
+def checked_bound(found: Found, objective: float | None, tolerance: float) -> tuple[float | None, dict[str, object]]:
     """Return the `bound` and `info` fields for a solution.
 
     An upper bound cannot be below the plan's objective. If it is below by no more than the relative `tolerance`, it is
@@ -74,7 +84,7 @@ def proven(found: Found, objective: float | None, tolerance: float) -> tuple[flo
     return objective, info
 
 
-def wrong(
+def check_claim(
     name: str, claimed: float | None, true: float | None, tolerance: float, *, absolute: float = 0.0
 ) -> list[str]:
     """Return one error sentence if `claimed` differs from the recomputed value `true`, else an empty list."""
@@ -82,7 +92,7 @@ def wrong(
         same = claimed is true
     else:
         same = math.isclose(claimed, true, rel_tol=tolerance, abs_tol=absolute)
-    return [] if same else [f"{name} is claimed {shown(claimed)}, but is {shown(true)}"]
+    return [] if same else [f"{name} is claimed {format_value(claimed)}, but is {format_value(true)}"]
 
 
 def differences(claimed: Any, true: Any, tolerance: float, at: str = "") -> list[str]:
@@ -95,7 +105,7 @@ def differences(claimed: Any, true: Any, tolerance: float, at: str = "") -> list
     elif isinstance(true, list) and isinstance(claimed, list) and len(true) == len(claimed):
         children = [(f"{at}[{k}]", *pair) for k, pair in enumerate(zip(claimed, true, strict=True))]
     else:
-        return wrong(at, claimed, true, tolerance, absolute=tolerance)
+        return check_claim(at, claimed, true, tolerance, absolute=tolerance)
     return [sentence for path, claim, actual in children for sentence in differences(claim, actual, tolerance, path)]
 
 
@@ -109,5 +119,5 @@ def slacks(arrays: Mapping[str, NDArray[Any]]) -> dict[str, list[float | None]]:
     return {name: [finite(x) for x in array.tolist()] for name, array in arrays.items()}
 
 
-def shown(value: float | None) -> str:
+def format_value(value: float | None) -> str:
     return "null" if value is None else f"{value:.12g}"

@@ -7,9 +7,9 @@ from typing import Any, Protocol, TypeVar
 import numpy as np
 
 from edgora.allocator import solvers
-from edgora.allocator.arrays import Floats, Ints, decided
+from edgora.allocator.arrays import Floats, Ints, read_decision
 from edgora.allocator.files import read_json
-from edgora.allocator.solvers import Found, PaperProblem, Search, answered
+from edgora.allocator.solvers import Found, PaperProblem, Search, plan_and_bound
 from edgora.wire.errors import Refused
 
 __all__ = ["DecisionProblem", "Resources", "Solver", "audited", "capped", "read_solution", "spread"]
@@ -56,15 +56,15 @@ class DecisionProblem(PaperProblem):
 
         The answer may be a decision, a Solution, a mapping of arrays, or anything with `plan` and `bound`.
         """
-        checked, (plan, bound) = self.own(instance), answered(answer)
-        plan = decided(self.decision, plan, checked.N, checked.M)
+        checked, (plan, bound) = self.own(instance), plan_and_bound(answer)
+        plan = read_decision(self.decision, plan, checked.N, checked.M)
         return replace(answer, plan=plan) if isinstance(answer, Found) else Found(plan, bound)
 
 
 def read_solution(data: bytes, kind: type[T], what: str, decision: type[Any], instance: Any) -> T:
     """Parse a solution. Raises Refused for an unknown or missing field, a wrong shape, or a value out of range."""
     solution = read_json(data, kind, what)
-    decided(decision, solution, instance.N, instance.M)
+    read_decision(decision, solution, instance.N, instance.M)
     for name in ("objective", "bound"):
         value = getattr(solution, name)
         if value is not None and not math.isfinite(value):

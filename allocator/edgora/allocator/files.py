@@ -26,16 +26,16 @@ __all__ = [
     "LARGEST",
     "SMALLEST",
     "Format",
+    "atomic_file",
+    "check_writable",
     "indices",
     "number",
     "numbers",
     "read_instance",
     "read_json",
     "read_settings",
-    "replaced",
     "write_json",
     "write_whole",
-    "written_later",
 ]
 
 T = TypeVar("T")
@@ -119,7 +119,7 @@ def write_json(value: object) -> bytes:
 
 
 @contextmanager
-def replaced(path: Path) -> Iterator[BinaryIO]:
+def atomic_file(path: Path) -> Iterator[BinaryIO]:
     """Yield a temporary file. When the block succeeds, fsync the file and atomically rename it to `path`."""
     if path.exists() and not path.is_file():  # a device or a pipe: nothing to replace
         with path.open("wb") as device:
@@ -139,11 +139,11 @@ def replaced(path: Path) -> Iterator[BinaryIO]:
 
 def write_whole(path: Path, data: bytes) -> None:
     """Write the file atomically, with fsync."""
-    with replaced(path) as file:
+    with atomic_file(path) as file:
         file.write(data)
 
 
-def written_later(path: Path, field: str) -> Path:
+def check_writable(path: Path, field: str) -> Path:
     """Check that `path` is writable, before long work begins, and return it. Raises Refused."""
     try:
         if path.is_file() or path.is_dir():
@@ -192,3 +192,6 @@ def _refusal(message: str, what: str, hint: str = "") -> Refused:
 def _line(text: str) -> str:
     """Replace unprintable characters and truncate the text, because a message may quote untrusted file contents."""
     return "".join(c if c.isprintable() else "?" for c in text)[:400]
+
+
+written_later = check_writable  # released name

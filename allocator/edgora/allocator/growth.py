@@ -88,7 +88,7 @@ def slope(pairs: Sequence[tuple[float, float]]) -> float | None:
 
 def draw_growth(curves: Sequence[Curve], out: Path) -> list[str]:
     """Write growth.csv, growth.png and growth.svg into `out`, and return their names."""
-    from edgora.allocator.reproduce.item import lines, written
+    from edgora.allocator.reproduce.item import lines, write_files
 
     points = []
     for curve in curves:
@@ -98,4 +98,4 @@ def draw_growth(curves: Sequence[Curve], out: Path) -> list[str]:
     drawing = lines(points, "users x servers", units, xscale="log", yscale="log")
     out.mkdir(parents=True, exist_ok=True)
     rows = [(c.problem, c.solver, p.users, p.servers, p.cpu_s, c.exponent) for c in curves for p in c.points]
-    return written(out, "growth", ("problem", "solver", "users", "servers", "seconds", "exponent"), rows, drawing)
+    return write_files(out, "growth", ("problem", "solver", "users", "servers", "seconds", "exponent"), rows, drawing)

@@ -29,7 +29,7 @@ __all__ = [
     "Paper",
     "Part",
     "Unusable",
-    "find_own",
+    "add_cwd_to_path",
     "names",
     "offering",
     "paper",
@@ -44,7 +44,7 @@ _log = logging.getLogger(__name__)
 Part = Literal["problem", "rounds", "plans", "mining", "learners", "goals", "reproduction"]
 
 
-def find_own() -> None:
+def add_cwd_to_path() -> None:
     """Put the working directory on `sys.path`, as `python -m` does, so that a user's modules can be imported."""
     if "" not in sys.path:
         sys.path.insert(0, "")

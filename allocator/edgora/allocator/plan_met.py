@@ -11,10 +11,10 @@ from edgora.allocator import papers
 from edgora.allocator.plan_files import PlanRequest, PlanServer, PlanUser, UeShare
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["Ran", "reached"]
+__all__ = ["TaskMeans", "reached"]
 
 
-class Ran(NamedTuple):
+class TaskMeans(NamedTuple):
     """The mean of one UE's tasks under one plan."""
 
     user: PlanUser
@@ -40,7 +40,7 @@ class Ran(NamedTuple):
         return sum(watts[part] * self.seconds(part) for part in parts)
 
 
-def reached(request: PlanRequest, ran: Sequence[Ran]) -> float | None:
+def reached(request: PlanRequest, ran: Sequence[TaskMeans]) -> float | None:
     """Return the objective that the tasks achieved, or None if there are none or the paper cannot compute it."""
     try:
         plans = papers.part(request.policy.partition(":")[0], "plans", "policy")

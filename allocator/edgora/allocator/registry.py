@@ -20,7 +20,7 @@ from typing import Any, Protocol
 
 from edgora.allocator import papers
 from edgora.allocator.arrays import Settings
-from edgora.allocator.files import written_later
+from edgora.allocator.files import check_writable
 from edgora.allocator.learn.problem import Evaluation, Learning, Note, silent
 from edgora.allocator.places import Places
 from edgora.allocator.solvers import Found, Search, Solver
@@ -38,7 +38,7 @@ __all__ = [
     "learning",
     "policy",
     "problem",
-    "shipped",
+    "shipped_policies",
     "solve",
     "user_policy",
     "versions",
@@ -226,7 +226,7 @@ def learning(problem_name: str) -> Learning:
     return learners
 
 
-def shipped() -> dict[str, Path]:
+def shipped_policies() -> dict[str, Path]:
     """Return the files of the trained policies that ship with the papers, keyed by `PROBLEM:FILE`."""
     folders = {name: getattr(learning(name), "weights", None) for name in papers.offering("learners")}
     return {
@@ -249,7 +249,7 @@ def evaluate(
     """Evaluate a policy on one environment per seed. `name` is a file, a solver's name, or `module:object`."""
     learners = learning(problem_name)
     if trace is not None:
-        written_later(trace, "--trace")
+        check_writable(trace, "--trace")
     chosen = user_policy(name) if ":" in name and not Path(name).exists() else name
     return learners.evaluate(chosen, seeds, settings or {}, trace, note)
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, ClassVar, Literal, Protocol
 
 from edgora.allocator.arrays import Settings, Strict
-from edgora.allocator.files import indices, read_settings, written_later
+from edgora.allocator.files import check_writable, indices, read_settings
 from edgora.allocator.table import Table
 from edgora.wire.errors import NotFound, Refused
 
@@ -27,7 +27,7 @@ __all__ = [
     "Status",
     "Traced",
     "TracedProblem",
-    "answered",
+    "plan_and_bound",
     "solver_of",
     "table_answer",
     "table_of",
@@ -200,10 +200,10 @@ def traced_of(problem: str, solvers: Mapping[str, str | type[Any]], name: str, s
     solver = solver_of(problem, solvers, name, options)
     if not (path is None or isinstance(path, str)):
         raise Refused(f"trace is {path!r}: must be a file's path", field="trace")
-    return Traced(solver, None if path is None else written_later(Path(path), "--trace"))
+    return Traced(solver, None if path is None else check_writable(Path(path), "--trace"))
 
 
-def answered(answer: object) -> tuple[Any, float | None]:
+def plan_and_bound(answer: object) -> tuple[Any, float | None]:
     """Return (plan, bound) from a user policy's answer: a bare plan, or a mapping or object with `plan` and `bound`."""
     if isinstance(answer, Mapping):
         plan, bound = answer.get("plan", answer), answer.get("bound")
@@ -228,5 +228,8 @@ def table_answer(answer: object, table: Table) -> Found:
     """Convert a user policy's answer, with one server index per task, to a `Found`. Raises Refused."""
     if isinstance(answer, Found):
         return answer
-    plan, bound = answered(answer)
+    plan, bound = plan_and_bound(answer)
     return Found(indices("plan", plan, table.m, -(10**15), 10**15), bound)
+
+
+answered = plan_and_bound  # released name

@@ -78,7 +78,7 @@ def draw(problem: ProblemName, out: OutFile, seed: Seed = 0, settings: Settings 
     from edgora.allocator.places import places_of
     from edgora.allocator.traces import read_trace
 
-    files.written_later(out, "--out")
+    files.check_writable(out, "--out")
     asked = registry.problem(problem)
     chosen = settings_of(settings)
     places = places_of([read_trace(file) for file in data]) if data else None
@@ -119,7 +119,7 @@ def solve(
     """Solve an instance. Ctrl-C writes the best solution so far."""
     from edgora.allocator import files, registry
 
-    papers.find_own()
+    papers.add_cwd_to_path()
     asked = registry.problem(problem)
     if time_limit is not None and not (math.isfinite(time_limit) and time_limit > 0.0):
         raise Refused(f"--time-limit is {time_limit}: must be above 0 seconds", field="--time-limit")
@@ -128,7 +128,10 @@ def solve(
         chosen["trace"] = str(trace)
     policy = registry.policy(problem, solver, seed=seed, settings=chosen)  # a wrong name fails before a file is read
     parsed = asked.load_instance(_read(instance, "--instance"))
-    with interruptible(stoppable=policy.stoppable) as stop, files.replaced(files.written_later(out, "--out")) as file:
+    with (
+        interruptible(stoppable=policy.stoppable) as stop,
+        files.atomic_file(files.check_writable(out, "--out")) as file,
+    ):
         solution = registry.solve(
             problem,
             solver,

@@ -27,7 +27,7 @@ from edgora.cli.papers import one_thread
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
-    from edgora.allocator.experiment import Moment, Plan, Work
+    from edgora.allocator.experiment import Plan, SweepProgress, Work
     from edgora.allocator.experiment.results import Line
     from edgora.allocator.learn import Statistic
     from edgora.allocator.traces import Trace
@@ -79,12 +79,12 @@ def experiment(
     from edgora.adapters.workers import workers
     from edgora.allocator.experiment import Plan, Results, run
     from edgora.allocator.experiment.pieces import commit
-    from edgora.allocator.experiment.results import needed
+    from edgora.allocator.experiment.results import require_pyarrow
     from edgora.allocator.reproduce.item import machine
     from edgora.allocator.traces import read_trace
 
-    papers.find_own()
-    needed()
+    papers.add_cwd_to_path()
+    require_pyarrow()
     traces = [read_trace(file) for file in data or []]
     fixed = settings_of(settings)
     if traces and name not in papers.names():
@@ -217,11 +217,11 @@ def _as_json(settings: object) -> str:
     return msgspec.json.encode(settings).decode()
 
 
-def _reporter(status: Status) -> "Callable[[Moment], None]":
+def _reporter(status: Status) -> "Callable[[SweepProgress], None]":
     """Return a progress callback that updates the status line or, without a terminal, prints a line periodically."""
     said = -math.inf
 
-    def report(moment: "Moment") -> None:
+    def report(moment: "SweepProgress") -> None:
         nonlocal said
         line = f"{moment.done:,} of {moment.total:,} pieces, {_duration(moment.left_s)} left"
         status.update(line)

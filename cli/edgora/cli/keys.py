@@ -73,10 +73,10 @@ def keys_sign(
     This applies to a genesis document that was created from member.json files. Read genesis.json in --folder first: by
     signing, you agree to everything in it.
     """
-    from edgora.deploy.members import sign, signed
+    from edgora.deploy.members import read_signatures, sign
 
     index = None if home is None else sign(home, folder)
-    found = signed(folder)
+    found = read_signatures(folder)
     rows = [
         (i, "0x" + address.hex(), "yes" if agreed else "no")
         for i, (address, agreed) in enumerate(zip(found.genesis.addresses, found.agreed, strict=True))

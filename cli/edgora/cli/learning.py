@@ -89,7 +89,7 @@ def evaluate(
     one_thread()
     from edgora.allocator import papers, registry
 
-    papers.find_own()
+    papers.add_cwd_to_path()
     played, chosen = seed_range(seeds), settings_of(settings)
     found = registry.evaluate(problem, policy, played, settings=chosen, trace=trace, note=_reporter())
     measured = dict(found.metrics) if found.score is None else {**found.metrics, "score": found.score}
@@ -123,16 +123,16 @@ def policies(
     A card gives the policy's training data, the command that reproduces it, and its score.
     """
     from edgora.allocator.learn.card import card_of
-    from edgora.allocator.registry import shipped
+    from edgora.allocator.registry import shipped_policies
 
     if policy is None:
-        cards = {name: card_of(file) for name, file in shipped().items()}
+        cards = {name: card_of(file) for name, file in shipped_policies().items()}
         rows = [
             (name, card.data, f"{card.slots:,}", *(_score(result) for result in card.results))
             for name, card in cards.items()
         ]
         return Answer(cards, grid("trained policies", "policy | learnt from | slots | score | baseline", rows))
-    card = card_of(shipped().get(policy) or Path(policy))
+    card = card_of(shipped_policies().get(policy) or Path(policy))
     return Answer(
         card,
         f"{card.problem} {card.algo}, seed {card.seed}, {card.slots:,} slots of {card.data}",

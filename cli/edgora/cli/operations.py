@@ -56,7 +56,7 @@ def genesis(
 
     Without MEMBER files, this also generates all keys, and a second run changes nothing.
     """
-    from edgora.deploy.run_folder import Endpoint, lay_out, stays
+    from edgora.deploy.run_folder import Endpoint, describe_differences, lay_out
     from edgora.deploy.scenario import load
 
     if members:
@@ -75,17 +75,17 @@ def genesis(
         "validators": ["0x" + v.address.hex() for v in made.genesis.validators],
         "folder": str(folder),
     }
-    kept = stays(made, plan)
+    kept = describe_differences(made, plan)
     note = f"; it goes on with the scenario that it was made from: {kept}" if kept else ""
     return Answer(document, f"consortium {document['genesis_id']} of {len(made.nodes)} nodes in {folder}{note}")
 
 
 def _genesis_of(members: list[Path], folder: Path, homes: Path | None, plan: "Scenario") -> Answer:
-    from edgora.deploy.members import found
+    from edgora.deploy.members import found_consortium
 
     if homes is None:
         raise Refused("the deployer's key needs a folder of its own, since all members get --folder", field="homes")
-    made = found(plan, members, folder, homes, time.time_ns() // 1_000_000)
+    made = found_consortium(plan, members, folder, homes, time.time_ns() // 1_000_000)
     said = (
         f"consortium 0x{made.id.hex()} of {len(members)} members in {folder}; each of them signs it: edgora keys sign"
     )

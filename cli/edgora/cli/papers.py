@@ -70,7 +70,7 @@ def _live(items: list[str], out: Path, setting: "Setting") -> Answer:
         found.append(measure(name, out, setting, lambda line: progress.print(f"  {line}", highlight=False)))
     said: list[str | Table] = []
     for live in found:
-        said.append(f"{live.item}: {live.told()}")
+        said.append(f"{live.item}: {live.summary()}")
         rows = [(row.at, *("-" if v is None else shown(v.mean) for v in row.values)) for row in live.rows]
         said += [grid(live.item, [live.across, *live.columns], rows), live.differs, *live.problems] if rows else []
     return Answer({"items": found, "out": str(out)}, *said, f"written to {out}")

@@ -9,7 +9,7 @@ import typer
 
 from edgora.cli.output import Answer, grid, verb
 from edgora.cli.payments import RPC, Rpc, Teller, Yes, key_in, moment, teller
-from edgora.wire.coins import address_in, ether
+from edgora.wire.coins import ether, parse_address
 from edgora.wire.errors import Conflict, NotFound, Refused, RuleRefused
 
 if TYPE_CHECKING:
@@ -43,7 +43,7 @@ class _RegisteredServer(NamedTuple):
 def _genesis(home: Path, folder: Path | None) -> "Genesis":
     import httpx2
 
-    from edgora.deploy.approvals import TIMEOUT_S, ask
+    from edgora.deploy.approvals import TIMEOUT_S, request_json
     from edgora.deploy.run_folder import read_endpoint, read_genesis
     from edgora.wire import rest
     from edgora.wire.genesis import Genesis
@@ -51,7 +51,7 @@ def _genesis(home: Path, folder: Path | None) -> "Genesis":
     if folder is not None:
         return read_genesis(folder)
     with httpx2.Client(timeout=TIMEOUT_S) as http:
-        info = ask(http, f"{read_endpoint(home).network_url}/v1/info", rest.Info)
+        info = request_json(http, f"{read_endpoint(home).network_url}/v1/info", rest.Info)
     return Genesis.read(bytes.fromhex(info.genesis[2:]))
 
 
@@ -114,7 +114,7 @@ def server_register(
         read_signing_key(home / "signer.key", "home"),
         _key_document_hash(home),
     )
-    to = signer.address if owner is None else address_in(owner, "owner")
+    to = signer.address if owner is None else parse_address(owner, "owner")
     stake = genesis.min_stake_gwei * 10**9
     with teller(rpc, genesis.market_address, genesis.chain_id, signer) as desk:
         try:
@@ -181,7 +181,7 @@ def server_withdraw(
 ) -> Answer:
     """Withdraw all of a server's earnings."""
     with _server(home, folder, key, rpc) as (desk, number, view):
-        payee = view.owner if to is None else address_in(to, "to")
+        payee = view.owner if to is None else parse_address(to, "to")
         earned = desk.ask(desk.chain.earned(number)).balance
         try:
             done = desk.pay(f"withdraw {ether(earned)} to 0x{payee.hex()}", "withdraw", number, payee, yes=yes)

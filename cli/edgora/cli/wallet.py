@@ -18,7 +18,7 @@ from edgora.client.exits import neighbour
 from edgora.client.keystore import export_wallet, import_wallet
 from edgora.client.trust import unhex
 from edgora.wire import rest
-from edgora.wire.coins import address_in, ether, wei_of
+from edgora.wire.coins import ether, parse_address, wei_of
 from edgora.wire.errors import Conflict, Refused, RuleRefused, Unavailable
 from edgora.wire.genesis import Genesis
 
@@ -99,7 +99,7 @@ def wallet_deposit(
     """
     wei = wei_of(amount, "amount")
     with _client_and_teller(node, key, genesis_id, rpc) as (client, desk):
-        ue = client.session.wallet.address if to is None else address_in(to, "for")
+        ue = client.session.wallet.address if to is None else parse_address(to, "for")
         done = desk.pay(f"deposit for 0x{ue.hex()}", "depositFor", ue, wei=wei, yes=yes, keep=True)
         held, lag_s = desk.ask(desk.chain.account(ue)), client.get("/v1/info", rest.Info).chain_lag_s
         progress.print(f"it counts once its block is deep enough: on this chain after {span(1000 * lag_s)}")

@@ -11,7 +11,7 @@ from edgora.client.trust import hex0x
 from edgora.wire import rest
 from edgora.wire.codec import from_u96, to_u96
 from edgora.wire.errors import Refused, Unavailable, Unknown
-from edgora.wire.gas import most_share
+from edgora.wire.gas import max_settlement_fee
 from edgora.wire.market import Offer, VoucherPart
 from edgora.wire.settlement import Voucher
 from edgora.wire.state_records import AccountTotals, account_key, read_record
@@ -118,7 +118,7 @@ def voucher_for(session: Session, offer: Offer, funds: rest.Account, time_ms: in
     trust, _ = session.known()
     p = trust.genesis.market
     owed = yield from _owed(session, int(funds.spent) + int(funds.reserved))
-    cap = owed + amount(offer.fuel_limit, offer.price) + most_share(p, len(trust.genesis.validators))
+    cap = owed + amount(offer.fuel_limit, offer.price) + max_settlement_fee(p, len(trust.genesis.validators))
     latest = (time_ms + 1000 * p.exit_delay_s - p.margin_ms) // 1000
     until = latest - CLOCK_SLACK_S
     if funds.voucher is not None:

@@ -11,7 +11,7 @@ from edgora.client.steps import Flow, Http, UnixTime
 from edgora.client.trust import hex0x
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused, TooLarge, Unavailable
-from edgora.wire.gas import least_pay, most_share
+from edgora.wire.gas import max_settlement_fee, min_task_pay
 from edgora.wire.genesis import Genesis
 from edgora.wire.hashing import keccak
 from edgora.wire.ledger import faulty
@@ -257,7 +257,7 @@ def settling_of(order: Order, price: int, genesis: Genesis) -> Wei:
             field="lock",
             fix="pay from a deposit",
         )
-    most, least = amount(order.fuel_limit, price), least_pay(params, founders)
+    most, least = amount(order.fuel_limit, price), min_task_pay(params, founders)
     if most < least:
         raise RuleRefused(
             f"the task pays {most} wei at most, and settling it takes {least} wei even in a full batch",
@@ -265,7 +265,7 @@ def settling_of(order: Order, price: int, genesis: Genesis) -> Wei:
             field="price",
             fix=f"offer at least {-(-least // (1000 * order.fuel_limit))} gwei/Mfuel, or put more work into one task",
         )
-    return most_share(params, founders)
+    return max_settlement_fee(params, founders)
 
 
 def _room(server: rest.Server) -> int:

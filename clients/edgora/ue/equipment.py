@@ -29,7 +29,7 @@ from edgora.ue.records import TaskRecord
 from edgora.ue.waves import Works
 from edgora.wire import rest
 from edgora.wire.errors import Conflict, EdgoraError, Refused, RuleRefused, TooMany, Unavailable
-from edgora.wire.gas import most_share
+from edgora.wire.gas import max_settlement_fee
 from edgora.wire.market import ResultCode
 from edgora.wire.units import amount
 
@@ -169,7 +169,7 @@ class Equipment:
             record.task = hex0x(ticket.task)
             genesis = self.client.session.known()[0].genesis
             most = amount(ticket.offer.fuel_limit, ticket.offer.price)
-            record.maximum = most + most_share(genesis.market, len(genesis.validators))
+            record.maximum = most + max_settlement_fee(genesis.market, len(genesis.validators))
             playing.see("ordered", "OPEN")
             if arrival.fate == "cancel":
                 await self._retry(partial(self.client.cancel, ticket.task))

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from edgora.wire.gas import GAS_PRICE_UNIT, PricedParams, least_pay, most_share
+from edgora.wire.gas import GAS_PRICE_UNIT, PricedParams, max_settlement_fee, min_task_pay
 from edgora.wire.settlement import MIN_VALIDATORS
 
 __all__ = ["COINS", "LeastTask", "least_tasks"]
@@ -28,7 +28,7 @@ class LeastTask(NamedTuple):
 def least_tasks() -> Iterator[LeastTask]:
     for gwei in _GAS_GWEI:
         params = PricedParams(gas_price=round(gwei * GAS_PRICE_UNIT))
-        pay_wei = least_pay(params, MIN_VALIDATORS)
-        alone_wei = most_share(params, MIN_VALIDATORS)
+        pay_wei = min_task_pay(params, MIN_VALIDATORS)
+        alone_wei = max_settlement_fee(params, MIN_VALIDATORS)
         dollars = tuple(float(f"{pay_wei * coin / 1e18:.2g}") for coin in COINS)
         yield LeastTask(gwei, -(-pay_wei // 10**9), dollars, -(-alone_wei // 10**9))  # gwei, rounded up

@@ -2,9 +2,9 @@
 
 from collections.abc import Mapping
 
-__all__ = ["GOALS", "MUST", "PAPER_GAS", "ratios"]
+__all__ = ["BUDGETS", "GOALS", "PAPER_GAS", "ratios"]
 
-MUST: Mapping[str, int] = {
+BUDGETS: Mapping[str, int] = {
     "deploy": 2_700_000,
     "register": 145_000,
     "deposit_first": 46_500,

@@ -19,8 +19,8 @@ from edgora.adapters.anvil_chain import start_anvil
 from edgora.adapters.chain_region import begin_region
 from edgora.adapters.contract_abi import interface
 from edgora.crypto.sign import SigningKey
-from edgora.gas.limits import GOALS, MUST, PAPER_GAS, ratios
-from edgora.gas.testbed import EXIT_DELAY_S, RECEIPTS, TIME_S, Testbed, deployed, parameters_of
+from edgora.gas.limits import BUDGETS, GOALS, PAPER_GAS, ratios
+from edgora.gas.testbed import EXIT_DELAY_S, RECEIPTS, TIME_S, Testbed, open_testbed, parameters_of
 from edgora.wire.hashing import keccak
 from edgora.wire.ledger import Phase, Vote
 from edgora.wire.settlement import (
@@ -40,7 +40,7 @@ from edgora.wire.settlement import (
     market_address,
 )
 
-__all__ = ["GOALS", "MUST", "PAPER_GAS", "gas_json", "measure_gas", "measure_on_fresh_anvil", "ratios"]
+__all__ = ["BUDGETS", "GOALS", "PAPER_GAS", "gas_json", "measure_gas", "measure_on_fresh_anvil", "ratios"]
 
 
 class _SeededRandom:
@@ -124,10 +124,10 @@ async def _case_payload(bench: Testbed, case: _Case) -> Payload:
 
 async def _measure_settles(bench: Testbed) -> None:
     for case in _CASES:
-        async with bench.untouched():
+        async with bench.revert_afterwards():
             payload = await _case_payload(bench, case)
             await bench.note(case.name, await bench.settle(payload))
-    async with bench.untouched():
+    async with bench.revert_afterwards():
         payload = await _case_payload(bench, _CASES[0])
         gas_with_link = (await bench.settle(payload, links=1)).gas_used
         bench.table["more_link"] = gas_with_link - bench.table["settle_1"]
@@ -145,26 +145,26 @@ async def _measure_market(bench: Testbed) -> None:
     offer = keccak(b"gas offer")
     await bench.tick()
     await note("open", await chain.open(ue, offer, bench.now_s + 600, 10**16))
-    async with bench.untouched():
+    async with bench.revert_afterwards():
         await bench.tick(601)
         await note("refund", await chain.refund(ue, ue.address, offer))
     await bench.tick(601)
     await note("refund_by_another", await chain.refund(bench.relayer, ue.address, offer))
-    async with bench.untouched():
+    async with bench.revert_afterwards():
         await bench.tick()
         await note("request_exit", await chain.transact(ue, "requestExit"))
-        async with bench.untouched():
+        async with bench.revert_afterwards():
             await bench.tick(EXIT_DELAY_S)
             await note("finish_exit", await chain.transact(ue, "finishExit", ue.address))
         await bench.tick(EXIT_DELAY_S)
         await note("finish_exit_by_another", await chain.transact(bench.relayer, "finishExit", ue.address))
-    async with bench.untouched():
+    async with bench.revert_afterwards():
         exit_ = Exit(0, TIME_S + 86_400)
         signature = ue.sign(exit_.digest(bench.domain))
         await bench.tick()
         relayed = await chain.transact(bench.relayer, "requestExitFor", ue.address, exit_.valid_until, signature)
         await note("request_exit_for", relayed)
-    async with bench.untouched():
+    async with bench.revert_afterwards():
         await bench.settle(await _case_payload(bench, _CASES[0]))
         owner = bench.quorum.keys[0]
         await bench.tick()
@@ -176,7 +176,7 @@ async def _measure_slash(bench: Testbed) -> None:
     hashes = (keccak(b"gas block a"), keccak(b"gas block b"))
     votes = [Vote(Phase.COMMIT, 0, 3, 77, block).digest(bench.quorum.domain) for block in hashes]
     pair = [(block, accused.sign(digest)) for block, digest in zip(hashes, votes, strict=True)]
-    async with bench.untouched():
+    async with bench.revert_afterwards():
         await bench.tick()
         slashed = await bench.chain.transact(bench.relayer, "slash", Phase.COMMIT, 0, 3, 77, *pair[0], *pair[1])
         await bench.note("slash", slashed)
@@ -187,7 +187,7 @@ async def _measure_epoch(bench: Testbed, name: str) -> None:
     next_validators = bench.quorum.addresses[::-1]
     params = keccak(b"gas params")
     header, certificate = bench.quorum.hand_over(2_047, next_validators, params)
-    async with bench.untouched():
+    async with bench.revert_afterwards():
         await bench.tick()
         exact = exact_quorum(certificate, len(next_validators))
         arguments = epoch_arguments(header, exact, next_validators, params)
@@ -200,10 +200,10 @@ async def _measure_region(bench: Testbed) -> None:
     bench.table["begin"] = bench.deploy_gas
     for case in _CASES:
         if case.name in {"settle_1", "settle_1000x10"}:
-            async with bench.untouched():
+            async with bench.revert_afterwards():
                 settled = await bench.settle(await _case_payload(bench, case))
                 await note(f"region_{case.name}", settled)
-    async with bench.untouched():
+    async with bench.revert_afterwards():
         shared_contract = market_address(SigningKey.derived("gas deployer 4").address)
         neighbour = await begin_region(
             chain, bench.relayer, shared_contract, parameters_of(bench.quorum.keys, keccak(b"gas neighbour"))
@@ -243,11 +243,11 @@ async def _measure_check(bench: Testbed) -> int:
 
 
 async def measure_gas(anvil_url: str, profile: dict[str, dict[str, int]] | None = None) -> dict[str, int]:
-    """Measure the whole table, which includes every name in MUST. The chain's time must be before 2033.
+    """Measure the whole table, which includes every name in BUDGETS. The chain's time must be before 2033.
 
     If `profile` is given, it is filled with each transaction's gas by cause. anvil must then run with --steps-tracing.
     """
-    async with deployed(anvil_url, 4) as bench:
+    async with open_testbed(anvil_url, 4) as bench:
         bench.profile = profile
         table = bench.table
         table["deploy"] = bench.deploy_gas
@@ -257,13 +257,13 @@ async def measure_gas(anvil_url: str, profile: dict[str, dict[str, int]] | None 
         table["check_4"] = await _measure_check(bench)
         await _measure_epoch(bench, "advance_epoch_4")
         await _measure_slash(bench)
-    async with deployed(anvil_url, 4, region=True) as bench:
+    async with open_testbed(anvil_url, 4, region=True) as bench:
         table |= bench.table
         bench.table, bench.profile = table, profile
         await _measure_region(bench)
-    async with deployed(anvil_url, 13) as bench:
+    async with open_testbed(anvil_url, 13) as bench:
         bench.table, bench.profile = table, profile
-        async with bench.untouched():
+        async with bench.revert_afterwards():
             gas_with_13 = (await bench.settle(await _case_payload(bench, _CASES[0]))).gas_used
             table["more_13_validators"] = gas_with_13 - table["settle_1"]
         table["check_13"] = await _measure_check(bench)
@@ -280,3 +280,6 @@ def measure_on_fresh_anvil(profile: dict[str, dict[str, int]] | None = None) -> 
 def gas_json(table: Mapping[str, int]) -> str:
     """Format the table as it is committed in gas.json."""
     return json.dumps(dict(table), indent=1) + "\n"
+
+
+MUST = BUDGETS  # released name

@@ -16,7 +16,7 @@ from edgora.wire.hashing import keccak
 from edgora.wire.region import Parameters, region_address
 from edgora.wire.settlement import Batch, Payload, encode_payload, market_address, payload_hash
 
-__all__ = ["EXIT_DELAY_S", "RECEIPTS", "TIME_S", "Testbed", "deployed", "parameters_of"]
+__all__ = ["EXIT_DELAY_S", "RECEIPTS", "TIME_S", "Testbed", "open_testbed", "parameters_of"]
 
 TIME_S = 2_000_000_000
 RECEIPTS = 256
@@ -81,7 +81,7 @@ class Testbed:
         return await self.chain.settle(self.relayer, 1, root, packed, proof)
 
     @asynccontextmanager
-    async def untouched(self) -> AsyncIterator[None]:
+    async def revert_afterwards(self) -> AsyncIterator[None]:
         """Snapshot the chain, and revert to the snapshot when the context exits."""
         snapshot, now = await self.chain.rpc("evm_snapshot"), self.now_s
         try:
@@ -97,7 +97,7 @@ def parameters_of(keys: Sequence[SigningKey], genesis: bytes = _GENESIS) -> Para
 
 
 @asynccontextmanager
-async def deployed(url: str, validators: int, *, region: bool = False) -> AsyncIterator[Testbed]:
+async def open_testbed(url: str, validators: int, *, region: bool = False) -> AsyncIterator[Testbed]:
     """Deploy a contract with `validators` staked validators. The chain is reverted when the context exits.
 
     With `region`, deploy the shared contract instead, and begin a region in it.
@@ -115,7 +115,7 @@ async def deployed(url: str, validators: int, *, region: bool = False) -> AsyncI
         relayer=SigningKey.derived("gas relayer"),
     )
     try:
-        async with bench.untouched():
+        async with bench.revert_afterwards():
             await _set_up(bench, deployer, region=region)
             yield bench
     finally:

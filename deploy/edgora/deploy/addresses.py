@@ -9,7 +9,7 @@ from edgora.wire.errors import Refused
 from edgora.wire.genesis import LinkEndpoint
 from edgora.wire.member import MemberDocument
 
-__all__ = ["LOCAL", "Listens", "check_links", "check_together", "links_beside", "listens"]
+__all__ = ["LOCAL", "Listens", "check_links", "check_reachable", "default_link_address", "listens"]
 
 LINKS_PORT = 7000
 
@@ -25,7 +25,7 @@ LOCAL = Listens("127.0.0.1:8100", f"127.0.0.1:{LINKS_PORT}")
 """The listen addresses of a node that is reachable from this machine only."""
 
 
-def links_beside(url: str) -> str:
+def default_link_address(url: str) -> str:
     """Return the default link address: the host of `url` with port 7000. Raises Refused if `url` is not HTTP(S)."""
     host, _ = _host_and_port(url)
     return f"[{host}]:{LINKS_PORT}" if ":" in host else f"{host}:{LINKS_PORT}"
@@ -57,7 +57,7 @@ def _is_loopback(host: str) -> bool:
         return host == "localhost"
 
 
-def check_together(members: Sequence[MemberDocument]) -> None:
+def check_reachable(members: Sequence[MemberDocument]) -> None:
     """Raise Refused if some members, but not all, have a loopback link address: the others could not reach them."""
     hosts = [LinkEndpoint.of(member.links, "links").host for member in members]
     on_loopback = [i for i, host in enumerate(hosts) if _is_loopback(host)]

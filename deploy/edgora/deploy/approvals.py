@@ -24,7 +24,7 @@ from edgora.wire.members import NextMembers
 from edgora.wire.problems import error_in
 from edgora.wire.settlement import Voucher
 
-__all__ = ["TIMEOUT_S", "ask", "file_approval", "file_pool"]
+__all__ = ["TIMEOUT_S", "file_approval", "file_pool", "request_json"]
 
 R = TypeVar("R")
 TIMEOUT_S = 30.0
@@ -32,7 +32,7 @@ POOL_VALID_S = 10 * 365 * 86_400
 _MSGPACK_HEADERS = {"content-type": "application/msgpack"}
 
 
-def ask(http: httpx2.Client, address: str, kind: type[R], tx: bytes | None = None) -> R:
+def request_json(http: httpx2.Client, address: str, kind: type[R], tx: bytes | None = None) -> R:
     """GET `address`, or POST `tx` to it if one is given, and decode the JSON response as `kind`."""
     try:
         response = http.get(address) if tx is None else http.post(address, content=tx, headers=_MSGPACK_HEADERS)
@@ -51,7 +51,7 @@ def file_approval(home: Path, approved: Upgrade | NextMembers) -> None:
 def file_pool(homes: Path, url: str, cap: int) -> None:
     """Allow rewards to draw up to `cap` wei in total from the deployer's deposit (market.md 11). Raises RuleRefused."""
     with httpx2.Client(timeout=TIMEOUT_S) as http:
-        info = ask(http, f"{url}/v1/info", rest.Info)
+        info = request_json(http, f"{url}/v1/info", rest.Info)
     genesis = Genesis.read(bytes.fromhex(info.genesis[2:]))
     key = read_deployer_key(homes, genesis)
     valid_until = info.time_ms // 1_000 + POOL_VALID_S
@@ -62,13 +62,13 @@ def file_pool(homes: Path, url: str, cap: int) -> None:
 def _submit(url: str, key: SigningKey, kind: Kind, payload: msgspec.Struct) -> None:
     """Sign a transaction with `key` and submit it to the node at `url`. Raises RuleRefused if it is rejected."""
     with httpx2.Client(timeout=TIMEOUT_S) as http:
-        info = ask(http, f"{url}/v1/info", rest.Info)
-        account = ask(http, f"{url}/v1/accounts/0x{key.address.hex()}", rest.Account)
+        info = request_json(http, f"{url}/v1/info", rest.Info)
+        account = request_json(http, f"{url}/v1/accounts/0x{key.address.hex()}", rest.Account)
         lane = lane_of(kind)
         seq = next((entry.next_seq for entry in account.lanes if entry.lane == lane), 0)
         tx = Tx(kind, key.address, lane, seq, info.height + VALID_BLOCKS, encode(payload))
         domain = Genesis.read(bytes.fromhex(info.genesis[2:])).ledger_domain()
         signed = SignedTx(tx, key.sign(tx.digest(domain)))
-        receipt = ask(http, f"{url}/v1/tx", rest.TxOutcome, encode(signed)).receipt
+        receipt = request_json(http, f"{url}/v1/tx", rest.TxOutcome, encode(signed)).receipt
     if receipt is not None and receipt.code:
         raise RuleRefused(receipt.sentence, rule=receipt.rule)

@@ -17,7 +17,7 @@ from edgora.adapters.loopback import is_free, listener
 from edgora.adapters.reach import connect
 from edgora.adapters.rpc_chain import RpcChain
 from edgora.compute.engine import ENGINE
-from edgora.compute.meter import speed_here
+from edgora.compute.meter import local_speed
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
 from edgora.wire.genesis import LinkEndpoint
@@ -75,7 +75,7 @@ def _check_disk(folder: Path) -> Finding:
 
 
 def _check_speed(slots: int, advertised: int) -> Finding:
-    speed = speed_here(slots)
+    speed = local_speed(slots)
     sentence = f"{speed:,} fuel/s in each of {slots} slots, all busy, whatever a module does: advertise at most that"
     numbers = {"fuel_per_s": speed, "slots": slots}
     if advertised <= speed:

@@ -31,12 +31,12 @@ from edgora.board.settings import CLIENT_HEADER, BoardSettings, board_origins
 from edgora.client import Done
 from edgora.compute.sandbox import Sandbox
 from edgora.deploy.chain import EVM_CHAIN_ID, RunningChain, chain_kind, open_chain
-from edgora.deploy.phones import kept_certificate, phones_url
+from edgora.deploy.phones import ensure_certificate, phones_url
 from edgora.deploy.run_folder import Endpoint, Setup, draw_setup
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.web import Uvicorn, WebServer
 from edgora.market.machine import Market
-from edgora.node.api_node import ApiNode, MakeTaskRunner, MoreDuties, Ports, no_more
+from edgora.node.api_node import ApiNode, MakeTaskRunner, MoreDuties, Ports, no_extra_duties
 from edgora.node.consensus_node import ConsensusNode
 from edgora.node.duties.pacing import Pace
 from edgora.node.records import NodeKeys
@@ -197,7 +197,7 @@ class Cluster:
         if self._board_port is not None:
             await self._start_board(self._board_port)
         if self.faults is not None:
-            self._cleanup.callback(self.faults.let_go)
+            self._cleanup.callback(self.faults.resume_all)
 
     async def start_node(self, index: int) -> EmbeddedNode:
         """Start or restart one node, using the data in its folder."""
@@ -238,7 +238,7 @@ class Cluster:
             advert=AdvertSettings(**server.advert()),
         )
         runner: Runner = PoolRunner(Sandbox(), server.slots)
-        extra_duties: MoreDuties = no_more
+        extra_duties: MoreDuties = no_extra_duties
         task_runner: MakeTaskRunner = TaskRunner
         if self.faults is not None:
             runner = self.faults.runner(index, runner)
@@ -251,7 +251,7 @@ class Cluster:
     async def _start_board(self, port: int) -> None:
         nodes, name = tuple(self.urls.values()), self.scenario.name
         if self._phones:
-            certificate = await asyncio.to_thread(kept_certificate, self.folder, self._phones)
+            certificate = await asyncio.to_thread(ensure_certificate, self.folder, self._phones)
             settings = BoardSettings(nodes=nodes, host=self._phones, scenario=name, certificate=certificate)
             board = build_board(settings, BoardNodes(settings))
             page = await WebServer.start(port, board, "on", self._phones, certificate)

@@ -14,7 +14,7 @@ from edgora.deploy.demo import run_scenario, scenario_of
 from edgora.deploy.reports.run import Report
 from edgora.deploy.scenario import Scenario
 
-__all__ = ["CITY", "ScenarioWork", "figures"]
+__all__ = ["CITY", "ScenarioWork", "report_metrics"]
 
 CITY = "demo"
 """Name of the built-in city."""
@@ -34,7 +34,7 @@ class ScenarioWork:
         return msgspec.to_builtins(self._scenario(settings, 0))
 
     def run(self, settings: Settings, seed: int) -> Mapping[str, Cell]:
-        return figures(asyncio.run(run_scenario(self._scenario(settings, seed), None, Console(quiet=True))))
+        return report_metrics(asyncio.run(run_scenario(self._scenario(settings, seed), None, Console(quiet=True))))
 
     def _scenario(self, settings: Settings, seed: int) -> Scenario:
         changes = [f"{name}={json.dumps(value)}" for name, value in {**settings, "seed": seed}.items()]
@@ -46,7 +46,7 @@ def _mean(values: Iterable[float | None]) -> float | None:
     return statistics.fmean(present) if present else None
 
 
-def figures(report: Report) -> dict[str, Cell]:
+def report_metrics(report: Report) -> dict[str, Cell]:
     """Flatten a report into named values. `problems` counts the report's problems, and `why` lists them."""
     metrics: dict[str, Cell] = {
         "problems": len(report.problems),

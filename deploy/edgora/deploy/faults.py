@@ -89,11 +89,13 @@ class EmbeddedFaults:
         self._gates[index] = Gate(app)
         return self._gates[index]
 
-    def let_go(self) -> None:
+    def resume_all(self) -> None:
         """Resume all paused nodes, so that the cluster can stop them."""
         for index, gate in self._gates.items():
             gate.release()
             self._network.release(index)
+
+    let_go = resume_all  # released name
 
     def _current_lie(self, index: int) -> Lie | None:
         fault = self._nodes.get(index)

@@ -14,7 +14,7 @@ class Column(NamedTuple):
     """One column in the table of a live figure."""
 
     figure: str
-    """The key of the value in the result of `deploy.experiment.figures`."""
+    """The key of the value in the result of `deploy.experiment.report_metrics`."""
     words: str
     """The column heading."""
     unit: float = 1.0

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from edgora.crypto.sign import SigningKey, recover
-from edgora.deploy.addresses import LOCAL, Listens, check_links, check_together, links_beside, listens
+from edgora.deploy.addresses import LOCAL, Listens, check_links, check_reachable, default_link_address, listens
 from edgora.deploy.run_folder import (
     Endpoint,
     NodeKeys,
@@ -37,13 +37,13 @@ __all__ = [
     "Signed",
     "check_agreed",
     "draw_member",
-    "found",
+    "found_consortium",
     "founders",
     "links_of",
     "listens_of",
     "read_member",
+    "read_signatures",
     "sign",
-    "signed",
 ]
 
 _HEX_FIELDS = ("signer", "link_key", "sealing_key", "signature")
@@ -62,7 +62,7 @@ def draw_member(home: Path, endpoint: Endpoint, links: str = "") -> MemberDocume
 
     `links` is the link address as host:port. It defaults to port 7000 on the host of the endpoint's network URL.
     """
-    default_links = links_beside(endpoint.network_url)
+    default_links = default_link_address(endpoint.network_url)
     links = links or default_links
     check_links(links)
     if (home / "signer.key").exists():
@@ -117,7 +117,7 @@ def _parse_member(octets: bytes, path: Path) -> MemberDocument:
     return member
 
 
-def found(scenario: Scenario, documents: Sequence[Path], folder: Path, homes: Path, time_ms: int) -> Genesis:
+def found_consortium(scenario: Scenario, documents: Sequence[Path], folder: Path, homes: Path, time_ms: int) -> Genesis:
     """Create the genesis document in `folder` and the deployer's key in `homes`.
 
     Members are numbered in the order of `documents`. Raises Refused if a genesis document or a deployer's key exists
@@ -132,7 +132,7 @@ def found(scenario: Scenario, documents: Sequence[Path], folder: Path, homes: Pa
     for name in ("signer", "link_key", "sealing_key", "links"):
         if len({getattr(member, name) for member in members}) < len(members):
             raise Refused(f"two members have the same {name}", field="members", fix="take one document of each member")
-    check_together(members)
+    check_reachable(members)
     deployer = SigningKey(os.urandom(32))
     genesis = make_genesis(
         scenario,
@@ -171,7 +171,7 @@ def listens_of(home: Path) -> Listens:
     return listens(read_endpoint(home).network_url, read_member(path).links) if path.exists() else LOCAL
 
 
-def signed(folder: Path) -> Signed:
+def read_signatures(folder: Path) -> Signed:
     """Read the genesis document in `folder`, and check which members have signed it."""
     genesis = read_genesis(folder)
     digest = Agreement.to_sign(genesis)
@@ -215,7 +215,7 @@ def check_agreed(home: Path, folder: Path) -> None:
     if not (home / "member.json").exists():
         return
     signer = read_member(home / "member.json").signer
-    status = signed(folder)
+    status = read_signatures(folder)
     missing = [str(i) for i, agreed in enumerate(status.agreed) if not agreed]
     if signer in status.genesis.addresses and missing:
         raise Refused(

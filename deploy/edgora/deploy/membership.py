@@ -11,16 +11,16 @@ from pathlib import Path
 import httpx2
 import msgspec
 
-from edgora.deploy.approvals import TIMEOUT_S, ask, file_approval
+from edgora.deploy.approvals import TIMEOUT_S, file_approval, request_json
 from edgora.deploy.run_folder import read_endpoint
 from edgora.node.process import read_signing_key
 from edgora.wire import rest
 from edgora.wire.errors import Refused
 from edgora.wire.ledger import faulty
 from edgora.wire.member import MemberDocument
-from edgora.wire.members import FEWEST, Member, NextMembers
+from edgora.wire.members import MIN_MEMBERS, Member, NextMembers
 
-__all__ = ["Validators", "approve", "changed", "validators"]
+__all__ = ["Validators", "approve", "next_validators", "validators"]
 
 _JOIN_TIMEOUT_S = 60.0
 """How long to wait for joining nodes. A node registers within seconds, and validators attest that some blocks later."""
@@ -43,7 +43,7 @@ class Validators(msgspec.Struct, frozen=True):
 def validators(url: str) -> Validators:
     """Fetch the validators from the node at `url`. Raises Refused if its release is too old to report them."""
     with httpx2.Client(timeout=TIMEOUT_S) as http:
-        info = ask(http, f"{url}/v1/info", rest.Info)
+        info = request_json(http, f"{url}/v1/info", rest.Info)
     membership = info.membership
     if membership is None:
         raise Refused(
@@ -71,7 +71,7 @@ def approve(home: Path, joining: Sequence[MemberDocument], leaving: Sequence[int
             field="home",
             fix="run this at a validator; `edgora consortium members` lists them",
         )
-    file_approval(home, changed(status, _registered(url, joining), joining, leaving))
+    file_approval(home, next_validators(status, _registered(url, joining), joining, leaving))
     return validators(url)
 
 
@@ -80,14 +80,14 @@ def _registered(url: str, joining: Sequence[MemberDocument]) -> Mapping[str, int
     deadline = time.monotonic() + _JOIN_TIMEOUT_S
     with httpx2.Client(timeout=TIMEOUT_S) as http:
         while True:
-            servers = ask(http, f"{url}/v1/servers", rest.ServerList).items
+            servers = request_json(http, f"{url}/v1/servers", rest.ServerList).items
             server_ids = {server.signer: server.id for server in servers}
             if all("0x" + member.signer.hex() in server_ids for member in joining) or time.monotonic() > deadline:
                 return server_ids
             time.sleep(1)
 
 
-def changed(
+def next_validators(
     status: Validators, registered: Mapping[str, int], joining: Sequence[MemberDocument], leaving: Sequence[int]
 ) -> NextMembers:
     """Compute the next validator set. Raises Refused if the change is not allowed.
@@ -130,9 +130,9 @@ def changed(
         elif newcomers:
             next_members.append(newcomers.pop(0))
     next_members += newcomers
-    if len(next_members) < FEWEST:
+    if len(next_members) < MIN_MEMBERS:
         raise Refused(
-            f"{len(next_members)} validators would be left, and a consortium needs {FEWEST}",
+            f"{len(next_members)} validators would be left, and a consortium needs {MIN_MEMBERS}",
             field="leave",
             fix="let another one take the place: `edgora consortium rotate`",
         )

@@ -23,7 +23,7 @@ from rich.text import Text
 from edgora.deploy.run_folder import write_secret
 from edgora.wire.errors import Refused
 
-__all__ = ["choose_address", "invite", "kept_certificate", "own_addresses", "phones_url"]
+__all__ = ["choose_address", "ensure_certificate", "invite", "own_addresses", "phones_url"]
 
 _PRIVATE_NETWORKS = [ipaddress.IPv4Network(net) for net in ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")]
 _PHYSICAL_PREFIXES = ("wl", "en", "eth")
@@ -72,7 +72,7 @@ def phones_url(address: str, port: int) -> str:
     return f"https://{address}:{port}"
 
 
-def kept_certificate(folder: Path, address: str) -> Path:
+def ensure_certificate(folder: Path, address: str) -> Path:
     """Return the path of a PEM file with key and certificate for `address`, and create it if necessary.
 
     The file is reused until it nearly expires, so a phone that has accepted the certificate does not warn again.

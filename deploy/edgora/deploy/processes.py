@@ -27,8 +27,8 @@ from edgora.adapters.rpc_chain import RpcChain
 from edgora.board.settings import CLIENT_HEADER, board_origins
 from edgora.deploy import chain as chains
 from edgora.deploy.folder_lock import FolderLock
-from edgora.deploy.phones import choose_address, invite, kept_certificate, own_addresses, phones_url
-from edgora.deploy.run_folder import Endpoint, Setup, lay_out, read_setup, stays
+from edgora.deploy.phones import choose_address, ensure_certificate, invite, own_addresses, phones_url
+from edgora.deploy.run_folder import Endpoint, Setup, describe_differences, lay_out, read_setup
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.supervise import (
     Child,
@@ -39,7 +39,7 @@ from edgora.deploy.supervise import (
     run_until_one_ends,
     until_signal,
 )
-from edgora.deploy.web import listening
+from edgora.deploy.web import bind_socket
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger import quorum
 
@@ -161,7 +161,7 @@ def lay_out_local(scenario: Scenario, folder: Path) -> Setup:
         endpoints = [Endpoint(url, url) for url in (f"http://127.0.0.1:{port}" for port in ports)]
     for endpoint in endpoints:
         fix = "stop it, or add `--set ports.api=0` for free ports, and another --folder if this one has run before"
-        listening(int(endpoint.public_url.rpartition(":")[2]), "ports.api", fix).close()
+        bind_socket(int(endpoint.public_url.rpartition(":")[2]), "ports.api", fix).close()
     return lay_out(scenario, endpoints, folder, time.time_ns() // 1_000_000)
 
 
@@ -259,7 +259,7 @@ def run_platform(
         lock = FolderLock(folder, report)
         stack.callback(lock.close)
         setup = lay_out_local(scenario, folder)
-        if differences := stays(setup, scenario):
+        if differences := describe_differences(setup, scenario):
             report(f"{folder} goes on with the scenario that it was made from: {differences}")
         ports = setup.scenario.ports
         nodes = [endpoint.public_url for endpoint in setup.endpoints]
@@ -267,7 +267,7 @@ def run_platform(
         origins = board_origins("127.0.0.1", board)
         phones = phones_url(address, board) if address else ""
         if address:
-            listening(board, "ports.board", "stop it, or give another address or port", address).close()
+            bind_socket(board, "ports.board", "stop it, or give another address or port", address).close()
         chain_port = 0
         if not _external_chain_url(setup.scenario):
             chain_port = _choose_port(ports.chain or 8545, "the chain", report)
@@ -278,7 +278,7 @@ def run_platform(
         local_args = [*board_args, "--listen", f"127.0.0.1:{board}", "--phones", phones]
         parts = {**services.parts, "the board": _single_process(Child("board", "edgora.board.app", local_args))}
         if address:
-            certificate = kept_certificate(folder, address)
+            certificate = ensure_certificate(folder, address)
             phone_args = [*board_args, "--listen", f"{address}:{board}", "--certificate", str(certificate)]
             parts["the page for phones"] = _single_process(Child("phones", "edgora.board.app", phone_args))
         report(f"starting {len(nodes)} nodes")

@@ -26,7 +26,7 @@ from edgora.deploy.scenario import NEW, Scenario
 from edgora.deploy.stakes import stake_gwei
 from edgora.node.process import retired_keys
 from edgora.wire.codec import encode
-from edgora.wire.coins import address_in
+from edgora.wire.coins import parse_address
 from edgora.wire.errors import Refused
 from edgora.wire.genesis import (
     Genesis,
@@ -47,6 +47,7 @@ __all__ = [
     "Ground",
     "NodeKeys",
     "Setup",
+    "describe_differences",
     "draw_ground",
     "draw_setup",
     "lay_out",
@@ -59,7 +60,6 @@ __all__ = [
     "read_scenario",
     "read_setup",
     "rotate_sealing_key",
-    "stays",
     "write_deployer",
     "write_genesis",
     "write_home",
@@ -68,7 +68,7 @@ __all__ = [
 
 
 _MAX_LISTED = 4
-"""How many differing settings `stays` lists. It only counts the rest."""
+"""How many differing settings `describe_differences` lists. It only counts the rest."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,7 +152,7 @@ def make_genesis(
         genesis = with_work(genesis, work)
     if not regions:
         return genesis
-    return in_region(genesis, market_address(deployer) if regions == NEW else address_in(regions, "chain.regions"))
+    return in_region(genesis, market_address(deployer) if regions == NEW else parse_address(regions, "chain.regions"))
 
 
 Ground, draw_ground = Setup, draw_setup  # released names
@@ -162,7 +162,7 @@ _IDENTITY_FIELDS = ("name", "seed", "consortium", "chain")
 """The scenario fields that identify a consortium. A folder cannot be reused if one of them differs."""
 
 
-def stays(setup: Setup, asked: Scenario) -> str:
+def describe_differences(setup: Setup, asked: Scenario) -> str:
     """Describe the settings in which the setup's stored scenario differs from `asked`; "" if there are none.
 
     The text shows the stored values, because those stay in force.
@@ -192,7 +192,7 @@ def lay_out(
     """Generate a setup and write it to `folder`, or read the existing one. Secrets go to `homes` if it is given.
 
     An existing setup keeps its original scenario: a later release may ship other values, but the ledger has the old
-    ones. `stays` lists the differences. Raises Refused if the folder belongs to another consortium or was made for
+    ones. `describe_differences` lists the differences. Raises Refused if the folder belongs to another consortium or was made for
     other URLs. Keys are never overwritten.
     """
     if (folder / "genesis.bin").exists():

@@ -12,7 +12,7 @@ import msgspec
 
 from edgora.market.core import check_params, check_work
 from edgora.ue.plan import Fleet, Refunds
-from edgora.wire.coins import address_in
+from edgora.wire.coins import parse_address
 from edgora.wire.errors import Refused
 from edgora.wire.gas import PricedParams
 from edgora.wire.genesis import ConsensusParams
@@ -235,7 +235,7 @@ def _check_rules(scenario: Scenario) -> None:
         if not 1 <= value <= maximum:
             raise Refused(f"{name} is {value}; it must be within 1..{maximum:,}", field=name)
     if scenario.chain.regions not in {"", NEW}:
-        address_in(scenario.chain.regions, "chain.regions")
+        parse_address(scenario.chain.regions, "chain.regions")
     work = scenario.work_params()
     try:
         check_params(scenario.market_params(), scenario.consortium.nodes)

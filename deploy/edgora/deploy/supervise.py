@@ -253,11 +253,11 @@ async def run_children(children: Sequence[Child]) -> int:
     if first_exit is None:
         return 0
     name, status = first_exit
-    sys.stderr.write(f"edgora: {name} {ending(status)}; the rest is stopped\n")
+    sys.stderr.write(f"edgora: {name} {describe_exit(status)}; the rest is stopped\n")
     return max(status, 1)
 
 
-def ending(status: int) -> str:
+def describe_exit(status: int) -> str:
     """Describe an exit status in words."""
     return f"was ended by {signal.Signals(-status).name}" if status < 0 else f"ended with status {status}"
 
@@ -275,7 +275,7 @@ async def keep_running(name: str, run: Callable[[], Awaitable[tuple[str, int]]],
         process, status = await run()
         quick_exits = quick_exits + 1 if loop.time() - began < _QUICK_EXIT_S else 1
         if quick_exits > _MAX_RESTARTS:
-            notify(f"{process} {ending(status)}, {quick_exits} times in a row; giving up")
+            notify(f"{process} {describe_exit(status)}, {quick_exits} times in a row; giving up")
             return max(status, 1)
-        notify(f"{process} {ending(status)}; starting {name} again")
+        notify(f"{process} {describe_exit(status)}; starting {name} again")
         await asyncio.sleep(PAUSE_S * (quick_exits - 1))

@@ -6,7 +6,7 @@ from pathlib import Path
 import httpx2
 import msgspec
 
-from edgora.deploy.approvals import TIMEOUT_S, ask, file_approval
+from edgora.deploy.approvals import TIMEOUT_S, file_approval, request_json
 from edgora.deploy.run_folder import read_endpoint
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused
@@ -47,13 +47,13 @@ class RulesStatus(msgspec.Struct, frozen=True):
 def rules_status(url: str) -> RulesStatus:
     """Fetch the rules in force from the node at `url`, and ask every other node which version it supports."""
     with httpx2.Client(timeout=TIMEOUT_S) as http:
-        info = ask(http, f"{url}/v1/info", rest.Info)
-        servers = ask(http, f"{url}/v1/servers", rest.ServerList)
+        info = request_json(http, f"{url}/v1/info", rest.Info)
+        servers = request_json(http, f"{url}/v1/servers", rest.ServerList)
         urls = {server.id: server.keys.network_url for server in servers.items if server.keys is not None}
         infos = {info.server: info}
         for number in urls.keys() - infos.keys():
             try:
-                infos[number] = ask(http, f"{urls[number]}/v1/info", rest.Info)
+                infos[number] = request_json(http, f"{urls[number]}/v1/info", rest.Info)
             except EdgoraError:
                 continue
     rules = info.rules or rest.Rules(version=1, newest=1, upcoming=None, approvals=[])

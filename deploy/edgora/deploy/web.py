@@ -14,7 +14,7 @@ from edgora.adapters.http_connections import HttpConnection
 from edgora.adapters.loopback import listener
 from edgora.wire.errors import Refused
 
-__all__ = ["App", "Message", "Receive", "Send", "Uvicorn", "WebServer", "listening"]
+__all__ = ["App", "Message", "Receive", "Send", "Uvicorn", "WebServer", "bind_socket"]
 
 Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
@@ -26,7 +26,7 @@ _GRACE_S = 5
 """How long a server waits for open requests when it shuts down."""
 
 
-def listening(
+def bind_socket(
     port: int, field: str = "ports", fix: str = "stop what uses it, or give another port", host: str = "127.0.0.1"
 ) -> socket.socket:
     """Return a socket bound to `host` and `port`. Raises Refused, with `field` and `fix`, if binding fails."""
@@ -70,7 +70,7 @@ class WebServer:
 
         `certificate` enables TLS. It is a PEM file with both the key and the certificate.
         """
-        sock = listening(port, host=host)
+        sock = bind_socket(port, host=host)
         # log_config=None: uvicorn's default configuration would close the host program's log handlers.
         config = uvicorn.Config(
             app,

@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Self
 
-from edgora.adapters.link_relay import LinkRelay, Way
+from edgora.adapters.link_relay import Direction, LinkRelay
 from edgora.deploy.supervise import NodePlan
 
 __all__ = ["Wires"]
@@ -34,6 +34,6 @@ class Wires:
         for relay in self._relays.values():
             await relay.stop()
 
-    def way(self, source: int, target: int) -> Way:
+    def way(self, source: int, target: int) -> Direction:
         """Return the relay direction that carries messages from `source` to `target`."""
         return self._relays[source, target].there if source > target else self._relays[target, source].back

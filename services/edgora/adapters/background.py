@@ -5,7 +5,7 @@ import itertools
 from collections.abc import Awaitable, Callable
 from typing import Generic, TypeVar
 
-__all__ = ["Background", "Questions"]
+__all__ = ["Background", "PendingRequests"]
 
 T = TypeVar("T")
 
@@ -30,7 +30,7 @@ class Background:
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
-class Questions(Generic[T]):
+class PendingRequests(Generic[T]):
     """The pending requests of one connection, by request number. Responses may arrive in any order."""
 
     def __init__(self) -> None:
@@ -48,7 +48,7 @@ class Questions(Generic[T]):
         finally:
             del self._waiting[number]
 
-    def answered(self, number: int, answer: T | Exception) -> None:
+    def resolve(self, number: int, answer: T | Exception) -> None:
         """Pass a response or an exception to the waiting caller. Drop it if the caller no longer waits."""
         future = self._waiting.get(number)
         if future is None or future.done():
@@ -61,4 +61,4 @@ class Questions(Generic[T]):
     def fail(self, error: Exception) -> None:
         """Fail all pending requests with `error`, for example because the connection is lost."""
         for number in self._waiting:
-            self.answered(number, error)
+            self.resolve(number, error)

@@ -22,7 +22,7 @@ __all__ = [
     "check_chain",
     "check_deployment",
     "deploy_settlement",
-    "described",
+    "describe_deployment",
     "read_deployment",
     "write_deployment",
 ]
@@ -50,7 +50,7 @@ class Deployment(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return bytes.fromhex(self.address[2:])
 
 
-def described(parameters: Parameters, chain_id: int, address: bytes, code_hash: bytes) -> Deployment:
+def describe_deployment(parameters: Parameters, chain_id: int, address: bytes, code_hash: bytes) -> Deployment:
     """Return the `Deployment` of an existing contract with these parameters. Its `block` is 0."""
     return Deployment(
         address="0x" + address.hex(),
@@ -89,7 +89,7 @@ async def deploy_settlement(
     chain_id = await chain.chain_id()
     address = market_address(deployer_key.address)
     code_hash = keccak(expected_code(parameters, chain_id, deployer_key.address))
-    deployment = described(parameters, chain_id, address, code_hash)
+    deployment = describe_deployment(parameters, chain_id, address, code_hash)
     if await chain.code_hash(address) is None:
         await check_chain(chain)
         # An interrupted run may have left a deployment pending; a second one would cost the gas again.

@@ -6,7 +6,7 @@ all of its parameters, so the result does not depend on the sender.
 
 import msgspec
 
-from edgora.adapters.chain_deploy import Deployment, check_chain, check_deployment, described
+from edgora.adapters.chain_deploy import Deployment, check_chain, check_deployment, describe_deployment
 from edgora.contracts import regions
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import Chain
@@ -27,7 +27,7 @@ async def begin_region(chain: Chain, key: SigningKey, shared: bytes, parameters:
     """
     address = region_address(shared, parameters)
     code_hash = keccak(region_code(shared, parameters) + regions().runtime)
-    deployment = described(parameters, await chain.chain_id(), address, code_hash)
+    deployment = describe_deployment(parameters, await chain.chain_id(), address, code_hash)
     if await chain.code_hash(address) is None:
         await chain.quiet(key.address)  # an interrupted run may have left its transaction pending
         await _ensure_shared_contract(chain, key, shared)

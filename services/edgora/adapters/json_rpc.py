@@ -17,7 +17,7 @@ from edgora.adapters.contract_abi import interface
 from edgora.adapters.reach import server_of
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
 
-__all__ = ["Behind", "Busy", "JsonRpc", "NonceTaken", "Underpriced", "failure"]
+__all__ = ["Behind", "Busy", "JsonRpc", "NonceTaken", "Underpriced", "rpc_exception"]
 
 _FIRST_BACKOFF_S = 0.5
 _MAX_BACKOFF_S = 30.0
@@ -87,7 +87,7 @@ def _revert_data(code: object, message: str, data: object) -> bytes | None:
     return bytes.fromhex(match[1]) if match else b""
 
 
-def failure(method: str, error: Mapping[str, Any], status: int = 200) -> EdgoraError:
+def rpc_exception(method: str, error: Mapping[str, Any], status: int = 200) -> EdgoraError:
     """Convert the `error` object of a JSON-RPC response to an exception. `status` is the HTTP status."""
     code, message, data = error.get("code"), str(error.get("message", "")), error.get("data")
     if 429 in {status, code} or (code in {-32005, -32007} and _BUSY.search(message)):
@@ -161,7 +161,7 @@ class JsonRpc:
             body = None
         if not isinstance(body, Mapping) or not body.keys() & {"result", "error"}:
             if reply.status_code in {413, 429}:
-                raise failure(method, {"message": reply.reason_phrase}, reply.status_code)
+                raise rpc_exception(method, {"message": reply.reason_phrase}, reply.status_code)
             raise Unavailable(
                 f"the chain at {self.name} answers {method} with HTTP {reply.status_code} and no JSON-RPC"
             )
@@ -170,4 +170,4 @@ class JsonRpc:
             return body["result"]
         if method == "eth_sendRawTransaction" and _ALREADY_KNOWN.search(str(rpc_error.get("message", ""))):
             return None  # the node already has this transaction
-        raise failure(method, rpc_error, reply.status_code)
+        raise rpc_exception(method, rpc_error, reply.status_code)

@@ -10,14 +10,14 @@ import contextlib
 from edgora.adapters.background import Background
 from edgora.adapters.loopback import free_port
 
-__all__ = ["LinkRelay", "Way"]
+__all__ = ["Direction", "LinkRelay"]
 
 _CHUNK_OCTETS = 64 * 1024
 _BUFFERED_CHUNKS = 64
 """The number of chunks that are buffered for each direction of a connection."""
 
 
-class Way:
+class Direction:
     """One direction of a relay."""
 
     def __init__(self) -> None:
@@ -43,7 +43,7 @@ class LinkRelay:
     def __init__(self, host: str, port: int) -> None:
         """`host` and `port` are the target address."""
         self.port = free_port()
-        self.there, self.back = Way(), Way()
+        self.there, self.back = Direction(), Direction()
         """`there` is the direction to the target, and `back` the direction from it."""
         self._target = (host, port)
         self._background = Background()
@@ -74,7 +74,7 @@ class LinkRelay:
                     group.create_task(_forward(target_reader, writer, self.back))
 
 
-async def _forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, direction: Way) -> None:
+async def _forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, direction: Direction) -> None:
     """Copy `reader` to `writer`, delaying each chunk as `direction` says. EOF is delayed and held back like data."""
     chunks: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(_BUFFERED_CHUNKS)
     now = asyncio.get_running_loop().time

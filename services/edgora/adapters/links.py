@@ -18,7 +18,7 @@ import math
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Protocol
 
-from edgora.adapters.background import Background, Questions
+from edgora.adapters.background import Background, PendingRequests
 from edgora.adapters.link_frames import HEADER, EgressQueue, Hello, Kind, LinkLimits, Pacer, frame, parse_header
 from edgora.adapters.link_handshake import Handshake, HandshakeError, Identity, Stream, read_hello, refuse
 from edgora.ports.clock import Clock
@@ -88,7 +88,7 @@ class _Peer:
         self.heard_at: float | None = None
         self.refused = ""
         self.banned_until = 0.0
-        self.calls = Questions[bytes]()
+        self.calls = PendingRequests[bytes]()
         self.asking = 0
 
     def close(self) -> None:
@@ -275,10 +275,10 @@ class Links:
             raise WireError("an answer without its number")
         number, body = int.from_bytes(content[:8], "big"), content[9:]
         if content[8] == 0:
-            peer.calls.answered(number, body)
+            peer.calls.resolve(number, body)
         else:
             reason = body.decode(errors="replace")[:300]
-            peer.calls.answered(number, Unavailable(f"server {peer.index} refused: {reason}"))
+            peer.calls.resolve(number, Unavailable(f"server {peer.index} refused: {reason}"))
 
     # ---- connections -------------------------------------------------------------------------------------------------
 

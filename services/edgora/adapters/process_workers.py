@@ -10,7 +10,7 @@ from contextlib import suppress
 from multiprocessing.connection import Connection, wait
 from typing import Any, TypeVar
 
-from edgora.ports.workers import TRIES, Lost
+from edgora.ports.workers import MAX_ATTEMPTS, Lost
 
 __all__ = ["Processes"]
 
@@ -47,10 +47,12 @@ class Processes:
                         result: Result = worker.answer()
                     except EOFError:
                         exit_status = worker.end()
-                        if tries < TRIES:
+                        if tries < MAX_ATTEMPTS:
                             waiting.appendleft((item, tries + 1))
                         else:
-                            detail = f"{TRIES} processes that had this piece ended, the last one with {exit_status}"
+                            detail = (
+                                f"{MAX_ATTEMPTS} processes that had this piece ended, the last one with {exit_status}"
+                            )
                             yield item, Lost(detail)
                     else:
                         idle.append(worker)

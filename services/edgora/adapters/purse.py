@@ -191,7 +191,7 @@ class Purse:
                     await self.chain.broadcast(sent.raw)
                 except Underpriced:
                     underpriced = True
-            return await sending.land(stuck=underpriced)
+            return await sending.wait_until_mined(stuck=underpriced)
         try:
             await sending.send()
         except NonceTaken:  # a running node may use the same key
@@ -199,7 +199,7 @@ class Purse:
                 raise
             retry_bill = bill._replace(fields={**bill.fields, "nonce": await self._nonce()})
             return await self._send_and_wait(retry_bill, path, tries - 1)
-        return await sending.land()
+        return await sending.wait_until_mined()
 
     def _wei_received(self, receipt: Mapping[str, Any]) -> int:
         """Return the wei that the contract paid to this address in a transaction."""

@@ -23,7 +23,7 @@ os.environ.setdefault("RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER", "0")
 import ray
 from ray import exceptions
 
-from edgora.ports.workers import TRIES, Lost, Workers
+from edgora.ports.workers import MAX_ATTEMPTS, Lost, Workers
 from edgora.wire.errors import Refused, Unavailable
 
 __all__ = ["ray_workers"]
@@ -117,7 +117,7 @@ def _run_with_retries(
 ) -> Iterator[tuple[Item, Result | Lost]]:
     """Submit all items and yield each with its result.
 
-    `lost` are the exceptions that mean that a worker died. The item is then retried, up to TRIES attempts in all.
+    `lost` are the exceptions that mean that a worker died. The item is then retried, up to MAX_ATTEMPTS attempts in all.
     """
     running: dict[Future[Result], tuple[Item, int]] = {}
     finished: SimpleQueue[Future[Result]] = SimpleQueue()
@@ -138,9 +138,9 @@ def _run_with_retries(
         try:
             result = future.result()
         except lost as error:
-            if tries < TRIES:
+            if tries < MAX_ATTEMPTS:
                 start(item, tries + 1)
             else:
-                yield item, Lost(f"{TRIES} workers died on this piece; last error: {error}")
+                yield item, Lost(f"{MAX_ATTEMPTS} workers died on this piece; last error: {error}")
         else:
             yield item, result

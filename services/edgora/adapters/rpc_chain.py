@@ -238,11 +238,11 @@ class RpcChain(ContractChain):
                 backoff_s *= 4
                 continue
             except Unknown:
-                pass  # if the transaction did not arrive, `Sending.land` sends a replacement
+                pass  # if the transaction did not arrive, `Sending.wait_until_mined` sends a replacement
             return self._background.start(self._land(sending, call_of(key.address, to, data, wei)))
 
     async def _land(self, sending: Sending, call: Mapping[str, str]) -> Mined:
-        return await self.outcome(await sending.land(), call)
+        return await self.outcome(await sending.wait_until_mined(), call)
 
     async def outcome(self, receipt: Mapping[str, Any], call: Mapping[str, str]) -> Mined:
         """Convert a receipt to `Mined`. Raises RuleRefused if the transaction reverted.

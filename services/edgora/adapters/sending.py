@@ -96,7 +96,7 @@ class Sending:
         self.hashes.append(keccak(raw))
         await self._chain.broadcast(raw)
 
-    async def land(self, *, stuck: bool = False) -> Mapping[str, Any]:
+    async def wait_until_mined(self, *, stuck: bool = False) -> Mapping[str, Any]:
         """Wait until the transaction is mined, replacing it whenever it is stuck. Return the receipt.
 
         With `stuck`, the first replacement is sent without waiting. Raises Unknown on timeout, and Unavailable if

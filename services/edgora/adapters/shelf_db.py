@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
-from edgora.ports.shelf import Kept, Room
+from edgora.ports.shelf import Room, ShelfRecord
 from edgora.wire.errors import Broken
 
 __all__ = ["ShelfDb"]
@@ -48,7 +48,9 @@ def _open_database(path: Path | None) -> sqlite3.Connection:
     return database
 
 
-def _group_by_statement(records: Iterable[tuple[Room, Kept]]) -> Mapping[tuple[Room, tuple[str, ...]], Sequence[_Row]]:
+def _group_by_statement(
+    records: Iterable[tuple[Room, ShelfRecord]],
+) -> Mapping[tuple[Room, tuple[str, ...]], Sequence[_Row]]:
     """Group the records by table and label names, so that each group needs one SQL statement."""
     groups = defaultdict[tuple[Room, tuple[str, ...]], list[_Row]](list)
     for room, record in records:
@@ -87,7 +89,7 @@ class ShelfDb:
         query = f"SELECT number, data FROM {room} WHERE {' AND '.join(conditions)} ORDER BY number DESC LIMIT ?"
         return [(number, bytes(data)) for number, data in self._db.execute(query, (*values, limit))]
 
-    def save(self, records: Iterable[tuple[Room, Kept]], summary: bytes) -> None:
+    def save(self, records: Iterable[tuple[Room, ShelfRecord]], summary: bytes) -> None:
         try:
             self._save(records, summary)
         except sqlite3.OperationalError as error:
@@ -96,7 +98,7 @@ class ShelfDb:
                 fix="make room on the disk; the node goes on where it was when it starts again",
             ) from error
 
-    def _save(self, records: Iterable[tuple[Room, Kept]], summary: bytes) -> None:
+    def _save(self, records: Iterable[tuple[Room, ShelfRecord]], summary: bytes) -> None:
         with self._db:
             self._db.execute("BEGIN")
             for (room, labels), rows in _group_by_statement(records).items():

@@ -25,7 +25,7 @@ import msgspec
 from edgora.adapters.durable import sync
 from edgora.ledger.effects import SnapshotImage
 from edgora.ledger.snapshot import decode_snapshot, encode_snapshot
-from edgora.ports.store import EVENTS_A_BLOCK, Changes, StoredBlock, StoredEvent
+from edgora.ports.store import EVENTS_PER_BLOCK, Changes, StoredBlock, StoredEvent
 from edgora.wire.application import Writes
 from edgora.wire.codec import decode, encode
 from edgora.wire.codes import NOT_EXECUTED
@@ -143,9 +143,9 @@ class SqliteReader:
             return None
         if row is None:
             return None
-        first_id = height * EVENTS_A_BLOCK
+        first_id = height * EVENTS_PER_BLOCK
         event_rows = self._all(
-            "SELECT data FROM events WHERE id BETWEEN ? AND ? ORDER BY id", first_id, first_id + EVENTS_A_BLOCK - 1
+            "SELECT data FROM events WHERE id BETWEEN ? AND ? ORDER BY id", first_id, first_id + EVENTS_PER_BLOCK - 1
         )
         return Changes([data for (data,) in event_rows], _writes_decoder.decode(row[0]))
 
@@ -188,8 +188,8 @@ class SqliteStore(SqliteReader):
     def append(self, stored: StoredBlock, events: Sequence[bytes], writes: Writes | None = None) -> None:
         """Store a block. Raises Broken on failure; the process must then stop. The replica's log has the block."""
         header = stored.block.header
-        if len(events) > EVENTS_A_BLOCK:
-            raise Broken(f"block {header.height} has {len(events)} events; ids hold {EVENTS_A_BLOCK}")
+        if len(events) > EVENTS_PER_BLOCK:
+            raise Broken(f"block {header.height} has {len(events)} events; ids hold {EVENTS_PER_BLOCK}")
         try:
             with self._write:
                 self._write.execute("BEGIN IMMEDIATE")
@@ -216,7 +216,7 @@ class SqliteStore(SqliteReader):
             f" place = excluded.place, code = excluded.code WHERE code IN ({_NOT_EXECUTED_SQL})",
             [(receipt.tx_hash, height, receipt.index, receipt.code) for receipt in stored.receipts],
         )
-        first_id = height * EVENTS_A_BLOCK
+        first_id = height * EVENTS_PER_BLOCK
         self._write.executemany(
             "INSERT INTO events VALUES (?, ?, ?, ?)",
             [(first_id + index, height, header.time_ms, data) for index, data in enumerate(events)],

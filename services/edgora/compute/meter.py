@@ -20,7 +20,7 @@ from edgora.wire.inputs import TaskInput
 from edgora.wire.market import ResultCode
 from edgora.wire.units import Fuel, Millis, Octets
 
-__all__ = ["SlotSpeed", "calibrate", "release_ms", "speed_here"]
+__all__ = ["SlotSpeed", "calibrate", "local_speed", "release_ms"]
 
 SlotSpeed = int
 """The fuel per second of one slot. An advert's `speed` has this unit."""
@@ -85,7 +85,7 @@ def calibrate(
     return total_speed * numerator // (slots * denominator)
 
 
-def speed_here(slots: int) -> SlotSpeed:
+def local_speed(slots: int) -> SlotSpeed:
     """Return this machine's calibrated speed. The first call for each `slots` takes about a second, and is cached."""
     with _CALIBRATION_LOCK:
         return _cached_speed(slots)

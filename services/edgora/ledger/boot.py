@@ -102,7 +102,7 @@ def boot(core: ReplicaState, state: DurableState) -> None:
 
 def _restore_snapshot(core: ReplicaState, image: SnapshotImage) -> None:
     core.executor.restore(image.header, dict(image.state), image.state_root)
-    core.meet_named()
+    core.add_decided_members()
     header, block_hash = image.header, image.block_hash
     core.chain = ChainState(header, block_hash, results_height=core.executor.latest_receipts(), results_since=core.now)
     core.checkpoints.states[header.height] = (header, core.executor.freeze())

@@ -42,7 +42,7 @@ def identify(core: ReplicaState, block: Block, block_hash: bytes) -> Known | Non
     """Hash a block's transactions and return it as a `Known`. Return None if they do not match the header."""
     hashes: list[bytes] = []
     for signed in block.txs:
-        entry = core.pool.same(signed)
+        entry = core.pool.find_identical(signed)
         hashes.append(tx_hash(signed.tx, core.config.domain) if entry is None else entry.hash)
     header = block.header
     if header.tx_count != len(hashes) or merkle_root(tx_leaves(block.txs, hashes)) != header.tx_root:
@@ -137,7 +137,7 @@ def learn_certificate(core: ReplicaState, certificate: Certificate) -> bool:
         return True
     if certificate.vote.epoch != core.config.epoch or not core.check.good(certificate, Phase.COMMIT):
         return False
-    evidence.compare(core, certificate)
+    evidence.find_double_votes(core, certificate)
     learn_valid(core, certificate)
     return True
 
@@ -222,7 +222,7 @@ def _commit_along(core: ReplicaState, path: list[bytes], certificate: Certificat
     return commit_count > 0
 
 
-def difference(core: ReplicaState, header: Header, parent: Header) -> str | None:
+def results_mismatch(core: ReplicaState, header: Header, parent: Header) -> str | None:
     """Describe how the results stated in a header differ from ours.
 
     Return None if they agree, or if we have already discarded ours. The header's own block must not be executed yet,
@@ -234,7 +234,7 @@ def difference(core: ReplicaState, header: Header, parent: Header) -> str | None
     receipts = core.executor.receipts_between(parent.exec_height, header.exec_height)
     if receipts is not None and receipts != (header.receipt_root, header.receipt_count):
         return f"other receipts up to height {header.exec_height} than ours"
-    if header.next_epoch != core.executor.members.named_by(header.height):
+    if header.next_epoch != core.executor.members.next_epoch_hash(header.height):
         return "another next epoch than the validators decided"
     return None
 
@@ -242,13 +242,13 @@ def difference(core: ReplicaState, header: Header, parent: Header) -> str | None
 def _commit(core: ReplicaState, known: Known, certificate: Certificate | None) -> None:
     """Commit the block that follows the head: execute it, publish it, and drop obsolete state."""
     chain, header, params = core.chain, known.header, core.params
-    mismatch = difference(core, header, chain.head)
+    mismatch = results_mismatch(core, header, chain.head)
     if mismatch is not None:
         core.halt(f"the certified header {header.height} gives {mismatch}")
         return
     log_body(core, known)  # no fsync needed: a quorum logged the block and its prepare certificate before COMMIT
     result = core.executor.execute(header, known.hash, known.block.txs, known.hashes)
-    core.meet_named()
+    core.add_decided_members()
     chain.head, chain.head_hash = header, known.hash
     chain.committed[header.height] = known.hash
     chain.retained_octets += known.octets
@@ -268,7 +268,7 @@ def _commit(core: ReplicaState, known: Known, certificate: Certificate | None) -
     core.out.executed.append(
         Executed(known.block, certificate, result.receipts, result.events, result.state_root, result.writes)
     )
-    core.tell_dropped(core.pool.executed(known.block.txs, known.hashes, core.now, header.height))
+    core.report_dropped(core.pool.executed(known.block.txs, known.hashes, core.now, header.height))
     view = core.view
     view.in_flight.difference_update(known.hashes)
     if view.selection is not None:

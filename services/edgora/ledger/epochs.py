@@ -40,5 +40,5 @@ def keep(core: ReplicaState, handover: Handover) -> None:
     if epoch not in core.handovers:
         core.handovers[epoch] = handover
         core.check.learn(handover)
-        core.meet(handover.members)
+        core.add_members(handover.members)
         core.persist(pbft.WalHandover(core.config.epoch, handover))

@@ -18,15 +18,15 @@ from edgora.wire.evidence import guilty
 from edgora.wire.ledger import Certificate, Phase, Vote
 
 __all__ = [
-    "compare",
     "double_checkpoint",
     "double_vote",
+    "find_double_votes",
     "forgotten_tip",
     "fork",
     "on_primary_vote",
     "proven",
     "receive",
-    "show_again",
+    "resend_primary_vote",
     "show_primary_vote",
 ]
 
@@ -105,7 +105,7 @@ def show_primary_vote(core: ReplicaState, dest: int, view: int, height: int, blo
     _send_throttled(core, dest, message)
 
 
-def show_again(core: ReplicaState, dest: int) -> None:
+def resend_primary_vote(core: ReplicaState, dest: int) -> None:
     """Resend the PRIMARY_VOTE of our earliest conflict with this peer, in case it was lost."""
     message = core.peers[dest].contradicts if dest in core.peers else None
     if message is not None and _primary_vote(core, message.view, message.height) is not None:
@@ -148,7 +148,7 @@ def on_primary_vote(core: ReplicaState, peer: int, message: pbft.PrimaryVote) ->
         core.fault(peer, "a vote of the primary with a bad signature")
 
 
-def compare(core: ReplicaState, certificate: Certificate) -> None:
+def find_double_votes(core: ReplicaState, certificate: Certificate) -> None:
     """Find double votes: signers of this valid certificate that sent us a different vote for the same slot."""
     vote = certificate.vote
     slot: Slot = (Phase(vote.phase), *vote.rank)

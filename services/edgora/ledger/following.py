@@ -15,10 +15,10 @@ from edgora.wire.ledger import BlockContext, Header, SignedTx
 from edgora.wire.units import Digest
 from edgora.wire.versions import check_version
 
-__all__ = ["Following"]
+__all__ = ["FollowingExecutor"]
 
 
-class Following(Executor):
+class FollowingExecutor(Executor):
     """An executor that can also `follow` a block instead of executing it."""
 
     def __init__(self, application: Application, validators: Sequence[bytes], params: Params, version: int = 1) -> None:

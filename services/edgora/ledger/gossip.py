@@ -84,7 +84,7 @@ def on_gossip(core: ReplicaState, peer: int, message: pbft.TxGossip) -> None:
     new_txs = tuple(
         (signed, tx_hash(signed.tx, core.config.domain))
         for signed in message.txs
-        if core.pool.same(signed) is None and core.pool.refusal(signed, 0, height) is None
+        if core.pool.find_identical(signed) is None and core.pool.refusal(signed, 0, height) is None
     )
     if new_txs:
         core.verify(new_txs, (peer, new_txs))

@@ -18,7 +18,7 @@ from edgora.wire.codec import decode, encode
 from edgora.wire.errors import Refused, WireError
 from edgora.wire.genesis import LinkEndpoint
 from edgora.wire.ledger import LedgerCode, Tx, faulty, quorum
-from edgora.wire.members import FEWEST, Member, NextMembers, Term
+from edgora.wire.members import MIN_MEMBERS, Member, NextMembers, Term
 
 __all__ = ["Electorate"]
 
@@ -47,14 +47,14 @@ class Electorate:
         self.approvals: dict[bytes, NextMembers] = {}
         """The pending approval of each validator, by address."""
         self.named: list[Member] = []
-        """The members of newly decided sets. `ReplicaState.meet_named` reads and clears this list."""
+        """The members of newly decided sets. `ReplicaState.add_decided_members` reads and clears this list."""
 
     @property
     def epoch(self) -> int:
         """Number of the epoch that the next block belongs to."""
         return 0 if self.term is None else self.term.number
 
-    def of_epoch(self, epoch: int) -> Sequence[bytes]:
+    def addresses_in(self, epoch: int) -> Sequence[bytes]:
         """Return the validator addresses of an epoch, by index."""
         return self.terms[epoch].addresses if epoch in self.terms else self._founders
 
@@ -67,7 +67,7 @@ class Electorate:
         """The addresses of the current validators; empty during the first epoch."""
         return () if self.term is None else self.addresses
 
-    def named_by(self, height: int) -> bytes:
+    def next_epoch_hash(self, height: int) -> bytes:
         """Return the `next_epoch` field for the header of this height, which must not be executed yet."""
         upcoming = self.upcoming
         return bytes(32) if upcoming is None or upcoming.first_height != height + 1 else upcoming.hash
@@ -102,7 +102,7 @@ class Electorate:
         server_ids = dict(zip(self.addresses, self.servers, strict=True))
         renumbered = any(server_ids.get(member.address, member.server) != member.server for member in proposal.members)
         all_distinct = len(proposal.members) == len(new_set) == len(link_keys) == len(servers)
-        if not all_distinct or len(new_set) < FEWEST or bytes(20) in new_set or renumbered:
+        if not all_distinct or len(new_set) < MIN_MEMBERS or bytes(20) in new_set or renumbered:
             return Outcome(LedgerCode.SET_INVALID)
         joining, leaving = len(new_set - old_set), len(old_set - new_set)
         max_changes = faulty(len(old_set))

@@ -261,7 +261,7 @@ def _check_proposal(core: ReplicaState, proposal: Proposal) -> Known | None:
     executed = core.executor.root_after(known.header.exec_height) is not None
     if not executed or not proposal.sound or not _is_timely(core, proposal, parent):
         return None
-    mismatch = chain.difference(core, known.header, parent)
+    mismatch = chain.results_mismatch(core, known.header, parent)
     if mismatch is not None:
         raise _InvalidProposal(mismatch)
     return known
@@ -277,7 +277,7 @@ def base_ready(core: ReplicaState, known: Known) -> bool:
         return False
     if core.executor.root_after(known.header.exec_height) is None:
         return False
-    mismatch = chain.difference(core, known.header, parent)
+    mismatch = chain.results_mismatch(core, known.header, parent)
     if mismatch is not None:
         core.halt(f"the prepared block {known.header.height} gives {mismatch}")
     return mismatch is None
@@ -306,7 +306,7 @@ def _check_form(core: ReplicaState, proposal: Proposal, known: Known, parent: He
     version = core.executor.upgrades.version(header.height)
     for signed in txs:
         # The pool has already checked the size of its transactions.
-        octets = 0 if core.pool.same(signed) is not None else len(encode(signed))
+        octets = 0 if core.pool.find_identical(signed) is not None else len(encode(signed))
         defect = malformed(signed, octets, header.height, version, params)
         if defect is not None:
             raise _InvalidProposal(f"a transaction that is {defect.name}")
@@ -315,7 +315,7 @@ def _check_form(core: ReplicaState, proposal: Proposal, known: Known, parent: He
 def _check_signatures(core: ReplicaState, proposal: Proposal, known: Known) -> None:
     """Request a signature check for the block's transactions that are not in the pool."""
     txs = zip(known.block.txs, known.hashes, strict=True)
-    unverified = [(signed, tx_hash) for signed, tx_hash in txs if core.pool.same(signed) is None]
+    unverified = [(signed, tx_hash) for signed, tx_hash in txs if core.pool.find_identical(signed) is None]
     if unverified:
         proposal.token = core.verify(unverified, proposal)
     else:

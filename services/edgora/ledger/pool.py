@@ -108,10 +108,12 @@ class Pool:
     def get(self, tx_hash: bytes) -> Entry | None:
         return self._by_hash.get(tx_hash)
 
-    def same(self, signed: SignedTx) -> Entry | None:
+    def find_identical(self, signed: SignedTx) -> Entry | None:
         """Return the entry with the same transaction and signature, if any. A match needs no new signature check."""
         entry = self._by_signature.get(signed.signature)
         return entry if entry is not None and entry.tx == signed.tx else None
+
+    same = find_identical  # released name
 
     def at(self, lane: Lane, seq: int) -> Entry | None:
         return self._lanes.get(lane, {}).get(seq)

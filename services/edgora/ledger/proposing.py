@@ -131,7 +131,7 @@ def _build_block(core: ReplicaState, selection: Selection, parent: Header) -> Kn
         state_root=root,
         receipt_root=receipt_root,
         receipt_count=receipt_count,
-        next_epoch=core.executor.members.named_by(height),
+        next_epoch=core.executor.members.next_epoch_hash(height),
         time_ms=max(core.wall, parent.time_ms + 1),
         proposer=core.config.validators[core.me],
     )

@@ -268,15 +268,15 @@ class ReplicaState:
     def node_of(self, peer: int) -> int:
         return peer - GUEST if peer >= GUEST else self._nodes[peer]
 
-    def meet(self, members: Sequence[Member]) -> None:
+    def add_members(self, members: Sequence[Member]) -> None:
         """Record validators of any epoch as known nodes, and ask the driver for links to them."""
         self._known_nodes.update(member.server for member in members)
         self.out.members.extend(members)
 
-    def meet_named(self) -> None:
-        """Call `meet` for the members of validator sets that were decided since the last call."""
+    def add_decided_members(self) -> None:
+        """Call `add_members` for the members of validator sets that were decided since the last call."""
         if self.executor.members.named:
-            self.meet(self.executor.members.named)
+            self.add_members(self.executor.members.named)
             self.executor.members.named = []
 
     @property
@@ -338,7 +338,7 @@ class ReplicaState:
     def fault(self, peer: int, reason: str) -> None:
         self.out.faults.append(Fault(self.node_of(peer), reason))
 
-    def tell_dropped(self, dropped: Iterable[tuple[Entry, Admission]]) -> None:
+    def report_dropped(self, dropped: Iterable[tuple[Entry, Admission]]) -> None:
         """Tell our API which of its transactions left the pool without running, and why."""
         self.out.answers += [
             Answer(entry.hash, admitted=False, reason=admission.name) for entry, admission in dropped if entry.own

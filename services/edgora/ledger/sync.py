@@ -80,7 +80,7 @@ def repair(core: ReplicaState, peer: int, status: pbft.Status) -> bool:
     forked = core.chain.committed.get(status.height, status.block_hash) != status.block_hash
     if forked and status.height in core.chain.certificates:
         core.send(peer, pbft.PutCertificate(core.config.epoch, core.chain.certificates[status.height]))
-    evidence.show_again(core, peer)
+    evidence.resend_primary_vote(core, peer)
     checkpoint_vote = core.checkpoints.own
     if checkpoint_vote is not None and status.checkpoint < checkpoint_vote.body.height <= status.height:
         core.send(peer, checkpoint_vote)

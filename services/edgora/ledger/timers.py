@@ -22,7 +22,7 @@ from edgora.ledger import gossip, proposing, sync
 from edgora.ledger.effects import ALL
 from edgora.ledger.state import PeerState, ReplicaState, VotingStatus
 
-__all__ = ["clock_leapt", "duties", "heartbeat_interval", "on_heartbeat", "on_timer", "update"]
+__all__ = ["clock_leapt", "has_pending_work", "heartbeat_interval", "on_heartbeat", "on_timer", "update"]
 
 _MISSED_HEARTBEATS = 4
 """A backup suspects the primary after this many missed heartbeats, but not before T has passed.
@@ -56,7 +56,7 @@ def _status_interval(core: ReplicaState) -> int:
     return interval // 5 if core.voting_status is VotingStatus.UNKNOWN else interval
 
 
-def duties(core: ReplicaState) -> bool:
+def has_pending_work(core: ReplicaState) -> bool:
     """Whether work is pending that needs a commit: ready transactions, results to certify, or a block in flight."""
     view, chain = core.view, core.chain
     return bool(
@@ -72,7 +72,7 @@ def _progress_deadline(core: ReplicaState) -> int | None:
     if sync.behind_target(core) > chain.head.height:
         timers.progress_since = None  # the others commit: we lack blocks, the primary is not to blame
         return None
-    if not duties(core):
+    if not has_pending_work(core):
         timers.progress_since = None
     elif timers.progress_since is None:
         timers.progress_since = core.now
@@ -187,7 +187,7 @@ def on_heartbeat(core: ReplicaState) -> None:
 
 def _count_idle_heartbeat(core: ReplicaState) -> None:
     """Reset the backoff of T after enough idle heartbeats. While work is pending, only a commit resets it."""
-    if duties(core):
+    if has_pending_work(core):
         core.view.heartbeats = 0
         return
     core.view.heartbeats += 1
@@ -205,3 +205,6 @@ def clock_leapt(core: ReplicaState, by_ms: int) -> None:
     if timers.new_view_since is not None:
         timers.new_view_since = core.now
     update(core)
+
+
+duties = has_pending_work  # released name

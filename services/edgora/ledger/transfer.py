@@ -142,7 +142,7 @@ def _install(core: ReplicaState, fetch: SnapshotFetch) -> None:
     header, body = offer.header, offer.checkpoint.body
     state = {key: value for bucket in range(pbft.BUCKETS) for key, value in fetch.buckets[bucket]}
     core.executor.restore(header, state, body.state_root)
-    core.meet_named()
+    core.add_decided_members()
     old_chain = core.chain
     core.chain = ChainState(
         header,
@@ -164,7 +164,7 @@ def _install(core: ReplicaState, fetch: SnapshotFetch) -> None:
     core.chain.keep_headers((*old_chain.headers.values(), *offer.links))
     if offer.certificate.vote.epoch == core.config.epoch:
         chain.learn_valid(core, offer.certificate)
-    core.tell_dropped(core.pool.resettle(core.now, header.height))
+    core.report_dropped(core.pool.resettle(core.now, header.height))
     core.view.selection = None
     core.forget_below(header.height)
     for height in [h for h in core.checkpoints.votes if h <= header.height]:

@@ -185,7 +185,7 @@ def _is_valid_tip(core: ReplicaState, change: pbft.ViewChange, tip: Certificate)
         return False
     if len(change.headers) != distance or tip.vote.epoch != body.epoch or not core.check.good(tip, Phase.PREPARE):
         return False
-    evidence.compare(core, tip)
+    evidence.find_double_votes(core, tip)
     return follow(change.headers, body.commit_hash, body.commit_height) == body.tip_hash
 
 

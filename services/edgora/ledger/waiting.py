@@ -72,7 +72,7 @@ def _view_reason(core: ReplicaState, head: int) -> WaitReason:
         header = proposal.message.header
         numbers = {"height": height, "exec_height": header.exec_height, "executed": core.executor.height}
         return WaitReason("execution", numbers)
-    if not timers.duties(core):
+    if not timers.has_pending_work(core):
         return WaitReason("idle", {"height": head})
     if not core.is_primary:
         return WaitReason("proposal", {"primary": core.config.primary(view.view), "height": height})

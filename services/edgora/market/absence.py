@@ -11,9 +11,9 @@ from edgora.market.records import Absence, Server, Task
 from edgora.market.rules import require
 from edgora.wire.market import Code
 
-__all__ = ["REMEMBERED_MS", "movable", "report"]
+__all__ = ["REPORT_TTL_MS", "movable", "report"]
 
-REMEMBERED_MS = 30_000
+REPORT_TTL_MS = 30_000
 """A report expires after this time."""
 
 
@@ -35,7 +35,7 @@ def report(core: Execution, reporter: Server, absent: int, *, dry: bool) -> None
     reports = tuple(
         (reporter_id, at_ms)
         for reporter_id, at_ms in absence.reports
-        if at_ms + REMEMBERED_MS > core.now_ms and core.place_of(reporter_id) is not None
+        if at_ms + REPORT_TTL_MS > core.now_ms and core.place_of(reporter_id) is not None
     )
     require(all(reporter_id != reporter.id for reporter_id, _ in reports), Code.ABSENCE_TOLD, absent)
     if dry:

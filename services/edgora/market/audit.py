@@ -141,7 +141,7 @@ def give_up(core: Execution, task: Task, reason: Reason) -> None:
     """The task ends as LATE: the executor is not paid, and loses credit and reputation."""
     assert task.executor is not None
     lifecycle.count_late(core, task, task.executor, "LATE")
-    lifecycle.not_live(core, task.executor, "LATE", task.offer_id.hex())
+    lifecycle.mark_not_live(core, task.executor, "LATE", task.offer_id.hex())
     lifecycle.end_unpaid(core, task, TaskState.LATE, reason)
 
 
@@ -202,11 +202,11 @@ def pass_time(core: Execution, task: Task) -> None:
     elif audit.number == 0:
         if audit.witness is not None:
             core.emit(events.DrawMissed(task.offer_id, audit.witness))
-            lifecycle.not_live(core, audit.witness, "DRAW_MISSED", task.offer_id.hex())
+            lifecycle.mark_not_live(core, audit.witness, "DRAW_MISSED", task.offer_id.hex())
         draw_auditors(core, task, 1, keccak(core.block_hash + task.offer_id), None)
     else:
         missed = {a.server for a in audit.auditors if not a.closed and a.by_ms < core.now_ms}
         for server in sorted(missed):
             core.emit(events.AuditMissed(task.offer_id, server))
-            lifecycle.not_live(core, server, "AUDIT_MISSED", task.offer_id.hex())
+            lifecycle.mark_not_live(core, server, "AUDIT_MISSED", task.offer_id.hex())
         conclude(core, close_auditors(core, task, missed))

@@ -97,7 +97,7 @@ class Execution:
         self.state.drain()  # the genesis state is not part of the first block's writes
 
     @property
-    def works(self) -> bool:
+    def has_work_rounds(self) -> bool:
         """Whether there are work rounds."""
         return self.work is not None and self.version >= 2
 

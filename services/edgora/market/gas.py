@@ -11,7 +11,7 @@ from edgora.market.core import Execution
 from edgora.market.receipts import by_lock, gwei_down, gwei_up, maximum
 from edgora.market.records import Settling
 from edgora.market.rules import ceil_div, require
-from edgora.wire.gas import least_pay, most_share, task_gas
+from edgora.wire.gas import max_settlement_fee, min_task_pay, task_gas
 from edgora.wire.market import Code, Offer
 from edgora.wire.settlement import GAS_LINE, Line, Payload, payload_gas
 from edgora.wire.units import Wei, amount
@@ -30,7 +30,7 @@ def priced(core: Execution) -> bool:
 
 def reserve(core: Execution, offer: Offer) -> Wei:
     """The most that a task can cost its UE: its whole fuel limit, plus the gas of a batch that holds only this task."""
-    return Wei(maximum(offer) + most_share(core.params, core.founders))
+    return Wei(maximum(offer) + max_settlement_fee(core.params, core.founders))
 
 
 def check_offer(core: Execution, offer: Offer) -> None:
@@ -38,7 +38,7 @@ def check_offer(core: Execution, offer: Offer) -> None:
     if not priced(core):
         return
     require(not by_lock(offer), Code.LOCK_UNPRICED)
-    min_pay, max_pay = least_pay(core.params, core.founders), maximum(offer)
+    min_pay, max_pay = min_task_pay(core.params, core.founders), maximum(offer)
     min_price = ceil_div(min_pay, 1000 * offer.fuel_limit)
     require(max_pay >= min_pay, Code.TASK_TOO_SMALL, gwei_down(max_pay), gwei_up(min_pay), min_price)
 

@@ -11,7 +11,7 @@ import msgspec
 
 from edgora.market.machine import Market
 from edgora.market.records import Account, Server, Task
-from edgora.market.restated import greedy_value, least_ms, maximum, most_gas, plan_worth
+from edgora.market.restated import evaluate_plan, greedy_value, least_ms, max_gas_cost, maximum
 from edgora.wire import market_events as events
 from edgora.wire.application import Applied
 from edgora.wire.codec import decode, from_u96, from_u128
@@ -97,7 +97,7 @@ def _check_reservations(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
     unfinished: dict[bytes, int] = {}
     for task in tasks:
         if _is_voucher(task) and task.state not in _FINISHED:
-            reserved[task.offer.ue] = reserved.get(task.offer.ue, 0) + maximum(task) + most_gas(market)
+            reserved[task.offer.ue] = reserved.get(task.offer.ue, 0) + maximum(task) + max_gas_cost(market)
             unfinished[task.offer.ue] = unfinished.get(task.offer.ue, 0) + 1
     for account in market.accounts():
         needed = reserved.pop(account.ue, 0)
@@ -180,7 +180,7 @@ def _check_settler_pay(market: Market, data: bytes, tasks: int) -> Iterator[str]
     payload = decode_payload(data, 2**16)
     paid = sum(section.lines[-1].fuel * section.lines[-1].price * 1000 for section in payload.sections)
     gas_cost = payload_gas(payload, market.core.validators) * market.params.gas_price * 1000
-    if paid < min(gas_cost, tasks * most_gas(market)):
+    if paid < min(gas_cost, tasks * max_gas_cost(market)):
         yield f"J4: users pay {paid} wei for settling, which takes {gas_cost}"
 
 
@@ -195,7 +195,7 @@ class Watch:
         self._states = {task.offer_id: TaskState(task.state) for task in market.tasks()}
         self._accounts = {account.ue: account for account in market.accounts()}
         self._paid: dict[bytes, int] = {
-            t.offer_id: maximum(t) + most_gas(market) for t in market.tasks() if t.state in _FINISHED
+            t.offer_id: maximum(t) + max_gas_cost(market) for t in market.tasks() if t.state in _FINISHED
         }
         """For each finished task, the wei paid plus the wei released. The sum must equal the task's reservation."""
         view = market.round_state()
@@ -244,7 +244,7 @@ class Watch:
     def _check_event(self, event: msgspec.Struct) -> Iterator[str]:
         if isinstance(event, events.TaskOpened):
             self._max_costs[event.offer_id] = event.offer.fuel_limit * event.offer.price * 1000
-            if from_u96(event.maximum) != self._max_costs[event.offer_id] + most_gas(self._market):
+            if from_u96(event.maximum) != self._max_costs[event.offer_id] + max_gas_cost(self._market):
                 yield f"J4: task {event.offer_id.hex()[:8]} reserves an amount other than its offer's maximum"
         elif isinstance(event, events.TaskFinal):
             yield from self._check_receipt(event)
@@ -275,7 +275,7 @@ class Watch:
             yield f"J4: {_label(task)} splits {amount} wei into {source} and {executor}"
 
     def _check_payout(self, offer_id: bytes, moved_wei: int) -> Iterator[str]:
-        reserved_wei = self._max_costs.get(offer_id, 0) + most_gas(self._market)
+        reserved_wei = self._max_costs.get(offer_id, 0) + max_gas_cost(self._market)
         if offer_id in self._paid:
             yield f"J4: task {offer_id.hex()[:8]} ended twice"
         if moved_wei != reserved_wei:
@@ -318,7 +318,7 @@ class Watch:
                 continue
             proposal = decode(tx.tx.payload, Allocation)
             server = self._market.server_of(tx.tx.sender)
-            violations, value = plan_worth(self._instance, proposal.pairs)
+            violations, value = evaluate_plan(self._instance, proposal.pairs)
             yield from violations
             if value != from_u128(proposal.value):
                 yield f"J5: a proposal that claims {from_u128(proposal.value)} wei was accepted, it is worth {value}"
@@ -336,7 +336,7 @@ class Watch:
             return
         index = {task.offer_id: j for j, task in enumerate(instance.tasks)}
         pairs = [(index[c.offer_id], c.server) for c in event.choices if c.server is not None]
-        violations, value = plan_worth(instance, pairs)
+        violations, value = evaluate_plan(instance, pairs)
         yield from violations
         winning_value = from_u128(event.value)
         if max(value, 0) != winning_value:

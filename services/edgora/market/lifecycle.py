@@ -37,8 +37,8 @@ __all__ = [
     "free_room",
     "lock_refunded",
     "lose_dispute",
+    "mark_not_live",
     "measured_ms",
-    "not_live",
     "open_task",
     "pay_auditors",
     "recover_credits",
@@ -49,7 +49,7 @@ __all__ = [
     "shares",
 ]
 
-KEPT_MS = 60_000
+MAX_RETENTION_MS = 60_000
 """Finished tasks stay in the state this long after their deadline, so that slow nodes learn how they ended.
 
 The time is short because every block hashes parts of the state.
@@ -61,7 +61,7 @@ _U32_MAX = 2**32 - 1
 # ---- servers: credit, liveness, reputation ---------------------------------------------------------------------------
 
 
-def not_live(core: Execution, server_id: int, reason: str, subject: str = "") -> None:
+def mark_not_live(core: Execution, server_id: int, reason: str, subject: str = "") -> None:
     """Give this server no new work until it files a new ADVERT."""
     server = core.state.servers[server_id]
     if server.fit:
@@ -249,7 +249,7 @@ def reopen(core: Execution, task: Task, reason: str, *, accused: bool = False) -
         )
     )
     core.emit(events.TaskReopened(task.offer_id, executor, Reason(reason, task.offer_id.hex(), (executor,))))
-    not_live(core, executor, "REOPENED", task.offer_id.hex())
+    mark_not_live(core, executor, "REOPENED", task.offer_id.hex())
 
 
 # ---- ends ------------------------------------------------------------------------------------------------------------
@@ -358,7 +358,10 @@ def lock_refunded(core: Execution, task: Task) -> None:
 
 def forget(core: Execution) -> None:
     """Delete finished tasks some time after their deadline. By then the deadline prevents a replay of the offer."""
-    retention_ms = core.params.keep_ms if core.version < 2 else min(core.params.keep_ms, KEPT_MS)
+    retention_ms = core.params.keep_ms if core.version < 2 else min(core.params.keep_ms, MAX_RETENTION_MS)
     while (offer_id := core.state.ends.pop_due(core.now_ms - retention_ms - 1)) is not None:
         core.state.delete_task(offer_id)
         core.emit(events.TaskForgotten(offer_id))
+
+
+not_live = mark_not_live  # released name

@@ -135,7 +135,7 @@ class Market(MarketView):
         record = self.core.state.servers.get(server)
         if record is None or record.signer != address or record.leaving or not record.registered:
             return False
-        return 2 * stakes.least_left(self.core, record) >= self.core.min_stake
+        return 2 * stakes.min_remaining_stake(self.core, record) >= self.core.min_stake
 
     def wake_at(self) -> Millis | None:
         wake = self.core.state.meta.wake_ms
@@ -259,7 +259,7 @@ class Market(MarketView):
         if not dry:
             self.core.state.guilt.put(guilty.signer, Guilt(item.offence, self.core.height))
             self.core.state.put_server(replace(guilty, leaving=True))
-            lifecycle.not_live(self.core, guilty.id, "GUILTY")
+            lifecycle.mark_not_live(self.core, guilty.id, "GUILTY")
         return b""
 
     def _absent(self, sender: bytes, absent: Absent, dry: bool) -> bytes:

@@ -9,14 +9,14 @@ from edgora.market.machine import Market
 from edgora.market.records import Task
 from edgora.wire.market import LiveServer, OpenTask, RoundInstance
 
-__all__ = ["greedy_value", "least_ms", "maximum", "most_gas", "plan_worth"]
+__all__ = ["evaluate_plan", "greedy_value", "least_ms", "max_gas_cost", "maximum"]
 
 
 def maximum(task: Task) -> int:
     return task.offer.fuel_limit * task.offer.price * 1000
 
 
-def most_gas(market: Market) -> int:
+def max_gas_cost(market: Market) -> int:
     """The wei that a task pays for gas if it is alone in its batch."""
     return (102_100 + 4 * 456 + 3_100 * max(market.core.founders - 4, 0)) * market.params.gas_price * 1000
 
@@ -58,7 +58,7 @@ def _pair_terms(instance: RoundInstance, task: OpenTask, server: LiveServer) -> 
     return weight, value, ok and instance.now_ms + time + instance.slack_ms <= task.deadline_ms
 
 
-def plan_worth(instance: RoundInstance, pairs: Iterable[tuple[int, int]]) -> tuple[list[str], int]:
+def evaluate_plan(instance: RoundInstance, pairs: Iterable[tuple[int, int]]) -> tuple[list[str], int]:
     """Return a plan's rule violations and its value."""
     by_id = {server.id: server for server in instance.servers}
     load = dict.fromkeys(by_id, 0)

@@ -43,7 +43,7 @@ def fund(core: Execution, sender: bytes, voucher: VoucherPart, *, dry: bool) -> 
 
     The voucher replaces the account's current one, so it must also cover the deployer's own unfinished tasks.
     """
-    require(core.works, Code.NO_WORK_ROUND)
+    require(core.has_work_rounds, Code.NO_WORK_ROUND)
     require(sender == core.deployer, Code.NOT_THE_POOL)
     pool, cap = _pool(core), from_u96(voucher.cap)
     committed = pool.spent + pool.reserved

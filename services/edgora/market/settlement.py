@@ -24,7 +24,7 @@ from edgora.market.records import BatchRecord, Entry, Settling, Task
 from edgora.market.rules import Refusal
 from edgora.wire import market_events as events
 from edgora.wire.codec import from_u96, to_u96
-from edgora.wire.gas import FULL_BATCH, most_share
+from edgora.wire.gas import FULL_BATCH, max_settlement_fee
 from edgora.wire.market import BatchSettled, Code, Reason, TaskState
 from edgora.wire.settlement import (
     BURN,
@@ -319,7 +319,7 @@ def _still_payable(core: Execution, skipped: list[Task]) -> list[Task]:
     needed: dict[bytes, int] = {}
     payable = []
     for task in skipped:
-        cost = lifecycle.cost(core, task) + most_share(core.params, core.founders)
+        cost = lifecycle.cost(core, task) + max_settlement_fee(core.params, core.founders)
         if _expiry_ms(core, task) < min_expiry_ms:
             continue
         if by_lock(task.offer):

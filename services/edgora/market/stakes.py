@@ -15,7 +15,7 @@ from edgora.wire.codec import from_u96, to_u96
 from edgora.wire.market import MarketParams
 from edgora.wire.units import Fuel, GweiPerMfuel, amount
 
-__all__ = ["MARGIN", "audit_rates", "fine", "least_left", "least_stake", "penalties", "price_of_idleness"]
+__all__ = ["MARGIN", "audit_rates", "fine", "idle_penalties", "least_stake", "min_remaining_stake", "penalties"]
 
 MARGIN = 2
 """The ratio of a liar's expected fine to the gain from the lie."""
@@ -40,7 +40,7 @@ def penalties(core: Execution, task: Task, server: int, auditors: Sequence[int])
     return (*parts, events.PenaltyPart(server, None, to_u96(burnt))) if burnt else tuple(parts)
 
 
-def price_of_idleness(task: Task, fuel: int, idle: Sequence[int]) -> list[events.PenaltyPart]:
+def idle_penalties(task: Task, fuel: int, idle: Sequence[int]) -> list[events.PenaltyPart]:
     """Charge each idle auditor the price of the run that it skipped. The money is burnt.
 
     Skipping an audit thus gains nothing, and a server that was merely offline loses little.
@@ -49,7 +49,7 @@ def price_of_idleness(task: Task, fuel: int, idle: Sequence[int]) -> list[events
     return [events.PenaltyPart(server, None, wei) for server in idle if fuel]
 
 
-def least_left(core: Execution, server: Server) -> int:
+def min_remaining_stake(core: Execution, server: Server) -> int:
     """A lower bound on a server's remaining stake, in wei.
 
     Each lost dispute costs at most a tenth of the stake. A leaving server may have no stake left.
@@ -77,7 +77,7 @@ def audit_rates(core: Execution, drawn: Sequence[Task]) -> dict[int, int]:
     for task in (*in_audit, *drawn):
         if task.executor in gains:
             gains[task.executor] += maximum(task.offer)
-    collectable = {server: least_left(core, core.state.servers[server]) // 10 for server in rates}
+    collectable = {server: min_remaining_stake(core, core.state.servers[server]) // 10 for server in rates}
     for order in core.state.queue:
         for part in core.state.entries[order].penalties:
             if part.server in collectable:

@@ -21,7 +21,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from edgora.market import records, work_records
-from edgora.market.tables import Table, named, number, numbered
+from edgora.market.tables import Table, int_key_codec, named, numbered
 from edgora.market.timers import Timers
 from edgora.wire.application import Writes
 from edgora.wire.codec import decode, encode
@@ -83,7 +83,7 @@ class State:
         self.grants = numbered("n", 2, work_records.ProposedGrants)
         self.miners: Table[int, work_records.Miner] = Table(
             "y",
-            *number(2),
+            *int_key_codec(2),
             lambda m: encode(m.to_wire()),
             lambda data: decode(data, work_records.MinerWire).to_record(),
         )

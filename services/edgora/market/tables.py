@@ -5,7 +5,7 @@ from typing import Generic, TypeVar
 
 from edgora.wire.codec import decode, encode
 
-__all__ = ["Table", "named", "number", "numbered"]
+__all__ = ["Table", "int_key_codec", "named", "numbered"]
 
 K = TypeVar("K")
 R = TypeVar("R")
@@ -94,13 +94,13 @@ class Table(Generic[K, R]):
         self._rows, self._before, self._sorted_keys = {}, {}, None
 
 
-def number(width: int) -> tuple[Callable[[int], bytes], Callable[[bytes], int]]:
+def int_key_codec(width: int) -> tuple[Callable[[int], bytes], Callable[[bytes], int]]:
     """The encoder and the decoder for integer keys of `width` bytes."""
     return lambda key: key.to_bytes(width, "big"), lambda data: int.from_bytes(data, "big")
 
 
 def numbered(letter: str, width: int, kind: type[R]) -> Table[int, R]:
-    encode_key, decode_key = number(width)
+    encode_key, decode_key = int_key_codec(width)
     return Table(letter, encode_key, decode_key, encode, lambda data: decode(data, kind))
 
 

@@ -13,13 +13,13 @@ from edgora.market.core import Execution
 from edgora.market.work_records import Mark, Miner
 from edgora.wire.work import PPM, TrustChanged, WorkParams
 
-__all__ = ["HEAVIEST_MS", "MARKS", "PRIOR_MS", "after", "count_task", "miner_of", "trust_ppm"]
+__all__ = ["MAX_MARKS", "MAX_WEIGHT_MS", "PRIOR_MS", "add_latency", "count_task", "miner_of", "trust_ppm"]
 
 PRIOR_MS = 1_000
 """The prior c in the formula. It gives a server without history a reputation of 1."""
-HEAVIEST_MS = 10_000
+MAX_WEIGHT_MS = 10_000
 """The most that one task adds to either sum."""
-MARKS = 8
+MAX_MARKS = 8
 """The number of recent tasks that are kept to explain a reputation."""
 
 
@@ -28,12 +28,12 @@ def trust_ppm(miner: Miner) -> int:
     return (miner.desired_ms + PRIOR_MS) * PPM // (miner.actual_ms + PRIOR_MS)
 
 
-def after(params: WorkParams, miner: Miner, desired_ms: int, actual_ms: int) -> Miner:
-    """Return `miner` with one more ended task in its sums. Times above HEAVIEST_MS are scaled down in proportion."""
+def add_latency(params: WorkParams, miner: Miner, desired_ms: int, actual_ms: int) -> Miner:
+    """Return `miner` with one more ended task in its sums. Times above MAX_WEIGHT_MS are scaled down in proportion."""
     desired_ms = min(desired_ms, actual_ms * params.best_ppm // PPM)
     longest = max(desired_ms, actual_ms)
-    if longest > HEAVIEST_MS:
-        desired_ms, actual_ms = desired_ms * HEAVIEST_MS // longest, actual_ms * HEAVIEST_MS // longest
+    if longest > MAX_WEIGHT_MS:
+        desired_ms, actual_ms = desired_ms * MAX_WEIGHT_MS // longest, actual_ms * MAX_WEIGHT_MS // longest
     return miner._replace(
         desired_ms=miner.desired_ms * 9 // 10 + desired_ms, actual_ms=miner.actual_ms * 9 // 10 + actual_ms
     )
@@ -45,9 +45,9 @@ def miner_of(core: Execution, server: int) -> Miner:
 
 def count_task(core: Execution, server: int, mark: Mark) -> None:
     """Add an ended task to a server's reputation. Does nothing in a consortium without work rounds."""
-    if core.work is None or not core.works:
+    if core.work is None or not core.has_work_rounds:
         return
-    miner = after(core.work, miner_of(core, server), mark.desired_ms, mark.actual_ms)
-    miner = miner._replace(marks=(*miner.marks, mark)[-MARKS:])
+    miner = add_latency(core.work, miner_of(core, server), mark.desired_ms, mark.actual_ms)
+    miner = miner._replace(marks=(*miner.marks, mark)[-MAX_MARKS:])
     core.state.miners.put(server, miner)
     core.emit(TrustChanged(server, mark.offer_id, mark.desired_ms, mark.actual_ms, mark.paid, trust_ppm(miner)))

@@ -125,7 +125,7 @@ def _apply_verdict(core: Execution, task: Task, filing: Filing, agreeing: list[i
     task = _release_auditors(core, task)
     auditors = sorted(server for server in agreeing if server != executor)
     penalties = [part for server in sorted(against) for part in stakes.penalties(core, task, server, auditors)]
-    penalties += stakes.price_of_idleness(task, filing.fuel_used, idle)
+    penalties += stakes.idle_penalties(task, filing.fuel_used, idle)
     upheld = executor in agreeing
     for server in sorted(against):
         lifecycle.lose_dispute(core, server)

@@ -21,9 +21,9 @@ from edgora.wire.codec import to_u96, to_u128
 from edgora.wire.market import Code
 from edgora.wire.work import BatchPublisher, WorkOrphaned, WorkParams, WorkPayload, WorkRoundOpened, WorkWon
 
-__all__ = ["RETARGET", "batch_frozen", "due_ms", "first_base", "prove", "publisher", "retargeted", "target"]
+__all__ = ["RETARGET_ROUNDS", "batch_frozen", "due_ms", "first_base", "prove", "publisher", "retargeted", "target"]
 
-RETARGET = 64
+RETARGET_ROUNDS = 64
 """The number of rounds between two adjustments of the base target."""
 _MAX_TARGET = 2**256 - 1
 _MAX_RETARGET_FACTOR = 4
@@ -40,8 +40,8 @@ def first_base(params: WorkParams, miners: int) -> int:
 
 
 def retargeted(params: WorkParams, base: int, spent_ms: int) -> int:
-    """The next base target, given that the last RETARGET rounds took `spent_ms` in total."""
-    expected_ms = RETARGET * params.pace_ms
+    """The next base target, given that the last RETARGET_ROUNDS rounds took `spent_ms` in total."""
+    expected_ms = RETARGET_ROUNDS * params.pace_ms
     clamped_ms = min(max(spent_ms, expected_ms // _MAX_RETARGET_FACTOR), expected_ms * _MAX_RETARGET_FACTOR)
     return min(base * clamped_ms // expected_ms, _MAX_TARGET // params.greatest)
 
@@ -97,14 +97,14 @@ def prove(core: Execution, server: int, proof: WorkPayload, *, dry: bool) -> Non
 def publisher(core: Execution) -> int | None:
     """The server with the first turn to publish the next batch: the newest round's winner, if still a validator."""
     round_ = core.state.work_round
-    winner = None if round_ is None or not core.works else round_.winner
+    winner = None if round_ is None or not core.has_work_rounds else round_.winner
     return winner if winner is not None and core.place_of(winner) is not None else None
 
 
 def batch_frozen(core: Execution, batch_id: int, batch_hash: bytes, reward: int) -> None:
     """Make the last winner the publisher of the batch that just froze. Open the next round, unless one is open."""
     params, last_round = core.work, core.state.work_round
-    if params is None or not core.works:
+    if params is None or not core.has_work_rounds:
         return
     winner = publisher(core)
     if winner is not None and last_round is not None:
@@ -129,7 +129,7 @@ def _open_round(core: Execution, params: WorkParams, batch_hash: bytes) -> None:
         previous = last_round.proof
         spent_ms = last_round.spent_ms
         base = int.from_bytes(last_round.base, "big")
-        if last_round.number % RETARGET == 0:
+        if last_round.number % RETARGET_ROUNDS == 0:
             base, spent_ms = retargeted(params, base, spent_ms), 0
     encoded_base = base.to_bytes(32, "big")
     core.state.work_round = WorkRound(

@@ -17,14 +17,14 @@ from edgora.adapters.background import Background
 from edgora.adapters.blob_files import DEFAULT_QUOTA, BlobFiles
 from edgora.adapters.node_db import NodeDb
 from edgora.adapters.shelf_db import ShelfDb
-from edgora.compute.meter import speed_here
+from edgora.compute.meter import local_speed
 from edgora.crypto.sign import SigningKey
 from edgora.node.api import bulk as routes_of_bulk
 from edgora.node.api import events, ledger, market, operations, tasks, tx
 from edgora.node.api import work as work_rounds
 from edgora.node.api.app import build_app, prepare_schemas
 from edgora.node.api.edge import RateLimits
-from edgora.node.api.shortcuts import UsualTask
+from edgora.node.api.shortcuts import FastPath
 from edgora.node.api.uploaders import Uploaders
 from edgora.node.audit_chain import AuditChains
 from edgora.node.bulk import Bulk
@@ -37,7 +37,7 @@ from edgora.node.duties.adverts import Adverts
 from edgora.node.duties.audits import Audits, Draws
 from edgora.node.duties.chain_facts import DEV_CHAINS, ChainFacts
 from edgora.node.duties.cleanup import Cleanup
-from edgora.node.duties.duty import Duty, keep
+from edgora.node.duties.duty import Duty, supervise
 from edgora.node.duties.epochs import Epochs
 from edgora.node.duties.evidence import EvidenceDuty
 from edgora.node.duties.mine import Mine
@@ -48,7 +48,7 @@ from edgora.node.duties.registration import Registration
 from edgora.node.duties.rounds import Rounds
 from edgora.node.duties.runs import Runs
 from edgora.node.duties.settle import Settle
-from edgora.node.exits import LEAST_WEI, Exits
+from edgora.node.exits import MIN_WEI, Exits
 from edgora.node.follower import Follower, Step
 from edgora.node.gateway import Gateway
 from edgora.node.health import Health
@@ -80,7 +80,7 @@ from edgora.wire.genesis import Genesis, work_params
 from edgora.wire.ledger import Kind
 from edgora.wire.metadata import ServerMetadata
 
-__all__ = ["ApiNode", "MakeTaskRunner", "MoreDuties", "Ports", "no_more"]
+__all__ = ["ApiNode", "MakeTaskRunner", "MoreDuties", "Ports", "no_extra_duties"]
 
 _log = logging.getLogger("edgora.node")
 RECONNECT_S = 0.2
@@ -88,7 +88,7 @@ MoreDuties = Callable[[Member], Sequence[Duty]]
 MakeTaskRunner = Callable[[Genesis, ContentKeys, Runner], TaskRunner]
 
 
-def no_more(_: Member) -> Sequence[Duty]:
+def no_extra_duties(_: Member) -> Sequence[Duty]:
     """Return no extra duties. This is the default `MoreDuties`."""
     return ()
 
@@ -118,7 +118,7 @@ class ApiNode:
         keys: NodeKeys,
         settings: NodeSettings,
         ports: Ports,
-        more: MoreDuties = no_more,
+        more: MoreDuties = no_extra_duties,
         task_runner: MakeTaskRunner = TaskRunner,
     ) -> None:
         """`more` creates extra duties. `task_runner` creates the task runner; a lying node passes its own.
@@ -182,7 +182,7 @@ class ApiNode:
         faucet_key = keys.faucet if development else None
 
         def measure_speed() -> int:
-            return settings.measured_speed or speed_here(settings.advert.slots)
+            return settings.measured_speed or local_speed(settings.advert.slots)
 
         self.duties: tuple[Duty, ...] = (
             self._registration,
@@ -212,7 +212,7 @@ class ApiNode:
         self._health = health = Health(member, ports.consensus, self.duties, lambda: self._runs.running)
         self._streams = EventStreams(follower, limits.streams)
         faucet = None if faucet_key is None else Faucet(ports.chain, faucet_key, limits.faucet_wei, clock_s)
-        exits = Exits(ports.chain, member.signer, 0 if development else LEAST_WEI, clock_s)
+        exits = Exits(ports.chain, member.signer, 0 if development else MIN_WEI, clock_s)
         version = importlib.metadata.version("edgora")
         prepare_schemas()
         deliveries = Deliveries(follower, queries, proofs, bulk)
@@ -236,7 +236,7 @@ class ApiNode:
             tx.router(gateway, rate_limits.txs),
             operations.router(health.ready, self._metrics_text, faucet),
         )
-        fast_path = UsualTask(uploads, submissions, deliveries, rate_limits.txs)
+        fast_path = FastPath(uploads, submissions, deliveries, rate_limits.txs)
         self.app: FastAPI = build_app(
             version,
             routers,
@@ -279,7 +279,7 @@ class ApiNode:
         else:
             self._metrics.status(status, running=self._runs.running, streams=self._streams.open)
         disk = shutil.disk_usage(self._data_dir)
-        self._metrics.set_gauges(self._health.figures() | {"disk_octets": disk.total, "disk_free_octets": disk.free})
+        self._metrics.set_gauges(self._health.gauges() | {"disk_octets": disk.total, "disk_free_octets": disk.free})
         return self._metrics.exposition()
 
     async def start(self) -> None:
@@ -301,7 +301,7 @@ class ApiNode:
             self._send_first_noop,
             self._directory.run,
         ]
-        for job in jobs + [partial(keep, duty) for duty in self.duties]:
+        for job in jobs + [partial(supervise, duty) for duty in self.duties]:
             self._background.start(self._run_guarded(job))
         _log.info("API half is up", extra={"height": self.follower.height})
 

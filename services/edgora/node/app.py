@@ -21,18 +21,18 @@ from edgora.adapters.sqlite_store import SqliteReader
 from edgora.adapters.system_clock import SystemClock
 from edgora.compute.sandbox import Sandbox
 from edgora.node import consensus as consensus_process
-from edgora.node.api_node import ApiNode, MakeTaskRunner, MoreDuties, Ports, no_more
+from edgora.node.api_node import ApiNode, MakeTaskRunner, MoreDuties, Ports, no_extra_duties
 from edgora.node.consensus_link import SocketConsensus
 from edgora.node.member import Member
 from edgora.node.process import (
     end_signal,
-    ended,
     exit_status,
     read_file,
     read_genesis,
     read_sealing_key,
     read_signing_key,
     retired_keys,
+    wait_until_stopped,
 )
 from edgora.node.records import NodeKeys
 from edgora.node.settings import NodeSettings, read_settings
@@ -43,7 +43,7 @@ from edgora.telemetry.logs import configure
 from edgora.wire.errors import Broken
 from edgora.wire.genesis import Genesis
 
-__all__ = ["ApiNode", "MoreDuties", "NodeKeys", "main", "no_more"]
+__all__ = ["ApiNode", "MoreDuties", "NodeKeys", "main", "no_extra_duties"]
 
 _log = logging.getLogger("edgora.node")
 
@@ -98,7 +98,7 @@ async def run_api(settings: NodeSettings) -> None:
         slots = settings.worker_processes or settings.advert.slots
         sandbox = Sandbox(cache_folder=settings.data_dir / "compiled", folder_octets=settings.limits.disk_octets // 10)
         runner: Runner = PoolRunner(sandbox, slots)
-        extra_duties: MoreDuties = no_more
+        extra_duties: MoreDuties = no_extra_duties
         task_runner: MakeTaskRunner = TaskRunner
         clock = SystemClock()
         if settings.lie_file is not None:
@@ -136,7 +136,7 @@ async def _serve_http(node: ApiNode, settings: NodeSettings, stop: asyncio.Event
     serving = asyncio.ensure_future(server._serve())  # noqa: SLF001 - serve() would take over the signals
     assert node.failed is not None
     try:
-        await ended(stop, node.failed, serving)
+        await wait_until_stopped(stop, node.failed, serving)
     finally:
         node.end_streams()
         server.should_exit = True
@@ -158,6 +158,9 @@ def main(arguments: list[str] | None = None) -> int:
         await run_api(settings)
 
     return exit_status(serve)
+
+
+no_more = no_extra_duties  # released name
 
 
 if __name__ == "__main__":

@@ -59,17 +59,17 @@ __all__ = [
     "decode_event",
 ]
 
-TASKS = 4_096
+CACHED_TASKS = 4_096
 """The number of task records cached in memory."""
 BATCHES = 256
 """The number of records cached in memory for each of batches, rounds and work rounds."""
-ROUNDS = 4_096
+KEPT_ROUNDS = 4_096
 """The number of recent rounds kept on disk. Older rounds are deleted."""
-EVIDENCE = 1_024
+KEPT_EVIDENCE = 1_024
 """The number of recent evidence records kept."""
 SAVE_EVERY = 64
 """The number of blocks between saves."""
-LATE_PROPOSALS = 64
+MAX_LATE_PROPOSALS = 64
 """The maximum number of late proposals recorded per round."""
 K = TypeVar("K", bytes, int)
 V = TypeVar("V")
@@ -97,7 +97,7 @@ class Archive:
     def __init__(self, shelf: Shelf) -> None:
         self._shelf = shelf
         self.tasks = RecordsByKey[bytes, TaskRecord](
-            shelf, Room.TASKS, TaskRecord, lambda task: task.order, TASKS, _labels
+            shelf, Room.TASKS, TaskRecord, lambda task: task.order, CACHED_TASKS, _labels
         )
         self.rounds = RecordsByKey[int, RoundRecord](
             shelf, Room.ROUNDS, RoundRecord, lambda record: record.instance.round, BATCHES
@@ -113,7 +113,7 @@ class Archive:
         self.height, self.last_event, self.opened = summary.height, summary.last_event, summary.opened
         self.earned = {server: int.from_bytes(wei, "big") for server, wei in summary.earned.items()}
         """Wei by server id, earned from settled tasks, work round rewards and payments for settling batches."""
-        self.evidence: deque[EvidenceRecord] = deque(summary.evidence, maxlen=EVIDENCE)
+        self.evidence: deque[EvidenceRecord] = deque(summary.evidence, maxlen=KEPT_EVIDENCE)
         self._saved_height, self._closed = self.height, False
 
     def save(self) -> None:
@@ -123,24 +123,24 @@ class Archive:
         summary = _Summary(self.height, self.last_event, self.opened, earned, list(self.evidence))
         self._shelf.save(chain.from_iterable(table.changed() for table in tables), msgspec.msgpack.encode(summary))
         for table in tables:
-            table.saved()
+            table.mark_saved()
         self._saved_height = self.height
 
-    def listed(
+    def list_records(
         self, records: RecordsByKey[K, V], cursor: str | None, labels: Mapping[str, int | bytes] = {}
     ) -> Iterator[tuple[int, V]]:
         """Return (number, record) for the records below `cursor` that match `labels`, newest first."""
         self.save()
         return records.newest(None if cursor is None else int(cursor), labels)
 
-    def reached(self, height: int) -> None:
+    def advance_to(self, height: int) -> None:
         """Note that the records cover all blocks up to `height`. Save them every SAVE_EVERY blocks."""
         self.height = height
         if height - self._saved_height >= SAVE_EVERY:
             self.save()
             newest = next(self.rounds.newest(), None)
             if newest is not None:
-                self._shelf.forget(Room.ROUNDS, newest[0] - ROUNDS)
+                self._shelf.forget(Room.ROUNDS, newest[0] - KEPT_ROUNDS)
 
     def close(self) -> None:
         """Save the records and close the shelf. Idempotent."""
@@ -176,7 +176,7 @@ class Archive:
         self._fold(item)
 
     def fold_block(self, stored: StoredBlock) -> None:
-        """Apply a block's transactions to the records. Call this after the block's events and before `reached`."""
+        """Apply a block's transactions to the records. Call this after the block's events and before `advance_to`."""
         for signed, receipt in zip(stored.block.txs, stored.receipts, strict=True):
             self._fold_tx(signed, receipt)
 
@@ -208,7 +208,7 @@ class Archive:
         except WireError:
             return
         record = self.rounds.get(allocation.round)
-        if record is not None and len(record.late) < LATE_PROPOSALS:
+        if record is not None and len(record.late) < MAX_LATE_PROPOSALS:
             reason = Reason(Code(receipt.code).name, allocation.policy, refusal_numbers(receipt.output[2:]))
             record.late.append(LateProposal(tx.sender, allocation.policy, reason))
 

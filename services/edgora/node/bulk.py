@@ -28,9 +28,9 @@ T = TypeVar("T")
 
 SLOW_S = 1.0
 """If no server confirms its copy of a result within this time, one more server is asked."""
-AGAIN_S = 0.5
+RETRY_S = 0.5
 """The maximum delay before `Bulk.spread` retries when too few servers hold a result."""
-LARGE = 2
+MAX_LARGE_READS = 2
 """The maximum number of concurrent reads of large files. The limit keeps requests from exhausting memory."""
 
 
@@ -39,7 +39,7 @@ class Bulk:
 
     def __init__(self, member: Member, storage: Storage, peers: Peers) -> None:
         self._member, self._storage, self._peers = member, storage, peers
-        self._large_reads = asyncio.Semaphore(LARGE)
+        self._large_reads = asyncio.Semaphore(MAX_LARGE_READS)
         self._fetching: dict[tuple[bytes, bytes], asyncio.Future[tuple[Envelope, int]]] = {}
         """Pending fetches of results, by (offer id, cipher digest). Concurrent requests share one fetch."""
 
@@ -47,7 +47,7 @@ class Bulk:
         """Return a blob from the local store, or None. No other server is asked."""
         blobs = self._storage.blobs
         octets = blobs.octets(room, key)
-        self._storage.used(room, key)
+        self._storage.touch(room, key)
         if octets is None:
             return None
         if octets <= SMALL:
@@ -68,7 +68,7 @@ class Bulk:
             return None
 
     def has(self, room: Room, key: bytes) -> bool:
-        self._storage.used(room, key)
+        self._storage.touch(room, key)
         return self._storage.has(room, key)
 
     def octets(self, room: Room, key: bytes) -> int | None:
@@ -173,7 +173,7 @@ class Bulk:
             await self._request_holds(result, confirmations, needed, on_progress)
             if len(confirmations) >= needed:
                 return tuple(confirmations[server] for server in sorted(confirmations))
-            await self._member.moved_or(AGAIN_S)
+            await self._member.wait_for_block(RETRY_S)
 
     async def _request_holds(
         self,

@@ -26,9 +26,9 @@ from edgora.wire.market import (
     ServerRegistered,
 )
 
-__all__ = ["FactLog", "Rollback", "opposite", "untrue"]
+__all__ = ["FactLog", "Rollback", "describe_fatal_loss", "opposite"]
 
-KEPT = 256
+MAX_FACTS = 256
 """The number of recent facts in the log. A rollback that loses more facts cannot be reported to the ledger."""
 _COUNT_KEY = "chain.facts"
 """The journal key of the total number of logged facts."""
@@ -55,7 +55,7 @@ def opposite(lost: ChainFact) -> ChainFact | None:
     return ChainFact(keccak(b"lost" + lost.block_hash), lost.tx_index, lost.log_index, inverse)
 
 
-async def untrue(chain: Chain, lost: Iterable[ChainFact]) -> str:
+async def describe_fatal_loss(chain: Chain, lost: Iterable[ChainFact]) -> str:
     """Describe a loss that leaves the contract unable to pay anyone. Return "" if there is no such loss."""
     if await chain.code_hash(chain.market) is None:
         return "the contract"
@@ -100,9 +100,9 @@ class FactLog:
         self._missing = decode(journal.get(_MISSING_KEY) or encode(()), tuple[ChainFact, ...])
 
     def add(self, facts: Sequence[FoundFact]) -> None:
-        for item in facts[-KEPT:]:
+        for item in facts[-MAX_FACTS:]:
             entry = item.block_number.to_bytes(8, "big") + encode(item.fact)
-            self._journal.put(_ENTRY_KEY.format(self._count % KEPT), entry)
+            self._journal.put(_ENTRY_KEY.format(self._count % MAX_FACTS), entry)
             self._count += 1
         self._journal.put(_COUNT_KEY, self._count.to_bytes(8, "big"))
         missing = list(self._missing)
@@ -114,8 +114,8 @@ class FactLog:
             self._set_missing(missing)
 
     def _newest_first(self) -> Iterator[FoundFact]:
-        for index in range(self._count - 1, max(self._count - KEPT, 0) - 1, -1):
-            entry = self._journal.get(_ENTRY_KEY.format(index % KEPT)) or b""
+        for index in range(self._count - 1, max(self._count - MAX_FACTS, 0) - 1, -1):
+            entry = self._journal.get(_ENTRY_KEY.format(index % MAX_FACTS)) or b""
             yield FoundFact(int.from_bytes(entry[:8], "big"), decode(entry[8:], ChainFact))
 
     async def rollback(self, chain: Chain) -> Rollback | None:
@@ -128,7 +128,7 @@ class FactLog:
             if isinstance(fact.fact, Head):
                 return None
             lost.append(fact)
-        return Rollback(lost, self._start_block, b"") if self._count <= KEPT else None
+        return Rollback(lost, self._start_block, b"") if self._count <= MAX_FACTS else None
 
     def take_back(self, lost: Sequence[ChainFact]) -> None:
         """Remove lost facts from the log after their loss was reported to the ledger. Remember the lost deposits."""

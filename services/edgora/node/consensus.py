@@ -19,7 +19,7 @@ from edgora.ledger.wal import SEGMENT_OCTETS
 from edgora.market.machine import Market
 from edgora.node.consensus_link import ConsensusSocket
 from edgora.node.consensus_node import ConsensusNode, ledger_config
-from edgora.node.process import end_signal, ended, exit_status, read_genesis, read_secret, read_signing_key
+from edgora.node.process import end_signal, exit_status, read_genesis, read_secret, read_signing_key, wait_until_stopped
 from edgora.ports.transport import Transport
 from edgora.telemetry import logs
 from edgora.wire.codec import U16
@@ -133,7 +133,7 @@ async def run(config: ConsensusConfig) -> None:
             raise Refused(f"the node cannot start: {error}") from error
         cleanup.push_async_callback(socket.stop)
         _log.info("validator %d of genesis %s is up at height %d", config.index, genesis.id.hex(), node.store.height())
-        await ended(stop, node.failed())
+        await wait_until_stopped(stop, node.failed())
 
 
 market = Market.from_genesis  # released name

@@ -14,7 +14,7 @@ from edgora.node.records import InputRecord
 
 __all__ = ["ContentKeys"]
 
-KEPT = 4_096
+CACHED_KEYS = 4_096
 """The number of unwrapped keys in the cache."""
 
 
@@ -28,9 +28,9 @@ class ContentKeys:
         """The retired keys, by the digest of their public key."""
         self.used = set[bytes]()
         """The digests of the retired keys that were used since the `OldKeys` duty last cleared this set."""
-        self._unwrapped = Latest[bytes, bytes | None](KEPT)
+        self._unwrapped = Latest[bytes, bytes | None](CACHED_KEYS)
 
-    async def of(self, record: InputRecord) -> ContentKey:
+    async def unwrap(self, record: InputRecord) -> ContentKey:
         """Return an input's content key. Raises NotRecipient, or KeyMismatch if the offer commits to another key."""
         retired_id = next(
             (recipient.key for recipient in record.envelope.recipients if recipient.key in self.retired), None

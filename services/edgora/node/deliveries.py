@@ -19,9 +19,9 @@ from edgora.wire.market_events import ResultFiled, TaskEnded
 __all__ = ["Deliveries"]
 
 NOT_SERVED = frozenset((TaskState.LATE, TaskState.DISPUTED))
-AWAITED = 16_384
-"""The maximum number of tasks with a wake-up event. A request whose event is evicted wakes after LOOK_S."""
-LOOK_S = 5.0
+MAX_AWAITED = 16_384
+"""The maximum number of tasks with a wake-up event. A request whose event is evicted wakes after POLL_S."""
+POLL_S = 5.0
 """The interval at which a waiting request checks its task even without a ledger event."""
 _UNFILED = frozenset((TaskState.OPEN, TaskState.ASSIGNED))
 
@@ -31,7 +31,7 @@ class Deliveries:
 
     def __init__(self, follower: Follower, queries: Queries, proofs: Proofs, bulk: Bulk) -> None:
         self._follower, self._queries, self._proofs, self._bulk = follower, queries, proofs, bulk
-        self._wakeups = Latest[bytes, asyncio.Event](AWAITED)
+        self._wakeups = Latest[bytes, asyncio.Event](MAX_AWAITED)
         follower.listen(self._on_block)
 
     async def result(self, record: TaskRecord) -> rest.SealedResult:
@@ -81,11 +81,11 @@ class Deliveries:
         return rest.TaskDelivery(task=self._queries.task(record), proofs=proofs, result=result)
 
     async def _wait_for_change(self, offer_id: bytes) -> None:
-        """Wait until the task gets a result or ends, but at most LOOK_S.
+        """Wait until the task gets a result or ends, but at most POLL_S.
 
         The timeout is needed because a state transfer can change the task without an event.
         """
-        await within(LOOK_S, self._wakeups.setdefault(offer_id, asyncio.Event()).wait())
+        await within(POLL_S, self._wakeups.setdefault(offer_id, asyncio.Event()).wait())
 
     def _on_block(self, step: Step) -> None:
         if self._wakeups:

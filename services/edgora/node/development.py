@@ -16,9 +16,9 @@ PER_SECOND = 2
 """The rate limit on faucet calls, shared by all clients."""
 BURST = 64
 """The burst size of that rate limit."""
-MOST = 1_024
+MAX_POSITIONS = 1_024
 """The maximum number of UE positions kept."""
-MOST_PARTS = 16
+MAX_PARTS = 16
 """The maximum number of papers whose `PaperPart` is kept."""
 
 
@@ -43,20 +43,22 @@ class Faucet:
 class Positions:
     """The latest position of each UE and the latest `PaperPart` of each paper, as reported by a fleet.
 
-    Only the MOST most recently reported UEs are kept.
+    Only the MAX_POSITIONS most recently reported UEs are kept.
     """
 
     def __init__(self) -> None:
-        self._positions = Latest[str, rest.Position](MOST)
-        self._parts = Latest[str, rest.PaperPart](MOST_PARTS)
+        self._positions = Latest[str, rest.Position](MAX_POSITIONS)
+        self._parts = Latest[str, rest.PaperPart](MAX_PARTS)
 
-    def tell(self, report: rest.PositionReport) -> rest.PositionList:
+    def update(self, report: rest.PositionReport) -> rest.PositionList:
         for position in report.items:
             self._positions[position.ue] = position
             self._positions.move_to_end(position.ue)
         for part in report.parts:
             self._parts[part.paper] = part
         return self.list()
+
+    tell = update  # released name
 
     def list(self) -> rest.PositionList:
         return rest.PositionList(

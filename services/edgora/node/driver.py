@@ -218,7 +218,7 @@ class Driver:
     async def _run(self) -> None:
         while True:
             await self._inbox.ready()
-            await self._writer.has_room()
+            await self._writer.wait_for_room()
             events, budget = self._take(_TURN_INPUTS)
             while events:
                 for position, event in enumerate(events, 1):

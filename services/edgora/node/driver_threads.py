@@ -121,7 +121,7 @@ class StoreWriter:
         if len(self._jobs) > _MAX_BACKLOG:
             self._below_backlog.clear()
 
-    async def has_room(self) -> None:
+    async def wait_for_room(self) -> None:
         """Wait until the backlog is small enough for the replica to continue."""
         await self._below_backlog.wait()
 

@@ -12,9 +12,9 @@ from edgora.ports.chain import Chain
 from edgora.wire import rest
 from edgora.wire.errors import Conflict, Refused, RuleRefused
 
-__all__ = ["LEAST_WEI", "Exits"]
+__all__ = ["MIN_WEI", "Exits"]
 
-LEAST_WEI = 10**15
+MIN_WEI = 10**15
 """The smallest deposit whose exit the node relays. A smaller one is not worth the 70,000 gas that the exit costs.
 
 Development chains have no minimum, because their gas is free.
@@ -30,7 +30,7 @@ class Exits:
         self._chain, self._key, self._min_wei = chain, key, min_wei
         self._rate_limit = Buckets(PER_SECOND, BURST, clock_s, "exits")
 
-    async def look(self, address: str) -> rest.Exit:
+    async def status(self, address: str) -> rest.Exit:
         """Return the deposit and exit status of an address on the chain."""
         account = await self._chain.account(unhex(address, "address"))
         latest = await self._chain.latest()
@@ -42,7 +42,7 @@ class Exits:
             chain_time_s=latest.time_s,
         )
 
-    async def carry(self, address: str, order: rest.ExitOrder | rest.MoveOrder) -> rest.Exit:
+    async def relay(self, address: str, order: rest.ExitOrder | rest.MoveOrder) -> rest.Exit:
         """Announce a signed exit or move on the chain. Do nothing if an exit is already pending."""
         status = await self._checked_status(address)
         if status.exit_at_s is None:
@@ -57,11 +57,11 @@ class Exits:
                     await self._chain.request_exit_for(self._key, ue, due, signature)
             except RuleRefused as error:
                 if error.rule == "TaskMarketExiting":  # another node has just announced the exit
-                    return await self.look(address)
+                    return await self.status(address)
                 error.field = "signature"
                 error.fix = f"sign {to_sign} for this contract, with a time to come"
                 raise
-        return await self.look(address)
+        return await self.status(address)
 
     async def finish(self, address: str) -> rest.Exit:
         """Pay out an exit whose delay has passed: to the user's address or, for a move, to the target region."""
@@ -78,11 +78,11 @@ class Exits:
             raise Conflict(
                 f"the deposit is locked for another {left} s", field="address", fix="ask again then"
             ) from None
-        return await self.look(address)
+        return await self.status(address)
 
     async def _checked_status(self, address: str) -> rest.Exit:
-        """Like `look`, but enforce the minimum deposit (Refused) and the rate limit (TooMany)."""
-        status = await self.look(address)
+        """Like `status`, but enforce the minimum deposit (Refused) and the rate limit (TooMany)."""
+        status = await self.status(address)
         if int(status.deposit) < max(1, self._min_wei):
             raise Refused(
                 f"the deposit of {status.deposit} wei is less than {max(1, self._min_wei)}, the minimum for which a node pays the gas",

@@ -20,7 +20,7 @@ from itertools import groupby
 from typing import NamedTuple, cast
 
 from edgora.ledger.config import params_of
-from edgora.ledger.following import Following
+from edgora.ledger.following import FollowingExecutor
 from edgora.ledger.tree import FrozenState
 from edgora.market.machine import Market
 from edgora.market.records import Server
@@ -29,7 +29,7 @@ from edgora.node.latest import Latest
 from edgora.node.recent_blocks import RecentBlocks
 from edgora.ports.consensus import Consensus
 from edgora.ports.shelf import Shelf
-from edgora.ports.store import EVENTS_A_BLOCK, BlockReader, StoredBlock, StoredEvent
+from edgora.ports.store import EVENTS_PER_BLOCK, BlockReader, StoredBlock, StoredEvent
 from edgora.wire.application import LEDGER_KEYS, Outcome
 from edgora.wire.codes import NOT_EXECUTED
 from edgora.wire.errors import Broken, Unavailable, Unknown
@@ -39,15 +39,15 @@ from edgora.wire.market_events import BatchCertified, BatchFrozen, Event, Result
 from edgora.wire.members import Handover
 from edgora.wire.settlement import payload_hash
 
-__all__ = ["COMPARED", "CertifiedState", "Follower", "Step"]
+__all__ = ["COMPARE_EVERY", "CertifiedState", "Follower", "Step"]
 
 _log = logging.getLogger("edgora.follower")
 EVENT_PAGE = 1_024
 CHUNK_BLOCKS = 32
 """The number of blocks applied before the follower yields to the event loop."""
-FROZEN = 24
+KEPT_STATES = 24
 """The number of past states kept for certified reads. A header never refers to a state more blocks back than this."""
-COMPARED = 32
+COMPARE_EVERY = 32
 """The state root is computed and compared with the stored root every this many blocks, and on each certified read."""
 
 
@@ -82,7 +82,7 @@ class Follower:
         self._genesis, self.store = genesis, RecentBlocks(store)
         self.market = Market.from_genesis(genesis)
         self._params = params_of(genesis.consensus)
-        self.executor = Following(self.market, genesis.addresses, self._params, genesis.version)
+        self.executor = FollowingExecutor(self.market, genesis.addresses, self._params, genesis.version)
         self.archive = Archive(shelf)
         self.header_time_ms = genesis.time_ms
         self.state_root: bytes = self.executor.state_root
@@ -91,7 +91,7 @@ class Follower:
         """The number of restarts from a snapshot after a state transfer."""
         self._listeners: list[Callable[[Step], None]] = []
         self._waiting: dict[bytes, list[asyncio.Future[Receipt]]] = {}
-        self._frozen = Latest[int, FrozenState](FROZEN)
+        self._frozen = Latest[int, FrozenState](KEPT_STATES)
         self._moved = asyncio.Event()
         self._alarms: dict[type[Event], list[tuple[Concerns, asyncio.Event]]] = {}
         self.certified = 0
@@ -155,7 +155,7 @@ class Follower:
         height = snapshot.header.height
         genesis = self._genesis
         self.market = Market.from_genesis(genesis)
-        self.executor = Following(self.market, genesis.addresses, self._params, genesis.version)
+        self.executor = FollowingExecutor(self.market, genesis.addresses, self._params, genesis.version)
         self.executor.restore(snapshot.header, dict(snapshot.state), snapshot.state_root)
         self.market.core.version = self.executor.upgrades.version(height + 1)  # duties read it before the next block
         self.header_time_ms, self.certified = snapshot.header.time_ms, snapshot.header.exec_height
@@ -163,7 +163,7 @@ class Follower:
             self._read_events(height)
             self.archive.adopt(self.market)
             self._archive_open_batch()
-            self.archive.reached(height)
+            self.archive.advance_to(height)
         self._frozen.clear()
         self._frozen[height], self.state_root = self.executor.freeze(), snapshot.state_root
         for alarms in self._alarms.values():
@@ -204,7 +204,7 @@ class Follower:
         self.store.remember(stored)
         if stored.certificate is not None:
             self.certified = header.exec_height
-        first_id = header.height * EVENTS_A_BLOCK
+        first_id = header.height * EVENTS_PER_BLOCK
         events = [
             ArchivedEvent(first_id + index, header.height, header.time_ms, event)
             for index, event in enumerate(raw_events)
@@ -215,10 +215,10 @@ class Follower:
             self.archive.fold_block(stored)
             if any(isinstance(item.event, BatchFrozen) for item in events):
                 self._archive_open_batch()
-            self.archive.reached(header.height)
+            self.archive.advance_to(header.height)
         for receipt in stored.receipts:
             self._resolve_waiters(receipt)
-        if header.height % COMPARED == 0:
+        if header.height % COMPARE_EVERY == 0:
             with suppress(Unavailable):
                 self.certified_state()
         step = Step(stored, events)
@@ -259,7 +259,7 @@ class Follower:
                 stored = self.store.block(block_height)
                 if stored is not None:
                     self.archive.fold_block(stored)
-            self.archive.reached(block_height)
+            self.archive.advance_to(block_height)
 
     def _events_upto(self, height: int) -> Iterator[StoredEvent]:
         """Yield the stored events up to `height` that the archive has not yet applied."""
@@ -363,12 +363,14 @@ class Follower:
 
         The first header is the one that commits to those results.
         """
-        covering = next((h for h in self.store.headers(height + 1, height + FROZEN) if h.exec_height >= height), None)
+        covering = next(
+            (h for h in self.store.headers(height + 1, height + KEPT_STATES) if h.exec_height >= height), None
+        )
         return None if covering is None else self.signed_from(covering.height)
 
     def certified_state(self) -> CertifiedState:
         """Return the newest state whose root has a commit certificate. Raises Unavailable shortly after a start."""
-        for header in reversed(self.store.headers(max(1, self.height - FROZEN), self.height)):
+        for header in reversed(self.store.headers(max(1, self.height - KEPT_STATES), self.height)):
             signed = self.signed_from(header.height)
             if signed is None:
                 continue

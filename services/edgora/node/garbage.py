@@ -11,7 +11,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-__all__ = ["brief_searches"]
+__all__ = ["short_gc_pauses"]
 
 _THRESHOLDS = 10_000, 2, 3
 """The arguments of `gc.set_threshold`. With them, no collection takes much more than 10 ms of CPU time.
@@ -23,7 +23,7 @@ _UNFREEZE_EVERY_S = 600.0
 
 
 @contextmanager
-def brief_searches(unfreeze_every_s: float = _UNFREEZE_EVERY_S) -> Iterator[None]:
+def short_gc_pauses(unfreeze_every_s: float = _UNFREEZE_EVERY_S) -> Iterator[None]:
     """Apply the tuning to the whole process for the duration of the `with` block.
 
     `unfreeze_every_s` is the minimum interval between collections that include the frozen objects.

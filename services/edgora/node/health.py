@@ -64,7 +64,7 @@ class Health:
     def _missing_deposits(self) -> str:
         return next((memory.log.missing for memory in self._chain_memories()), "")
 
-    def figures(self) -> dict[str, float]:
+    def gauges(self) -> dict[str, float]:
         """Return the market and chain gauges for /metrics. Ages are measured with this node's clock."""
         market, now = self._member.market, self._member.ledger_ms()
         unpaid_since = [task.ended_ms for task in market.tasks(TaskState.FINAL, TaskState.CERTIFIED)]

@@ -18,7 +18,7 @@ Owner = str | bytes
 """An authenticated account (bytes), or the network address of a stranger (str)."""
 BLOCK = 4_096
 """The minimum size in bytes that is charged for a blob, because even the smallest file occupies one disk block."""
-AGAIN_S = 5
+RETRY_AFTER_S = 5
 
 
 class Holdings:
@@ -68,7 +68,7 @@ class Holdings:
         if not self._blobs[owner]:
             del self._blobs[owner], self._sizes[owner]
 
-    def used(self, key: bytes) -> None:
+    def touch(self, key: bytes) -> None:
         """Mark a key as recently used."""
         if key in self._owners:
             self._blobs[self._owners[key]].move_to_end(key)
@@ -88,7 +88,7 @@ class Holdings:
             if not largest or -largest[0][0] < owner_total:
                 raise TooMany(
                     f"{self.octets} of {self._quota} octets are taken here, {self._sizes[owner]} of them by you",
-                    retry_after_s=AGAIN_S,
+                    retry_after_s=RETRY_AFTER_S,
                     fix="use another node, or wait until tasks have ended",
                 )
             size, holder = largest[0]

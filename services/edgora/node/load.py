@@ -24,9 +24,9 @@ from edgora.wire.market_events import TaskAssigned, TaskEnded, TaskOpened
 
 __all__ = ["Load"]
 
-MANY = 32
+SHED_THRESHOLD = 32
 """The number of requests in progress, or of waiting tasks, at which load shedding can begin."""
-MOST = 1_024
+MAX_REQUESTS = 1_024
 """The hard limit on requests in progress."""
 SLOW_S = 1.0
 """A request that takes longer than this is slow. This is also the target for how long a task waits for a server."""
@@ -34,7 +34,7 @@ RECENT_S = 2.0
 """The time window over which the assignment rate is measured."""
 BURST_S = 0.25
 """After a pause, the node accepts a burst of as many tasks as it would accept in this time."""
-LONGEST_S = 30
+MAX_RETRY_S = 30
 """The maximum retry delay that `Load.check_servers` gives a refused client."""
 
 
@@ -79,7 +79,7 @@ class Load:
     def check_servers(self) -> None:
         """Raise TooMany if the servers are too busy for another task."""
         self._forget()
-        if self._waiting < MANY or not self._assigned:
+        if self._waiting < SHED_THRESHOLD or not self._assigned:
             return
         now = self._clock_s()
         wait_s = self._waiting * RECENT_S / len(self._assigned)  # queue length divided by assignment rate
@@ -93,17 +93,17 @@ class Load:
         self._last_retry_s = max(self._last_retry_s, now + wait_s) + interval_s
         raise TooMany(
             f"all servers are busy: {self._waiting} tasks wait for one, each for about {wait_s:.1f} s",
-            retry_after_s=min(max(1, round(self._last_retry_s - now)), LONGEST_S),
+            retry_after_s=min(max(1, round(self._last_retry_s - now)), MAX_RETRY_S),
             fix="send the identical request again after that time",
         )
 
     @contextmanager
-    def one_more(self) -> Iterator[None]:
+    def track_request(self) -> Iterator[None]:
         """Count a request as in progress during the `with` block. Raises TooMany if the node is overloaded."""
         now, request_id = self._clock_s(), next(self._request_ids)
         oldest_start_s = next(iter(self._begun.values()), now)
         waited_s = now - oldest_start_s
-        if len(self._begun) >= MOST or (len(self._begun) >= MANY and waited_s > SLOW_S):
+        if len(self._begun) >= MAX_REQUESTS or (len(self._begun) >= SHED_THRESHOLD and waited_s > SLOW_S):
             raise TooMany(
                 f"this node is busy: {len(self._begun)} requests are in progress, the oldest for {waited_s:.1f} s",
                 retry_after_s=max(1, round(waited_s)),

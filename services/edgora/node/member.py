@@ -65,16 +65,16 @@ class Member:
         """Submit a transaction signed by this server, and wait for its receipt without a timeout."""
         return await self.outbox.send(kind, encode(payload), offer_id=offer_id)
 
-    def advised(self, kind: Kind, payload: msgspec.Struct) -> Outcome:
+    def predict(self, kind: Kind, payload: msgspec.Struct) -> Outcome:
         """Predict the outcome of a transaction from this server if it were executed now."""
         draft = Tx(int(kind), self.signer.address, int(kind), 0, 0, encode(payload))
         return self.follower.advise(OrderedTx(bytes(32), draft), self.clock.now_ms())
 
-    async def moved_or(self, seconds: float) -> None:
+    async def wait_for_block(self, seconds: float) -> None:
         """Wait for the next block, but at most `seconds`."""
         await within(seconds, self.follower.moved())
 
-    def over(
+    def record_span(
         self,
         task: bytes,
         stage: Stage,

@@ -32,7 +32,7 @@ RESULT_LANES = 100
 """The first of the eight lanes for RESULT_HASH."""
 VALID_BLOCKS = 1_000
 """The number of blocks for which a newly signed transaction is valid."""
-OFFER_AGAIN_S = 1.0
+RESEND_S = 1.0
 
 
 def lane_of(kind: Kind, offer_id: bytes = b"") -> int:
@@ -145,7 +145,7 @@ class Outbox:
                     submitted.add(digest)
                     await self._submit(order)
             try:
-                async with asyncio.timeout(OFFER_AGAIN_S):
+                async with asyncio.timeout(RESEND_S):
                     await self._newly_signed.wait()
             except TimeoutError:
                 submitted.clear()

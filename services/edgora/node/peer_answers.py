@@ -33,11 +33,11 @@ __all__ = ["Holds", "PeerAnswers"]
 T = TypeVar("T")
 LAG_S = 2.0
 """How long a request waits for its authorization to appear in this node's copy of the ledger."""
-SHARED = 256
+CACHED_KEYS = 256
 """The number of cached keys that are shared with other servers."""
-PARTIAL = 64
+MAX_PARTIAL = 64
 """The maximum number of partly received results."""
-SENDING = 4
+MAX_SENDING = 4
 """The number of large inputs, and also of large results, that stay in memory while they are sent in chunks."""
 
 
@@ -46,12 +46,12 @@ class PeerAnswers:
 
     def __init__(self, member: Member, directory: Directory, bulk: Bulk, keys: ContentKeys) -> None:
         self._member, self._directory, self._bulk, self._keys = member, directory, bulk, keys
-        self._shared_keys = Latest[bytes, SharedKey](SHARED)
+        self._shared_keys = Latest[bytes, SharedKey](CACHED_KEYS)
         """The keys shared with other servers, by the digest of the other server's RSA key."""
-        self._partial = Latest[tuple[bytes, int], bytearray](PARTIAL)
+        self._partial = Latest[tuple[bytes, int], bytearray](MAX_PARTIAL)
         """Partly received results, by (offer id, executor)."""
-        self._inputs = Latest[tuple[bytes, int], InputRecord](SENDING)
-        self._results = Latest[tuple[bytes, int], tuple[bytes, int, bytes]](SENDING)
+        self._inputs = Latest[tuple[bytes, int], InputRecord](MAX_SENDING)
+        self._results = Latest[tuple[bytes, int], tuple[bytes, int, bytes]](MAX_SENDING)
         """Results that are being sent, by (offer id, caller): (sealed result, result code, result digest)."""
 
     async def answer(self, caller: int, data: bytes) -> bytes:
@@ -82,7 +82,7 @@ class PeerAnswers:
             remaining_s = deadline - loop.time()
             if remaining_s <= 0:
                 raise Refused(refusal)
-            await self._member.moved_or(remaining_s)
+            await self._member.wait_for_block(remaining_s)
 
     async def _load_record(self, room: Room, offer_id: bytes, kind: type[T], label: str) -> T:
         record = await self._bulk.record(room, offer_id, kind)
@@ -120,7 +120,7 @@ class PeerAnswers:
         """
         caller_key = await self._directory.sealing_key(caller)
         try:
-            key = await self._keys.of(record)
+            key = await self._keys.unwrap(record)
         except SealError as error:
             raise Unavailable(error.detail) from None
         if not shared:

@@ -9,13 +9,12 @@ from pathlib import Path
 
 from edgora.crypto.keys import BadKey, SealingKey
 from edgora.crypto.sign import SigningKey
-from edgora.node.garbage import brief_searches
+from edgora.node.garbage import short_gc_pauses
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.genesis import Genesis
 
 __all__ = [
     "end_signal",
-    "ended",
     "exit_status",
     "read_file",
     "read_genesis",
@@ -23,6 +22,7 @@ __all__ = [
     "read_secret",
     "read_signing_key",
     "retired_keys",
+    "wait_until_stopped",
 ]
 
 
@@ -82,7 +82,7 @@ def end_signal() -> asyncio.Event:
     return stop
 
 
-async def ended(stop: asyncio.Event, *jobs: Awaitable[None]) -> None:
+async def wait_until_stopped(stop: asyncio.Event, *jobs: Awaitable[None]) -> None:
     """Wait until `stop` is set or one of `jobs` finishes. If that job raised an error, raise it here."""
     awaitables: list[Awaitable[object]] = [stop.wait(), *jobs]
     futures = [asyncio.ensure_future(awaitable) for awaitable in awaitables]
@@ -108,7 +108,7 @@ def exit_status(work: Callable[[], Coroutine[object, object, None]]) -> int:
     The status is 0 after a normal stop, 2 if the node refused to start, and 1 if an error stopped the node.
     """
     try:
-        with brief_searches(), asyncio.Runner(loop_factory=_new_loop) as runner:
+        with short_gc_pauses(), asyncio.Runner(loop_factory=_new_loop) as runner:
             runner.run(work())
     except EdgoraError as error:
         sys.stderr.write(f"{error.detail}\n" + (f"{error.fix}\n" if error.fix else ""))

@@ -99,7 +99,7 @@ class Proofs:
                 except (NotFound, Unavailable):
                     continue  # not certified yet, or its block is older than this node's store
         members = self.follower.executor.members
-        validators = members.of_epoch(items[-1].epoch if items else members.epoch)
+        validators = members.addresses_in(items[-1].epoch if items else members.epoch)
         return views.like(rest.TaskProofs, task=task_id, validators=validators, items=items)
 
 

@@ -1,6 +1,6 @@
 """Rate limiting with token buckets.
 
-Only the buckets of the MOST_KEYS most recently used keys are kept. The caller supplies the clock.
+Only the buckets of the MAX_KEYS most recently used keys are kept. The caller supplies the clock.
 """
 
 from collections.abc import Callable
@@ -8,9 +8,9 @@ from collections.abc import Callable
 from edgora.node.latest import Latest
 from edgora.wire.errors import TooMany
 
-__all__ = ["MOST_KEYS", "Buckets"]
+__all__ = ["MAX_KEYS", "Buckets"]
 
-MOST_KEYS = 4_096
+MAX_KEYS = 4_096
 
 
 class Buckets:
@@ -18,7 +18,7 @@ class Buckets:
 
     def __init__(self, rate: int, burst: int, clock_s: Callable[[], float], name: str) -> None:
         self._rate, self._burst, self._clock, self._name = rate, burst, clock_s, name
-        self._buckets = Latest[str | bytes, tuple[float, float]](MOST_KEYS)
+        self._buckets = Latest[str | bytes, tuple[float, float]](MAX_KEYS)
         """By key: (number of tokens, time of the last update)."""
 
     def take(self, key: str | bytes, count: int = 1) -> None:

@@ -10,9 +10,9 @@ from edgora.wire.ledger import Certificate, Header
 
 __all__ = ["RecentBlocks"]
 
-BLOCKS = 256
+CACHED_BLOCKS = 256
 """The number of cached blocks."""
-TXS = 16_384
+CACHED_TXS = 16_384
 """The number of transactions whose position (height, index) is cached."""
 
 
@@ -21,8 +21,8 @@ class RecentBlocks:
 
     def __init__(self, store: BlockReader) -> None:
         self._store = store
-        self._blocks = Latest[int, StoredBlock](BLOCKS)
-        self._tx_positions = Latest[bytes, tuple[int, int]](TXS)
+        self._blocks = Latest[int, StoredBlock](CACHED_BLOCKS)
+        self._tx_positions = Latest[bytes, tuple[int, int]](CACHED_TXS)
 
     def remember(self, stored: StoredBlock) -> None:
         height = stored.block.header.height

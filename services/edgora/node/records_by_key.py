@@ -6,7 +6,7 @@ from typing import Generic, TypeVar
 
 import msgspec
 
-from edgora.ports.shelf import Kept, Room, Shelf
+from edgora.ports.shelf import Room, Shelf, ShelfRecord
 
 __all__ = ["RecordsByKey"]
 
@@ -19,7 +19,7 @@ _encoder = msgspec.msgpack.Encoder()
 class RecordsByKey(Generic[K, V]):
     """A mapping from keys to mutable records.
 
-    A caller may modify a record that it looked up, until the next call of `saved`. `changed` therefore yields every
+    A caller may modify a record that it looked up, until the next call of `mark_saved`. `changed` therefore yields every
     record that was looked up or set since the last save.
     """
 
@@ -75,16 +75,18 @@ class RecordsByKey(Generic[K, V]):
                 yield number, self._decoder.decode(data)
             below = page[-1][0]
 
-    def changed(self) -> Iterator[tuple[Room, Kept]]:
+    def changed(self) -> Iterator[tuple[Room, ShelfRecord]]:
         """Yield the records that need saving."""
         for key in self._dirty:
             record = self._cache[key]
             yield (
                 self._room,
-                Kept(_encode_key(key), self._number_of(record), _encoder.encode(record), self._labels_of(record)),
+                ShelfRecord(
+                    _encode_key(key), self._number_of(record), _encoder.encode(record), self._labels_of(record)
+                ),
             )
 
-    def saved(self) -> None:
+    def mark_saved(self) -> None:
         """Mark the records from `changed` as saved, and trim the cache to its limit."""
         for key in self._dirty:
             self._cache.move_to_end(key)

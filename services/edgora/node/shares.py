@@ -11,7 +11,7 @@ from edgora.wire.errors import TooMany
 
 __all__ = ["Shares"]
 
-AGAIN_S = 5
+RETRY_AFTER_S = 5
 
 
 class Shares:
@@ -34,8 +34,8 @@ class Shares:
         if client_total + count > self._capacity - self.held:
             raise TooMany(
                 f"{self.held} of {self._capacity} {self._name} are in use here, {client_total} of them by you",
-                retry_after_s=AGAIN_S,
-                fix=f"wait {AGAIN_S} s and send the identical request again, or use another node",
+                retry_after_s=RETRY_AFTER_S,
+                fix=f"wait {RETRY_AFTER_S} s and send the identical request again, or use another node",
             )
         self._held[client] = client_total + count
         self.held += count

@@ -13,18 +13,18 @@ from edgora.market.records import FINISHED, UNFINISHED
 from edgora.node.follower import Step
 from edgora.node.holdings import Holdings, Owner
 from edgora.node.member import Member
-from edgora.node.threads import by_size
+from edgora.node.threads import run_by_size
 from edgora.ports.blobs import Blobs, Room
 from edgora.wire.errors import TooMany
 from edgora.wire.market_events import TaskOpened
 
 __all__ = ["Storage"]
 
-STRANGERS = 16
-"""All strangers together get 1/STRANGERS of each quota."""
+STRANGER_DIVISOR = 16
+"""All strangers together get 1/STRANGER_DIVISOR of each quota."""
 NOBODY = b""
 """The placeholder owner of blobs that belong to no task, such as modules that this node fetched."""
-EARLIER = ""
+STARTUP_OWNER = ""
 """The placeholder stranger who owns the inputs that were on disk at startup and belong to no task."""
 
 
@@ -35,8 +35,10 @@ class Storage:
         """`quota` is the size of each storage area in bytes."""
         self._member, self.blobs = member, blobs
         is_needed = dict.fromkeys(Room, self._is_task_open) | {Room.MODULES: self._module_in_use}
-        self._accounts = {room: Holdings(quota[room] - quota[room] // STRANGERS, is_needed[room]) for room in Room}
-        self._strangers = {room: Holdings(quota[room] // STRANGERS, is_needed[room]) for room in Room}
+        self._accounts = {
+            room: Holdings(quota[room] - quota[room] // STRANGER_DIVISOR, is_needed[room]) for room in Room
+        }
+        self._strangers = {room: Holdings(quota[room] // STRANGER_DIVISOR, is_needed[room]) for room in Room}
         self._evicted: set[tuple[Room, bytes]] = set()
         """Evicted blobs. Their files are deleted before the next write."""
         self._write_lock = asyncio.Lock()
@@ -48,7 +50,7 @@ class Storage:
                 if payer or room is not Room.INPUTS:
                     self._accounts[room].enter(payer, stored.key, stored.octets)
                 else:  # an uploaded input may never become a task
-                    self._strangers[room].enter(EARLIER, stored.key, stored.octets)
+                    self._strangers[room].enter(STARTUP_OWNER, stored.key, stored.octets)
         member.follower.listen(self._on_block)
 
     async def put(
@@ -73,7 +75,7 @@ class Storage:
             self._evicted.discard((room, key))
             evicted = self._evicted.copy()
             try:
-                await by_size(len(data), self._write, evicted, room, key, data, durable)
+                await run_by_size(len(data), self._write, evicted, room, key, data, durable)
             except BaseException:
                 self._drop(room, key)
                 raise
@@ -97,10 +99,10 @@ class Storage:
     def has(self, room: Room, key: bytes) -> bool:
         return (room, key) not in self._evicted and self.blobs.has(room, key)
 
-    def used(self, room: Room, key: bytes) -> None:
+    def touch(self, room: Room, key: bytes) -> None:
         """Mark a blob as recently used, so that it is evicted later than others."""
-        self._accounts[room].used(key)
-        self._strangers[room].used(key)
+        self._accounts[room].touch(key)
+        self._strangers[room].touch(key)
 
     def claim(self, room: Room, key: bytes, owner: bytes) -> None:
         """Move a stranger's upload to the account `owner`, if it fits the quota for accounts."""

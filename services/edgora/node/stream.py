@@ -21,7 +21,7 @@ __all__ = ["EventStreams"]
 
 PAGE = 512
 KEEP_ALIVE_S = 15.0
-ENCODED = 4_096
+CACHED_FRAMES = 4_096
 """The number of encoded events in the cache."""
 _encoder = msgspec.json.Encoder()
 
@@ -32,7 +32,7 @@ class EventStreams:
     def __init__(self, follower: Follower, most: int) -> None:
         self._follower = follower
         self.readers = Shares(most, "event streams")
-        self._encoded = Latest[int, bytes](ENCODED)
+        self._encoded = Latest[int, bytes](CACHED_FRAMES)
         self._closed = asyncio.Event()
 
     @property

@@ -83,7 +83,7 @@ class Submissions:
 
     async def open_task(self, body: rest.TaskSubmission, timeout_ms: int, key: str | None = None) -> rest.TaskAccepted:
         """Order a TASK and return once its receipt has code 0. `key` is the request's Idempotency-Key."""
-        with self._load.one_more():
+        with self._load.track_request():
             return await self._open_task(body, timeout_ms, key)
 
     async def _open_task(self, body: rest.TaskSubmission, timeout_ms: int, key: str | None) -> rest.TaskAccepted:
@@ -109,7 +109,7 @@ class Submissions:
             raise
         finally:
             self._unordered.pop(offer_id, None)
-            self._member.over(offer_id, Stage.ORDER, start_ms, member.index, error=failure, node=member.index)
+            self._member.record_span(offer_id, Stage.ORDER, start_ms, member.index, error=failure, node=member.index)
         return views.like(
             rest.TaskAccepted,
             height=_require_accepted(ordered).height,

@@ -14,7 +14,7 @@ from edgora.crypto.seal import ContentKey, Envelope, KeyMismatch, NotRecipient, 
 from edgora.crypto.sign import SigningKey
 from edgora.node.content_keys import ContentKeys
 from edgora.node.records import InputRecord, context_of
-from edgora.node.threads import by_size
+from edgora.node.threads import run_by_size
 from edgora.ports.runner import Job, Runner
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.genesis import Genesis
@@ -22,14 +22,14 @@ from edgora.wire.inputs import RunLog
 from edgora.wire.market import PAID_CODES, ResultCode
 from edgora.wire.units import Fuel, Millis, ModuleDigest, Octets
 
-__all__ = ["NO_DIGEST", "Ran", "TaskRunner", "Workbench"]
+__all__ = ["NO_DIGEST", "RunOutcome", "TaskRunner", "Workbench"]
 
 NO_DIGEST = bytes(32)
 """The result digest that a server files if it could not run the task. A real digest needs the input's key."""
 
 
 @dataclass(frozen=True, slots=True)
-class Ran:
+class RunOutcome:
     """The outcome of a run, as the server files it on the ledger."""
 
     code: ResultCode
@@ -53,19 +53,19 @@ class TaskRunner:
         """Return whether the runner already has the module with this digest, so that `run` accepts `wasm=None`."""
         return self._runner.knows(ModuleDigest(module))
 
-    async def run(self, record: InputRecord, wasm: bytes | None, wall_ms: int, speed: int | None = None) -> Ran:
+    async def run(self, record: InputRecord, wasm: bytes | None, wall_ms: int, speed: int | None = None) -> RunOutcome:
         """Run a task within `wall_ms`. `speed` throttles the run, in fuel per second; None runs at full speed.
 
         A failed run is reported in the result code, not as an exception.
         """
         offer, context = record.offer, context_of(self._genesis, record.offer)
         try:
-            key = await self._keys.of(record)
-            decrypted = await by_size(len(record.envelope.ciphertext), open_with, record.envelope, key, context)
+            key = await self._keys.unwrap(record)
+            decrypted = await run_by_size(len(record.envelope.ciphertext), open_with, record.envelope, key, context)
         except (NotRecipient, KeyMismatch) as error:
-            return Ran(ResultCode.UNAVAILABLE, detail=error.detail)
+            return RunOutcome(ResultCode.UNAVAILABLE, detail=error.detail)
         except (SealError, Refused) as error:
-            return Ran(ResultCode.BAD_INPUT, detail=error.detail)
+            return RunOutcome(ResultCode.BAD_INPUT, detail=error.detail)
         module = ModuleDigest(offer.module_digest)
         wall = Millis(min(max(wall_ms, 1), MAX_WALL_MS))
         limits = Limits(Fuel(offer.fuel_limit), offer.memory_pages, Octets(offer.output_octets), wall)
@@ -73,14 +73,14 @@ class TaskRunner:
         try:
             outcome = await self._runner.run(job)
         except Unavailable as error:
-            return Ran(ResultCode.UNAVAILABLE, detail=error.detail)
+            return RunOutcome(ResultCode.UNAVAILABLE, detail=error.detail)
         output = outcome.output if outcome.code is ResultCode.OK else b""
-        digest = await by_size(len(output), result_digest, key, int(outcome.code), output)
+        digest = await run_by_size(len(output), result_digest, key, int(outcome.code), output)
         if outcome.code not in PAID_CODES:
-            return Ran(outcome.code, digest, detail=outcome.reason, log=outcome.log)
-        sealed = await by_size(len(output), self.sealed, record, key, digest, output)
+            return RunOutcome(outcome.code, digest, detail=outcome.reason, log=outcome.log)
+        sealed = await run_by_size(len(output), self.sealed, record, key, digest, output)
         proof_key = run_key(key, outcome.trace)
-        return Ran(outcome.code, digest, outcome.fuel_used, sealed, outcome.reason, outcome.log, proof_key)
+        return RunOutcome(outcome.code, digest, outcome.fuel_used, sealed, outcome.reason, outcome.log, proof_key)
 
     def sealed(self, record: InputRecord, key: ContentKey, digest: bytes, output: bytes) -> Envelope:
         """Seal the output to the task's owner. Every server that runs the task produces identical bytes."""
@@ -90,3 +90,4 @@ class TaskRunner:
 
 
 Workbench = TaskRunner  # released name
+Ran = RunOutcome  # released name

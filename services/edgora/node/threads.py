@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Callable
 from typing import ParamSpec, TypeVar
 
-__all__ = ["SMALL", "by_size"]
+__all__ = ["SMALL", "run_by_size"]
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -16,6 +16,6 @@ SMALL = 64 * 1024
 """Up to this many bytes, hashing, encrypting, reading or writing takes less time than the handoff to a thread."""
 
 
-async def by_size(octets: int, work: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> R:
+async def run_by_size(octets: int, work: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> R:
     """Call `work`, which processes `octets` bytes: directly if that is at most SMALL, and otherwise in a thread."""
     return work(*args, **kwargs) if octets <= SMALL else await asyncio.to_thread(work, *args, **kwargs)

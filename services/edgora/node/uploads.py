@@ -123,7 +123,7 @@ class Uploads:
         `owner_of` maps the offer id to the uploader whose quota is charged.
         """
         self._load.check_servers()
-        with self._load.one_more():
+        with self._load.track_request():
             return await self._put(digest, upload, owner_of)
 
     async def _put(
@@ -143,7 +143,9 @@ class Uploads:
         await self._check_key(record)
         offer_id = offer.digest(genesis.market_domain())
         is_new = await self._bulk.keep(Room.INPUTS, offer_id, encode(record), owner_of(offer_id))
-        member.over(offer_id, Stage.STORE, start_ms, source=member.index, input_octets=offer.input_octets, fresh=is_new)
+        member.record_span(
+            offer_id, Stage.STORE, start_ms, source=member.index, input_octets=offer.input_octets, fresh=is_new
+        )
         stored = views.like(
             rest.StoredInput,
             task=offer_id,
@@ -157,7 +159,7 @@ class Uploads:
     async def _check_key(self, record: InputRecord) -> None:
         """Check that the content key is sealed to this server and matches the offer. The input stays encrypted."""
         try:
-            await self._keys.of(record)
+            await self._keys.unwrap(record)
         except SealError as error:
             raise Refused(
                 error.detail,

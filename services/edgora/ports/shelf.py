@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
 from typing import NamedTuple, Protocol
 
-__all__ = ["Kept", "Room", "Shelf"]
+__all__ = ["Room", "Shelf", "ShelfRecord"]
 
 
 class Room(StrEnum):
@@ -16,7 +16,7 @@ class Room(StrEnum):
     WORK = "work_rounds"
 
 
-class Kept(NamedTuple):
+class ShelfRecord(NamedTuple):
     """A stored record. Lookups use `key`, and listings are sorted by `number`."""
 
     key: bytes
@@ -38,7 +38,7 @@ class Shelf(Protocol):
         """
         ...
 
-    def save(self, records: Iterable[tuple[Room, Kept]], summary: bytes) -> None:
+    def save(self, records: Iterable[tuple[Room, ShelfRecord]], summary: bytes) -> None:
         """Insert or replace records and store `summary`, in one atomic write. The summary describes all saved data."""
         ...
 

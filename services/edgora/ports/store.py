@@ -11,9 +11,9 @@ from edgora.ledger.effects import SnapshotImage
 from edgora.wire.application import Writes
 from edgora.wire.ledger import Block, Certificate, Header, Receipt
 
-__all__ = ["EVENTS_A_BLOCK", "BlockReader", "BlockStore", "Changes", "StoredBlock", "StoredEvent"]
+__all__ = ["EVENTS_PER_BLOCK", "BlockReader", "BlockStore", "Changes", "StoredBlock", "StoredEvent"]
 
-EVENTS_A_BLOCK = 65_536
+EVENTS_PER_BLOCK = 65_536
 
 
 class StoredBlock(NamedTuple):
@@ -25,7 +25,7 @@ class StoredBlock(NamedTuple):
 
 class StoredEvent(NamedTuple):
     id: int
-    """The event's id: height * EVENTS_A_BLOCK + its index in the block.
+    """The event's id: height * EVENTS_PER_BLOCK + its index in the block.
 
     Ids increase and are the same on every node, so SSE clients use them to resume a stream.
     """

@@ -5,13 +5,13 @@ from typing import Protocol, TypeVar
 
 from edgora.wire.errors import Unavailable
 
-__all__ = ["HERE", "TRIES", "Lost", "Workers"]
+__all__ = ["HERE", "MAX_ATTEMPTS", "Lost", "Workers"]
 
 Item = TypeVar("Item")
 Result = TypeVar("Result")
 
 
-TRIES = 3
+MAX_ATTEMPTS = 3
 """The maximum number of attempts at a piece whose worker process keeps dying."""
 
 
@@ -26,7 +26,7 @@ class Workers(Protocol):
     def run(self, task: Callable[[Item], Result], items: Sequence[Item]) -> Iterator[tuple[Item, Result | Lost]]:
         """Call `task` on each item, and yield (item, result) in order of completion.
 
-        If a worker process dies, its piece is retried; after `TRIES` attempts the result is a `Lost`. An exception from
+        If a worker process dies, its piece is retried; after `MAX_ATTEMPTS` attempts the result is a `Lost`. An exception from
         `task` ends the run. Closing the iterator cancels the running pieces. The task, the items and the results are
         pickled to cross process boundaries.
         """

@@ -9,7 +9,7 @@ from edgora.simulation.environment import Environment
 from edgora.simulation.host import Host
 from edgora.simulation.load import Load
 from edgora.simulation.violation import Violation
-from edgora.wire.members import FEWEST, Member, NextMembers
+from edgora.wire.members import MIN_MEMBERS, Member, NextMembers
 
 __all__ = ["Membership"]
 
@@ -37,7 +37,7 @@ class Membership:
             return
         present = list(reference.validators)
         absent = [host for host in world.doors if host.conduct is not None and host.address not in present]
-        kinds = ["key"] + ["replace", "replace", "add"] * bool(absent) + ["remove"] * (len(present) > FEWEST)
+        kinds = ["key"] + ["replace", "replace", "add"] * bool(absent) + ["remove"] * (len(present) > MIN_MEMBERS)
         kind, place = world.rng.choice(kinds), world.rng.randrange(len(present))
         servers = {hosts[0].address: hosts[0].index for hosts in world.machines}
 

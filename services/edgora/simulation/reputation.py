@@ -46,7 +46,7 @@ CONDUCTS = (
 )
 AUDITED = 0.05
 """The share of results that are audited."""
-OWN_MS = trust.HEAVIEST_MS * 2 // 3
+OWN_MS = trust.MAX_WEIGHT_MS * 2 // 3
 """The time that a server spends on a task ordered from itself. This value raises its reputation most."""
 
 
@@ -87,9 +87,9 @@ def _run(conduct: Conduct, tasks: int, seed: int, honest: float) -> Standing:
             away = conduct.away[0] * tasks <= task < conduct.away[1] * tasks
             if away or audit < conduct.wrong * AUDITED:
                 taken = LATE * DESIRED_MS
-        miners[server] = trust.after(params, miners[server], DESIRED_MS, int(taken))
+        miners[server] = trust.add_latency(params, miners[server], DESIRED_MS, int(taken))
         if conduct.own and server == 0:
-            miners[0] = trust.after(params, miners[0], 3_600_000, OWN_MS)
+            miners[0] = trust.add_latency(params, miners[0], 3_600_000, OWN_MS)
         scores.append(trust.trust_ppm(miners[0]) / PPM)
         if task % TASKS_A_BATCH == 0:
             known = [(i, trust.trust_ppm(miner)) for i, miner in enumerate(miners)]

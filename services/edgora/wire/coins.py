@@ -7,7 +7,7 @@ from edgora.wire.errors import Refused
 from edgora.wire.hashing import keccak
 from edgora.wire.units import NOBODY, Address, Wei
 
-__all__ = ["address_in", "ether", "wei_of"]
+__all__ = ["ether", "parse_address", "wei_of"]
 
 _DECIMALS: Final = {"wei": 0, "gwei": 9, "ether": 18}
 _WEI_LIMIT: Final = 2**96
@@ -36,7 +36,7 @@ def ether(wei: int) -> str:
     return f"{'-' if wei < 0 else ''}{whole:,}.{fraction:018}".rstrip("0").rstrip(".") + " ether"
 
 
-def address_in(text: str, field: str) -> Address:
+def parse_address(text: str, field: str) -> Address:
     """Parse a hex address. Mixed case must match the EIP-55 checksum. Raises Refused, naming `field`."""
     digits = text.strip().removeprefix("0x")
     if re.fullmatch(r"[0-9a-fA-F]{40}", digits) is None:

@@ -7,7 +7,7 @@ from edgora.wire.market import MarketParams
 from edgora.wire.settlement import GAS_BASE, GAS_LINE, GAS_SECTION, GAS_SERVER, GAS_VALIDATOR, MIN_VALIDATORS
 from edgora.wire.units import Wei, amount
 
-__all__ = ["FULL_BATCH", "GAS_PRICE_UNIT", "PricedParams", "least_pay", "most_share", "task_gas"]
+__all__ = ["FULL_BATCH", "GAS_PRICE_UNIT", "PricedParams", "max_settlement_fee", "min_task_pay", "task_gas"]
 
 FULL_BATCH = 100
 """A batch is frozen as soon as this many ended tasks are waiting."""
@@ -41,11 +41,11 @@ def task_gas(tasks: int, validators: int) -> int:
     return -(-shared_gas // tasks) + GAS_SECTION + GAS_LINE * _LINES_PER_TASK  # the division rounds up
 
 
-def most_share(params: MarketParams, validators: int) -> Wei:
+def max_settlement_fee(params: MarketParams, validators: int) -> Wei:
     """Return the largest settlement fee of a task, which applies when the task is alone in its batch."""
     return amount(task_gas(1, validators), params.gas_price)
 
 
-def least_pay(params: MarketParams, validators: int) -> Wei:
+def min_task_pay(params: MarketParams, validators: int) -> Wei:
     """Return the least that a task must offer its servers: the task's settlement fee in a full batch."""
     return amount(task_gas(FULL_BATCH, validators), params.gas_price)

@@ -14,9 +14,9 @@ from edgora.wire.hashing import keccak
 from edgora.wire.ledger import Certificate, Epoch, Header, validators_hash
 from edgora.wire.units import Digest
 
-__all__ = ["FEWEST", "Handover", "Member", "Members", "NextMembers", "Term", "epoch_hash", "members_hash"]
+__all__ = ["MIN_MEMBERS", "Handover", "Member", "Members", "NextMembers", "Term", "epoch_hash", "members_hash"]
 
-FEWEST = 4
+MIN_MEMBERS = 4
 """The minimum size of a validator set. The contract refuses smaller sets."""
 _MAX_MEMBERS = 64
 

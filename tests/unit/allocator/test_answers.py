@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from edgora.allocator import registry
-from edgora.allocator.solvers import answered
+from edgora.allocator.solvers import plan_and_bound
 from edgora.wire.errors import NotFound, Refused
 
 
@@ -21,7 +21,7 @@ from edgora.wire.errors import NotFound, Refused
     ],
 )
 def test_a_plan_comes_bare_or_beside_its_bound(answer: Any, plan: Any, bound: float | None) -> None:
-    assert answered(answer) == (plan, bound)
+    assert plan_and_bound(answer) == (plan, bound)
 
 
 @pytest.mark.parametrize("bound", [True, "7", float("nan"), float("inf"), [1.0]])

@@ -13,7 +13,7 @@ from edgora.allocator.baas import Params  # noqa: E402
 from edgora.allocator.baas.env import ID, BaaSEnv, BaaSVectorEnv  # noqa: E402
 from edgora.allocator.baas.instance import Batch, Stream  # noqa: E402
 from edgora.allocator.baas.model import Choice  # noqa: E402
-from edgora.allocator.baas.solvers import best  # noqa: E402
+from edgora.allocator.baas.solvers import best_choice  # noqa: E402
 from edgora.wire.errors import Refused  # noqa: E402
 
 
@@ -37,7 +37,7 @@ def test_the_environment_plays_the_normative_stream() -> None:
     seen, _ = env.reset(seed=7)
     for expected in (55.822792, 56.343626, 56.203342):
         assert (seen["d"] == batch.slots.d[0]).all()
-        choice = best(batch.slots)
+        choice = best_choice(batch.slots)
         seen, reward, terminated, truncated, info = env.step(as_action(choice))
         outcome = batch.step(choice)
         assert reward == outcome.reward[0] == pytest.approx(expected, abs=5e-7)
@@ -50,8 +50,8 @@ def test_the_last_slot_truncates_and_shows_what_to_bootstrap_from() -> None:
     env, batch = BaaSEnv(horizon=2), Batch(Stream(Params(horizon=2), np.random.default_rng(3), 1))
     env.reset(seed=3)
     for slot in range(4):  # reset goes on with the same generator
-        seen, reward, terminated, truncated, _ = env.step(as_action(best(batch.slots)))
-        assert reward == batch.step(best(batch.slots)).reward[0]
+        seen, reward, terminated, truncated, _ = env.step(as_action(best_choice(batch.slots)))
+        assert reward == batch.step(best_choice(batch.slots)).reward[0]
         assert not terminated
         assert truncated == (slot % 2 == 1)
         if truncated:
@@ -68,7 +68,7 @@ def test_copies_in_lockstep() -> None:
     seen, _ = envs.reset(seed=5)
     assert envs.observation_space.contains(seen)
     for slot in range(4):
-        choice = best(batch.slots)
+        choice = best_choice(batch.slots)
         seen, rewards, terminated, truncated, info = envs.step({"assign": choice.assign, "request": choice.request})
         assert (rewards == batch.step(choice).reward).all()
         assert not terminated.any()

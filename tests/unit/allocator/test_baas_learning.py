@@ -27,7 +27,7 @@ from edgora.allocator.baas.policies import (
     table_choice,
     table_states,
 )
-from edgora.allocator.baas.solvers import best
+from edgora.allocator.baas.solvers import best_choice
 from edgora.allocator.learn import weights
 from edgora.allocator.learn.network import Perceptron
 from edgora.allocator.learn.problem import Progress, Trained, never, silent
@@ -228,7 +228,7 @@ def test_a_flat_policy_takes_the_best_of_its_heads() -> None:
     params = Params()
     made = network(params, (64, 32, 32), np.random.default_rng(4))
     header = {"algo": "ddqn", "ablation": "", "U": 20, "M": 10, "profile": "hetero", "obs": "full"}
-    policy = FlatPolicy(weights.named("net", made), header)
+    policy = FlatPolicy(weights.with_prefix("net", made), header)
     slots = Batch(Stream(params, np.random.default_rng(1), 50)).slots
     heads = Perceptron(made)(flat_features(slots))
     assign, level = greedy_heads(heads, slots, "", np.random.default_rng(0))
@@ -289,7 +289,7 @@ def test_an_evaluation_says_what_was_played(tmp_path: Path) -> None:
     batch = Batch(Stream(params, np.random.default_rng(5), 1))  # the second seed, played again
     for t in range(30, 60):
         assert (kept["d"][t] == batch.slots.d[0]).all()
-        outcome = batch.step(best(batch.slots))
+        outcome = batch.step(best_choice(batch.slots))
         assert kept["reward"][t] == pytest.approx(outcome.reward[0], abs=1e-6)
         assert kept["rep"][t] == pytest.approx(outcome.rep[0], abs=1e-6)
         assert kept["hash"][t] == pytest.approx(outcome.hash[0], abs=1e-6)

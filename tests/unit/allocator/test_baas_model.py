@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from edgora.allocator.baas import Choice, Params, Slots, settle
 from edgora.allocator.baas.instance import Batch, Stream, Streams
 from edgora.allocator.baas.model import caps, execute, grant, latency, mining_value, worth
-from edgora.allocator.baas.solvers import best, optimum
+from edgora.allocator.baas.solvers import best_choice, optimum
 
 
 def row(*values: float) -> np.ndarray:
@@ -65,7 +65,7 @@ def test_a_ue_named_twice_stays_with_the_first_server() -> None:
 
 
 def test_the_best_choice_of_the_slot() -> None:
-    found = best(SLOT)
+    found = best_choice(SLOT)
     assert found.assign.tolist() == [[1, 2]]
     assert near(found.request, 58.518519, 61.481481)
     assert near(settle(SLOT, found).reward, 37.461133)
@@ -91,7 +91,7 @@ def test_the_stream_of_seed_7(profile: str, rewards: tuple[float, ...]) -> None:
     else:
         assert slots.rate is None
         assert (slots.f == 5).all()
-    assert near([batch.step(best(batch.slots)).reward[0] for _ in range(5)], rewards)
+    assert near([batch.step(best_choice(batch.slots)).reward[0] for _ in range(5)], rewards)
 
 
 def test_the_stream_is_numpys_uniform_in_the_specs_order() -> None:
@@ -116,8 +116,8 @@ def test_seeds_side_by_side_are_the_seeds_alone() -> None:
     together = Batch(Streams(params, range(10, 13)))
     alone = [Batch(Stream(params, np.random.default_rng(seed), 1)) for seed in range(10, 13)]
     for _ in range(9):  # over two resets
-        decided = best(together.slots)
-        rewards = [batch.step(best(batch.slots)).reward[0] for batch in alone]
+        decided = best_choice(together.slots)
+        rewards = [batch.step(best_choice(batch.slots)).reward[0] for batch in alone]
         assert together.step(decided).reward.tolist() == rewards
 
 
@@ -125,7 +125,7 @@ def test_an_episode_ends_by_time_and_the_next_has_no_history() -> None:
     batch = Batch(Stream(Params(horizon=3), np.random.default_rng(0), 2))
     layout = batch.slots.f
     for slot in range(3):
-        outcome = batch.step(best(batch.slots))
+        outcome = batch.step(best_choice(batch.slots))
         assert (batch.final is None) == (slot < 2)
     assert batch.final is not None
     assert (batch.final.A == outcome.A).all()

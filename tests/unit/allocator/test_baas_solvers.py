@@ -15,7 +15,7 @@ from edgora.allocator.baas import Choice, Instance, Params, draw, settle
 from edgora.allocator.baas.instance import Batch, Stream
 from edgora.allocator.baas.learning import play, scale
 from edgora.allocator.baas.policies import SOLVERS
-from edgora.allocator.baas.solvers import best, bound, fill, matching, optimum, random_matching
+from edgora.allocator.baas.solvers import best_choice, bound, fill, matching, optimum, random_matching
 from edgora.wire.errors import Refused
 
 FEW = range(2000, 2008)
@@ -26,10 +26,10 @@ FEW = range(2000, 2008)
 def test_exact_is_the_best_of_all_choices(seed: int, users: int, servers: int, profile: Any) -> None:
     params = Params(U=users, M=servers, profile=profile, k_T=0.5 + 0.4 * (seed % 2))
     batch = Batch(Stream(params, np.random.default_rng(seed), 1))
-    batch.step(best(batch.slots))
+    batch.step(best_choice(batch.slots))
     slots = batch.slots
-    found = settle(slots, best(slots)).reward[0]
-    power = best(slots).request
+    found = settle(slots, best_choice(slots)).reward[0]
+    power = best_choice(slots).request
     everything = [
         settle(slots, Choice(np.array([assign]), power)).reward[0]
         for assign in itertools.product(range(-1, users), repeat=servers)
@@ -37,7 +37,7 @@ def test_exact_is_the_best_of_all_choices(seed: int, users: int, servers: int, p
     assert found == pytest.approx(max(everything))
     assert found == pytest.approx(optimum(slots)[0])
     assert found <= bound(slots)[0] + 1e-9
-    assert best(slots).assign.tolist() == settle(slots, best(slots)).assign.tolist()
+    assert best_choice(slots).assign.tolist() == settle(slots, best_choice(slots)).assign.tolist()
 
 
 @given(st.integers(0, 10_000), st.integers(1, 6))
@@ -80,7 +80,7 @@ def test_permuting_ues_and_servers_permutes_the_choice() -> None:
         B=slots.B,
         rate=slots.rate[:, ues][:, :, servers],
     )
-    before, after = best(slots), best(turned)
+    before, after = best_choice(slots), best_choice(turned)
     places = np.argsort(ues)
     assert after.assign[0].tolist() == [places[u] if u >= 0 else -1 for u in before.assign[0, servers]]
     assert np.allclose(after.request, before.request[:, servers])
@@ -115,7 +115,7 @@ def test_exact_earns_the_optimum_of_every_slot() -> None:
     batch = Batch(Stream(params, np.random.default_rng(1), 1))
     for reward in rollout.metrics["utility"][1]:
         assert reward == pytest.approx(optimum(batch.slots)[0])
-        batch.step(best(batch.slots))
+        batch.step(best_choice(batch.slots))
 
 
 def test_a_price_of_zero_is_exact() -> None:

@@ -13,7 +13,7 @@ from edgora.allocator.baas import draw
 from edgora.allocator.baas.policies import load_policy
 from edgora.allocator.learn import weights
 from edgora.allocator.learn.card import card_of
-from edgora.allocator.registry import shipped
+from edgora.allocator.registry import shipped_policies
 from edgora.cli import app
 
 
@@ -23,10 +23,10 @@ def edgora(*words: object) -> click.testing.Result:
     return ended
 
 
-@pytest.mark.parametrize("name", shipped())
+@pytest.mark.parametrize("name", shipped_policies())
 def test_a_shipped_policy_is_the_one_that_its_card_speaks_of(name: str) -> None:
-    card = card_of(shipped()[name])  # compares the digest
-    run = weights.read(shipped()[name], "policy")[1]["run"]
+    card = card_of(shipped_policies()[name])  # compares the digest
+    run = weights.read(shipped_policies()[name], "policy")[1]["run"]
     assert run == {"problem": card.problem, "algo": card.algo, "seed": card.seed, "settings": card.settings}
     own, baseline = card.results
     assert own.score is not None
@@ -60,7 +60,7 @@ def test_a_trained_policy_gets_a_card_that_makes_it_again(tmp_path: Path, monkey
 
 def test_a_policy_of_the_first_release_decides_as_it_did(tmp_path: Path) -> None:
     """There the linear path of a network stood below its first matrix."""
-    now = shipped()["baas:pair-q"]
+    now = shipped_policies()["baas:pair-q"]
     arrays, header = weights.read(now, "policy")
     old = {}
     for name, parts in (("pair", {"ue": 3, "server": 2, "pair": 2}), ("block", {"in": 2})):

@@ -13,7 +13,7 @@ from pyarrow import parquet
 from typer.testing import CliRunner
 
 from edgora.adapters.workers import workers
-from edgora.allocator.experiment import Moment, Piece, Plan, ProblemWork, Results, run
+from edgora.allocator.experiment import Piece, Plan, ProblemWork, Results, SweepProgress, run
 from edgora.cli import app
 from edgora.wire.errors import Unavailable
 
@@ -58,13 +58,13 @@ def test_the_time_left_is_that_of_as_many_mean_pieces(tmp_path: Path, monkeypatc
             return super().run(settings, seed)
 
     monkeypatch.setattr(time, "perf_counter", lambda: clock)
-    moments: list[Moment] = []
+    moments: list[SweepProgress] = []
     run(Slow(), PLAN, tmp_path, moments.append)
     assert [moment.left_s for moment in moments] == [50, 60, 40, 30, 14, 0]
 
 
 def test_a_run_that_was_cut_off_goes_on_and_ends_as_if_it_had_not_been(tmp_path: Path) -> None:
-    moments: list[Moment] = []
+    moments: list[SweepProgress] = []
     first, second, whole = Sums(cut_at=3), Sums(), Sums()
     begun = run(first, PLAN, tmp_path / "a", moments.append)
     assert (begun.finished, begun.new) == (False, 3)
@@ -152,7 +152,7 @@ def test_other_processes_find_the_same_also_after_they_were_cut_off(on: str, tmp
     plan = Plan({"n": 4}, {"m": [5, 9], "solver": ["greedy", "qlearning"]}, range(4))
     work, moments = ProblemWork("mta"), []
 
-    def note(moment: Moment) -> None:
+    def note(moment: SweepProgress) -> None:
         moments.append((moment.done, moment.total))
         if len(moments) == 3:
             raise KeyboardInterrupt

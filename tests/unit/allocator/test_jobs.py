@@ -132,7 +132,7 @@ async def test_killed_cancelled_and_resumed_a_training_ends_as_if_it_had_run_thr
         assert (done.state, done.attempts) == ("finished", 3)
         assert done.result is not None
         assert (done.result["policy"], done.result["slots"]) == ("policy.npz", 1200)
-        assert jobs.over(name, done.event)
+        assert jobs.is_drained(name, done.event)
         with pytest.raises(Conflict, match="finished"):
             await jobs.resume(name)
     whole = tmp_path / "whole"

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edgora.allocator.learn import intervals, weights
-from edgora.allocator.learn.network import Perceptron, Trainable, drawn
+from edgora.allocator.learn.network import Perceptron, Trainable, initial_weights
 from edgora.allocator.learn.replay import Replay
 from edgora.allocator.learn.training import Linear
 from edgora.wire.errors import Refused
@@ -57,7 +57,7 @@ def test_the_interval_of_a_ratio_covers_the_truth() -> None:
 @pytest.mark.parametrize("skip", [False, True])
 def test_gradients_are_finite_differences(skip: bool) -> None:
     rng = np.random.default_rng(1)
-    weights = {name: w + rng.normal(0, 0.1, w.shape) for name, w in drawn(rng, 3, 5, 4, 2, skip=skip).items()}
+    weights = {name: w + rng.normal(0, 0.1, w.shape) for name, w in initial_weights(rng, 3, 5, 4, 2, skip=skip).items()}
     network = Perceptron(weights)
     x, wanted = rng.normal(0, 1, (7, 3)), rng.normal(0, 1, (7, 2))
     gradients = network.gradient(x, 2 * (network(x) - wanted))
@@ -75,7 +75,7 @@ def test_gradients_are_finite_differences(skip: bool) -> None:
 
 def test_a_network_learns_a_kink_and_its_target_follows() -> None:
     rng = np.random.default_rng(2)
-    network = Trainable(drawn(rng, 2, 8, 1, skip=True), polyak=0.05)
+    network = Trainable(initial_weights(rng, 2, 8, 1, skip=True), polyak=0.05)
     for _ in range(1500):
         x = rng.uniform(-1, 1, (64, 2))
         wanted = np.abs(x[:, :1]) + 0.5 * x[:, 1:]

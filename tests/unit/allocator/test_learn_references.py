@@ -16,9 +16,9 @@ from tensorboard.compat.proto.summary_pb2 import Summary
 from tensorboard.summary.writer.event_file_writer import EventFileWriter
 
 from edgora.allocator import registry
-from edgora.allocator.learn.network import drawn, read
+from edgora.allocator.learn.network import initial_weights, read
 from edgora.allocator.learn.replay import Replay
-from edgora.allocator.privacy.evaluation import decisions, exactly
+from edgora.allocator.privacy.evaluation import decisions, exact_averages
 from edgora.allocator.privacy.model import draw
 from edgora.wire.errors import Refused
 
@@ -34,7 +34,7 @@ def reference() -> Any:
 
 def first_weights() -> dict[str, np.ndarray]:
     """As DRLO with seed 5 makes them."""
-    return drawn(np.random.default_rng([5, 3]), 6, *HIDDEN, 2)
+    return initial_weights(np.random.default_rng([5, 3]), 6, *HIDDEN, 2)
 
 
 def trained(out: Path) -> dict[str, np.ndarray]:
@@ -89,7 +89,7 @@ def test_drlo_reaches_what_the_reference_reaches(reference: Any, tmp_path: Path)
         best = found.scale["best"]
         model = reference.dqn(instance, hidden, seed, exploration_fraction=0.5, exploration_final_eps=0.02)
         model.learn(slots)
-        reward = exactly(decisions(reference.Greedy(model, instance), instance), instance).reward
+        reward = exact_averages(decisions(reference.Greedy(model, instance), instance), instance).reward
         scores["reference"].append((reward - low) / (best - low))
     assert np.mean(scores["ours"]) >= np.mean(scores["reference"]) - 0.05, scores
     assert min(scores["ours"]) > 0.5, scores

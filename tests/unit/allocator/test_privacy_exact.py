@@ -8,7 +8,7 @@ import pytest
 
 from edgora.allocator import solve
 from edgora.allocator.privacy import exact as room
-from edgora.allocator.privacy.evaluation import decisions, exactly, play, score
+from edgora.allocator.privacy.evaluation import decisions, exact_averages, play, score
 from edgora.allocator.privacy.exact import best_average, miner, relative_values
 from edgora.allocator.privacy.model import Instance, Params, State, make
 from edgora.allocator.privacy.policies import (
@@ -17,7 +17,7 @@ from edgora.allocator.privacy.policies import (
     Myopic,
     Planned,
     Uniform,
-    flips,
+    best_response,
     lookahead,
     own_rewards,
     stakes,
@@ -69,7 +69,7 @@ def test_the_table_of_one_miner(name: str) -> None:
 def test_exact_averages_are_those_of_a_long_run() -> None:
     instance = make(5)
     for policy in (Inverse(), Uniform(1), Myopic(instance)):
-        found = exactly(decisions(policy, instance), instance)
+        found = exact_averages(decisions(policy, instance), instance)
         played = play(policy, instance, 5, copies=400, slots=400, settling=60)
         assert played.averages.reward == pytest.approx(found.reward, abs=5 * played.error())
         assert played.averages.energy == pytest.approx(found.energy, rel=0.02)
@@ -101,7 +101,7 @@ def test_discounted_values_solve_bellmans_equation_state_by_state() -> None:
         for a in (0, 1):
             left = 0 if a else (kb - max(min(kb, 20), kb - 40)) // 10
             for j1, h, r in product(range(3), range(2), range(3)):
-                p = (0.8 if h == g else 0.2) * room.CHAIN[q][r] / 3
+                p = (0.8 if h == g else 0.2) * room.LOAD_TRANSITIONS[q][r] / 3
                 chain[s, a, np.ravel_multi_index((j1, left, h, r), tables.shape)] += p
     assert (tables.reward + 0.9 * chain @ V).max(axis=1) == pytest.approx(V, abs=1e-7)
 
@@ -122,7 +122,7 @@ def test_the_least_cost_keeps_the_floor_with_one_coin() -> None:
     floor = default_floor(instance)
     assert floor == pytest.approx(0.88 * 0.6428662, abs=1e-6)
     chances, cost, price = cheapest(miner(instance), floor)
-    found = exactly(chances, instance)
+    found = exact_averages(chances, instance)
     assert found.privacy == pytest.approx(floor, abs=1e-7)
     assert found.cost == pytest.approx(cost, abs=1e-6)
     assert ((chances > 0) & (chances < 1)).sum() <= 1
@@ -153,14 +153,14 @@ def test_a_miner_alone_takes_the_best_of_all_decisions(M: int) -> None:
         [instance.model.slot(state, np.tile(x[::-1], (40, 1, 1))).reward[:, 0] for x in product((0, 1), repeat=M)]
     )  # bit m of a decision's number is x of stream m
     assert own_rewards(slot)[:, 0] == pytest.approx(rewards.T, abs=1e-8)
-    assert instance.model.slot(state, flips(slot)).reward[:, 0] == pytest.approx(rewards.max(axis=0), abs=1e-8)
+    assert instance.model.slot(state, best_response(slot)).reward[:, 0] == pytest.approx(rewards.max(axis=0), abs=1e-8)
 
 
 def test_miners_take_turns_and_each_decides_best() -> None:
     """The same search, one system at a time, by the formulas alone."""
     instance = make(N=3, M=2)
     state = slots_of(instance, 12, 4)
-    found = flips(stakes(instance.model, state))
+    found = best_response(stakes(instance.model, state))
     for b in range(12):
         one = State(*(getattr(state, name)[b : b + 1] for name in ("D1", "D0", "g", "level", "backlog")))
 
@@ -180,7 +180,9 @@ def test_miners_take_turns_and_each_decides_best() -> None:
 def test_lookahead_of_one_miner_is_optimal_and_of_many_beats_myopic() -> None:
     one = make(M=1)
     assert isinstance(lookahead(one), Planned)
-    assert exactly(decisions(lookahead(one), one), one).reward == pytest.approx(relative_values(one)[0], abs=1e-9)
+    assert exact_averages(decisions(lookahead(one), one), one).reward == pytest.approx(
+        relative_values(one)[0], abs=1e-9
+    )
     many = make(N=3, M=1)
     runs = [play(policy, many, 1, copies=100, slots=120, settling=40) for policy in (lookahead(many), Myopic(many))]
     gain = runs[0].copies - runs[1].copies  # common draws

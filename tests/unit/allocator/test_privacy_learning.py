@@ -19,7 +19,7 @@ from edgora.allocator.privacy.evaluation import Simulation, play, trace, verify_
 from edgora.allocator.privacy.learning import LEARNING
 from edgora.allocator.privacy.model import make
 from edgora.allocator.privacy.policies import Inverse, Myopic, lookahead
-from edgora.allocator.privacy.problem import PRIVACY, planned
+from edgora.allocator.privacy.problem import PRIVACY, policy_of
 from edgora.allocator.privacy.solution import build, dump, load, score
 from edgora.allocator.privacy.trained import SHIPPED
 from edgora.allocator.solvers import Found, Search
@@ -83,7 +83,7 @@ def test_afterstates_are_nearly_optimal_after_a_few_thousand_slots() -> None:
 
 def test_afterstates_of_many_miners_beat_myopic_beyond_their_error() -> None:
     instance = make(N=3, M=2, slots=4000)
-    policy = planned(Afterstate(copies=20).solve(instance, Search(2)))
+    policy = policy_of(Afterstate(copies=20).solve(instance, Search(2)))
     mine, myopic = (play(p, instance, 11, copies=64, slots=100, settling=40) for p in (policy, Myopic(instance)))
     gain = mine.copies - myopic.copies  # common draws
     assert gain.mean() > 5 * gain.std(ddof=1) / 8
@@ -155,7 +155,7 @@ def test_many_streams_have_a_head_each() -> None:
     settings = {"slots": 120, "hidden": [8, 8], "batch": 16}
     found = PRIVACY.search(PRIVACY.solver("DRLO", settings), make(M=6, w_P=0.0), Search(0))
     state = Simulation(make(M=6, w_P=0.0), 9, 1).state
-    assert planned(found).act(state).shape == (9, 1, 6)
+    assert policy_of(found).act(state).shape == (9, 1, 6)
     solution = solve("privacy", "DRLO", make(M=6, w_P=0.0), settings=settings)
     assert solution.score is None
     assert solution.bound is None

@@ -167,7 +167,7 @@ def test_what_holds_in_any_slot(N: int, M: int, seed: int, beta: float, level: i
         alone = instance.model.slot(state, local)
         others = np.arange(N) != i
         lost = (alone.reward - found.reward)[0, others].sum()
-        assert lost == pytest.approx(instance.model.caused(state, x)[0, i], abs=1e-9)
+        assert lost == pytest.approx(instance.model.imposed_cost(state, x)[0, i], abs=1e-9)
 
 
 def test_an_instance_file_repeats_exactly() -> None:

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from edgora.allocator import registry
 from edgora.allocator.plan_files import PlanRequest, RadioPlan, read_request
-from edgora.allocator.plan_met import Ran, reached
+from edgora.allocator.plan_met import TaskMeans, reached
 from edgora.allocator.radio_plan import instance_of, nearest_equal, solve_plan
 from edgora.wire.errors import NotFound, Refused
 from unit.allocator.plan_world import address, request, server, user
@@ -152,10 +152,12 @@ def test_an_objective_is_reached_again_from_the_planned_delays(policy: str) -> N
     plan = solve_plan(asked)
     servers = {server.id: server for server in asked.servers}
 
-    def ran(slower: float) -> list[Ran]:
+    def ran(slower: float) -> list[TaskMeans]:
         delays = [share.expected_ms for share in plan.ues]
         times = [{**ms._asdict(), "total": slower * ms.total, "run": slower * ms.run} for ms in delays]
-        return [Ran(u, servers[s.server], s, s.phi, ms) for u, s, ms in zip(asked.users, plan.ues, times, strict=True)]
+        return [
+            TaskMeans(u, servers[s.server], s, s.phi, ms) for u, s, ms in zip(asked.users, plan.ues, times, strict=True)
+        ]
 
     found = reached(asked, ran(1.0))
     assert found == pytest.approx(plan.objective, rel=0.02)

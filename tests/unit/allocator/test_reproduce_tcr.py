@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from edgora.allocator.reproduce.item import Setting, settled
+from edgora.allocator.reproduce.item import Setting, convergence_index
 from edgora.allocator.tcr.reproduction import comparison, methods
 from edgora.allocator.tcr.reproduction.convergence import stops
 
@@ -43,7 +43,7 @@ def test_runs_of_shared_points_are_made_once():
 
 
 def test_convergence_is_read_off_the_steps():
-    assert settled([50.0, 20.0, 10.2, 10.05, 10.0]) == 3
+    assert convergence_index([50.0, 20.0, 10.2, 10.05, 10.0]) == 3
     assert stops([1.0, 2.0, 2.5, 2.5001, 2.5001]) == "4"
     assert stops([1.0, 2.0, 3.0]) == "not within 40"
 

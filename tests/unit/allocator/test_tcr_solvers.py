@@ -18,7 +18,7 @@ from edgora.allocator.tcr.bound import upper_bound
 from edgora.allocator.tcr.closed import local_only
 from edgora.allocator.tcr.instance import make
 from edgora.allocator.tcr.pairs import Pairs
-from edgora.allocator.tcr.resources import alone, decision, settle, variables
+from edgora.allocator.tcr.resources import decision, settle, solve_subproblems, variables
 from edgora.allocator.tcr.solution import decision as of_solution
 from edgora.allocator.tcr.terms import PHI
 from edgora.wire.errors import Refused
@@ -376,7 +376,9 @@ def test_pair_bounds_hold_for_every_point_and_are_close() -> None:
         best = np.full(10, -np.inf)
         for level in (-0.02, -1.0, -2.5, -5.0):
             x = np.tile([[np.log(0.51)], [-0.05], [-0.05], [-1.3], [-1.3], [-0.5], [level]], 10)
-            worth = alone(e, users, servers, x, tau=float(np.log(T)), y=y, rent=prices[:, servers], final=1e-7)
+            worth = solve_subproblems(
+                e, users, servers, x, tau=float(np.log(T)), y=y, rent=prices[:, servers], final=1e-7
+            )
             best = np.maximum(best, worth)
         reached = best.reshape(5, 2).max(axis=1)
         assert (bound >= reached - 1e-9).all()

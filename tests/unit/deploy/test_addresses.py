@@ -6,7 +6,7 @@ import pytest
 
 from edgora.adapters.reach import connect
 from edgora.crypto.sign import SigningKey
-from edgora.deploy.addresses import check_links, check_together, links_beside, listens
+from edgora.deploy.addresses import check_links, check_reachable, default_link_address, listens
 from edgora.wire.errors import Refused
 from edgora.wire.member import MemberDocument
 
@@ -22,7 +22,7 @@ from edgora.wire.member import MemberDocument
     ],
 )
 def test_a_node_listens_where_its_document_says(url: str, links: str, where: tuple[str, str]) -> None:
-    assert links_beside(url) == links
+    assert default_link_address(url) == links
     check_links(links)
     assert listens(url, links) == where
 
@@ -32,13 +32,13 @@ def member(links: str) -> MemberDocument:
 
 
 def test_an_address_that_others_cannot_use_is_refused_with_a_fix() -> None:
-    check_together([member(f"127.0.0.1:{port}") for port in range(7000, 7004)])
+    check_reachable([member(f"127.0.0.1:{port}") for port in range(7000, 7004)])
     for refused, says in (
-        (lambda: links_beside("north.example:8100"), "is not a URL of a host"),
-        (lambda: links_beside("http://north.example:many"), "is not a URL of a host"),
+        (lambda: default_link_address("north.example:8100"), "is not a URL of a host"),
+        (lambda: default_link_address("http://north.example:many"), "is not a URL of a host"),
         (lambda: check_links("fd00::1:7000"), "is ambiguous"),
         (
-            lambda: check_together([member("north.example:7000"), member("localhost:7000")]),
+            lambda: check_reachable([member("north.example:7000"), member("localhost:7000")]),
             "other hosts cannot reach localhost",
         ),
     ):

@@ -19,5 +19,5 @@ def test_every_task_of_a_written_history_is_paid_and_followed(tmp_path):
         assert scribe.follower.executor.state_root == scribe.executor.state_root
         scribe.snapshot()
         archive.close()
-        scribe.follower = scribe.followed()  # as after a restart
+        scribe.follower = scribe.open_follower()  # as after a restart
         assert scribe.follower.height == scribe.executor.height

@@ -10,7 +10,7 @@ from edgora.adapters.loopback import free_port
 from edgora.adapters.sqlite_store import SqliteStore
 from edgora.deploy.chaos.proof import contradictions, forks, lost_tasks
 from edgora.deploy.chaos.run import CHAOS_SETTINGS, run_chaos
-from edgora.deploy.chaos.schedule import planned, written
+from edgora.deploy.chaos.schedule import plan_faults, replay_toml
 from edgora.deploy.reports.ledger_events import TimedEvent
 from edgora.deploy.scenario import Server, load
 from edgora.ports.store import StoredBlock
@@ -25,22 +25,22 @@ GENESIS = bytes(32)
 
 @pytest.mark.parametrize("seed", range(20))
 def test_the_printed_schedule_repeats_a_run(tmp_path: Path, seed: int) -> None:
-    drawn = planned(load(None, [*CHAOS_SETTINGS, f"seed={seed}", "consortium.nodes=5", "chaos.seconds=600"]))
+    drawn = plan_faults(load(None, [*CHAOS_SETTINGS, f"seed={seed}", "consortium.nodes=5", "chaos.seconds=600"]))
     drawn = replace(drawn, servers=(*(Server(x_m=float(i), forward=0) for i in range(4)), Server(policy='"random"')))
     assert len(drawn.chaos.faults) > 30
     file = tmp_path / "chaos.toml"
-    file.write_text(written(drawn))
-    assert planned(load(file)) == drawn
+    file.write_text(replay_toml(drawn))
+    assert plan_faults(load(file)) == drawn
 
 
 @pytest.mark.parametrize("seconds", [1.55, 9.87, 20.04, 60])
 def test_what_is_drawn_can_happen(seconds: float) -> None:
     for seed in range(100):
-        assert planned(load(None, [f"chaos.seconds={seconds}", f"seed={seed}"])).chaos.faults
+        assert plan_faults(load(None, [f"chaos.seconds={seconds}", f"seed={seed}"])).chaos.faults
 
 
 def test_every_kind_of_fault_is_drawn() -> None:
-    drawn = planned(load(None, ["chaos.seconds=3600"])).chaos.faults
+    drawn = plan_faults(load(None, ["chaos.seconds=3600"])).chaos.faults
     assert {fault.kind for fault in drawn} == {"kill", "pause", "cut", "slow", "full_disk", "clock"}
     assert any(len(fault.nodes) == 4 for fault in drawn if fault.kind == "kill")
     assert {fault.one_way for fault in drawn if fault.kind == "cut"} == {True, False}
@@ -57,7 +57,7 @@ def test_every_kind_of_fault_is_drawn() -> None:
 )
 def test_a_fault_that_cannot_happen_is_refused_by_name(fault: str, field: str) -> None:
     with pytest.raises(Refused) as refused:
-        planned(load(None, [f"chaos.faults=[{fault}]"]))
+        plan_faults(load(None, [f"chaos.faults=[{fault}]"]))
     assert refused.value.field == f"chaos.faults[0].{field}"
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from edgora.allocator.experiment import Work
 from edgora.allocator.learn.problem import Statistic
-from edgora.allocator.reproduce import Setting, every
+from edgora.allocator.reproduce import Setting, all_items
 from edgora.allocator.reproduce.live import Live, Row, Trend
 from edgora.allocator.reproduce.page import page
 from edgora.deploy.live_figures import measure
@@ -58,7 +58,7 @@ def test_a_figure_is_what_its_runs_gave_and_an_interrupted_one_goes_on(tmp_path:
         ("12", [48, 36]),
         ("24", [96, 72]),
     ]
-    assert found.told() == "utility, gwei: 18 to 72; rises, as simulated"
+    assert found.summary() == "utility, gwei: 18 to 72; rises, as simulated"
     assert msgspec.json.decode((tmp_path / "mta.fig2.live.json").read_bytes(), type=Live) == found
 
 
@@ -81,10 +81,10 @@ def test_a_quick_figure_has_its_ends_alone(tmp_path: Path) -> None:
 )
 def test_a_disagreement_is_said(simulated: Trend, means: tuple[float, ...], told: str) -> None:
     rows = [Row(str(at), [Statistic(9, None, None), Statistic(mean, None, None)]) for at, mean in enumerate(means)]
-    assert Live(item="a.b", columns=["m", "s"], model="m", rows=rows, simulated=simulated).told() == told
+    assert Live(item="a.b", columns=["m", "s"], model="m", rows=rows, simulated=simulated).summary() == told
 
 
-@pytest.mark.parametrize("item", every())
+@pytest.mark.parametrize("item", all_items())
 def test_every_committed_figure_was_measured_or_says_why_not(item: str) -> None:
     """And its runs are those that the command would do today."""
     found = msgspec.json.decode((RESULTS / f"{item}.live.json").read_bytes(), type=Live)
@@ -101,9 +101,9 @@ def test_every_committed_figure_was_measured_or_says_why_not(item: str) -> None:
 
 def test_the_page_has_each_figure_with_its_live_side() -> None:
     rows = re.findall(r"^\| \[([\w.]+)\]\(#.*?\) \| .* \| (.*) \|$", page(RESULTS), re.MULTILINE)
-    assert [item for item, _ in rows] == every()
+    assert [item for item, _ in rows] == all_items()
     for item, told in rows:
-        assert told == msgspec.json.decode((RESULTS / f"{item}.live.json").read_bytes(), type=Live).told()
+        assert told == msgspec.json.decode((RESULTS / f"{item}.live.json").read_bytes(), type=Live).summary()
 
 
 def test_a_setting_can_be_of_one_server() -> None:

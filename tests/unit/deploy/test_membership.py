@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from edgora.crypto.sign import SigningKey
-from edgora.deploy.membership import Validators, changed, validators
+from edgora.deploy.membership import Validators, next_validators, validators
 from edgora.wire import rest
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.member import MemberDocument
@@ -34,7 +34,7 @@ REGISTERED = {signer(server): server for server in range(12)}
 
 
 def servers(found: Validators, joining: Sequence[int], leaving: Sequence[int]) -> list[int]:
-    wanted = changed(found, REGISTERED, [document(server) for server in joining], leaving)
+    wanted = next_validators(found, REGISTERED, [document(server) for server in joining], leaving)
     assert wanted.epoch == found.epoch + 1
     return [member.server for member in wanted.members]
 

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from edgora.deploy import phones
-from edgora.deploy.phones import choose_address, kept_certificate, own_addresses
+from edgora.deploy.phones import choose_address, ensure_certificate, own_addresses
 from edgora.wire.errors import Refused
 
 
@@ -57,11 +57,11 @@ def test_only_an_address_of_this_machine_can_be_named(wanted: str) -> None:
 
 
 def test_a_certificate_stays_until_it_nears_its_end(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    path = kept_certificate(tmp_path, "192.168.1.5")
+    path = ensure_certificate(tmp_path, "192.168.1.5")
     assert path.stat().st_mode & 0o777 == 0o600
     ssl.create_default_context(ssl.Purpose.CLIENT_AUTH).load_cert_chain(path)
     first = path.read_bytes()
-    assert kept_certificate(tmp_path, "192.168.1.5").read_bytes() == first
-    assert kept_certificate(tmp_path, "10.1.2.3") != path
+    assert ensure_certificate(tmp_path, "192.168.1.5").read_bytes() == first
+    assert ensure_certificate(tmp_path, "10.1.2.3") != path
     monkeypatch.setattr(phones, "_RENEWED", 2 * phones._RENEWED + phones._LASTS)
-    assert kept_certificate(tmp_path, "192.168.1.5").read_bytes() != first
+    assert ensure_certificate(tmp_path, "192.168.1.5").read_bytes() != first

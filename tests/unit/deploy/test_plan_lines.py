@@ -2,7 +2,7 @@
 
 import msgspec
 
-from edgora.allocator.plan_met import Ran, reached
+from edgora.allocator.plan_met import TaskMeans, reached
 from edgora.allocator.radio_plan import nearest_equal, solve_plan
 from edgora.deploy.reports.plans import plan_lines, wave_lines
 from edgora.node.duties.pacing import Pace
@@ -75,7 +75,7 @@ def test_a_waves_objective_is_told_of_its_tasks_as_planned_and_as_met() -> None:
     assert asked is not None
     server = next(s for s in asked.servers if s.id == share.server)
     planned, met = (
-        reached(asked, [Ran(asked.users[0], server, share, 0.4, ms)])
+        reached(asked, [TaskMeans(asked.users[0], server, share, 0.4, ms)])
         for ms in ({"run": 10.0, "local": 1.0, "total": 11.0}, {"run": 20.0, "local": 2.0, "total": 90.0})
     )
     assert (first.planned, first.met) == (planned, met), "of the one task whose result came"

@@ -17,7 +17,14 @@ from typer.testing import CliRunner
 from edgora.adapters.wal_files import DataDirectory
 from edgora.cli import app
 from edgora.deploy.processes import lay_out_local
-from edgora.deploy.run_folder import Endpoint, lay_out, read_deployer_key, read_setup, stays, write_secret
+from edgora.deploy.run_folder import (
+    Endpoint,
+    describe_differences,
+    lay_out,
+    read_deployer_key,
+    read_setup,
+    write_secret,
+)
 from edgora.deploy.scenario import load, parse
 from edgora.deploy.supervise import NodePlan, node_children
 from edgora.node.backup import export_node, import_node
@@ -90,8 +97,8 @@ def test_a_folder_keeps_its_scenario_though_a_later_release_ships_other_values(l
     later = load(None, ["market.audit_max_ms=77000", "fleet.tasks=5"])
     again = lay_out(later, endpoints, folder, 0)
     assert (again.scenario, again.genesis) == (scenario, setup.genesis)
-    assert stays(again, scenario) == ""
-    assert set(stays(again, later).split(", ")) == {"fleet.tasks = 24", "no market.audit_max_ms"}
+    assert describe_differences(again, scenario) == ""
+    assert set(describe_differences(again, later).split(", ")) == {"fleet.tasks = 24", "no market.audit_max_ms"}
 
 
 def test_a_folder_of_another_scenario_is_refused(laid_out) -> None:

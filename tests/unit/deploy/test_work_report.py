@@ -3,7 +3,7 @@
 import pytest
 
 from edgora.deploy.reports.ledger_events import TimedEvent
-from edgora.deploy.reports.work_rounds import compared, miner_lines
+from edgora.deploy.reports.work_rounds import compare_predictions, miner_lines
 from edgora.market.work import first_base
 from edgora.wire.codec import to_u96, to_u128
 from edgora.wire.market_events import TaskAssigned
@@ -45,7 +45,7 @@ def test_each_server_has_its_line() -> None:
 
 
 def test_what_is_no_luck_is_outside_of_the_prediction() -> None:
-    found = {line.what: line for line in compared(run(200), PARAMS)}
+    found = {line.what: line for line in compare_predictions(run(200), PARAMS)}
     wins = found["wins of server 1"]
     assert wins.predicted == pytest.approx(200 * 100 / 120, rel=0.02)
     assert (wins.live, wins.within) == (200, False), "nobody is that lucky"
@@ -55,4 +55,4 @@ def test_what_is_no_luck_is_outside_of_the_prediction() -> None:
 
 
 def test_without_work_rounds_there_is_nothing_to_tell() -> None:
-    assert miner_lines([]) == compared([], PARAMS) == []
+    assert miner_lines([]) == compare_predictions([], PARAMS) == []

@@ -34,7 +34,7 @@ def test_a_set_that_a_quorum_approved_takes_over_at_the_next_checkpoint():
     assert ledger.executor.members.upcoming is None
     assert ledger.codes(approval(2)) == [0]
     decided, named = ledger.executor.members, epoch_hash(1, 8, REPLACED)
-    assert [decided.named_by(height) for height in (4, 6, 7, 8)] == [bytes(32), bytes(32), named, bytes(32)]
+    assert [decided.next_epoch_hash(height) for height in (4, 6, 7, 8)] == [bytes(32), bytes(32), named, bytes(32)]
     assert ledger.codes(approval(3, lane=8)) == [LedgerCode.EPOCH_DECIDED]
     restored = bench()
     restored.headers = list(ledger.headers)

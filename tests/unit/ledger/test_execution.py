@@ -8,7 +8,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from edgora.crypto.sign import SigningKey
 from edgora.ledger.config import Params
 from edgora.ledger.executor import Executor
-from edgora.ledger.following import Following
+from edgora.ledger.following import FollowingExecutor
 from edgora.wire.application import LEDGER_KEYS, Applied, Outcome
 from edgora.wire.codec import encode
 from edgora.wire.errors import Broken, Refused
@@ -206,7 +206,7 @@ def test_an_executor_from_a_snapshot_continues_exactly_as_the_original():
 
 def test_an_executor_that_follows_continues_exactly_as_the_one_that_executes():
     """It takes over lanes, results that headers name later, and the versions that validators have approved."""
-    bench, other = Bench(), Bench(kind=Following)
+    bench, other = Bench(), Bench(kind=FollowingExecutor)
     blocks = [(bench.tx(0, 0), approval(0)), (bench.tx(0, 1), approval(1), approval(3)), (), (bench.tx(1, 0),)]
     for height, txs in enumerate(blocks, 1):
         result = bench.run(*txs, exec_height=max(0, height - 2))

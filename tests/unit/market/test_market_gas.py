@@ -10,7 +10,7 @@ from edgora.market.duties import settlement_duty
 from edgora.simulation.market_load import MarketLoad
 from edgora.wire.codec import encode, from_u96
 from edgora.wire.errors import WireError
-from edgora.wire.gas import PricedParams, least_pay, most_share, task_gas
+from edgora.wire.gas import PricedParams, max_settlement_fee, min_task_pay, task_gas
 from edgora.wire.genesis import Genesis
 from edgora.wire.ledger import Kind
 from edgora.wire.market import Code, ResultCode, TaskState
@@ -60,7 +60,7 @@ def test_a_consortium_without_a_gas_price_keeps_its_document(world):
 
 
 def test_a_task_must_offer_what_settling_takes_in_a_full_batch(world):
-    ue, least = world.funded_ue(), least_pay(PRICED, 4)
+    ue, least = world.funded_ue(), min_task_pay(PRICED, 4)
     needed = -(-least // (1000 * 10_000_000))
     for price, code in ((needed - 1, Code.TASK_TOO_SMALL), (needed, 0)):
         offer = world.offer(ue, **(DEAR | {"price": price}))
@@ -77,7 +77,7 @@ def test_a_task_pays_for_its_gas_and_the_settler_gets_that(world):
     ue = world.funded_ue()
     before = world.market.account(ue.address)
     offer_id = world.submit(ue, **DEAR)
-    held = 10_000_000 * DEAR["price"] * 1000 + most_share(PRICED, 4)
+    held = 10_000_000 * DEAR["price"] * 1000 + max_settlement_fee(PRICED, 4)
     assert world.market.account(ue.address).reserved == held
     world.until_state(offer_id, TaskState.ASSIGNED)
     world.file(offer_id)
@@ -86,7 +86,7 @@ def test_a_task_pays_for_its_gas_and_the_settler_gets_that(world):
     _, fee = payload.sections[0].lines
     duty = settlement_duty(world.market)
     assert payload.servers[fee.receiver].id == payload.servers[fee.executor].id == duty.first == 1
-    assert payload_gas(payload) * PRICE * 1000 <= line_amount(fee) <= most_share(PRICED, 4)
+    assert payload_gas(payload) * PRICE * 1000 <= line_amount(fee) <= max_settlement_fee(PRICED, 4)
     world.settle()
     paid, after = last(world, TaskSettled), world.market.account(ue.address)
     cost = 5_000_000 * DEAR["price"] * 1000
@@ -116,7 +116,7 @@ def test_a_small_task_waits_for_company_but_not_longer_than_batch_ms(world):
     world.settle()
     paid = [from_u96(e.paid) for e in world.events if isinstance(e, TaskSettled) and e.offer_id in {first, second}]
     assert len(set(paid)) == 1
-    assert paid[0] - 5_000_000 * 10_000 * 1000 < 0.6 * most_share(PRICED, 4), "they share the gas"
+    assert paid[0] - 5_000_000 * 10_000 * 1000 < 0.6 * max_settlement_fee(PRICED, 4), "they share the gas"
 
 
 def test_what_nobody_pays_for_waits_for_a_task_that_pays(world):

@@ -154,19 +154,19 @@ def test_a_winner_that_does_not_publish_delays_a_batch_no_more_than_any_other():
 def test_the_base_target_follows_the_stated_pace(took, factor):
     params = WorkParams()
     base = work.first_base(params, 4)
-    assert work.retargeted(params, base, work.RETARGET * took) / base == pytest.approx(factor)
+    assert work.retargeted(params, base, work.RETARGET_ROUNDS * took) / base == pytest.approx(factor)
 
 
 def test_the_base_target_is_set_anew_after_64_rounds(world):
     batch(world)
     before = opened(world).base
     state = world.market.core.state
-    state.work_round = replace(opened(world), number=work.RETARGET, spent_ms=work.RETARGET * 500)
+    state.work_round = replace(opened(world), number=work.RETARGET_ROUNDS, spent_ms=work.RETARGET_ROUNDS * 500)
     state.drain()
     send(world, 0, tries(world, 0), after_ms=10_000)
     batch(world)
     after = opened(world)
-    assert after.number == work.RETARGET + 1
+    assert after.number == work.RETARGET_ROUNDS + 1
     assert after.spent_ms == 0
     assert int.from_bytes(after.base, "big") < int.from_bytes(before, "big"), "they were faster than the pace"
 

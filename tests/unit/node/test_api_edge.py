@@ -13,10 +13,10 @@ from edgora.adapters.loopback import free_port
 from edgora.deploy.web import WebServer
 from edgora.node.api import edge, traffic
 from edgora.node.api.edge import BodyRule, Edge
-from edgora.node.api.shortcuts import Shortcuts, UsualTask
+from edgora.node.api.shortcuts import FastPath, Shortcuts
 from edgora.node.api.traffic import Traffic
 from edgora.node.api.uploaders import Uploaders
-from edgora.node.rates import MOST_KEYS, Buckets
+from edgora.node.rates import MAX_KEYS, Buckets
 from edgora.node.threads import SMALL
 from edgora.wire.errors import TooMany
 
@@ -63,7 +63,7 @@ def test_a_bucket_never_gives_more_than_burst_and_rate_allow(calls: Sequence[tup
 
 def test_the_key_that_was_used_longest_ago_is_forgotten_first() -> None:
     buckets = Buckets(1, 1, Clock(), "things")
-    for number in range(MOST_KEYS + 1):
+    for number in range(MAX_KEYS + 1):
         buckets.take(str(number))
     buckets.take("0")  # forgotten, so it may ask again
     with pytest.raises(TooMany):
@@ -178,7 +178,7 @@ async def test_nothing_more_is_done_for_a_delivery_whose_client_has_left() -> No
 
     nothing: Any = None
     deliveries: Any = Deliveries()
-    usual = UsualTask(nothing, nothing, deliveries, nothing)
+    usual = FastPath(nothing, nothing, deliveries, nothing)
     messages = [{"type": "http.request", "body": b"", "more_body": False}]
 
     async def receive() -> Any:
@@ -202,7 +202,7 @@ async def test_nothing_more_is_done_for_a_delivery_whose_client_has_left() -> No
 
 
 async def test_a_body_that_drips_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(traffic, "PATIENCE_S", 0.01)
+    monkeypatch.setattr(traffic, "BASE_TIMEOUT_S", 0.01)
     monkeypatch.setattr(edge, "LINGER_S", 0.01)
     app = behind_edge(Echo())
     sent: list[Any] = []

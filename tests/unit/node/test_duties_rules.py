@@ -13,7 +13,7 @@ from edgora.node.bulk import Bulk
 from edgora.node.duties.audits import Audits
 from edgora.node.duties.chain_facts import ChainFacts
 from edgora.node.duties.registration import Registration
-from edgora.node.duties.turns import MOST_STEP_MS, Turns
+from edgora.node.duties.turns import MAX_STEP_MS, Turns
 from edgora.node.task_run import TaskRunner
 from edgora.ports.chain import ChainBlock
 from edgora.wire.errors import Broken, RuleRefused, Unavailable
@@ -53,7 +53,7 @@ def test_turns_come_one_after_the_other() -> None:
     def whose(elapsed: int, what: str = "batch 6") -> set[int]:
         for each in members:
             each.clock.ms = 1_000_000 + elapsed
-        return {index for index, own in enumerate(turns) if own.ours(what, first=2)}
+        return {index for index, own in enumerate(turns) if own.is_our_turn(what, first=2)}
 
     assert [whose(ms) for ms in (0, 100, 200, 300)] == [{2}, {2, 3}, {2, 3, 0}, {0, 1, 2, 3}]
     assert whose(300, "batch 7") == {2}, "each thing has turns of its own"
@@ -62,15 +62,15 @@ def test_turns_come_one_after_the_other() -> None:
     assert whose(700) == {0, 1, 2, 3}
 
 
-@pytest.mark.parametrize(("block_ms", "step"), [(20, 100), (12_000, 24_000), (10**6, MOST_STEP_MS)])
+@pytest.mark.parametrize(("block_ms", "step"), [(20, 100), (12_000, 24_000), (10**6, MAX_STEP_MS)])
 def test_turns_are_as_fast_as_the_chain_makes_blocks(block_ms: int, step: int) -> None:
     second = member(1)
     turns = Turns(second, 100)
-    assert not turns.ours("batch", 0, block_ms)
+    assert not turns.is_our_turn("batch", 0, block_ms)
     second.clock.ms += step - 1
-    assert not turns.ours("batch", 0, block_ms)
+    assert not turns.is_our_turn("batch", 0, block_ms)
     second.clock.ms += 1
-    assert turns.ours("batch", 0, block_ms)
+    assert turns.is_our_turn("batch", 0, block_ms)
 
 
 # ---- how deep a fact must be ---------------------------------------------------------------------------------------------

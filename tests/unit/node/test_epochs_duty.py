@@ -45,14 +45,14 @@ def at(own: SimpleNamespace, now_ms: int) -> None:
 async def test_epochs_are_proven_one_after_the_other_until_the_contract_is_level() -> None:
     own, contract = member(0), Contract()
     duty = Epochs(own, contract)
-    await duty.look()
+    await duty.advance_if_due()
     at(own, 10)
-    await duty.look()  # the ledger has not seen yet what we sent
+    await duty.advance_if_due()  # the ledger has not seen yet what we sent
     assert [handover.epoch for handover in contract.sent] == [0]
     for chain_epoch, now_ms in ((1, 100_000), (2, 200_000)):
         own.market.meta.chain_epoch = chain_epoch
         at(own, now_ms)
-        await duty.look()
+        await duty.advance_if_due()
     assert [handover.epoch for handover in contract.sent] == [0, 1]
 
 
@@ -61,10 +61,10 @@ async def test_validators_take_turns_and_others_send_nothing() -> None:
     duty = Epochs(own, contract)
     for now_ms, sent in ((0, 0), (2 * STEP_MS - 1, 0), (2 * STEP_MS, 1)):
         at(own, now_ms)
-        await duty.look()
+        await duty.advance_if_due()
         assert len(contract.sent) == sent
     stranger = Epochs(member(None), contract)
-    await stranger.look()
+    await stranger.advance_if_due()
     assert len(contract.sent) == 1
 
 
@@ -72,9 +72,9 @@ async def test_a_chain_that_is_away_is_told_of_and_asked_again() -> None:
     own, contract = member(0), Contract()
     contract.up = False
     duty = Epochs(own, contract)
-    await duty.look()
+    await duty.advance_if_due()
     assert "no chain" in duty.says
     contract.up = True
     at(own, 100_000)
-    await duty.look()
+    await duty.advance_if_due()
     assert len(contract.sent) == 1

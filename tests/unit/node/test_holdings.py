@@ -49,7 +49,7 @@ def test_a_flood_takes_nothing_from_who_stores_little() -> None:
     gone = [name for number in range(1, 500) for name in holdings.add("flood", key(number), BLOCK)]
     assert gone == [key(number) for number in range(1, 1 + len(gone))], "its own, what it used longest ago first"
     assert key(0) in holdings
-    holdings.used(key(len(gone) + 1))
+    holdings.touch(key(len(gone) + 1))
     assert holdings.add("flood", key(500), BLOCK) == [key(len(gone) + 2)]
 
 

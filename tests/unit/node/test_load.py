@@ -30,26 +30,26 @@ def test_many_requests_of_which_one_is_old_are_too_many(clock: Clock) -> None:
     node = Load(clock, 0)
     with ExitStack() as in_hand:
         first = ExitStack()
-        first.enter_context(node.one_more())
+        first.enter_context(node.track_request())
         clock.now += 5
-        for _ in range(load.MANY - 1):
-            in_hand.enter_context(node.one_more())
-        with pytest.raises(TooMany) as refused, node.one_more():
+        for _ in range(load.SHED_THRESHOLD - 1):
+            in_hand.enter_context(node.track_request())
+        with pytest.raises(TooMany) as refused, node.track_request():
             pass
         assert refused.value.retry_after_s == 5
         first.close()  # the old one is done: the others have just come
-        in_hand.enter_context(node.one_more())
-        in_hand.enter_context(node.one_more())
+        in_hand.enter_context(node.track_request())
+        in_hand.enter_context(node.track_request())
 
 
 def test_there_is_a_most_however_fast_they_come(clock: Clock) -> None:
     node = Load(clock, 0)
     with ExitStack() as in_hand:
-        for _ in range(load.MOST):
-            in_hand.enter_context(node.one_more())
-        with pytest.raises(TooMany), node.one_more():
+        for _ in range(load.MAX_REQUESTS):
+            in_hand.enter_context(node.track_request())
+        with pytest.raises(TooMany), node.track_request():
             pass
-    with node.one_more():
+    with node.track_request():
         pass
 
 
@@ -103,7 +103,7 @@ def test_who_comes_too_early_is_told_when_there_will_be_room(clock: Clock) -> No
     # 60 tasks wait, and 20 a second get a server, 5 of them ours. As they wait for 3 s, we take fewer than that.
     assert told[0] == 4
     assert told == sorted(told)
-    assert told[-1] == load.LONGEST_S
+    assert told[-1] == load.MAX_RETRY_S
 
 
 @pytest.mark.parametrize("times", [1.3, 3, 10])

@@ -36,7 +36,7 @@ async def test_an_old_key_goes_when_no_input_needs_it(tmp_path: Path, monkeypatc
 
     async def stays_after(hours: int) -> bool:
         clock.now = hours * HOUR_MS
-        await duty.look()
+        await duty.delete_unused()
         assert kept.exists() == bool(keys.retired)
         return kept.exists()
 
@@ -45,7 +45,7 @@ async def test_an_old_key_goes_when_no_input_needs_it(tmp_path: Path, monkeypatc
     envelope, content = seal(
         b"input", [old.public], Context(1, bytes(32), bytes(20), 1, bytes(32)), secrets.token_bytes
     )
-    await keys.of(SimpleNamespace(envelope=envelope, offer=SimpleNamespace(key_commit=content.commit)))
+    await keys.unwrap(SimpleNamespace(envelope=envelope, offer=SimpleNamespace(key_commit=content.commit)))
     assert await stays_after(10), "an input was sealed to it just now"
     blobs.put(Room.INPUTS, INPUT, bytes(SMALL + 1))  # a file, whose time can be set
     os.utime(tmp_path / Room.INPUTS / INPUT.hex(), (9 * 3600, 9 * 3600))

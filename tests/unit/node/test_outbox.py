@@ -98,7 +98,7 @@ async def test_what_expired_is_signed_anew_with_the_same_number() -> None:
 
 
 async def test_a_consensus_half_that_is_away_is_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("edgora.node.outbox.OFFER_AGAIN_S", 0.0)
+    monkeypatch.setattr("edgora.node.outbox.RESEND_S", 0.0)
     ledger, refusals = Ledger(), iter(range(3))
     reached = ledger.submit
 

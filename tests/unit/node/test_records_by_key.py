@@ -25,7 +25,7 @@ def records(shelf: ShelfDb) -> RecordsByKey[bytes, Task]:
 
 def save(found: RecordsByKey[bytes, Task], shelf: ShelfDb) -> None:
     shelf.save(found.changed(), b"here")
-    found.saved()
+    found.mark_saved()
 
 
 def test_what_left_the_memory_is_read_changed_and_listed(tmp_path: Path) -> None:

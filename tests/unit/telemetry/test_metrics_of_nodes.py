@@ -84,7 +84,7 @@ def test_ages_run_by_the_nodes_clock_from_the_oldest() -> None:
         SimpleNamespace(state=TaskState.CERTIFIED, ended_ms=6_000),
         SimpleNamespace(state=TaskState.SETTLED, ended_ms=1_000),
     ]
-    found = health(10_000, tasks=tasks, round=SimpleNamespace(opened_ms=9_250), open=(1, 2)).figures()
+    found = health(10_000, tasks=tasks, round=SimpleNamespace(opened_ms=9_250), open=(1, 2)).gauges()
     assert found == {
         "open_tasks": 2,
         "round_age_seconds": 0.75,
@@ -96,6 +96,6 @@ def test_ages_run_by_the_nodes_clock_from_the_oldest() -> None:
 
 
 def test_nothing_waiting_has_no_age_and_a_clock_behind_the_ledger_is_not_believed() -> None:
-    found = health(4_000, round=SimpleNamespace(opened_ms=4_900)).figures()
+    found = health(4_000, round=SimpleNamespace(opened_ms=4_900)).gauges()
     assert (found["unsettled_age_seconds"], found["unsettled_receipts"]) == (0, 0)
     assert found["round_age_seconds"] == 0.1, "ledger time is 5,000"

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edgora.wire.coins import address_in, ether, wei_of
+from edgora.wire.coins import ether, parse_address, wei_of
 from edgora.wire.errors import Refused
 
 EIP_55 = ("0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed", "0xfB6916095ca1df60bB79Ce92cE3Ea74c37c5d359")
@@ -29,8 +29,8 @@ def test_what_is_no_amount_is_refused(text: str) -> None:
 
 @pytest.mark.parametrize("text", EIP_55)
 def test_a_slip_of_the_hand_sends_no_money_elsewhere(text: str) -> None:
-    assert address_in(text, "to") == address_in(text.lower(), "to") == bytes.fromhex(text[2:])
+    assert parse_address(text, "to") == parse_address(text.lower(), "to") == bytes.fromhex(text[2:])
     for wrong in (text[:-1], text.swapcase().replace("0X", "0x"), "0x" + "0" * 40, text + "0"):
         with pytest.raises(Refused) as refused:
-            address_in(wrong, "to")
+            parse_address(wrong, "to")
         assert refused.value.field == "to"

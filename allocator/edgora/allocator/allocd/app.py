@@ -15,7 +15,7 @@ from fastapi import FastAPI, Request, Response
 from prometheus_client import CONTENT_TYPE_LATEST, CollectorRegistry, Counter, Gauge, Histogram, generate_latest
 
 from edgora.allocator.allocd.jobs import Jobs
-from edgora.allocator.allocd.jobs.routes import bounded, install_problems, jobs_router
+from edgora.allocator.allocd.jobs.routes import install_problems, jobs_router, read_body
 from edgora.allocator.allocd.planner import Planner
 from edgora.allocator.allocd.worker import WorkerStatus
 from edgora.allocator.plan_files import read_request
@@ -100,7 +100,7 @@ def create_app(
     async def plan(request: Request) -> Response:
         if "origin" in request.headers:  # otherwise any web page open on this machine could change the shares
             raise Refused("a page of a browser cannot ask for plans", field="header.Origin")
-        radio_plan = await planner.plan(read_request(await bounded(request, MAX_REQUEST_OCTETS, "a plan request")))
+        radio_plan = await planner.plan(read_request(await read_body(request, MAX_REQUEST_OCTETS, "a plan request")))
         return Response(msgspec.json.encode(radio_plan), media_type="application/json")
 
     return app

@@ -19,7 +19,7 @@ from typing import Any, BinaryIO, Self, TypeVar
 
 from edgora.wire.errors import EdgoraError, Unavailable
 
-__all__ = ["Child", "Lost", "serve", "tell"]
+__all__ = ["Child", "Lost", "send_to_parent", "serve"]
 
 T = TypeVar("T")
 _LENGTH = struct.Struct(">Q")
@@ -51,7 +51,7 @@ class Child:
         """Call the function in the child and return its result.
 
         An exception in the child is raised here as an EdgoraError. Raises Lost if the child ends without replying.
-        `hear` is called with each value that the function passes to `tell` while it runs.
+        `hear` is called with each value that the function passes to `send_to_parent` while it runs.
         """
         self._calls.write(pickle.dumps((function, arguments)))
         while True:
@@ -92,7 +92,7 @@ def _stdout() -> BinaryIO:
     return stream
 
 
-def tell(value: object, kind: str = "told") -> None:
+def send_to_parent(value: object, kind: str = "told") -> None:
     """Send a value to the parent. By default it is an interim message for the `hear` callback of `Child.call`."""
     data = pickle.dumps((kind, value))
     with contextlib.suppress(BrokenPipeError):  # the parent is gone, so stdin is closed too and `serve` will return
@@ -110,9 +110,9 @@ def serve() -> None:
         except EOFError:
             return
         try:
-            tell(function(*arguments), "returned")
+            send_to_parent(function(*arguments), "returned")
         except EdgoraError as error:
-            tell(error, "raised")
+            send_to_parent(error, "raised")
         except Exception as error:
             traceback.print_exc()
-            tell(EdgoraError(f"{type(error).__name__}: {error}"[:300]), "raised")
+            send_to_parent(EdgoraError(f"{type(error).__name__}: {error}"[:300]), "raised")

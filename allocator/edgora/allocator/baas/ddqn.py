@@ -33,9 +33,9 @@ from edgora.allocator.arrays import Count, Discount, Positive, Share
 from edgora.allocator.baas import training
 from edgora.allocator.baas.model import LEVELS, Choice, Floats, Ints, Params, Slots
 from edgora.allocator.baas.policies import FlatPolicy, Floats32, flat_features, flat_size, greedy_heads
-from edgora.allocator.baas.solvers import explored
+from edgora.allocator.baas.solvers import epsilon_greedy
 from edgora.allocator.baas.training import Learner, Memory, Options, Step
-from edgora.allocator.learn.network import Arrays, Trainable, Weights, drawn, named
+from edgora.allocator.learn.network import Arrays, Trainable, Weights, initial_weights, with_prefix
 
 __all__ = ["ARGUMENTS", "Arguments", "DeepQ", "network", "train"]
 
@@ -67,7 +67,7 @@ ARGUMENTS = Arguments  # released name
 def network(params: Params, hidden: Sequence[int], rng: np.random.Generator) -> Weights:
     """Return random initial weights. The network's outputs are V, then q (U,M), then h (M, levels)."""
     outputs = 1 + params.U * params.M + params.M * len(LEVELS)
-    return drawn(rng, flat_size(params), *hidden, outputs)
+    return initial_weights(rng, flat_size(params), *hidden, outputs)
 
 
 class DeepQ(Learner):
@@ -84,11 +84,11 @@ class DeepQ(Learner):
         """The count, sum, minimum and maximum of the rewards during warm-up."""
 
     def learned(self) -> Arrays:
-        return named("net", self._network.weights)
+        return with_prefix("net", self._network.weights)
 
     def decide(self, slots: Slots, epsilon: float, rng: np.random.Generator) -> Choice:
         policy = FlatPolicy(self.learned(), self.header, int(rng.integers(2**63)))
-        return explored(slots, policy.decide(slots), rng, epsilon)
+        return epsilon_greedy(slots, policy.decide(slots), rng, epsilon)
 
     def learn(self, step: Step) -> None:
         options = self.options
@@ -99,7 +99,7 @@ class DeepQ(Learner):
             self._warmup_stats[:] = count + len(reward), total + reward.sum(), min(low, *reward), max(high, *reward)
         if step.done < options.warm_slots:
             return
-        for _ in range(step.due(options.updates_per_slot or (1.0 if options.copies == 1 else 0.1))):
+        for _ in range(step.updates_due(options.updates_per_slot or (1.0 if options.copies == 1 else 0.1))):
             batch = self._memory.transitions(self.rng, options.batch)
             next_x = flat_features(batch.after)
             target_heads = self._network.target(next_x)

@@ -20,7 +20,7 @@ from edgora.allocator.baas.instance import Batch, Streams
 from edgora.allocator.baas.model import Choice, Floats, Params, settle, split
 from edgora.allocator.baas.model import read as read_params
 from edgora.allocator.baas.policies import LEARNERS, SOLVERS, WEIGHTS, Policy, load_policy
-from edgora.allocator.baas.problem import Foreign, write_trace
+from edgora.allocator.baas.problem import UserPolicy, write_trace
 from edgora.allocator.baas.solvers import Random, bound
 from edgora.allocator.files import number, read_settings
 from edgora.allocator.learn import intervals
@@ -138,7 +138,7 @@ def scale(params: Params, seeds: range, slots: int) -> Scale:
             if batch.clock == 0:
                 A = B = np.zeros((len(copy_index), params.M))
             ceiling += bound(batch.slots)
-            replays = replace(batch.slots.of(copy_index), A=A, B=B)
+            replays = replace(batch.slots.select(copy_index), A=A, B=B)
             outcome = settle(replays, policy.decide(replays))
             A, B = outcome.A, outcome.B
             floor += outcome.reward.reshape(REPLAYS, -1).mean(axis=0)
@@ -233,7 +233,7 @@ def _prepare_evaluation(policy: str | Proposer, seeds: range, settings: Settings
         raise Refused(f"seeds are {seeds.start}..{seeds.stop - 1}: must be a range of integers >= 0", field="--seeds")
     slots = options.slots or params.horizon
     if not isinstance(policy, str):
-        return params, slots, f"{type(policy).__module__}:{type(policy).__qualname__}", Foreign(policy, lambda: 1.0)
+        return params, slots, f"{type(policy).__module__}:{type(policy).__qualname__}", UserPolicy(policy, lambda: 1.0)
     if policy in SOLVERS:
         return params, slots, policy, SOLVERS[policy]().policy(options.policy_seed)
     path = Path(policy)

@@ -194,11 +194,13 @@ class Slots:
         """The maximum hash power that each server can be granted, MHash/s (B,M)."""
         return caps(self.params, self.Y)
 
-    def of(self, copy: int | Ints) -> "Slots":
+    def select(self, copy: int | Ints) -> "Slots":
         """Select one copy, or several, by index."""
         chosen = np.atleast_1d(copy)
         arrays = {name: getattr(self, name)[chosen] for name in ("d", "xi", "tau", "b", "f", "A", "B")}
         return replace(self, rate=None if self.rate is None else self.rate[chosen], **arrays)
+
+    of = select  # released name
 
 
 @dataclass(frozen=True, slots=True, eq=False)

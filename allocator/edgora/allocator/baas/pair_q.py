@@ -20,15 +20,22 @@ import numpy as np
 from edgora.allocator.arrays import Count, Positive
 from edgora.allocator.baas import training
 from edgora.allocator.baas.model import Choice, Slots
-from edgora.allocator.baas.policies import BLOCK, PAIR, PairPolicy, block_features, expect_full, pair_features
-from edgora.allocator.baas.solvers import explored
+from edgora.allocator.baas.policies import (
+    BLOCK_FEATURES,
+    PAIR_FEATURES,
+    PairPolicy,
+    block_features,
+    expect_full,
+    pair_features,
+)
+from edgora.allocator.baas.solvers import epsilon_greedy
 from edgora.allocator.baas.training import Learner, Options, Step, Units
-from edgora.allocator.learn.network import Arrays, Trainable, drawn, named
+from edgora.allocator.learn.network import Arrays, Trainable, initial_weights, with_prefix
 from edgora.allocator.learn.replay import Replay
 
 __all__ = ["ARGUMENTS", "Arguments", "PairQ", "train"]
 
-SECONDS = np.array([1.0, 5.0], np.float32)
+LABEL_SCALES = np.array([1.0, 5.0], np.float32)
 """Divisors for the labels worth and latency, so that both have a similar weight in the loss."""
 
 
@@ -56,8 +63,8 @@ class PairQ(Learner):
         self.header = {"form": "pair", "algo": self.algo, "theta": self.params.theta}
         options, float32 = self.options, np.float32
         self._networks, self._outcomes = dict[str, Trainable](), dict[str, Replay]()
-        for name, inputs, outputs in (("pair", PAIR, 2), ("block", BLOCK, 1)):
-            self._networks[name] = Trainable(drawn(self.rng, inputs, options.units, outputs, skip=True))
+        for name, inputs, outputs in (("pair", PAIR_FEATURES, 2), ("block", BLOCK_FEATURES, 1)):
+            self._networks[name] = Trainable(initial_weights(self.rng, inputs, options.units, outputs, skip=True))
             fields = {"x": ((inputs,), float32), "y": ((outputs,), float32)}
             self._outcomes[name] = Replay(min(options.memory, options.slots * self.params.M), fields)
             self.parts |= {name: self._networks[name], f"{name}.outcomes": self._outcomes[name]}
@@ -66,25 +73,25 @@ class PairQ(Learner):
 
     def learned(self) -> Arrays:
         pair, block = (network.weights for network in self._networks.values())
-        output_layer = {name: (pair[name].T * SECONDS).T for name in ("1.weight", "1.bias", "skip")}
-        return named("pair", {**pair, **output_layer}) | named("block", block)
+        output_layer = {name: (pair[name].T * LABEL_SCALES).T for name in ("1.weight", "1.bias", "skip")}
+        return with_prefix("pair", {**pair, **output_layer}) | with_prefix("block", block)
 
     def decide(self, slots: Slots, epsilon: float, rng: np.random.Generator) -> Choice:
-        return explored(slots, PairPolicy(self.learned(), self.header).decide(slots), rng, epsilon)
+        return epsilon_greedy(slots, PairPolicy(self.learned(), self.header).decide(slots), rng, epsilon)
 
     def learn(self, step: Step) -> None:
         options, slots, outcome = self.options, step.slots, step.outcome
         copies, servers = np.nonzero(outcome.assign >= 0)
         served_features = pair_features(slots)[copies, outcome.assign[copies, servers], servers]
-        labels = np.stack((outcome.worth, outcome.seconds), axis=-1)[copies, servers] / SECONDS
+        labels = np.stack((outcome.worth, outcome.seconds), axis=-1)[copies, servers] / LABEL_SCALES
         self._outcomes["pair"].add(x=served_features, y=labels)
         values = (outcome.income * slots.params.H / outcome.hash).reshape(-1, 1)
         if not self._block_stats.any():
             self._block_stats[:] = values.mean(), max(float(values.std()), 1e-9)
-        blocks = block_features(slots).reshape(-1, BLOCK)
+        blocks = block_features(slots).reshape(-1, BLOCK_FEATURES)
         self._outcomes["block"].add(x=blocks, y=(values - self._block_stats[0]) / self._block_stats[1])
         rate = options.rate * (1.0 - 0.9 * (step.before / options.slots))
-        for _ in range(step.due(options.updates_per_slot)):
+        for _ in range(step.updates_due(options.updates_per_slot)):
             for name, network in self._networks.items():
                 if len(self._outcomes[name]):  # nobody may have been served yet
                     sample = self._outcomes[name].sample(self.rng, options.batch)

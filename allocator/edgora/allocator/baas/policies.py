@@ -25,9 +25,9 @@ from edgora.wire.errors import Refused
 
 __all__ = [
     "ACTIONS",
-    "BLOCK",
+    "BLOCK_FEATURES",
     "LEARNERS",
-    "PAIR",
+    "PAIR_FEATURES",
     "SOLVERS",
     "STATES",
     "WEIGHTS",
@@ -57,9 +57,9 @@ __all__ = [
 
 Floats32 = NDArray[np.float32]
 
-PAIR = 7
+PAIR_FEATURES = 7
 """Number of features in `pair_features`."""
-BLOCK = 2
+BLOCK_FEATURES = 2
 """Number of features in `block_features`."""
 
 
@@ -74,7 +74,7 @@ def pair_features(slots: Slots) -> Floats32:
     per_ue = (values[:, :, None] for values in (work / 25.0, slots.d / 25.0, slots.tau / 10.0))
     per_server = (values[:, None] for values in (slots.f / 5.0, slots.Y))
     times = (work / 5.0)[:, :, None] / slots.f[:, None], (slots.d / 5.0)[:, :, None] / rate
-    planes = np.empty((PAIR, *slots.d.shape, slots.params.M), dtype=np.float32)
+    planes = np.empty((PAIR_FEATURES, *slots.d.shape, slots.params.M), dtype=np.float32)
     for plane, values in zip(planes, (*per_ue, *per_server, *times), strict=True):
         plane[...] = values
     return np.moveaxis(planes, 0, -1)
@@ -154,7 +154,7 @@ class PairPolicy:
         arrays = _from_old_format(arrays) if "pair.ue" in arrays else arrays
         self.pairs, self.blocks = (Perceptron.of(arrays, name) for name in ("pair", "block"))
         sizes = (self.pairs.inputs, self.blocks.inputs, self.blocks.outputs)
-        if sizes != (PAIR, BLOCK, 1) or self.pairs.outputs > 2:
+        if sizes != (PAIR_FEATURES, BLOCK_FEATURES, 1) or self.pairs.outputs > 2:
             raise ValueError("its networks read or answer something else")
 
     def decide(self, slots: Slots) -> Choice:

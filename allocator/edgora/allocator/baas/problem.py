@@ -17,14 +17,14 @@ from edgora.allocator.baas.solution import Plan, plan, play
 from edgora.allocator.baas.solvers import bound as slot_bound
 from edgora.allocator.baas.solvers import optimum
 from edgora.allocator.learn.problem import Proposer
-from edgora.allocator.solvers import Found, Search, Status, Traced, TracedProblem, answered
+from edgora.allocator.solvers import Found, Search, Status, Traced, TracedProblem, plan_and_bound
 from edgora.wire.errors import Refused
 
-__all__ = ["BAAS", "BaasProblem", "Foreign", "write_trace"]
+__all__ = ["BAAS", "BaasProblem", "UserPolicy", "write_trace"]
 
 
 @dataclass(frozen=True, slots=True)
-class Foreign:
+class UserPolicy:
     """Adapts a user's policy to `policies.Policy`.
 
     The policy is called once per copy and slot. It gets a one-slot instance with the reputation history that its own
@@ -41,8 +41,8 @@ class Foreign:
         """Ask the policy for each copy. Raises Refused for an invalid plan; the policy's own exceptions propagate."""
         plans = []
         for copy in range(slots.copies):
-            instance = of_slots(slots.of(copy), self.seed)
-            plans.append(plan(answered(self.policy.propose(instance, self.budget_s()))[0], instance))
+            instance = of_slots(slots.select(copy), self.seed)
+            plans.append(plan(plan_and_bound(self.policy.propose(instance, self.budget_s()))[0], instance))
         return Choice(*(np.concatenate([getattr(p, name) for p in plans]) for name in ("assign", "request")))
 
 
@@ -81,7 +81,7 @@ class BaasProblem(TracedProblem):
             return policy.propose(baas, budget_s)
 
         plan = _idle_plan(baas)
-        for _ in _play_and_record(baas, plan, Foreign(policy, lambda: budget_s / baas.T, baas.seed).decide):
+        for _ in _play_and_record(baas, plan, UserPolicy(policy, lambda: budget_s / baas.T, baas.seed).decide):
             pass
         return plan
 
@@ -92,7 +92,7 @@ class BaasProblem(TracedProblem):
         have a `bound`.
         """
         baas: Instance = self.own(instance)
-        raw_plan, bound = answered(answer)
+        raw_plan, bound = plan_and_bound(answer)
         return Found(plan(raw_plan, baas), bound)
 
 

@@ -26,9 +26,9 @@ from edgora.gas.paper_trading import measure_paper_trading
 
 __all__ = ["fig4", "fig5", "fig6", "fig7", "table2", "table3"]
 
-PAPERS = {"ga": "GA", "qlearning": "Q-learning", "dqn": "DQN", "ddqn": "double DQN"}
+PAPER_NAMES = {"ga": "GA", "qlearning": "Q-learning", "dqn": "DQN", "ddqn": "double DQN"}
 """Maps the solver name of each of the paper's schemes to its name in the paper."""
-_ALL_SCHEMES = ("random", *PAPERS, "pair-q", "exact")
+_ALL_SCHEMES = ("random", *PAPER_NAMES, "pair-q", "exact")
 _WINDOW_SLOTS = 50
 """Number of slots averaged into one point of Fig. 4."""
 
@@ -91,8 +91,8 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
     users = (5, 20) if setting.quick else (5, 10, 15, 20, 25, 30)
     points = [(u, Params(profile=profile, U=u)) for profile in ("paper", "hetero") for u in users]
     rows = _evaluate_schemes("fig5", points, _ALL_SCHEMES, setting, note)
-    means = {scheme: np.mean([row.utility for row in rows if row.scheme == scheme]) for scheme in PAPERS}
-    order = sorted(PAPERS, key=means.__getitem__)
+    means = {scheme: np.mean([row.utility for row in rows if row.scheme == scheme]) for scheme in PAPER_NAMES}
+    order = sorted(PAPER_NAMES, key=means.__getitem__)
     return _sweep_reproduction(
         "Utility over the number of users",
         "users U",
@@ -104,7 +104,9 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
         "table of Q-learning is above them too: it looks at demand alone, and soon sees that heavy tasks pay.",
         [
             Printed("utility over U = 5..30", "rises for all", _describe_ends(rows)),
-            Printed("from lowest to highest", "GA, ..., double DQN", ", ".join(PAPERS[scheme] for scheme in order)),
+            Printed(
+                "from lowest to highest", "GA, ..., double DQN", ", ".join(PAPER_NAMES[scheme] for scheme in order)
+            ),
         ],
     )
 
@@ -156,7 +158,7 @@ def table2(setting: Setting, note: Note) -> Reproduction:
     rows = _evaluate_schemes("table2", points, _ALL_SCHEMES, setting, note)
     printed = [
         Printed(
-            f"{PAPERS[scheme]}, {profile}: {quantity} at N = 10 / 20 / 30",
+            f"{PAPER_NAMES[scheme]}, {profile}: {quantity} at N = 10 / 20 / 30",
             paper_values,
             " / ".join(f"{row[column]:.2f}" for row in rows if (row.profile, row.scheme) == (profile, scheme)),
         )

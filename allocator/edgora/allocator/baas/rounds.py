@@ -28,7 +28,7 @@ import numpy as np
 from edgora.allocator.arrays import Bools, Ints, Settings
 from edgora.allocator.baas.model import IDLE, P_MAX, P_MIN, Params, Slots, grant
 from edgora.allocator.baas.policies import SOLVERS, Policy
-from edgora.allocator.baas.problem import Foreign
+from edgora.allocator.baas.problem import UserPolicy
 from edgora.allocator.learn.problem import Proposer
 from edgora.allocator.live import LiveRound
 from edgora.allocator.solvers import Found, Search, Status, solver_of
@@ -69,10 +69,10 @@ class BaasRounds:
     def ask(self, policy: Proposer, instance: object, budget_s: float) -> object:
         """Run a user's policy. It is called for one slot at a time, as in `edgora solve baas`."""
         if isinstance(instance, GrantsInstance):
-            return powers(instance, Foreign(policy, lambda: budget_s))
+            return powers(instance, UserPolicy(policy, lambda: budget_s))
         search = Search(0)
         search.deadline = search.clock() + budget_s
-        return _build_plan(_expect_round(instance), Foreign(policy, search.left_s), search)[0]
+        return _build_plan(_expect_round(instance), UserPolicy(policy, search.left_s), search)[0]
 
     def foreign(self, answer: object, instance: object) -> Found:  # noqa: ARG002  # `ask` has looked at every slot
         return Found(answer)

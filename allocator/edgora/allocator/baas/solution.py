@@ -11,7 +11,7 @@ from edgora.allocator import claims
 from edgora.allocator.arrays import Field, Strict, checked, part
 from edgora.allocator.baas.instance import Instance
 from edgora.allocator.baas.model import IDLE, P_MAX, P_MIN, Choice, Floats, Ints, SlotResult, caps
-from edgora.allocator.claims import differences, dump, proven
+from edgora.allocator.claims import checked_bound, differences, dump
 from edgora.allocator.files import LARGEST, read_json
 from edgora.allocator.solvers import Found
 from edgora.wire.errors import Refused
@@ -107,7 +107,7 @@ def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: floa
     outcomes, request = play(instance, found.plan), found.plan.request
     in_range = ((request >= P_MIN) & (request <= P_MAX)).all()
     objective = float(np.mean([outcome.reward for outcome in outcomes])) if in_range else None
-    bound, info = proven(found, objective, _TOLERANCE)
+    bound, info = checked_bound(found, objective, _TOLERANCE)
     results = {"objective": objective, "bound": bound, **_slot_fields(instance, found.plan, outcomes), "info": info}
     header = {"problem": "baas", "version": 1, "solver": solver, "seed": seed, "wall_s": wall_s, "cpu_s": cpu_s}
     return msgspec.convert({**header, **results}, Solution)

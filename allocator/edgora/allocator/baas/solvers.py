@@ -39,9 +39,9 @@ __all__ = [
     "Genetic",
     "Greedy",
     "Random",
-    "best",
+    "best_choice",
     "bound",
-    "explored",
+    "epsilon_greedy",
     "fill",
     "match",
     "matching",
@@ -81,7 +81,7 @@ def fill(value: Floats, cap: Floats, total: float) -> Floats:
     return power + P_MIN
 
 
-def best(slots: Slots, theta: float = 0.0) -> Choice:
+def best_choice(slots: Slots, theta: float = 0.0) -> Choice:
     """Return the optimal choice under the current caps.
 
     Pairs are weighted by w + theta (tau - T), where tau is the desired time and T the latency.
@@ -91,7 +91,7 @@ def best(slots: Slots, theta: float = 0.0) -> Choice:
 
 def optimum(slots: Slots) -> Floats:
     """Return the maximum reward of the slot under the current caps (B,)."""
-    return settle(slots, best(slots)).reward
+    return settle(slots, best_choice(slots)).reward
 
 
 def bound(slots: Slots) -> Floats:
@@ -113,7 +113,7 @@ class Exact:
     """The bonus, token/s. None uses `Params.theta`."""
 
     def decide(self, slots: Slots) -> Choice:
-        return best(slots, slots.params.theta if self.theta is None else self.theta)
+        return best_choice(slots, slots.params.theta if self.theta is None else self.theta)
 
 
 class Greedy:
@@ -154,7 +154,7 @@ def random_matching(rng: np.random.Generator, copies: int, U: int, M: int) -> In
     return assign
 
 
-def explored(slots: Slots, choice: Choice, rng: np.random.Generator, epsilon: float) -> Choice:
+def epsilon_greedy(slots: Slots, choice: Choice, rng: np.random.Generator, epsilon: float) -> Choice:
     """Epsilon-greedy exploration: replace each copy's choice with a random one with probability `epsilon`."""
     explores = (rng.random(slots.copies) < epsilon)[:, None]
     random = Random(int(rng.integers(2**63))).decide(slots)
@@ -178,7 +178,7 @@ class Genetic:
 
     def decide(self, slots: Slots) -> Choice:
         rng, copies, M = self._rng, np.arange(slots.copies)[:, None], slots.params.M
-        repeated_slots = slots.of(copies.repeat(self._population))
+        repeated_slots = slots.select(copies.repeat(self._population))
         shape = (slots.copies, self._population, M, 2)  # a UE and a level for each server
         low, high = (IDLE, 0), (slots.params.U, len(LEVELS))
         genes = rng.integers(low, high, shape)
@@ -199,3 +199,7 @@ class Genetic:
         copies = np.arange(len(fitness))[:, None]
         fitter: Ints = np.where(fitness[copies, first] >= fitness[copies, second], first, second)
         return fitter
+
+
+explored = epsilon_greedy  # released name
+best = best_choice  # released name

@@ -30,10 +30,18 @@ import numpy as np
 from edgora.allocator.arrays import Count, Positive, Share
 from edgora.allocator.baas import training
 from edgora.allocator.baas.model import Choice, Floats, Ints, Slots
-from edgora.allocator.baas.policies import BLOCK, PAIR, Floats32, PairPolicy, block_features, expect_full, pair_features
-from edgora.allocator.baas.solvers import explored, fill
+from edgora.allocator.baas.policies import (
+    BLOCK_FEATURES,
+    PAIR_FEATURES,
+    Floats32,
+    PairPolicy,
+    block_features,
+    expect_full,
+    pair_features,
+)
+from edgora.allocator.baas.solvers import epsilon_greedy, fill
 from edgora.allocator.baas.training import Learner, Memory, Options, Step, Units
-from edgora.allocator.learn.network import Arrays, Perceptron, Trainable, drawn, named
+from edgora.allocator.learn.network import Arrays, Perceptron, Trainable, initial_weights, with_prefix
 
 __all__ = ["ARGUMENTS", "Arguments", "StructQ", "train"]
 
@@ -69,8 +77,8 @@ class StructQ(Learner):
         self.header = {"form": "pair", "algo": self.algo, "theta": 0.0}
         options = self.options
         self._online = {
-            name: Trainable(drawn(self.rng, inputs, options.units, 1, skip=True), options.polyak)
-            for name, inputs in {"pair": PAIR, "block": BLOCK, "state": 2 * PAIR}.items()
+            name: Trainable(initial_weights(self.rng, inputs, options.units, 1, skip=True), options.polyak)
+            for name, inputs in {"pair": PAIR_FEATURES, "block": BLOCK_FEATURES, "state": 2 * PAIR_FEATURES}.items()
         }
         """The online networks: `pair` is q, `block` is v, and `state` is V."""
         self._target = {name: network.target for name, network in self._online.items()}
@@ -80,13 +88,13 @@ class StructQ(Learner):
         """The mean reward of the first step. It is subtracted from every reward."""
 
     def learned(self) -> Arrays:
-        return named("pair", self._target["pair"].weights) | named("block", self._target["block"].weights)
+        return with_prefix("pair", self._target["pair"].weights) | with_prefix("block", self._target["block"].weights)
 
     def decide(self, slots: Slots, epsilon: float, rng: np.random.Generator) -> Choice:
-        return explored(slots, self._greedy_choice(slots), rng, epsilon)
+        return epsilon_greedy(slots, self._greedy_choice(slots), rng, epsilon)
 
     def _greedy_choice(self, slots: Slots) -> Choice:
-        arrays = named("pair", self._online["pair"].weights) | named("block", self._online["block"].weights)
+        arrays = with_prefix("pair", self._online["pair"].weights) | with_prefix("block", self._online["block"].weights)
         return PairPolicy(arrays, self.header).decide(slots)
 
     def learn(self, step: Step) -> None:
@@ -96,7 +104,7 @@ class StructQ(Learner):
             self._centre[...] = step.outcome.reward.mean()
         if step.done < options.warm_slots:
             return
-        for _ in range(step.due(options.updates_per_slot)):
+        for _ in range(step.updates_due(options.updates_per_slot)):
             batch = self._memory.transitions(self.rng, options.batch)
             next_choice = self._greedy_choice(batch.after)
             next_value = _q_value(self._target, batch.after, next_choice.assign, next_choice.request)

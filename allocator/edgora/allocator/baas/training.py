@@ -54,7 +54,7 @@ class Step(NamedTuple):
     done: int
     """Slots played including this step, summed over all copies."""
 
-    def due(self, updates_per_slot: float) -> int:
+    def updates_due(self, updates_per_slot: float) -> int:
         """Return the number of gradient updates to make in this step."""
         return int(self.done * updates_per_slot) - int(self.before * updates_per_slot)
 

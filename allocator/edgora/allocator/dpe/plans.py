@@ -8,7 +8,7 @@ import numpy as np
 from edgora.allocator.dpe.instance import Instance, made
 from edgora.allocator.plan_arrays import PlanArrays
 from edgora.allocator.plan_files import PlanRequest
-from edgora.allocator.plan_met import Ran
+from edgora.allocator.plan_met import TaskMeans
 from edgora.allocator.radio_plan import Resources
 
 __all__ = ["DPE_PLANS", "DpePlans"]
@@ -51,7 +51,7 @@ class DpePlans:
         given = {name: np.asarray(getattr(solution, name)) for name in ("phi", "gamma", "b", "fu", "fs")}
         return Resources(assoc=assoc, pu=np.asarray(solution.p), ps=power[assoc] / there, **given)
 
-    def reached(self, request: PlanRequest, ran: Sequence[Ran]) -> float:
+    def reached(self, request: PlanRequest, ran: Sequence[TaskMeans]) -> float:
         """Return the DPE that a run achieved: the sum of the local and the offloaded ratio of every UE.
 
         The blockchain delay is the planned one, because a task's wait for its block is not measured separately.

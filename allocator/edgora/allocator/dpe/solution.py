@@ -11,7 +11,7 @@ from typing import Literal
 import numpy as np
 
 from edgora.allocator import claims
-from edgora.allocator.claims import dump, proven, shown, slacks, wrong
+from edgora.allocator.claims import check_claim, checked_bound, dump, format_value, slacks
 from edgora.allocator.decisions import read_solution
 from edgora.allocator.dpe.instance import Instance
 from edgora.allocator.dpe.model import Decision
@@ -58,7 +58,7 @@ def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: floa
     """Audit and evaluate a solver's decision, and return it as a solution."""
     plan: Decision = found.plan
     objective = instance.model.dpe(plan) if instance.model.audit(plan).feasible else None
-    bound, info = proven(found, objective, _PROOF)
+    bound, info = checked_bound(found, objective, _PROOF)
     return Solution(
         problem="dpe",
         version=1,
@@ -90,13 +90,13 @@ def score(instance: Instance, solution: Solution) -> Score:
     model, plan = instance.model, decision(solution)
     audit, terms = model.audit(plan), model.terms(plan)
     objective = terms.dpe if audit.feasible else None
-    problems = [*audit.violations, *wrong("objective", solution.objective, objective, _CLAIM)]
+    problems = [*audit.violations, *check_claim("objective", solution.objective, objective, _CLAIM)]
     bound, gap = solution.bound, None
     if bound is not None:
         known = _quick_objective(instance)
         reached = known if objective is None else max(known, objective)
         if bound < reached - _PROOF * abs(reached):
-            problems.append(f"bound is claimed {shown(bound)}, but a decision is worth {shown(reached)}")
+            problems.append(f"bound is claimed {format_value(bound)}, but a decision is worth {format_value(reached)}")
         if objective is not None:
             room = bound - model.user_part
             gap = (bound - objective) / room if room > 0.0 else 0.0

@@ -9,8 +9,8 @@ A piece is one combination of settings with one seed.
 Any implementation of `pieces.Work` can be run as a piece. `deploy.experiment` has one that runs a whole platform.
 """
 
-from edgora.allocator.experiment.pieces import Moment, Piece, Plan, Work, run
+from edgora.allocator.experiment.pieces import Piece, Plan, SweepProgress, Work, run
 from edgora.allocator.experiment.problem import ProblemWork, TrainingWork, sweep
 from edgora.allocator.experiment.results import Results
 
-__all__ = ["Moment", "Piece", "Plan", "ProblemWork", "Results", "TrainingWork", "Work", "run", "sweep"]
+__all__ = ["Piece", "Plan", "ProblemWork", "Results", "SweepProgress", "TrainingWork", "Work", "run", "sweep"]

@@ -30,12 +30,12 @@ from edgora.ports.workers import HERE, Lost, Workers
 from edgora.wire.errors import EdgoraError, Refused
 
 __all__ = [
-    "MOST",
+    "MAX_PIECES",
     "Cell",
-    "Moment",
     "Piece",
     "Plan",
     "Settings",
+    "SweepProgress",
     "SweepResult",
     "Value",
     "Work",
@@ -48,7 +48,7 @@ __all__ = [
 Value = object
 """The value of a setting, which may be any JSON value."""
 
-MOST = 100_000
+MAX_PIECES = 100_000
 """The maximum number of pieces in one experiment."""
 
 
@@ -71,8 +71,10 @@ class Plan:
                 raise Refused(f"--sweep {name} has {duplicate!r} twice", field=name, fix="name each value once")
         if "seed" in {*self.fixed, *self.swept}:
             raise Refused("seed is not a setting here", field="seed", fix="--seeds A..B")
-        if len(self) > MOST:
-            raise Refused(f"{len(self)} pieces are asked for: at most {MOST}", field="--sweep", fix="sweep in parts")
+        if len(self) > MAX_PIECES:
+            raise Refused(
+                f"{len(self)} pieces are asked for: at most {MAX_PIECES}", field="--sweep", fix="sweep in parts"
+            )
 
     def __len__(self) -> int:
         return math.prod(map(len, self.swept.values())) * len(self.seeds)
@@ -85,7 +87,7 @@ class Plan:
 
 
 Cell = bool | str | int | float | None
-KEPT = "pieces.jsonl"
+PIECES_FILE = "pieces.jsonl"
 
 
 class Work(Protocol):
@@ -121,7 +123,7 @@ class Piece(msgspec.Struct, frozen=True, kw_only=True):
     machine: str
 
 
-class Moment(NamedTuple):
+class SweepProgress(NamedTuple):
     """The progress of a run."""
 
     done: int
@@ -153,7 +155,7 @@ class _PendingPiece(NamedTuple):
 
 
 def run(
-    work: Work, plan: Plan, out: Path, note: Callable[[Moment], None] = lambda _: None, workers: Workers = HERE
+    work: Work, plan: Plan, out: Path, note: Callable[[SweepProgress], None] = lambda _: None, workers: Workers = HERE
 ) -> SweepResult:
     """Run all pieces that `out` does not hold yet. Ctrl-C ends the run early.
 
@@ -190,7 +192,7 @@ def run(
             else:
                 failed[seed, index] = piece
             done = len(completed) + len(failed)
-            note(Moment(done, len(plan), took_s / done * (len(plan) - done) / workers.count))
+            note(SweepProgress(done, len(plan), took_s / done * (len(plan) - done) / workers.count))
         finished = True
     except KeyboardInterrupt:
         pass
@@ -238,7 +240,7 @@ class _PieceStore:
 
     def __init__(self, out: Path) -> None:
         """Raises Refused if the folder cannot be used."""
-        self._path = out / KEPT
+        self._path = out / PIECES_FILE
         try:
             out.mkdir(parents=True, exist_ok=True)
             with self._path.open("ab+") as file:

@@ -14,7 +14,7 @@ from edgora.allocator.places import Places
 from edgora.ports.workers import HERE, Workers
 from edgora.wire.errors import Refused
 
-__all__ = ["UNSEEN", "ProblemWork", "TrainingWork", "sweep"]
+__all__ = ["EVALUATION_SEEDS", "ProblemWork", "TrainingWork", "sweep"]
 
 
 _SOLVER_PREFIX = "solver."
@@ -92,7 +92,7 @@ def _split_solver_settings(
     return solver, options, limit_s, draw
 
 
-UNSEEN = range(2000, 2016)
+EVALUATION_SEEDS = range(2000, 2016)
 """The environment seeds on which every trained policy is evaluated."""
 _ALGO_PREFIX, _PLAY_PREFIX = "algo.", "play."
 
@@ -121,14 +121,14 @@ class TrainingWork:
         algo, train_settings, play_settings = _split_training_settings(settings)
         with tempfile.TemporaryDirectory() as folder:
             self._learning.train(algo, Path(folder), 0, train_settings, silent, lambda: True)
-        self._learning.check_evaluation("random", UNSEEN, play_settings)
+        self._learning.check_evaluation("random", EVALUATION_SEEDS, play_settings)
         return {"problem": self.name, "algo": algo, "own": train_settings, "play": play_settings}
 
     def run(self, settings: Settings, seed: int) -> Mapping[str, Cell]:
         algo, train_settings, play_settings = _split_training_settings(settings)
         folder = self._out / "policies" / f"{key_of([self.name, algo, train_settings])}-{seed}"
         trained = self._learning.train(algo, folder, seed, train_settings, silent, lambda: False)
-        evaluation = self._learning.evaluate(str(trained.policy), UNSEEN, play_settings, None, silent)
+        evaluation = self._learning.evaluate(str(trained.policy), EVALUATION_SEEDS, play_settings, None, silent)
         means = {name: value.mean for name, value in evaluation.metrics.items()}
         return {
             **means,

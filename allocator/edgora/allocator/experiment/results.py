@@ -13,19 +13,19 @@ import msgspec
 
 from edgora.allocator.arrays import Settings
 from edgora.allocator.experiment.pieces import Piece, Plan, Value
-from edgora.allocator.files import replaced
+from edgora.allocator.files import atomic_file
 from edgora.allocator.learn.intervals import mean
 from edgora.allocator.learn.problem import Statistic
 from edgora.allocator.reproduce import item
 from edgora.wire.errors import Refused
 from edgora.wire.extras import install
 
-__all__ = ["Line", "Results", "needed"]
+__all__ = ["Line", "Results", "require_pyarrow"]
 
 TABLE = "results.parquet"
 
 
-def needed() -> Any:
+def require_pyarrow() -> Any:
     """Import and return pyarrow. Raises Refused if it is not installed, so call this before long work begins."""
     try:
         import pyarrow.parquet
@@ -84,7 +84,7 @@ class Results:
 
     def write(self, out: Path, metadata: Mapping[str, object]) -> str:
         """Write `results.parquet` into `out` and return its name. `metadata` is stored in the file as JSON."""
-        arrow = needed()
+        arrow = require_pyarrow()
         names = list(dict.fromkeys(name for piece in self._pieces for name in piece.figures))
         settings = [*self._plan.swept, *self._plan.fixed]
         columns = {name: [piece.settings[name] for piece in self._pieces] for name in settings}
@@ -96,13 +96,13 @@ class Results:
             columns[name] = [getattr(piece, name) for piece in self._pieces]
         table = arrow.table({name: _column(arrow, values) for name, values in columns.items()})
         schema_metadata = {b"edgora": msgspec.json.encode(metadata)}
-        with replaced(out / TABLE) as file:
+        with atomic_file(out / TABLE) as file:
             arrow.parquet.write_table(table.replace_schema_metadata(schema_metadata), file)
         return TABLE
 
     def draw(self, out: Path, name: str, lines: Sequence[Line]) -> list[str]:
         """Write the plot as PNG and SVG and return the file names. Nothing is written if `lines` is empty."""
-        return item.drawn(out, "results", self.drawing(name, lines)) if lines else []
+        return item.save_figure(out, "results", self.drawing(name, lines)) if lines else []
 
     def drawing(self, name: str, lines: Sequence[Line]) -> Any:
         """Return a matplotlib Figure with one panel per result figure.

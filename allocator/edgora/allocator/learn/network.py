@@ -23,11 +23,11 @@ __all__ = [
     "Perceptron",
     "Trainable",
     "Weights",
-    "drawn",
-    "named",
+    "initial_weights",
     "packed",
     "read",
     "unpacked",
+    "with_prefix",
     "write",
 ]
 
@@ -72,7 +72,7 @@ def read(path: Path, what: str, field: str = "policy") -> tuple[dict[str, NDArra
         raise Refused(f"{what} {path} cannot be read: {error}", field=field) from None
 
 
-def named(prefix: str, arrays: Arrays) -> dict[str, NDArray[Any]]:
+def with_prefix(prefix: str, arrays: Arrays) -> dict[str, NDArray[Any]]:
     """Return the arrays with each name changed to `prefix.name`."""
     return {f"{prefix}.{name}": array for name, array in arrays.items()}
 
@@ -86,7 +86,7 @@ the part that is linear in the features, and extrapolates beyond the training da
 """
 
 
-def drawn(rng: np.random.Generator, *widths: int, skip: bool = False) -> Weights:
+def initial_weights(rng: np.random.Generator, *widths: int, skip: bool = False) -> Weights:
     """Draw initial weights for layers of these widths, uniformly from -1 / sqrt(inputs) to 1 / sqrt(inputs)."""
     weights: dict[str, Floats] = {"skip": np.zeros((widths[-1], widths[0]), np.float32)} if skip else {}
     for k, inputs in enumerate(widths[:-1]):

@@ -25,7 +25,7 @@ import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
 from edgora.allocator.arrays import Settings
-from edgora.allocator.learn.network import Arrays, named, read, write
+from edgora.allocator.learn.network import Arrays, read, with_prefix, write
 from edgora.allocator.learn.problem import Note, Progress, Stopped, Trained
 from edgora.wire.errors import Refused
 
@@ -112,7 +112,7 @@ class Run:
             self._events.add(done, figures)
         self._note(Progress(done, self.total, dict(figures)))
 
-    def over(self, done: int, updates: int, save: Save) -> bool:
+    def should_stop(self, done: int, updates: int, save: Save) -> bool:
         """Return whether the run was asked to stop. Writes a checkpoint periodically, and before stopping.
 
         The training loop calls this at every step.
@@ -122,6 +122,8 @@ class Run:
         if stopped or time.process_time() - self._saved_s >= self._checkpoint_s:
             self._save(save)
         return stopped
+
+    over = should_stop  # released name
 
     def finish(self, done: int, updates: int, arrays: Arrays, header: Mapping[str, object], save: Save) -> Trained:
         """Write the final checkpoint, then the policy, whose header records the run that produced it.
@@ -254,7 +256,7 @@ def play(agent: Agent, run: Run, log_every: int, header: Mapping[str, object]) -
     def save() -> tuple[Arrays, dict[str, object]]:
         arrays: dict[str, NDArray[Any]] = {}
         for name, part in agent.parts.items():
-            arrays |= named(name, part.arrays())
+            arrays |= with_prefix(name, part.arrays())
         generators = [rng.bit_generator.state for rng in agent.generators]
         return arrays, {"slot": slot, "updates": agent.updates, "sums": agent.sums, "generators": generators}
 
@@ -269,7 +271,7 @@ def play(agent: Agent, run: Run, log_every: int, header: Mapping[str, object]) -
             raise Refused(detail, field="--out") from None
         for rng, rng_state in zip(agent.generators, state["generators"], strict=True):
             rng.bit_generator.state = rng_state
-    while slot < run.total and not run.over(max(slot, 0), agent.updates, save):
+    while slot < run.total and not run.should_stop(max(slot, 0), agent.updates, save):
         agent.step(slot)
         before, slot = slot, slot + agent.copies
         if slot > 0 and (slot // log_every > before // log_every or slot >= run.total):

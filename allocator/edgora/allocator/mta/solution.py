@@ -13,7 +13,7 @@ import msgspec
 import numpy as np
 
 from edgora.allocator import claims
-from edgora.allocator.claims import differences, dump, proven, shown, slacks
+from edgora.allocator.claims import checked_bound, differences, dump, format_value, slacks
 from edgora.allocator.files import indices, read_json
 from edgora.allocator.mta.instance import Instance
 from edgora.allocator.mta.model import Audit
@@ -64,7 +64,7 @@ def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: floa
         raise Refused(f"solver {solver}: {audit.violations[0]}", field="plan")
     claims = _claims(instance, found.plan, audit)
     objective: float | None = claims["objective"]
-    bound, info = proven(found, objective, _CLAIM_TOLERANCE)
+    bound, info = checked_bound(found, objective, _CLAIM_TOLERANCE)
     return Solution(
         problem="mta",
         version=1,
@@ -153,7 +153,9 @@ def _bound(instance: Instance, solution: Solution, objective: float | None) -> l
     table = instance.table
     reached = max(table.worth(table.fill(table.rejected())), objective if objective is not None else 0.0)
     if bound < reached - _CLAIM_TOLERANCE * abs(reached):
-        return [f"bound is claimed {shown(bound)}, but a plan is worth {shown(reached)}"]
+        return [f"bound is claimed {format_value(bound)}, but a plan is worth {format_value(reached)}"]
     if solution.proven and (objective is None or bound - objective > _CLAIM_TOLERANCE * abs(bound)):
-        return [f"proven is claimed, but the bound is {shown(bound)} and the objective {shown(objective)}"]
+        return [
+            f"proven is claimed, but the bound is {format_value(bound)} and the objective {format_value(objective)}"
+        ]
     return []

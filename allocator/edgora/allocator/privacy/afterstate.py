@@ -28,7 +28,7 @@ import numpy as np
 
 from edgora.allocator.arrays import Count, Discount
 from edgora.allocator.learn.network import Arrays
-from edgora.allocator.privacy.model import Bits, Floats, State, others
+from edgora.allocator.privacy.model import Bits, Floats, State, sum_of_others
 from edgora.allocator.privacy.policies import stakes
 from edgora.allocator.privacy.trained import Afterstate as Policy
 from edgora.allocator.privacy.training import Agent, Learner
@@ -67,17 +67,17 @@ class _Agent(Agent):
         """
         c, model, W = self.instance.constants, self.instance.model, self._policy.W
         kb = state.D0 + state.D1
-        other_work, other_bits = others(model.work(kb) * x, 1, 2), others(1000.0 * kb * ~x, 2)
+        other_work, other_bits = sum_of_others(model.work(kb) * x, 1, 2), sum_of_others(1000.0 * kb * ~x, 2)
         # Repeat each system once per buffer fill, and give that fill to all of its streams.
         B = len(state.level)
         rows = np.tile(np.arange(B), c.buffers)
         D0 = np.broadcast_to(c.grid * np.repeat(np.arange(c.buffers), B)[:, None, None], (len(rows), *x.shape[1:]))
         terms = stakes(model, State(state.D1[rows], D0, state.g[rows], state.level[rows], state.backlog[rows]))
         shape = (c.buffers, *x.shape)
-        fill = c.steps(model.left(D0 + state.D1[rows])).reshape(shape)
+        fill = c.steps(model.buffer_after(D0 + state.D1[rows])).reshape(shape)
         g, level = state.g[:, :, None], state.level[:, None, None]
-        device_wait = 0.5 * terms.device_price * (other_bits + terms.bits.reshape(shape) * others(~x, 2))
-        server_wait = 0.5 * terms.wait_price * (other_work + terms.work.reshape(shape) * others(x, 1, 2))
+        device_wait = 0.5 * terms.device_price * (other_bits + terms.bits.reshape(shape) * sum_of_others(~x, 2))
+        server_wait = 0.5 * terms.wait_price * (other_work + terms.work.reshape(shape) * sum_of_others(x, 1, 2))
         stay, gain = terms.stay.reshape(shape), terms.gain.reshape(shape)
         values: Floats = np.maximum(stay - device_wait + W[fill, g, level], stay + gain - server_wait + W[0, g, level])
         return values

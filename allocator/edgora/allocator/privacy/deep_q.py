@@ -36,10 +36,10 @@ import numpy as np
 from numpy.typing import DTypeLike
 
 from edgora.allocator.arrays import Count, Discount, Positive, Share
-from edgora.allocator.learn.network import Arrays, Floats, Perceptron, Trainable, drawn, named
+from edgora.allocator.learn.network import Arrays, Floats, Perceptron, Trainable, initial_weights, with_prefix
 from edgora.allocator.learn.replay import Replay, Rows
-from edgora.allocator.privacy.model import Bits, Instance, Ints, State, actions_to_bits, others
-from edgora.allocator.privacy.trained import MAX_JOINT, Floats32, features, header, known, width
+from edgora.allocator.privacy.model import Bits, Instance, Ints, State, actions_to_bits, sum_of_others
+from edgora.allocator.privacy.trained import MAX_JOINT, Floats32, features, header, known_rewards, width
 from edgora.allocator.privacy.training import Agent, Explorer, Rate
 from edgora.wire.errors import Refused
 
@@ -49,15 +49,15 @@ __all__ = ["DdqnVec", "DeepAgent", "DeepLearner", "Drlo"]
 class DeepAgent(Agent):
     """An agent with a Q-network and a replay buffer."""
 
-    def remember(self, outputs: int, **fields: tuple[tuple[int, ...], DTypeLike]) -> None:
+    def build_network(self, outputs: int, **fields: tuple[tuple[int, ...], DTypeLike]) -> None:
         """Create the network with `outputs` outputs, and a replay buffer whose transitions have these `fields`."""
-        weights = drawn(self.rng, width(self.instance), *self.options.hidden, outputs)
+        weights = initial_weights(self.rng, width(self.instance), *self.options.hidden, outputs)
         self.network = Trainable(weights, self.options.polyak)
         rows = (self.slots + self.copies) * self.instance.N
         self.memory = Replay(min(self.options.replay, rows), fields)
         self.parts |= {"network": self.network, "memory": self.memory}
 
-    def explored(self, values: Floats, slot: int) -> Ints:
+    def epsilon_greedy(self, values: Floats, slot: int) -> Ints:
         """Choose actions epsilon-greedily from their Q-values."""
         greedy = values.argmax(axis=-1)
         explores = self.rng.random(greedy.shape) < self.epsilon(slot)
@@ -82,12 +82,14 @@ class _Drlo(DeepAgent):
         M, observation = self.instance.M, ((width(self.instance),), np.float32)
         self._heads, self._choices = (1, 1 << M) if M <= MAX_JOINT else (M, 2)
         action, reward = ((self._heads, 1), np.int64), ((), np.float32)
-        self.remember(self._heads * self._choices, seen=observation, action=action, reward=reward, after=observation)
+        self.build_network(
+            self._heads * self._choices, seen=observation, action=action, reward=reward, after=observation
+        )
 
     def step(self, slot: int) -> None:
         # Each miner acts epsilon-greedily on its own observation.
         observation = features(self.simulation.state, self.instance)[0]
-        action = self.explored(self._q_values(self.network, observation), slot)
+        action = self.epsilon_greedy(self._q_values(self.network, observation), slot)
         x = actions_to_bits(action[:, 0], self.instance.M) if self._heads == 1 else action == 1
         reward = np.float32(self.options.reward_scale / self._heads) * self.play(x[None]).reward[0]
         next_observation = features(self.simulation.state, self.instance)[0]
@@ -112,7 +114,7 @@ class _Drlo(DeepAgent):
         return network(observations).reshape(-1, self._heads, self._choices)
 
     def learned(self) -> Arrays:
-        return named("q", self.network.weights)
+        return with_prefix("q", self.network.weights)
 
 
 class DeepLearner(Explorer, frozen=True):
@@ -148,15 +150,17 @@ class _DdqnVec(DeepAgent):
             raise Refused(detail, field="M")
         n = 2**M
         next_observations, known_rewards = ((n, inputs), float32), ((n, n), float32)
-        self.remember(n, seen=((inputs,), float32), rest=((n,), float32), after=next_observations, known=known_rewards)
+        self.build_network(
+            n, seen=((inputs,), float32), rest=((n,), float32), after=next_observations, known=known_rewards
+        )
         self._centre = self.tables["centre"] = np.zeros((), float32)
         """Moving average of the scaled reward. It is subtracted from the targets."""
 
     def step(self, slot: int) -> None:
         # Act epsilon-greedily in all copies, and store the transitions.
         before, scale = self.simulation.state, self.options.reward_scale
-        values = self.network(features(before, self.instance)) + scale * known(before, self.instance)
-        x = actions_to_bits(self.explored(values, slot), self.instance.M)
+        values = self.network(features(before, self.instance)) + scale * known_rewards(before, self.instance)
+        x = actions_to_bits(self.epsilon_greedy(values, slot), self.instance.M)
         reward = self.play(x).reward.mean()
         self._store_transitions(before, x, self.simulation.state)
         self._centre += 0.02 * (scale * reward - self._centre)
@@ -182,8 +186,8 @@ class _DdqnVec(DeepAgent):
         redrawn = self.rng.random(x.shape[:2]) < self.options.anew
         state = replace(before, D0=np.where(redrawn[:, :, None], random_D0, before.D0))
         kb = state.D0 + state.D1
-        work, left = model.work(kb), model.left(kb)
-        n_others, W_others = others(x.sum(axis=2), 1), others((work * x).sum(axis=2), 1)
+        work, left = model.work(kb), model.buffer_after(kb)
+        n_others, W_others = sum_of_others(x.sum(axis=2), 1), sum_of_others((work * x).sum(axis=2), 1)
         penalties, next_obs, rewards = [], [], []
         for bits in actions_to_bits(np.arange(2**instance.M), instance.M):
             waits = W_others * bits.sum()
@@ -192,7 +196,7 @@ class _DdqnVec(DeepAgent):
             penalties.append(-0.5 * scale * model.wait_price * waits)
             next_state = replace(after, D0=np.where(bits, 0.0, left))
             next_obs.append(self._features(next_state, after))
-            rewards.append(scale * known(next_state, instance))
+            rewards.append(scale * known_rewards(next_state, instance))
         rows = {
             "rest": np.stack(penalties, axis=2),
             "after": np.stack(next_obs, axis=2),
@@ -217,7 +221,7 @@ class _DdqnVec(DeepAgent):
         return np.square(error), 2.0 / error.size * error
 
     def learned(self) -> Arrays:
-        return named("q", self.network.target.weights)
+        return with_prefix("q", self.network.target.weights)
 
 
 class DdqnVec(DeepLearner, frozen=True):

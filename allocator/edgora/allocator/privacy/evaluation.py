@@ -17,17 +17,17 @@ import numpy as np
 
 from edgora.allocator.learn.network import Arrays
 from edgora.allocator.privacy.exact import Averages, Miner, miner
-from edgora.allocator.privacy.model import CHAIN, Bits, Floats, Instance, Ints, SlotResult, State
+from edgora.allocator.privacy.model import LOAD_TRANSITIONS, Bits, Floats, Instance, Ints, SlotResult, State
 from edgora.allocator.privacy.policies import Chances, Policy, Uniform, lookahead
 from edgora.wire.errors import Refused
 
 __all__ = [
-    "Played",
     "Simulation",
+    "SimulationResult",
     "TableSimulation",
-    "averaged",
     "decisions",
-    "exactly",
+    "evaluate_policy",
+    "exact_averages",
     "is_exact",
     "play",
     "score",
@@ -38,7 +38,7 @@ __all__ = [
 Seed = int | Sequence[int]
 """A seed for `default_rng`. Learners train on the seed (seed, 2), which no evaluation uses."""
 
-_UP_TO_LEVEL_0, _UP_TO_LEVEL_1 = np.cumsum(np.array(CHAIN), axis=1)[:, :2].T.copy()
+_UP_TO_LEVEL_0, _UP_TO_LEVEL_1 = np.cumsum(np.array(LOAD_TRANSITIONS), axis=1)[:, :2].T.copy()
 """Cumulative transition probabilities, indexed by the current load level.
 
 The next level is the number of these two thresholds that a uniform random number reaches.
@@ -124,7 +124,7 @@ SLOTS = 250
 
 
 @dataclass(frozen=True, slots=True)
-class Played:
+class SimulationResult:
     """The results of a simulation."""
 
     averages: Averages
@@ -164,17 +164,17 @@ def decisions(policy: Policy, instance: Instance) -> Floats:
     """Return the probability of offloading in every state (D1, D0, g, level), for one miner with one stream."""
     tables = miner(instance)
     states = tables.states
-    table = policy.chances(states) if isinstance(policy, Chances) else checked(policy, states).astype(np.float64)
+    table = policy.chances(states) if isinstance(policy, Chances) else checked_action(policy, states).astype(np.float64)
     return table[:, 0, 0].reshape(tables.shape)
 
 
-def exactly(table: Floats, instance: Instance) -> Averages:
+def exact_averages(table: Floats, instance: Instance) -> Averages:
     """Return the exact long-run averages for a table of offloading probabilities."""
     tables = miner(instance)
     return tables.averages(tables.table(table))
 
 
-def checked(policy: Policy, state: State) -> Bits:
+def checked_action(policy: Policy, state: State) -> Bits:
     """Return the policy's action. Raises Refused if the policy raises an exception or returns an invalid action."""
     try:
         x = np.asarray(policy.act(state))
@@ -190,14 +190,14 @@ def checked(policy: Policy, state: State) -> Bits:
 
 def play(
     policy: Policy, instance: Instance, seed: int, copies: int = COPIES, slots: int = SLOTS, settling: int = SETTLING
-) -> Played:
+) -> SimulationResult:
     """Simulate a policy with the random numbers of `seed`."""
     simulation = Simulation(instance, copies, seed)
     for _ in range(settling):
-        simulation.step(checked(policy, simulation.state))
+        simulation.step(checked_action(policy, simulation.state))
     late, backlog_share, rows = 0, 0.0, []
     for _ in range(slots):
-        outcome = simulation.step(checked(policy, simulation.state))
+        outcome = simulation.step(checked_action(policy, simulation.state))
         rows.append(outcome.means())
         late += int(outcome.late.sum())
         backlog_share += float((outcome.backlog > 0.0).mean())
@@ -205,7 +205,7 @@ def play(
     power = averages.energy * instance.N / instance.constants.L_0
     table_cost = instance.beta * power + (1.0 - instance.beta) * 1e3 * averages.latency
     copy_rewards = np.mean([row["reward"] for row in rows], axis=0)
-    return Played(averages, power, late, copy_rewards, backlog_share / slots, table_cost)
+    return SimulationResult(averages, power, late, copy_rewards, backlog_share / slots, table_cost)
 
 
 def score(instance: Instance, seed: int, **size: int) -> tuple[float, float]:
@@ -214,21 +214,23 @@ def score(instance: Instance, seed: int, **size: int) -> tuple[float, float]:
     `size` is passed to `play`. Raises Refused if lookahead cannot be computed for the instance.
     """
     best = lookahead(instance)
-    low, high = (averaged(policy, instance, seed, **size)[0] for policy in (Uniform(seed), best))
+    low, high = (evaluate_policy(policy, instance, seed, **size)[0] for policy in (Uniform(seed), best))
     return low.reward, high.reward
 
 
-def averaged(policy: Policy, instance: Instance, seed: int, **size: int) -> tuple[Averages, Played | None]:
+def evaluate_policy(
+    policy: Policy, instance: Instance, seed: int, **size: int
+) -> tuple[Averages, SimulationResult | None]:
     """Return a policy's averages and the simulation that produced them, or None for it if the averages are exact."""
     if is_exact(instance):
-        return exactly(decisions(policy, instance), instance), None
+        return exact_averages(decisions(policy, instance), instance), None
     played = play(policy, instance, seed, **size)
     return played.averages, played
 
 
 def trace(policy: Policy, instance: Instance, seed: int, slots: int, path: Path) -> None:
     """Play `slots` slots of one system and write them to `path` in the trace format of privacy.md 2."""
-    arrays = _slots(lambda state: checked(policy, state), instance, seed, slots)
+    arrays = _slots(lambda state: checked_action(policy, state), instance, seed, slots)
     system = {"N": float(instance.N), "M": float(instance.M), "beta": instance.beta, "wP": instance.w_P}
     try:
         with path.open("wb") as file:
@@ -257,3 +259,7 @@ def _slots(decide: Callable[[State], Bits], instance: Instance, seed: int, count
         rows.append((state.D1, state.D0, x, state.g, simulation.step(x).reward, state.level))
     columns = zip(("D1", "D0", "x", "g", "reward", "q"), zip(*rows, strict=True), strict=True)
     return {name: np.concatenate(values).astype(np.float64) for name, values in columns}
+
+
+exactly = exact_averages  # released name
+Played = SimulationResult  # released name

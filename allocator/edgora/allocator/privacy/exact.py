@@ -25,7 +25,7 @@ from functools import cached_property, lru_cache
 
 import numpy as np
 
-from edgora.allocator.privacy.model import CHAIN, Bits, Floats, Instance, Ints, State, actions_to_bits
+from edgora.allocator.privacy.model import LOAD_TRANSITIONS, Bits, Floats, Instance, Ints, State, actions_to_bits
 from edgora.wire.errors import Refused
 
 __all__ = ["Averages", "Miner", "best_average", "miner", "relative_values"]
@@ -98,7 +98,7 @@ class Miner:
         self.reward = self.metrics["reward"]
         self.after = np.stack(after, axis=1)
         """Index of the afterstate of every state and action (S,A)."""
-        self.moves = np.kron([[c.sigma, 1.0 - c.sigma], [1.0 - c.sigma, c.sigma]], CHAIN)
+        self.moves = np.kron([[c.sigma, 1.0 - c.sigma], [1.0 - c.sigma, c.sigma]], LOAD_TRANSITIONS)
         """Transition matrix of the pair (g, level), with shape (6,6)."""
 
     def expect(self, values: Floats) -> Floats:

@@ -14,19 +14,26 @@ from itertools import product
 
 from edgora.allocator.goals.measured import Measured, Note, figure, timed
 from edgora.allocator.learn.bench import measure_environments
-from edgora.allocator.privacy.evaluation import Played, averaged, decisions, exactly, play, score
+from edgora.allocator.privacy.evaluation import (
+    SimulationResult,
+    decisions,
+    evaluate_policy,
+    exact_averages,
+    play,
+    score,
+)
 from edgora.allocator.privacy.exact import best_average, miner
 from edgora.allocator.privacy.model import make
 from edgora.allocator.privacy.policies import Myopic, lookahead
-from edgora.allocator.privacy.problem import solved
+from edgora.allocator.privacy.problem import solve_policy
 
-__all__ = ["SEEDS", "best_of_environment", "many", "measure", "one_miner", "planners"]
+__all__ = ["SEEDS", "best_of_environment", "many_miners", "measure", "one_miner", "planners"]
 
 _figure = partial(figure, "privacy")
 SEEDS = range(5)
 """Training seeds."""
 BETAS = (0.5, 0.8)
-EVALUATED = 1_000
+EVALUATION_SEED = 1_000
 """The seed for all evaluations. No training run uses it."""
 
 AVERAGES = {0.5: 4.246352, 0.8: 6.019745}
@@ -44,7 +51,7 @@ def measure(note: Note) -> Iterator[Measured]:
     yield from best_of_environment(note)
     yield from one_miner("afterstate", 10_000, "afterstate at 10,000 slots", 0.90, 5.0, note)
     yield from one_miner("ddqn-vec", 50_000, "ddqn-vec at 50,000 slots", 0.98, 20.0, note)
-    yield from many(note)
+    yield from many_miners(note)
     yield from one_miner("DRLO", 10_000, "DRLO as printed at 10,000 slots", 0.85, None, note)
 
 
@@ -53,7 +60,7 @@ def planners() -> Iterator[Measured]:
     errors = []
     for beta, average in AVERAGES.items():
         instance = make(beta=beta)
-        reward = exactly(decisions(solved("RVI", instance), instance), instance).reward
+        reward = exact_averages(decisions(solve_policy("RVI", instance), instance), instance).reward
         errors += [best_average(instance) - average, reward - average]
     tables = miner(make())
     values = tables.discounted(0.85)[0].reshape(tables.shape)
@@ -79,7 +86,7 @@ def one_miner(
         yield _figure(f"N=1 {name}", "longest training", longest_s, "s", limit_s)
 
 
-def many(note: Note) -> Iterator[Measured]:
+def many_miners(note: Note) -> Iterator[Measured]:
     """Compare ddqn-vec with lookahead, and afterstate with myopic, on systems of several miners."""
     worst_score, longest_s = _measure_learner("ddqn-vec", 40_000, (5, 10), 2, note)
     goal = "N = 5, 10: ddqn-vec at 40,000 slots"
@@ -88,10 +95,10 @@ def many(note: Note) -> Iterator[Measured]:
     gains = []
     for beta in BETAS:
         instance = make(N=5, M=2, beta=beta)
-        myopic, best = (play(policy, instance, EVALUATED) for policy in (Myopic(instance), lookahead(instance)))
+        myopic, best = (play(policy, instance, EVALUATION_SEED) for policy in (Myopic(instance), lookahead(instance)))
         for seed in SEEDS:
-            policy = solved("afterstate", instance, {"slots": 20_000, "copies": 20}, seed)
-            result = play(policy, instance, EVALUATED)
+            policy = solve_policy("afterstate", instance, {"slots": 20_000, "copies": 20}, seed)
+            result = play(policy, instance, EVALUATION_SEED)
             gain, error = _paired_gain(result, myopic)
             gains.append((gain / error, gain))
             comparison = f"myopic + {gain:.3f} (error {error:.3f}), lookahead {_paired_gain(result, best)[0]:+.3f}"
@@ -105,16 +112,19 @@ def _measure_learner(learner: str, slots: int, sizes: tuple[int, ...], streams: 
     scores, cpu_s = [], []
     for miners, beta in product(sizes, BETAS):
         instance = make(N=miners, M=streams, beta=beta)
-        low, high = score(instance, EVALUATED)
+        low, high = score(instance, EVALUATION_SEED)
         for seed in SEEDS:
-            policy, took_s = timed(solved, learner, instance, {"slots": slots}, seed)
+            policy, took_s = timed(solve_policy, learner, instance, {"slots": slots}, seed)
             cpu_s.append(took_s)
-            scores.append((averaged(policy, instance, EVALUATED)[0].reward - low) / (high - low))
+            scores.append((evaluate_policy(policy, instance, EVALUATION_SEED)[0].reward - low) / (high - low))
             note(f"{learner}, N={miners}, beta {beta:g}, seed {seed}: {scores[-1]:.4f} in {took_s:.1f} s")
     return min(scores), max(cpu_s)
 
 
-def _paired_gain(result: Played, baseline: Played) -> tuple[float, float]:
+def _paired_gain(result: SimulationResult, baseline: SimulationResult) -> tuple[float, float]:
     """Return the mean and the standard error of the paired reward differences. Both runs must use the same seed."""
     gain = result.copies - baseline.copies
     return float(gain.mean()), float(gain.std(ddof=1) / len(gain) ** 0.5)
+
+
+many = many_miners  # released name

@@ -25,10 +25,10 @@ from edgora.allocator.learn.intervals import mean, ratio
 from edgora.allocator.learn.problem import Evaluation, Note, Progress, Proposer, Stopped, Trained, Trial
 from edgora.allocator.learn.training import Run
 from edgora.allocator.privacy import evaluation
-from edgora.allocator.privacy.evaluation import Simulation, averaged, is_exact, score
+from edgora.allocator.privacy.evaluation import Simulation, evaluate_policy, is_exact, score
 from edgora.allocator.privacy.model import Constants, Instance, System, draw
 from edgora.allocator.privacy.policies import Policy
-from edgora.allocator.privacy.problem import LEARNERS, PRIVACY, SOLVERS, planned, solved
+from edgora.allocator.privacy.problem import LEARNERS, PRIVACY, SOLVERS, policy_of, solve_policy
 from edgora.allocator.privacy.solution import copies_of
 from edgora.allocator.privacy.trained import SHIPPED, load, shipped
 from edgora.allocator.privacy.training import Learner
@@ -87,7 +87,7 @@ class PrivacyLearning:
         scale: list[tuple[float, float]] = []
         exact = is_exact(instance)
         for seed in seeds[:1] if exact else seeds:
-            averages, run = averaged(player, instance, seed, **size)
+            averages, run = evaluate_policy(player, instance, seed, **size)
             rows.append({**averages.shown(), **({} if run is None else run.shown())})
             with suppress(Refused):
                 scale.append(score(instance, seed, **size))
@@ -152,12 +152,12 @@ def _resolve_policy(policy: str | Proposer, instance: Instance) -> tuple[str, Po
     if not isinstance(policy, str):
         name = f"{type(policy).__module__}:{type(policy).__qualname__}"
         try:
-            return name, planned(PRIVACY.foreign(policy.propose(instance, BUDGET_S), instance))
+            return name, policy_of(PRIVACY.foreign(policy.propose(instance, BUDGET_S), instance))
         except Exception as error:
             reason = error.detail if isinstance(error, Refused) else f"raised {type(error).__name__}: {error}"
             raise Refused(f"policy {name} {reason}", field="--policy") from error
     if policy in SOLVERS:
-        return policy, shipped(policy, instance) or solved(policy, instance, seed=instance.seed or 0)
+        return policy, shipped(policy, instance) or solve_policy(policy, instance, seed=instance.seed or 0)
     path = Path(policy)
     if not path.is_file():
         detail = f"no policy {policy!r}: use a policy.npz, module:object, or one of {', '.join(PRIVACY.solvers)}"

@@ -6,7 +6,7 @@ from edgora.allocator import registry
 from edgora.allocator.mining import Payoff, Seen
 from edgora.allocator.privacy.model import Instance, State, draw
 from edgora.allocator.privacy.policies import Policy
-from edgora.allocator.privacy.problem import LEARNERS, planned
+from edgora.allocator.privacy.problem import LEARNERS, policy_of
 from edgora.allocator.privacy.trained import shipped
 
 __all__ = ["MINERS", "PrivacyMiner", "PrivacyMiners"]
@@ -57,7 +57,7 @@ class PrivacyMiners:
         """
         instance = draw(0, {"beta": beta})
         pretrained = shipped(policy, instance) if policy in LEARNERS else None
-        player = pretrained or planned(registry.policy("privacy", policy).propose(instance, _BUDGET_S))
+        player = pretrained or policy_of(registry.policy("privacy", policy).propose(instance, _BUDGET_S))
         return PrivacyMiner(instance, player)
 
 

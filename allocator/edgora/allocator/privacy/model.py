@@ -24,7 +24,7 @@ from edgora.allocator.files import number, read_instance, read_settings, write_j
 from edgora.wire.errors import Refused
 
 __all__ = [
-    "CHAIN",
+    "LOAD_TRANSITIONS",
     "MAX_STREAMS",
     "Bits",
     "Constants",
@@ -40,10 +40,10 @@ __all__ = [
     "actions_to_bits",
     "draw",
     "dump",
+    "is_multiple",
     "load",
     "make",
-    "multiple",
-    "others",
+    "sum_of_others",
 ]
 
 Bits = Bools
@@ -54,7 +54,7 @@ def actions_to_bits(actions: Ints, M: int) -> Bits:
     return (actions[..., None] >> np.arange(M) & 1).astype(np.bool_)
 
 
-def others(values: Floats | Ints | Bits, *axes: int) -> Floats:
+def sum_of_others(values: Floats | Ints | Bits, *axes: int) -> Floats:
     """For each entry, return the sum of all other entries along `axes`."""
     sums: Floats = values.sum(axis=axes, keepdims=True) - values
     return sums
@@ -150,7 +150,7 @@ class Constants(Strict, frozen=True, kw_only=True, rename={"lambda_": "lambda"})
         return 0.5 * (self.D1_lo + self.D1_hi)
 
 
-def multiple(value: float, grid: float) -> bool:
+def is_multiple(value: float, grid: float) -> bool:
     """Whether `value` is a multiple of `grid`, up to rounding errors."""
     return abs(value / grid - round(value / grid)) < 1e-9
 
@@ -182,7 +182,7 @@ class Instance:
     @property
     def tabular(self) -> bool:
         """Whether every reachable buffer fill is one of 0, grid, ..., B. Tables are exact only in that case."""
-        return all(multiple(getattr(self.constants, name), self.constants.grid) for name in ("C", "B", "D1_lo"))
+        return all(is_multiple(getattr(self.constants, name), self.constants.grid) for name in ("C", "B", "D1_lo"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -254,14 +254,18 @@ class Model:
         """Return the cycles that the server needs for `kb` of data."""
         return 1000.0 * kb * self.constants.X
 
-    def waiting(self, state: State) -> Floats:
+    def queued_work(self, state: State) -> Floats:
         """Return the work already queued at the server when the slot starts, cycles (B,)."""
         return self._Q[state.level] + state.backlog
 
-    def left(self, kb: Floats) -> Floats:
+    waiting = queued_work  # released name
+
+    def buffer_after(self, kb: Floats) -> Floats:
         """Return the data that stay in the buffer if the device processes a stream of `kb` itself, kb."""
         c = self.constants
         return kb - np.maximum(np.minimum(kb, c.C), kb - c.B)
+
+    left = buffer_after  # released name
 
     def slot(self, state: State, x: Bits | Ints) -> SlotResult:
         """Compute the result of offloading the streams where x is 1."""
@@ -271,26 +275,28 @@ class Model:
         good = state.g == 1
         # Server: upload, wait in random order, processing.
         work = np.where(offloaded, bits * c.X, 0.0)
-        wait = (self.waiting(state)[:, None, None] + 0.5 * others(work, 1, 2)) / c.F
+        wait = (self.queued_work(state)[:, None, None] + 0.5 * sum_of_others(work, 1, 2)) / c.F
         upload = bits / np.where(good, c.r_1, c.r_0)[:, :, None]
         processing = bits * (c.X / c.F)
         # Device: data that overflow the buffer are processed at once, so nothing is lost.
-        buffered = np.where(offloaded, 0.0, self.left(kb))
+        buffered = np.where(offloaded, 0.0, self.buffer_after(kb))
         local_bits = np.where(offloaded, 0.0, bits)
         E = np.where(offloaded, c.P_M * upload + c.P_srv * processing + c.P_C * wait, 1000.0 * (kb - buffered) * c.e_l)
-        L = np.where(offloaded, upload + wait + processing, (bits + 0.5 * others(local_bits, 2)) * c.t_l)
+        L = np.where(offloaded, upload + wait + processing, (bits + 0.5 * sum_of_others(local_bits, 2)) * c.t_l)
         P = self.privacy(state, offloaded)
         cost = self.energy_price * E.sum(axis=2) + self.latency_price * L.sum(axis=2)
         total_work = work.sum(axis=(1, 2))
         reward, backlog = self.instance.w_P * P - cost, np.maximum(0.0, state.backlog + total_work - c.F)
         return SlotResult(E, L, P, cost, reward, buffered, backlog, late=(c.tau < L).sum(axis=(1, 2)))
 
-    def caused(self, state: State, x: Bits | Ints) -> Floats:
+    def imposed_cost(self, state: State, x: Bits | Ints) -> Floats:
         """Return the cost that each miner's offloading imposes on the other miners by making them wait (B,N)."""
         offloaded = np.asarray(x, dtype=np.bool_)
         own_work = (self.work(state.D0 + state.D1) * offloaded).sum(axis=2)
-        cost: Floats = 0.5 * self.wait_price * own_work * others(offloaded.sum(axis=2), 1)
+        cost: Floats = 0.5 * self.wait_price * own_work * sum_of_others(offloaded.sum(axis=2), 1)
         return cost
+
+    caused = imposed_cost  # released name
 
     def privacy(self, state: State, off: Bits) -> Floats:
         """Return each miner's privacy (B,N): usage privacy on a good channel, location privacy on a bad one."""
@@ -309,7 +315,7 @@ MAX_STREAMS = 100_000
 MAX_GRID = 10_000
 """Upper limit on the number of possible sizes of new data."""
 
-CHAIN = ((0.9, 0.1, 0.0), (0.2, 0.6, 0.2), (0.0, 0.3, 0.7))
+LOAD_TRANSITIONS = ((0.9, 0.1, 0.0), (0.2, 0.6, 0.2), (0.0, 0.3, 0.7))
 """Transition matrix of the Markov chain for the server's background load level (privacy.md 2)."""
 
 _DEFAULT_SIZES_KB = {"C": 100.0, "B": 300.0, "D1_lo": 50.0, "D1_hi": 150.0, "grid": 10.0}
@@ -369,7 +375,7 @@ def make(seed: int | None = None, *, params: Mapping[str, object] | None = None,
     c = read_settings({**sizes, **overrides}, Constants, "privacy instance")
     if c.D1_hi < c.D1_lo:
         raise Refused(f"D1_hi is {c.D1_hi:g}: must be at least D1_lo, {c.D1_lo:g}", field="D1_hi")
-    if c.K > MAX_GRID or not multiple(c.D1_hi - c.D1_lo, c.grid):
+    if c.K > MAX_GRID or not is_multiple(c.D1_hi - c.D1_lo, c.grid):
         detail = f"grid is {c.grid:g}: D1_hi - D1_lo must be a whole number of steps, at most {MAX_GRID}"
         raise Refused(detail, field="grid")
     explicit = Params(**{name: value for name, value in msgspec.to_builtins(c).items() if name in overrides})
@@ -395,3 +401,6 @@ def dump(instance: Instance) -> bytes:
     """Serialise the instance to JSON. `load` restores bit-identical values."""
     system = {name: getattr(instance, name) for name in ("seed", "params", *System.__struct_fields__)}
     return write_json({"problem": "privacy", "version": 1, **system})
+
+
+CHAIN = LOAD_TRANSITIONS  # released name

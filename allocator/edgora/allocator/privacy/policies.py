@@ -50,7 +50,7 @@ __all__ = [
     "Stakes",
     "Table",
     "Uniform",
-    "flips",
+    "best_response",
     "lookahead",
     "own_rewards",
     "stakes",
@@ -83,7 +83,7 @@ class Stakes:
     joint: Floats | None = None
     """Additional value of each of a miner's actions (B,N,2^M)."""
 
-    def of(self, i: int) -> "Stakes":
+    def for_miner(self, i: int) -> "Stakes":
         """Return the stakes of miner i only."""
         arrays = {name: getattr(self, name) for name in ("stay", "gain", "work", "bits", "joint")}
         return replace(self, **{name: array[:, i : i + 1] for name, array in arrays.items() if array is not None})
@@ -126,7 +126,7 @@ def own_rewards(slot: Stakes) -> Floats:
     return rewards
 
 
-def flips(slot: Stakes) -> Bits:
+def best_response(slot: Stakes) -> Bits:
     """Find a joint decision by iterated best response: starting from x = 0, the miners optimise in turn.
 
     A miner optimises its streams four at a time. So the result is optimal for a single miner with up to four streams.
@@ -136,7 +136,7 @@ def flips(slot: Stakes) -> Bits:
     for _ in range(SWEEPS):
         before = x.copy()
         for i in range(N):
-            own_stakes, own_x = slot.of(i), x[:, i : i + 1].copy()
+            own_stakes, own_x = slot.for_miner(i), x[:, i : i + 1].copy()
             x[:, i] = False
             others_load = x.sum(axis=(1, 2))[:, None], (slot.work * x).sum(axis=(1, 2))[:, None]
             for first in range(0, M, MAX_JOINT):
@@ -216,7 +216,7 @@ class Myopic:
         self._model = instance.model
 
     def act(self, state: State) -> Bits:
-        return flips(stakes(self._model, state))
+        return best_response(stakes(self._model, state))
 
 
 class Planned:
@@ -232,12 +232,12 @@ class Planned:
 
     def act(self, state: State) -> Bits:
         M, model = self._instance.M, self._instance.model
-        next_fill = self._instance.constants.steps(model.left(state.D0 + state.D1))
+        next_fill = self._instance.constants.steps(model.buffer_after(state.D0 + state.D1))
         joint = [
             self._U[(*np.moveaxis(np.where(x, 0, next_fill), 2, 0), state.g, state.level[:, None])]
             for x in actions_to_bits(np.arange(2**M), M)
         ]
-        return flips(replace(stakes(model, state), joint=np.stack(joint, axis=2)))
+        return best_response(replace(stakes(model, state), joint=np.stack(joint, axis=2)))
 
 
 def lookahead(instance: Instance) -> Planned:
@@ -328,3 +328,6 @@ RULES: Mapping[str, type[Rule]] = {
     "lookahead": Lookahead,
 }
 """The solvers that need no training, by name. They compute their policy from the instance."""
+
+
+flips = best_response  # released name

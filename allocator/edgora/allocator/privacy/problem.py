@@ -8,13 +8,13 @@ from typing import Any
 from edgora.allocator.arrays import Settings
 from edgora.allocator.privacy import model
 from edgora.allocator.privacy import solution as solutions
-from edgora.allocator.privacy.evaluation import Simulation, checked, trace
+from edgora.allocator.privacy.evaluation import Simulation, checked_action, trace
 from edgora.allocator.privacy.model import Instance
 from edgora.allocator.privacy.policies import RULES, Constant, Plan, Policy, Rule, Table
 from edgora.allocator.solvers import Found, Search, Traced, TracedProblem
 from edgora.wire.errors import Refused
 
-__all__ = ["LEARNERS", "PRIVACY", "RULES", "SOLVERS", "PrivacyProblem", "Solver", "planned", "solved"]
+__all__ = ["LEARNERS", "PRIVACY", "RULES", "SOLVERS", "PrivacyProblem", "Solver", "policy_of", "solve_policy"]
 
 _PACKAGE = "edgora.allocator.privacy"
 LEARNERS: Mapping[str, str] = {
@@ -41,7 +41,7 @@ class PrivacyProblem(TracedProblem):
         found: Found = solver.solver.solve(system, search)
         if solver.trace is None:
             return found
-        trace(planned(found), system, system.seed or 0, system.slots, solver.trace)
+        trace(policy_of(found), system, system.seed or 0, system.slots, solver.trace)
         return replace(found, info={**found.info, "trace": str(solver.trace)})
 
     def nothing(self, instance: object) -> Found:  # noqa: ARG002  # any instance's
@@ -65,7 +65,7 @@ class PrivacyProblem(TracedProblem):
         elif hasattr(answer, "policy"):
             answer = answer.policy
         if isinstance(answer, Policy):
-            checked(answer, Simulation(system, 1, 0).state)
+            checked_action(answer, Simulation(system, 1, 0).state)
             return Found(Plan(answer))
         if system.M == 1:
             with suppress(Refused):
@@ -74,15 +74,18 @@ class PrivacyProblem(TracedProblem):
         raise Refused(detail, field="policy")
 
 
-def solved(solver: str, instance: Instance, settings: Settings | None = None, seed: int = 0) -> Policy:
+def solve_policy(solver: str, instance: Instance, settings: Settings | None = None, seed: int = 0) -> Policy:
     """Run the named solver and return its policy."""
-    return planned(PRIVACY.search(PRIVACY.solver(solver, settings or {}), instance, Search(seed)))
+    return policy_of(PRIVACY.search(PRIVACY.solver(solver, settings or {}), instance, Search(seed)))
 
 
-def planned(found: Found) -> Policy:
+def policy_of(found: Found) -> Policy:
     """Extract the policy from a solver's result."""
     assert isinstance(found.plan, Plan)
     return found.plan.policy
 
 
 PRIVACY = PrivacyProblem()
+
+
+planned = policy_of  # released name

@@ -57,23 +57,23 @@ class QAgent(Agent):
     def step(self, slot: int) -> None:
         c, Q, state = self.instance.constants, self.table.Q, self.simulation.state
         # Observe, choose epsilon-greedily, and play the slot.
-        index, x = self.table.places(state), self.table.act(state)
+        index, x = self.table.indices(state), self.table.act(state)
         explores = self.rng.random(x.shape) < self.epsilon(slot)
         x = np.where(explores, self.rng.random(x.shape) < 0.5, x)
         outcome = self.play(x)
         # Update each stream's cell, using its miner's reward / M.
-        max_q = Q[self.table.places(self.simulation.state)].max(axis=-1)
-        next_value = self.follows(max_q, (c.steps(outcome.D0), index[2]))
-        target = self.worth(outcome)[:, :, None] / self.instance.M + c.gamma * next_value
+        max_q = Q[self.table.indices(self.simulation.state)].max(axis=-1)
+        next_value = self.bootstrap_value(max_q, (c.steps(outcome.D0), index[2]))
+        target = self.training_reward(outcome)[:, :, None] / self.instance.M + c.gamma * next_value
         cell = (*index, x.astype(np.int64))
         np.add.at(Q, cell, self.options.alpha * (target - Q[cell]))
         self.updates += 1
 
-    def worth(self, outcome: SlotResult) -> Floats:
+    def training_reward(self, outcome: SlotResult) -> Floats:
         """Return the reward that each miner learns from (B,N)."""
         return outcome.reward
 
-    def follows(self, best: Floats, _left: tuple[Ints, Ints]) -> Floats:
+    def bootstrap_value(self, best: Floats, _left: tuple[Ints, Ints]) -> Floats:
         """Return the bootstrap value for each stream's target (B,N,M).
 
         `best` is max Q of the next state. `_left` indexes the post-decision state: remaining buffer and channel.
@@ -120,7 +120,7 @@ class _RlPrivacyAgent(QAgent):
             self.sums.clear()
         super().step(slot)
 
-    def follows(self, best: Floats, left: tuple[Ints, Ints]) -> Floats:
+    def bootstrap_value(self, best: Floats, left: tuple[Ints, Ints]) -> Floats:
         np.add.at(self._U, left, self.options.alpha * (best - self._U[left]))
         return self._U[left]
 
@@ -149,7 +149,7 @@ class _CmdpAgent(QAgent):
         self._floor = default_floor(self.instance) if floor is None else floor
         self._multiplier = self.tables["multiplier"] = np.array(self.options.multiplier_first)
 
-    def worth(self, outcome: SlotResult) -> Floats:
+    def training_reward(self, outcome: SlotResult) -> Floats:
         reward: Floats = self._multiplier * outcome.P - outcome.cost
         new_multiplier = self._multiplier + self.options.multiplier_step * (self._floor - outcome.P.mean())
         self._multiplier[...] = max(0.0, new_multiplier)

@@ -18,11 +18,11 @@ from typing import NamedTuple
 import numpy as np
 
 from edgora.allocator.learn.problem import Progress, never
-from edgora.allocator.privacy.evaluation import decisions, exactly, play, score
+from edgora.allocator.privacy.evaluation import decisions, exact_averages, play, score
 from edgora.allocator.privacy.exact import miner
 from edgora.allocator.privacy.learning import LEARNING
 from edgora.allocator.privacy.model import Instance, Params, make
-from edgora.allocator.privacy.problem import solved
+from edgora.allocator.privacy.problem import solve_policy
 from edgora.allocator.privacy.qlearning import FLOOR_SHARE, cheapest
 from edgora.allocator.reproduce.item import Note, Printed, Reproduction, Setting, lines
 
@@ -94,7 +94,7 @@ def _evaluate_algorithms(item: str, systems: Iterable[Instance], setting: Settin
             if name == "afterstate":
                 options["copies"] = 20
             size = (32, 60, 60) if setting.quick else (128, 250 if instance.N > 1 else 800, 100)
-            run = play(solved(name, instance, options), instance, 1_000, *size)  # no training uses this seed
+            run = play(solve_policy(name, instance, options), instance, 1_000, *size)  # no training uses this seed
             means = (run.power, 1e3 * run.averages.latency, run.table_cost, run.averages.cost)
             rows.append(Row(instance.N, instance.M, name, *means))
     return rows
@@ -221,9 +221,9 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
         note(f"privacy.fig7: {kb} kb")
         averages = {"RVI": tables.averages(tables.table(tables.greedy(tables.best[1], 1.0)))}
         for name, pretraining in (("DRLO", {}), ("RL-privacy", {"past_slots": slots})):
-            policy = solved(name, instance, {"slots": slots, "log_every": slots, **pretraining})
-            averages[name] = exactly(decisions(policy, instance), instance)
-        averages["CMDP"] = exactly(cheapest(tables, FLOOR_SHARE * averages["DRLO"].privacy)[0], instance)
+            policy = solve_policy(name, instance, {"slots": slots, "log_every": slots, **pretraining})
+            averages[name] = exact_averages(decisions(policy, instance), instance)
+        averages["CMDP"] = exact_averages(cheapest(tables, FLOOR_SHARE * averages["DRLO"].privacy)[0], instance)
         for name, result in averages.items():
             rows.append((kb, name, result.privacy, result.cost, result.reward))
             curves.setdefault(name, []).append((kb, result.privacy))

@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import Literal
 
 from edgora.allocator import claims
-from edgora.allocator.claims import dump, wrong
+from edgora.allocator.claims import check_claim, dump
 from edgora.allocator.files import read_json
 from edgora.allocator.privacy import evaluation
-from edgora.allocator.privacy.evaluation import averaged, decisions, is_exact, verify_trace
+from edgora.allocator.privacy.evaluation import decisions, evaluate_policy, is_exact, verify_trace
 from edgora.allocator.privacy.exact import best_average
 from edgora.allocator.privacy.model import Instance
 from edgora.allocator.privacy.policies import RULES, Plan, Policy, Table
@@ -114,7 +114,7 @@ def score(instance: Instance, solution: Solution) -> Score:
     problems = [] if policy else [no_policy]
     recomputed = metrics if solution.bound is None else {**metrics, "bound": _bound(instance)}
     for name, value in recomputed.items():
-        problems += wrong(name, getattr(solution, name), value, _TOLERANCE, absolute=_TOLERANCE)
+        problems += check_claim(name, getattr(solution, name), value, _TOLERANCE, absolute=_TOLERANCE)
     if solution.trace is not None and Path(solution.trace).is_file():
         difference = verify_trace(Path(solution.trace), instance)
         if difference > _TOLERANCE:
@@ -135,7 +135,7 @@ def score(instance: Instance, solution: Solution) -> Score:
 def _evaluate(instance: Instance, policy: Policy) -> tuple[dict[str, float | None], dict[str, object]]:
     """Evaluate the policy. Return the numbers for the solution, and a description of the evaluation method."""
     seed, copies = instance.seed or 0, copies_of(instance)
-    averages, simulation = averaged(policy, instance, seed, copies=copies)
+    averages, simulation = evaluate_policy(policy, instance, seed, copies=copies)
     method: dict[str, object] = {"method": "exact"}
     if simulation is not None:
         method = {

@@ -32,7 +32,7 @@ from numpy.typing import NDArray
 from edgora.allocator.learn import network
 from edgora.allocator.learn.network import Arrays, Perceptron, read
 from edgora.allocator.privacy.model import Bits, Floats, Instance, Ints, State, actions_to_bits
-from edgora.allocator.privacy.policies import MAX_JOINT, Policy, flips, own_rewards, stakes
+from edgora.allocator.privacy.policies import MAX_JOINT, Policy, best_response, own_rewards, stakes
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -43,11 +43,11 @@ __all__ = [
     "Streams",
     "actions_to_bits",
     "bounds",
+    "build_policy",
     "features",
     "header",
-    "known",
+    "known_rewards",
     "load",
-    "of",
     "packed",
     "shipped",
     "unpacked",
@@ -104,7 +104,7 @@ class Network:
         M = self._instance.M
         values = self._perceptron(features(state, self._instance))
         if self._scale:
-            values = values + self._scale * known(state, self._instance)
+            values = values + self._scale * known_rewards(state, self._instance)
         elif M > MAX_JOINT:
             heads = values.reshape(*state.D1.shape, 2)
             return heads[..., 1] > heads[..., 0]
@@ -114,7 +114,7 @@ class Network:
 Residual = Network  # released name
 
 
-def known(state: State, instance: Instance) -> Floats32:
+def known_rewards(state: State, instance: Instance) -> Floats32:
     """Return the reward of each miner's actions, ignoring the other miners (B,N,2^M). It is known before acting."""
     return own_rewards(stakes(instance.model, state)).astype(np.float32)
 
@@ -126,13 +126,15 @@ class Streams:
         self._constants = c = instance.constants
         self.Q = _checked_table(instance, Q, *((c.K, c.buffers, 2, levels, 2) for levels in (1, 3)))
 
-    def places(self, state: State) -> tuple[Ints, Ints, Ints, Ints]:
+    def indices(self, state: State) -> tuple[Ints, Ints, Ints, Ints]:
         """Return each stream's index into the Q-table."""
         c, level = self._constants, state.level if self.Q.shape[3] == 3 else np.zeros_like(state.level)
         return c.steps(state.D1 - c.D1_lo), c.steps(state.D0), state.g[:, :, None], level[:, None, None]
 
+    places = indices  # released name
+
     def act(self, state: State) -> Bits:
-        values = self.Q[self.places(state)]
+        values = self.Q[self.indices(state)]
         return values[..., 1] > values[..., 0]
 
 
@@ -144,11 +146,11 @@ class Afterstate:
 
     def act(self, state: State) -> Bits:
         model = self._instance.model
-        next_fill = self._instance.constants.steps(model.left(state.D0 + state.D1))
+        next_fill = self._instance.constants.steps(model.buffer_after(state.D0 + state.D1))
         g, level = state.g[:, :, None], state.level[:, None, None]
         slot = stakes(model, state)
         slot = replace(slot, gain=slot.gain + self.W[0, g, level] - self.W[next_fill, g, level])
-        return flips(slot)
+        return best_response(slot)
 
 
 def _checked_table(instance: Instance, table: Floats | None, *shapes: tuple[int, ...]) -> Floats:
@@ -174,7 +176,7 @@ def header(kind: str, instance: Instance, **extra: object) -> dict[str, object]:
     }
 
 
-def of(arrays: Arrays, head: Mapping[str, object], instance: Instance) -> Policy:
+def build_policy(arrays: Arrays, head: Mapping[str, object], instance: Instance) -> Policy:
     """Build the policy from a file's arrays and header. Raises Refused if it does not fit the instance."""
     if head.get("problem") != "privacy":
         raise Refused(f"policy: is of problem {head.get('problem')!r}, not of privacy", field="policy")
@@ -203,7 +205,7 @@ def shipped(algo: str, instance: Instance) -> Policy | None:
 def load(path: Path, instance: Instance) -> tuple[Policy, dict[str, Any]]:
     """Load a policy file. Return the policy and the header. Raises Refused."""
     arrays, head = read(path, "policy")
-    return of(arrays, head, instance), head
+    return build_policy(arrays, head, instance), head
 
 
 def packed(arrays: Arrays, head: Mapping[str, object]) -> str:
@@ -213,4 +215,8 @@ def packed(arrays: Arrays, head: Mapping[str, object]) -> str:
 
 def unpacked(text: str, instance: Instance) -> Policy:
     """Decode the output of `packed` into a policy. Raises Refused."""
-    return of(*network.unpacked(text, "info.weights"), instance)
+    return build_policy(*network.unpacked(text, "info.weights"), instance)
+
+
+known = known_rewards  # released name
+of = build_policy  # released name

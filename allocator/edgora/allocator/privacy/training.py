@@ -15,17 +15,17 @@ from edgora.allocator.learn import training
 from edgora.allocator.learn.network import Arrays
 from edgora.allocator.learn.problem import Progress
 from edgora.allocator.learn.training import Linear, Run, Tables
-from edgora.allocator.privacy.evaluation import Simulation, decisions, exactly, is_exact
+from edgora.allocator.privacy.evaluation import Simulation, decisions, exact_averages, is_exact
 from edgora.allocator.privacy.model import Bits, Instance, SlotResult
 from edgora.allocator.privacy.policies import Plan, Policy
-from edgora.allocator.privacy.trained import header, of
+from edgora.allocator.privacy.trained import build_policy, header
 from edgora.allocator.solvers import Found, Options, Search, Status
 
-__all__ = ["WATCHED", "Agent", "Explorer", "Learner", "Rate", "learned", "watch"]
+__all__ = ["EVALUATION_INTERVAL", "Agent", "Explorer", "Learner", "Rate", "evaluate_greedy", "learned"]
 
 Rate = Annotated[float, msgspec.Meta(gt=0, le=1)]
 
-WATCHED = 500
+EVALUATION_INTERVAL = 500
 """Slots between two exact evaluations of the greedy policy, for the learning curves (reproductions.md)."""
 
 
@@ -63,8 +63,10 @@ class Agent(training.Agent):
 
     def figures(self, before: int, slot: int) -> dict[str, float]:
         metrics = super().figures(before, slot)
-        if slot // WATCHED > before // WATCHED:
-            metrics |= watch(of(self.learned(), self.options.head(self.instance), self.instance), self.instance)
+        if slot // EVALUATION_INTERVAL > before // EVALUATION_INTERVAL:
+            metrics |= evaluate_greedy(
+                build_policy(self.learned(), self.options.head(self.instance), self.instance), self.instance
+            )
         return metrics
 
 
@@ -110,7 +112,9 @@ class Learner(Options, frozen=True):
         policy_header = {**self.head(instance), "algo": self.algo}
         info = {"slots": trained.slots, "updates": trained.updates}
         status: Status = "done" if run.finished else search.status()
-        return Found(Plan(of(arrays, policy_header, instance), arrays, policy_header), status=status, info=info)
+        return Found(
+            Plan(build_policy(arrays, policy_header, instance), arrays, policy_header), status=status, info=info
+        )
 
 
 class Explorer(Learner, frozen=True):
@@ -125,6 +129,10 @@ class Explorer(Learner, frozen=True):
 learned = Learner.solve  # released name
 
 
-def watch(policy: Policy, instance: Instance) -> dict[str, float]:
+def evaluate_greedy(policy: Policy, instance: Instance) -> dict[str, float]:
     """Return the policy's exact average reward under the key `greedy`, or {} if it cannot be evaluated exactly."""
-    return {"greedy": exactly(decisions(policy, instance), instance).reward} if is_exact(instance) else {}
+    return {"greedy": exact_averages(decisions(policy, instance), instance).reward} if is_exact(instance) else {}
+
+
+WATCHED = EVALUATION_INTERVAL  # released name
+watch = evaluate_greedy  # released name

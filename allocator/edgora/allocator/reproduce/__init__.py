@@ -8,9 +8,9 @@ from the files committed in allocator/experiments/results.
 
 from typing import TYPE_CHECKING
 
-from edgora.allocator.reproduce.item import Make, Printed, Reproduction, Setting, every, items, reproduce
+from edgora.allocator.reproduce.item import Make, Printed, Reproduction, Setting, all_items, items, reproduce
 
-__all__ = ["Make", "Printed", "Reproduction", "Setting", "every", "items", "reproduce"]
+__all__ = ["Make", "Printed", "Reproduction", "Setting", "all_items", "items", "reproduce"]
 
 if not TYPE_CHECKING:
 

@@ -31,8 +31,8 @@ __all__ = [
     "Rows",
     "Setting",
     "Spread",
-    "drawn",
-    "every",
+    "all_items",
+    "convergence_index",
     "figure",
     "items",
     "lines",
@@ -40,9 +40,9 @@ __all__ = [
     "make_folder",
     "reproduce",
     "reproduce_all",
-    "settled",
+    "save_figure",
     "spread",
-    "written",
+    "write_files",
 ]
 
 
@@ -110,7 +110,7 @@ class Document(msgspec.Struct, frozen=True, kw_only=True):
     files: Sequence[str] = ()
 
 
-def every() -> list[str]:
+def all_items() -> list[str]:
     """Return the names of all items, such as `mta.fig2`."""
     return [f"{name}.{item}" for name in papers.offering("items") for item in papers.paper(name).items]
 
@@ -119,11 +119,11 @@ def items(asked: str) -> list[str]:
     """Expand a name such as "mta.fig2", "mta", "mta.all" or "all" into item names. Raises NotFound."""
     paper = asked.partition(".")[0]
     if asked == "all":
-        return every()
+        return all_items()
     paper_items = [f"{paper}.{name}" for name in papers.paper(paper, "item").items] if paper in papers.names() else []
     chosen = [item for item in paper_items if asked in {item, paper, f"{paper}.all"}]
     if not chosen:
-        names = ", ".join((*every(), "all"))
+        names = ", ".join((*all_items(), "all"))
         raise NotFound(f"nothing to reproduce is called {asked!r}: use one of {names}", field="item")
     return chosen
 
@@ -149,7 +149,7 @@ def reproduce(item: str, out: Path, setting: Setting, note: Note) -> Document:
         cpu_s=round(cpu, 2),
         wall_s=round(wall, 2),
         machine=machine(),
-        files=[*written(out, item, result.columns, result.rows, result.figure), f"{item}.json"],
+        files=[*write_files(out, item, result.columns, result.rows, result.figure), f"{item}.json"],
     )
     (out / f"{item}.json").write_bytes(msgspec.json.format(msgspec.json.encode(document)) + b"\n")
     return document
@@ -194,7 +194,7 @@ def machine() -> str:
     return f"{os.cpu_count()} cores {platform.machine()}, Python {platform.python_version()}"
 
 
-def written(out: Path, name: str, columns: Sequence[str], rows: Sequence[Sequence[Cell]], figure: Any) -> list[str]:
+def write_files(out: Path, name: str, columns: Sequence[str], rows: Sequence[Sequence[Cell]], figure: Any) -> list[str]:
     """Write the rows as NAME.csv and the plot as NAME.png and NAME.svg. Return the file names."""
     with (out / f"{name}.csv").open("w", encoding="utf-8") as file:
         writer = csv.writer(file, lineterminator="\n")
@@ -202,10 +202,10 @@ def written(out: Path, name: str, columns: Sequence[str], rows: Sequence[Sequenc
         for row in rows:
             cells = [value for _, value in zip(columns, row, strict=True)]  # zip checks the length of the row
             writer.writerow(["" if c is None else f"{c:.10g}" if isinstance(c, float) else c for c in cells])
-    return [f"{name}.csv", *drawn(out, name, figure)]
+    return [f"{name}.csv", *save_figure(out, name, figure)]
 
 
-def drawn(out: Path, name: str, figure: Any) -> list[str]:
+def save_figure(out: Path, name: str, figure: Any) -> list[str]:
     """Write the plot as NAME.png and NAME.svg. Return the file names."""
     png, svg = f"{name}.png", f"{name}.svg"
     buffer = io.BytesIO()
@@ -267,7 +267,7 @@ def spread(values: Sequence[float], digits: tuple[str, str] = (".2f", ".2f")) ->
     return Spread(interval.mean, half, min(values), max(values), text)
 
 
-def settled(values: Sequence[float]) -> int:
+def convergence_index(values: Sequence[float]) -> int:
     """Return the first index from which all values stay within 1 % of the last value."""
     last = values[-1]
     return max((k for k, value in enumerate(values) if abs(value - last) > 0.01 * abs(last)), default=-1) + 1

@@ -51,7 +51,7 @@ class Live(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     problems: Sequence[str] = ()
     """The problems that the runs reported, without duplicates."""
 
-    def told(self) -> str:
+    def summary(self) -> str:
         """Summarise the last column in one line, or return `none` if nothing was measured.
 
         The line gives the measured range, the range that the model predicts, and whether the measurements follow the

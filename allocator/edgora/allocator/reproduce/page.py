@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 
 from edgora.allocator.learn.problem import Statistic
-from edgora.allocator.reproduce.item import Document, every
+from edgora.allocator.reproduce.item import Document, all_items
 from edgora.allocator.reproduce.live import Live, shown
 
 __all__ = ["main", "page"]
@@ -37,14 +37,14 @@ paper's network would. Times are wall time, whatever else the machine did.
 def page(results: Path) -> str:
     """Return the page as Markdown. Items without a committed result are listed as missing at the end."""
     index, sections, missing = [], [], []
-    for item in every():
+    for item in all_items():
         path, live_path = results / f"{item}.json", results / f"{item}.live.json"
         if not path.exists():
             missing.append(item)
             continue
         result = msgspec.json.decode(path.read_bytes(), type=Document)
         live = msgspec.json.decode(live_path.read_bytes(), type=Live) if live_path.exists() else None
-        summary = "not measured yet" if live is None else live.told()
+        summary = "not measured yet" if live is None else live.summary()
         index.append(f"| [{item}](#{_anchor(result)}) | {result.title} | {summary} |")
         sections.append(_section(result, live))
     if missing:

@@ -1,7 +1,7 @@
 """Local search over associations, guided by Lagrange multipliers (tcr.md 4, F8).
 
 Users are coupled only through the system delay T, the trust-cost ratio y, and the multipliers of each server's three
-budgets. With these fixed at the values of the incumbent (the best association so far), `alone` solves each user's
+budgets. With these fixed at the values of the incumbent (the best association so far), `solve_subproblems` solves each user's
 subproblem on its strongest servers. The differences between these values rank all moves almost as well as exact solves
 would. The top moves are then solved in one batch: single moves, swaps of two users, and bundles that move many users at
 once. The best result becomes the incumbent.
@@ -15,7 +15,7 @@ import numpy as np
 from edgora.allocator.solvers import Found, Search
 from edgora.allocator.tcr.instance import Instance
 from edgora.allocator.tcr.model import Decision
-from edgora.allocator.tcr.resources import COLD, FINAL, Points, alone, decision, inside, settle
+from edgora.allocator.tcr.resources import COLD, FINAL, Points, decision, inside, settle, solve_subproblems
 from edgora.allocator.tcr.terms import FU, G1, G2, PS, PU, B, Floats, Ints, joined
 
 __all__ = ["Climb"]
@@ -62,7 +62,7 @@ class Climb:
             self.objectives.append(self.value)
             self.search.keep(Found(chosen, status="interrupted"), self.value)
 
-    def settled(self, assoc: Ints, x: Floats | None = None, *, mu: float = COLD, final: float = _TRIAL_MU) -> Points:
+    def optimise(self, assoc: Ints, x: Floats | None = None, *, mu: float = COLD, final: float = _TRIAL_MU) -> Points:
         """Optimise the resources of the associations in batches, and offer the best point of each batch.
 
         If time runs out, the result holds only the batches that were started. The first batch always runs.
@@ -81,6 +81,8 @@ class Climb:
                 break
         return joined(results, 0)
 
+    settled = optimise  # released name
+
     def start(self) -> Ints:
         """Return an initial association: assign users greedily by gain, with a cap on the users per server."""
         inst = self.instance
@@ -96,7 +98,7 @@ class Climb:
         """Improve `point`, which holds one association, until no move helps or time runs out."""
         while not self.search.over():
             trials = self._moves(point.assoc[0], self._gains(point))
-            better = self._improvement(point, self.settled(trials)) if len(trials) else None
+            better = self._improvement(point, self.optimise(trials)) if len(trials) else None
             if better is None:
                 break
             point = better
@@ -121,7 +123,7 @@ class Climb:
         for row, value in ((FU, -0.05), (PU, -0.05), (G1, -1.2), (G2, -1.2), (B, -0.7), (PS, -2.3)):
             x[row, moved] = value
         tau, y, prices = float(point.tau[0]) + _SLACK, float(point.value[0]), point.prices[0][:, servers.ravel()]
-        values = alone(inst, users, servers.ravel(), x, tau=tau, y=y, rent=prices, mu=0.02, final=1e-3)
+        values = solve_subproblems(inst, users, servers.ravel(), x, tau=tau, y=y, rent=prices, mu=0.02, final=1e-3)
         values = values.reshape(servers.shape)
         gains = np.full((inst.N, inst.M), -np.inf)
         np.put_along_axis(gains, self._candidates, values[:, :-1] - values[:, -1:], axis=1)
@@ -168,7 +170,7 @@ class Climb:
             x = self._mode_starts(point)
             if not len(x):
                 break
-            better = self._improvement(point, self.settled(np.repeat(point.assoc, len(x), axis=0), x, mu=_MODE_MU))
+            better = self._improvement(point, self.optimise(np.repeat(point.assoc, len(x), axis=0), x, mu=_MODE_MU))
             if better is None:
                 break
             point = better
@@ -189,7 +191,7 @@ class Climb:
 
     def finish(self, point: Points) -> None:
         """Solve `point` to full accuracy by a warm start."""
-        self.settled(point.assoc, inside(point.x), mu=_TRIAL_MU, final=FINAL)
+        self.optimise(point.assoc, inside(point.x), mu=_TRIAL_MU, final=FINAL)
 
 
 def _top_entries(table: Floats, count: int) -> list[tuple[int, int]]:

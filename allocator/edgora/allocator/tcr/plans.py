@@ -6,11 +6,11 @@ from typing import Any
 
 import numpy as np
 
-from edgora.allocator.arrays import decided
+from edgora.allocator.arrays import read_decision
 from edgora.allocator.decisions import Resources
 from edgora.allocator.plan_arrays import PlanArrays
 from edgora.allocator.plan_files import PlanRequest
-from edgora.allocator.plan_met import Ran
+from edgora.allocator.plan_met import TaskMeans
 from edgora.allocator.tcr.instance import PROFILES, Instance, Params, make
 
 __all__ = ["TCR_PLANS", "TcrPlans"]
@@ -66,9 +66,9 @@ class TcrPlans:
         return make(request.seed, params, arrays)
 
     def resources(self, request: PlanRequest, solution: Any) -> Resources:
-        return decided(Resources, solution, len(request.users), len(request.servers))
+        return read_decision(Resources, solution, len(request.users), len(request.servers))
 
-    def reached(self, request: PlanRequest, ran: Sequence[Ran]) -> float:
+    def reached(self, request: PlanRequest, ran: Sequence[TaskMeans]) -> float:
         """Return the TCR that a run achieved, from the UEs' shares, the longest delay and the total energy."""
         costs, trust = request.costs, 0.0
         for _, server, share, *_ in ran:

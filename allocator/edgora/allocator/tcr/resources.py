@@ -22,7 +22,7 @@ from edgora.allocator.tcr.instance import Instance
 from edgora.allocator.tcr.model import Decision
 from edgora.allocator.tcr.terms import FU, G1, G2, PHI, PS, PU, B, Floats, Ints, Point, Terms, delay_weight
 
-__all__ = ["Points", "alone", "decision", "inside", "resettle", "settle", "start", "variables"]
+__all__ = ["Points", "decision", "inside", "resettle", "settle", "solve_subproblems", "start", "variables"]
 
 COLD = 0.03
 """The initial mu of a cold start. All barrier weights are relative to the trust of a user with an equal share."""
@@ -36,7 +36,7 @@ _MAX_STEPS = 150
 _TO_BOUNDARY = 0.995
 """Fraction-to-boundary rule: a step covers at most this fraction of the distance to the nearest constraint."""
 _CONVERGED_FRACTION = 0.75
-"""`alone` stops when this fraction of the users has converged. The last few would double the number of steps."""
+"""`solve_subproblems` stops when this fraction of the users has converged. The last few would double the number of steps."""
 _MAX_MOVE = 3.0
 """The maximum change of any variable in one step."""
 _CENTRED = 0.4
@@ -148,7 +148,7 @@ def resettle(instance: Instance, chosen: Decision) -> Decision:
     return decision(instance, settle(instance, chosen.assoc[None], variables(instance, chosen), mu=7e-4, final=1e-6), 0)
 
 
-def alone(
+def solve_subproblems(
     instance: Instance,
     users: Ints,
     servers: Ints,
@@ -191,7 +191,7 @@ def _budget_shares(shares: Floats) -> Floats:
 
 
 class _Fixed(NamedTuple):
-    """The quantities that `alone` holds fixed: log T, y, and the multipliers of the budgets (3, A, 1)."""
+    """The quantities that `solve_subproblems` holds fixed: log T, y, and the multipliers of the budgets (3, A, 1)."""
 
     tau: float
     y: float
@@ -208,7 +208,7 @@ class _Value(NamedTuple):
     """The unused fraction of each budget (3, A, M)."""
     cost: Floats
     trust: Floats
-    """Total trust. In `alone`, rent * shares is subtracted."""
+    """Total trust. In `solve_subproblems`, rent * shares is subtracted."""
     logs: Floats
     """The log barrier: the sum of the logarithms of slack and spare. NaN where a constraint is violated."""
 
@@ -224,7 +224,7 @@ class _Direction(NamedTuple):
     z: Floats
     """The change of the multipliers of `_Value.slack`."""
     prices: Floats
-    promised: Floats
+    merit_slope: Floats
     """The directional derivative of the merit function, which is minimised (A, 1)."""
 
 
@@ -236,7 +236,7 @@ class _Batch:
     ) -> None:
         """`assoc` (A, N) holds the server of each user, and `servers` is the number of servers."""
         inst, p = terms.instance, terms.instance.params
-        self.terms, self.seat, self.seats, self.x, self.given = terms, assoc, servers, np.ascontiguousarray(x), fixed
+        self.terms, self.assoc, self.servers, self.x, self.fixed = terms, assoc, servers, np.ascontiguousarray(x), fixed
         self.unit = p.v1 * float(np.log1p(p.v2 * (inst.score.mean() + 3.0 * min(1.0, inst.M / inst.N))))
         self.final, self.w_t, self.phi_range = final * self.unit, delay_weight(inst), _phi_range(inst)
         if fixed is None:  # start T above the largest delay; a small mu needs a small slack
@@ -256,14 +256,14 @@ class _Batch:
 
     def _by_server(self, rows: Floats) -> Floats:
         """Sums over the users of each server (.., A, M)."""
-        A, N = self.seat.shape
-        bins = (np.arange(A)[:, None] * self.seats + self.seat).ravel()
-        sums = [np.bincount(bins, row, A * self.seats) for row in rows.reshape(-1, A * N)]
-        return np.array(sums, dtype=np.float64).reshape(*rows.shape[:-1], self.seats)
+        A, N = self.assoc.shape
+        bins = (np.arange(A)[:, None] * self.servers + self.assoc).ravel()
+        sums = [np.bincount(bins, row, A * self.servers) for row in rows.reshape(-1, A * N)]
+        return np.array(sums, dtype=np.float64).reshape(*rows.shape[:-1], self.servers)
 
     def _at_users(self, rows: Floats) -> Floats:
         """Map values per server (.., A, M) to values per user (.., A, N)."""
-        return rows[..., np.arange(len(self.seat))[:, None], self.seat]
+        return rows[..., np.arange(len(self.assoc))[:, None], self.assoc]
 
     def _evaluate(self, x: Floats, tau: Floats) -> _Value:
         point = self.terms.at(x)
@@ -271,7 +271,7 @@ class _Batch:
         slack = np.array((*(tau - np.log(point.delay)), -x[FU], -x[PU], x[PHI] - low, high - x[PHI]))
         used = _budget_shares(point.shares)
         spare = 1.0 - self._by_server(used)
-        trust = point.trust if self.given is None else point.trust - (self.given.rent * used).sum(axis=0)
+        trust = point.trust if self.fixed is None else point.trust - (self.fixed.rent * used).sum(axis=0)
         logs = np.log(slack).sum(axis=(0, 2)) + np.log(spare).sum(axis=(0, 2))
         cost = self.w_t * np.exp(tau) + point.energy.sum(axis=1, keepdims=True)
         return _Value(point, slack, spare, cost, trust.sum(axis=1, keepdims=True), logs[:, None])
@@ -279,7 +279,7 @@ class _Batch:
     def _step(self) -> float:
         """Take one Newton step in every association. Return the fraction of associations that have converged."""
         v, mu = self.value, self.mu
-        y = v.trust / v.cost if self.given is None else self.given.y
+        y = v.trust / v.cost if self.fixed is None else self.fixed.y
         step = self._direction(y)
 
         # Limit the step lengths so that all slacks and multipliers stay positive.
@@ -297,7 +297,7 @@ class _Batch:
         self.prices = self.prices + _TO_BOUNDARY / np.maximum(dual_decay, _TO_BOUNDARY) * step.prices
 
         # Reduce mu only after centring is complete: reducing it earlier leads to worse local optima.
-        centred = -step.promised <= _CENTRED * mu * self.seat.shape[1]
+        centred = -step.merit_slope <= _CENTRED * mu * self.assoc.shape[1]
         next_mu = np.maximum(0.99 * self.final, mu * np.minimum(0.2, np.sqrt(mu / self.unit)))
         self.mu = np.where(centred, next_mu, mu)
         return float((centred & (mu <= self.final)).mean())
@@ -310,7 +310,7 @@ class _Batch:
         gradients, hessian = self.terms.derivatives(v.point, weights)
         log_delay_grad = gradients[:2] / v.point.delay[:, None]  # derivatives of log T_u and log T_s
         trust_grad = v1 * v2 * shares / (self.terms.credit + v2 * shares.sum(axis=0))
-        rent = 0.0 if self.given is None else self.given.rent[_BUDGET]
+        rent = 0.0 if self.fixed is None else self.fixed.rent[_BUDGET]
 
         def slope(z: Floats, paid: Floats | float) -> Floats:
             """Return the Lagrangian's gradient, with multipliers `z` of the slacks and `paid` of the budgets."""
@@ -331,7 +331,7 @@ class _Batch:
         hessian += np.einsum("fi...,fj...->ij...", (curvature[:2] - z[:2])[:, None] * log_delay_grad, log_delay_grad)
         hessian[G1:, G1:] += trust_grad[:, None] * trust_grad / v1
         hessian[range(7), range(7)] += diagonal
-        sides = np.zeros((7, 5, *self.seat.shape))  # right-hand sides: gradient, log T, budgets of b, ps, fs
+        sides = np.zeros((7, 5, *self.assoc.shape))  # right-hand sides: gradient, log T, budgets of b, ps, fs
         tau_coupling = -(curvature[:2, None] * log_delay_grad).sum(axis=0)
         sides[:, 0], sides[:, 1] = gradient, tau_coupling
         sides[range(G1, 7), [2 + k for k in _BUDGET]] = shares
@@ -344,7 +344,7 @@ class _Batch:
         right = np.stack((mu[..., None] / prices - by_server[..., 0], by_server[..., 1]), axis=-1)
         solved = np.linalg.solve(block, right)
         dtau = slope_tau = np.zeros_like(mu)
-        if self.given is None:
+        if self.fixed is None:
             delay = y * self.w_t * np.exp(self.tau)
             slope_tau = delay - (mu / v.slack[:2]).sum(axis=(0, 2))[:, None]
             user_part = (tau_coupling[:, None] * moves[:, :2]).sum(axis=(0, 3))
@@ -372,7 +372,7 @@ class _Batch:
             x, tau = self.x + alpha * step.x, self.tau + alpha * step.tau
             x[G1:] = self.x[G1:] + np.log1p(alpha * step.x[G1:])
             trial = self._evaluate(x, tau)
-            rejected = ~(y * trial.cost - trial.trust - mu * trial.logs <= merit + 1e-4 * alpha * step.promised)
+            rejected = ~(y * trial.cost - trial.trust - mu * trial.logs <= merit + 1e-4 * alpha * step.merit_slope)
             if not rejected.any():
                 break
             alpha = np.where(rejected, 0.5 * alpha if halvings < 19 else 0.0, alpha)
@@ -401,3 +401,6 @@ def _solve_blocks(matrix: Floats, sides: Floats) -> Floats:
     for i in reversed(range(size)):
         sides[i] = (sides[i] - (matrix[i, i + 1 :, None] * sides[i + 1 :]).sum(axis=0)) / matrix[i, i]
     return sides
+
+
+alone = solve_subproblems  # released name

@@ -10,8 +10,8 @@ from dataclasses import fields
 from typing import Literal
 
 from edgora.allocator import claims
-from edgora.allocator.arrays import decided
-from edgora.allocator.claims import dump, finite, proven, shown, slacks, wrong
+from edgora.allocator.arrays import read_decision
+from edgora.allocator.claims import check_claim, checked_bound, dump, finite, format_value, slacks
 from edgora.allocator.decisions import read_solution
 from edgora.allocator.solvers import Found
 from edgora.allocator.tcr.instance import Instance
@@ -55,7 +55,7 @@ def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: floa
     audit = instance.model.audit(plan)
     terms = audit.terms
     objective = terms.tcr if audit.feasible else None
-    bound, info = proven(found, objective, _CLAIM)
+    bound, info = checked_bound(found, objective, _CLAIM)
     return Solution(
         problem="tcr",
         version=1,
@@ -72,7 +72,7 @@ def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: floa
 
 def decision(source: object, instance: Instance) -> Decision:
     """Build a `Decision` from the attributes or keys of `source`. Raises Refused with the invalid field."""
-    return decided(Decision, source, instance.N, instance.M)
+    return read_decision(Decision, source, instance.N, instance.M)
 
 
 def load(data: bytes, instance: Instance) -> Solution:
@@ -86,11 +86,13 @@ def score(instance: Instance, solution: Solution) -> Score:
     audit = model.audit(decision(solution, instance))
     terms = audit.terms
     objective = terms.tcr if audit.feasible else None
-    problems = [*audit.violations, *wrong("objective", solution.objective, objective, _CLAIM)]
+    problems = [*audit.violations, *check_claim("objective", solution.objective, objective, _CLAIM)]
     if solution.bound is not None:  # a valid bound is at least the TCR of this decision and of GUCAA's
         reached = max(model.terms(model.even(model.spread())).tcr, 0.0 if objective is None else objective)
         if solution.bound < reached * (1.0 - _CLAIM):
-            problems.append(f"bound is claimed {shown(solution.bound)}, but a decision reaches {shown(reached)}")
+            problems.append(
+                f"bound is claimed {format_value(solution.bound)}, but a decision reaches {format_value(reached)}"
+            )
     return Score(
         problem="tcr",
         solver=solution.solver,

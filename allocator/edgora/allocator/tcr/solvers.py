@@ -20,9 +20,9 @@ from edgora.allocator.tcr.closed import local_only
 from edgora.allocator.tcr.instance import Instance
 from edgora.wire.errors import Refused
 
-__all__ = ["MOST", "Exact", "Gucaa", "GucroExact", "Priced", "Rucaa"]
+__all__ = ["MAX_ASSOCIATIONS", "Exact", "Gucaa", "GucroExact", "Priced", "Rucaa"]
 
-MOST = 4096
+MAX_ASSOCIATIONS = 4096
 """The maximum number of associations that `exact` enumerates."""
 _CHUNK = 512
 """The number of associations that `exact` solves between two checks of the deadline."""
@@ -59,7 +59,7 @@ class Priced(Options, frozen=True):
 
     def solve(self, instance: Instance, search: Search) -> Found:
         climb = _initial_climb(instance, search)
-        point = climb.climb(climb.settled(climb.start()[None]))
+        point = climb.climb(climb.optimise(climb.start()[None]))
         if not search.over():
             climb.finish(point)
         bound = None
@@ -77,7 +77,7 @@ class GucroExact(Options, frozen=True):
         climb = Climb(instance, search)
         even = instance.model.even(instance.model.spread())
         climb.offer(even)
-        climb.finish(climb.modes(climb.settled(even.assoc[None])))
+        climb.finish(climb.modes(climb.optimise(even.assoc[None])))
         return _found(climb, search)
 
 
@@ -89,8 +89,10 @@ class Exact(Options, frozen=True):
         associations, every other user is also tried in that role.
         """
         N, M = instance.N, instance.M
-        if M > 1 and N * np.log(M) > np.log(MOST + 0.5):
-            detail = f"exact enumerates M^N associations, at most {MOST}: N = {N}, M = {M} has more; use priced"
+        if M > 1 and N * np.log(M) > np.log(MAX_ASSOCIATIONS + 0.5):
+            detail = (
+                f"exact enumerates M^N associations, at most {MAX_ASSOCIATIONS}: N = {N}, M = {M} has more; use priced"
+            )
             raise Refused(detail, field="N")
         climb = _initial_climb(instance, search)
         assocs = np.arange(M**N)[:, None] // M ** np.arange(N - 1, -1, -1) % M  # row k: the digits of k in base M
@@ -98,11 +100,11 @@ class Exact(Options, frozen=True):
         for first in range(0, len(assocs), _CHUNK):
             if search.over():
                 break
-            values[first : first + _CHUNK] = climb.settled(assocs[first : first + _CHUNK]).value
+            values[first : first + _CHUNK] = climb.optimise(assocs[first : first + _CHUNK]).value
         for index in np.argsort(-values, kind="stable")[:_TOP_ASSOCIATIONS].tolist():
             if search.over():
                 break
-            climb.finish(climb.modes(climb.settled(assocs[index : index + 1])))
+            climb.finish(climb.modes(climb.optimise(assocs[index : index + 1])))
         return _found(climb, search)
 
 
@@ -117,3 +119,6 @@ def _initial_climb(instance: Instance, search: Search) -> Climb:
 
 def _found(climb: Climb, search: Search, bound: float | None = None) -> Found:
     return Found(climb.best, bound, search.status(), {"trials": climb.trials, "objectives": climb.objectives})
+
+
+MOST = MAX_ASSOCIATIONS  # released name

@@ -20,7 +20,7 @@ from rich.console import Console
 
 from edgora.deploy.benchmarks.growth_live import Live, live_town
 from edgora.deploy.benchmarks.growth_parts import Growth, allocation, exponent_of, gas
-from edgora.deploy.benchmarks.growth_prices import live_prices, measured, plan, sync_ms
+from edgora.deploy.benchmarks.growth_prices import live_prices, measure_prices, plan, sync_ms
 from edgora.deploy.benchmarks.machine import Machine
 from edgora.deploy.reports.run import percentile
 from edgora.simulation.processors import Prices
@@ -143,7 +143,7 @@ class _GrowthBenchmark:
     def __init__(self, wanted: Wanted, progress: Console) -> None:
         self._options, self._progress = wanted, progress
         self._scale = _QUICK if wanted.quick else _FULL
-        self._prices, self._tls_us = measured()
+        self._prices, self._tls_us = measure_prices()
         self._sync_ms = sync_ms()
 
     def _report(self, line: str) -> None:

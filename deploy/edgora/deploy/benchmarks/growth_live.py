@@ -33,7 +33,7 @@ from edgora.deploy.benchmarks.load import picture
 from edgora.deploy.embedded import Cluster
 from edgora.deploy.reports.run import percentile
 from edgora.deploy.scenario import Scenario, load
-from edgora.node.garbage import brief_searches
+from edgora.node.garbage import short_gc_pauses
 from edgora.ports.clock import Clock
 from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.ledger import faulty
@@ -246,7 +246,7 @@ async def live_town(servers: int, phones: int) -> AsyncIterator[LiveTown]:
     """Start `servers` identical servers, and `phones` connected phones with a deposit each."""
     network = _CountingNetwork()
     scenario = consortium(servers)
-    with brief_searches(), _folder(servers) as name:
+    with short_gc_pauses(), _folder(servers) as name:
         async with Cluster(scenario, Path(name), network=network, allocators=False) as cluster:
             urls, sealing = list(cluster.urls.values()), SealingKey.generate()
             wallets = [Wallet(SigningKey(os.urandom(32)), sealing) for _ in range(phones)]

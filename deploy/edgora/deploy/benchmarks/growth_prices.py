@@ -4,7 +4,7 @@ A "price" here is a CPU cost in microseconds (`simulation.processors.Prices`), n
 
 The prices are found in two steps:
 
-1. `measured` times the operations that can run in isolation in this process: signing, verifying, sending a message,
+1. `measure_prices` times the operations that can run in isolation in this process: signing, verifying, sending a message,
    a replica step, and executing a transaction.
 2. `live_prices` derives the rest from live runs of four servers. It attributes the CPU time that step 1 does not
    explain to blocks and tasks.
@@ -37,7 +37,7 @@ from edgora.wire.genesis import LinkEndpoint
 from edgora.wire.hashing import keccak
 from edgora.wire.pbft import TrafficClass
 
-__all__ = ["Measured", "live_prices", "measured", "plan", "sync_ms"]
+__all__ = ["Measured", "live_prices", "measure_prices", "plan", "sync_ms"]
 
 _SIGNATURES = 500
 """How many signatures are timed."""
@@ -75,7 +75,7 @@ class Measured(NamedTuple):
     """The CPU microseconds of one message over TLS, as between hosts. `prices.message` is for in-memory links."""
 
 
-def measured() -> Measured:
+def measure_prices() -> Measured:
     """Measure the prices of the operations that can run in isolation.
 
     The prices `block`, `request`, `ask`, `run` and `phone` are initial guesses, which `live_prices` replaces.

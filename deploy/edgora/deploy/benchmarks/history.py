@@ -28,7 +28,7 @@ from edgora.ledger.executor import Executor
 from edgora.market import duties
 from edgora.market.machine import Market
 from edgora.node.follower import Follower
-from edgora.node.garbage import brief_searches
+from edgora.node.garbage import short_gc_pauses
 from edgora.ports.store import StoredBlock
 from edgora.simulation.market_actors import Consortium, DevChain, Seller
 from edgora.wire.codec import encode
@@ -90,7 +90,7 @@ class Scribe:
         self.params = params_of(self.genesis.consensus)
         self.executor = Executor(self.market, self.genesis.addresses, self.params, self.genesis.version)
         self.store = SqliteStore(folder / "blocks.sqlite", self.genesis.id)
-        self.follower = self.followed()
+        self.follower = self.open_follower()
         self.chain = DevChain(self.consortium)
         self.chain.register_all()
         self.ues = [self.consortium.ue(number) for number in range(_UES)]
@@ -106,7 +106,7 @@ class Scribe:
         self._next = Counter[tuple[bytes, int]]()
         """The next sequence number, by sender and lane."""
 
-    def followed(self) -> Follower:
+    def open_follower(self) -> Follower:
         return Follower(self.genesis, self.store, ShelfDb(self.folder / "archive.sqlite"))
 
     def close(self) -> None:
@@ -242,7 +242,7 @@ def bench_history(tasks: int, progress: Console) -> HistoryResult:
         raise Refused(f"tasks is {tasks}; at least {_WINDOW_TASKS} are needed", field="tasks")
     result = HistoryResult(machine=Machine.now(), costs=[])
     with (
-        brief_searches(),
+        short_gc_pauses(),
         tempfile.TemporaryDirectory(prefix="edgora-history-") as name,
         closing(Scribe(Path(name))) as scribe,
     ):
@@ -272,10 +272,10 @@ def _measure_costs(scribe: Scribe) -> Costs:
             archive.task(offer_id)
     for _ in range(_QUERIES):
         with scribe.timed("list"):
-            list(islice(archive.listed(archive.tasks, None), 50))
+            list(islice(archive.list_records(archive.tasks, None), 50))
     archive.close()
     with scribe.timed("start"):
-        scribe.follower = scribe.followed()
+        scribe.follower = scribe.open_follower()
         scribe.follower.catch_up()
     return Costs(
         tasks=before,

@@ -12,7 +12,7 @@ from rich.console import Console
 from edgora.deploy.benchmarks.etcd import Puts, etcd_members
 from edgora.deploy.benchmarks.machine import Machine
 from edgora.deploy.benchmarks.nodes import node_processes
-from edgora.deploy.benchmarks.profile import sampled, spy_program
+from edgora.deploy.benchmarks.profile import profile_processes, spy_program
 from edgora.deploy.benchmarks.rates import Rates, Writes, closed_loop, measure_rates
 from edgora.deploy.benchmarks.transactions import UNLIMITED, Senders, Transactions
 from edgora.deploy.scenario import load
@@ -86,7 +86,7 @@ async def _measure(
         if causes:
             progress.print("once more, to see where the time goes", highlight=False)
             parts = {part: pids for part, pids in nodes.pids().items() if part in {"consensus", "api"}}
-            async with sampled(parts) as profile:
+            async with profile_processes(parts) as profile:
                 await closed_loop(subjects[0], seconds, rates[0].per_s)
             by_cause = profile.split(rates[0].cpu_ms)
     return LedgerResult(machine=machine, seconds=seconds, runs=runs, rates=rates, causes=by_cause)

@@ -26,7 +26,7 @@ from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.benchmarks.machine import Machine, check_us
 from edgora.deploy.benchmarks.nodes import NodeProcesses, node_processes
-from edgora.deploy.benchmarks.profile import sampled, spy_program
+from edgora.deploy.benchmarks.profile import profile_processes, spy_program
 from edgora.deploy.reports.ledger_events import TimedEvent, of_kind, read_events
 from edgora.deploy.reports.run import percentile
 from edgora.deploy.scenario import load
@@ -157,7 +157,7 @@ async def _measure(clients: int, seconds: float, progress: Console, options: Wan
         causes = overload = None
         if options.causes:
             progress.print("bench spine: once more, to see where the time goes", highlight=False)
-            async with sampled({part: pids for part, pids in nodes.pids().items() if pids}) as profile:
+            async with profile_processes({part: pids for part, pids in nodes.pids().items() if pids}) as profile:
                 await _run_closed_loop(ues, order, time.monotonic() + seconds)
             causes = profile.split(steady.cpu_ms)
         if options.overload:

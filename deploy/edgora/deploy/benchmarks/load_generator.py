@@ -17,7 +17,7 @@ import uvloop
 
 from edgora.wire.errors import Unavailable
 
-__all__ = ["Driven", "Expected", "drive", "post"]
+__all__ = ["DriveResult", "Expected", "drive", "post"]
 
 _CONTENT_LENGTH = re.compile(rb"\r\ncontent-length: *(\d+)", re.IGNORECASE)
 _RETRY_S = 0.05
@@ -33,7 +33,7 @@ class Expected(NamedTuple):
     times: int
 
 
-class Driven(NamedTuple):
+class DriveResult(NamedTuple):
     answers: Sequence[tuple[float, float]]
     """For each good reply: its arrival in seconds after the start, and its latency in seconds."""
     repeated: int
@@ -59,7 +59,7 @@ async def drive(
     expected: Expected,
     seconds: float,
     per_s: float | None = None,
-) -> Driven:
+) -> DriveResult:
     """Send requests for `seconds`, or until one connection runs out of requests. Then wait for outstanding replies.
 
     `requests` holds one sequence per connection. The connections are spread evenly over `urls`. `per_s` is the request
@@ -81,7 +81,7 @@ async def drive(
 
 async def _drive(
     urls: Sequence[str], requests: Sequence[Sequence[bytes]], expected: Expected, seconds: float, per_s: float | None
-) -> Driven:
+) -> DriveResult:
     load = _Load(expected, closed=per_s is None)
     connections = [_Connection(load, urls[i % len(urls)], queue) for i, queue in enumerate(requests)]
     await asyncio.gather(*(connection.open() for connection in connections))
@@ -91,7 +91,7 @@ async def _drive(
     finally:
         for connection in connections:
             connection.close()
-    return Driven(load.answers, load.repeated, [connection.used for connection in connections])
+    return DriveResult(load.answers, load.repeated, [connection.used for connection in connections])
 
 
 class _Load:

@@ -24,7 +24,7 @@ import psutil
 
 from edgora.wire.errors import Refused
 
-__all__ = ["Causes", "sampled", "spy_program"]
+__all__ = ["Causes", "profile_processes", "spy_program"]
 
 _SAMPLES_PER_S = 100
 _CAUSES = {
@@ -47,7 +47,7 @@ _PATTERNS = {cause: re.compile(pattern) for cause, pattern in _CAUSES.items()}
 
 
 class Causes:
-    """CPU milliseconds by part of the platform and by cause. `sampled` fills it when its `with` block ends."""
+    """CPU milliseconds by part of the platform and by cause. `profile_processes` fills it when its `with` block ends."""
 
     def __init__(self) -> None:
         self._spent = defaultdict[str, dict[str, float]](dict)
@@ -91,7 +91,7 @@ def spy_program() -> str:
 
 
 @asynccontextmanager
-async def sampled(parts: Mapping[str, Sequence[int]]) -> AsyncIterator[Causes]:
+async def profile_processes(parts: Mapping[str, Sequence[int]]) -> AsyncIterator[Causes]:
     """Profile processes until the `with` block ends. `parts` maps each part of the platform to its process ids.
 
     Raises Refused if py-spy collected no samples, as when it lacks the permission to attach.

@@ -1,6 +1,6 @@
 """Applies faults to the processes, links, disks and clocks of a running platform.
 
-`Injuries.set` takes the full set of faults that should be active, and applies the difference from the previous set.
+`FaultInjector.set` takes the full set of faults that should be active, and applies the difference from the previous set.
 Faults may therefore overlap and end in any order.
 
     kill       SIGKILL to both halves of the node; they start again when the fault ends
@@ -21,11 +21,11 @@ from pathlib import Path
 
 from edgora.deploy.benchmarks.nodes import NodeProcesses
 from edgora.deploy.scenario import PlannedFault
-from edgora.deploy.supervise import ending, lie_file
+from edgora.deploy.supervise import describe_exit, lie_file
 from edgora.deploy.wires import Wires
 from edgora.node.lies import set_clock
 
-__all__ = ["Injuries"]
+__all__ = ["FaultInjector"]
 
 _POLL_S = 0.25
 _EXIT_GRACE_S = 10.0
@@ -34,7 +34,7 @@ _RESTART_DELAY_S = 1.0
 """The delay before a node that exited by itself is restarted."""
 
 
-class Injuries:
+class FaultInjector:
     """The active faults of a running platform. `run` keeps all nodes up, except those that a fault has killed."""
 
     def __init__(self, nodes: NodeProcesses, wires: Wires, folder: Path, report: Callable[[str], None]) -> None:
@@ -94,7 +94,7 @@ class Injuries:
                     }
                     if not exits:
                         continue
-                    message = "; ".join(f"{name} {ending(status)}" for name, status in exits.items())
+                    message = "; ".join(f"{name} {describe_exit(status)}" for name, status in exits.items())
                     self._report(message)
                     if node not in self._size_limits and time.monotonic() - self._last_full_at[node] > _EXIT_GRACE_S:
                         self.crashes.append(f"{message}, though nothing was done to it")
@@ -113,7 +113,7 @@ class Injuries:
 
     def _apply_size_limit(self, node: int) -> None:
         """Set RLIMIT_FSIZE on both processes of a node, or lift the limit if its disk is not full."""
-        if sys.platform != "linux":  # `schedule.planned` refuses a full disk there
+        if sys.platform != "linux":  # `schedule.plan_faults` refuses a full disk there
             return
         import resource
 

@@ -23,7 +23,7 @@ from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market_events import TaskOpened, TaskRefunded, TaskSettled
 
-__all__ = ["Proof", "contradictions", "forks", "lost_tasks", "not_paid", "prove", "until_caught_up"]
+__all__ = ["Proof", "check_new_task", "contradictions", "forks", "lost_tasks", "prove", "until_caught_up"]
 
 _POLL_S = 0.25
 _PAGE_SIZE = 10_000
@@ -66,7 +66,7 @@ def _describe_lag(node: int, status: rest.Status | None, height: int) -> str:
     return f"node {node} has {status.open_tasks} open tasks" if status.open_tasks else ""
 
 
-async def not_paid(urls: Mapping[int, str], wallet: Wallet) -> list[str]:
+async def check_new_task(urls: Mapping[int, str], wallet: Wallet) -> list[str]:
     """Check that a new user's task is computed and settled. Return the failure message in a list; [] on success."""
     async with AsyncClient(list(urls.values()), wallet) as ue:
         try:

@@ -15,9 +15,9 @@ from rich.console import Console
 from edgora.client import Wallet
 from edgora.deploy.benchmarks.machine import Machine
 from edgora.deploy.benchmarks.nodes import node_processes
-from edgora.deploy.chaos.injury import Injuries
-from edgora.deploy.chaos.proof import Proof, not_paid, prove, until_caught_up
-from edgora.deploy.chaos.schedule import planned, told, written
+from edgora.deploy.chaos.injury import FaultInjector
+from edgora.deploy.chaos.proof import Proof, check_new_task, prove, until_caught_up
+from edgora.deploy.chaos.schedule import describe_fault, plan_faults, replay_toml
 from edgora.deploy.scenario import Chaos, PlannedFault, Scenario
 from edgora.deploy.wires import Wires
 from edgora.ue.fleet import run_fleet
@@ -69,12 +69,12 @@ def run_chaos(scenario: Scenario, folder: Path | None, progress: Console) -> Cha
     if folder is not None and folder.exists() and (not folder.is_dir() or any(folder.iterdir())):
         raise Refused(f"{folder} is there already, and not empty", field="folder", fix="name a new folder")
     ports = replace(scenario.ports, api=0, links=0, chain=0, board=0)
-    scenario = planned(replace(scenario, ports=ports, faults=replace(scenario.faults, allowed=True)))
+    scenario = plan_faults(replace(scenario, ports=ports, faults=replace(scenario.faults, allowed=True)))
     keep_folder = folder is not None
     if folder is None:
         folder = Path(tempfile.mkdtemp(prefix="edgora-chaos-"))
     folder.mkdir(parents=True, exist_ok=True)
-    schedule = written(scenario)
+    schedule = replay_toml(scenario)
     (folder / "chaos.toml").write_text(schedule)
     progress.print(f"{folder / 'chaos.toml'}:", highlight=False)
     for line in schedule.splitlines():
@@ -103,7 +103,7 @@ async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResu
         progress.print(f"{time.monotonic() - started:7.1f} s  {line}", highlight=False, soft_wrap=True)
 
     async with node_processes(scenario, progress, allocators=False, folder=folder, wires=wires) as nodes:
-        injuries = Injuries(nodes, wires, folder, report)
+        injuries = FaultInjector(nodes, wires, folder, report)
         first_change = asyncio.Event()
         tally = Counter[str]()
 
@@ -133,7 +133,7 @@ async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResu
             caught_up_s = round(time.monotonic() - healed_at, 1)
             newcomer = Wallet.generate()
             if not failures:
-                failures = await not_paid(nodes.urls, newcomer)
+                failures = await check_new_task(nodes.urls, newcomer)
             proof = await prove(nodes, replace(run, addresses=[*run.addresses, f"0x{newcomer.address.hex()}"]))
             if supervisor.done():
                 await supervisor  # it ends only on an error; raise that error
@@ -156,7 +156,9 @@ async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResu
     )
 
 
-async def _inject_faults(chaos: Chaos, injuries: Injuries, tally: Counter[str], report: Callable[[str], None]) -> None:
+async def _inject_faults(
+    chaos: Chaos, injuries: FaultInjector, tally: Counter[str], report: Callable[[str], None]
+) -> None:
     """Start and end each fault at its scheduled time."""
     began = time.monotonic()
     moments = {at for fault in chaos.faults for at in (fault.at_s, fault.at_s + fault.for_s)}
@@ -164,7 +166,7 @@ async def _inject_faults(chaos: Chaos, injuries: Injuries, tally: Counter[str], 
         await asyncio.sleep(began + moment - time.monotonic())
         active = [fault for fault in chaos.faults if fault.at_s <= moment < fault.at_s + fault.for_s]
         await injuries.set(active)
-        starting = [told(fault) for fault in active if fault.at_s == moment]
+        starting = [describe_fault(fault) for fault in active if fault.at_s == moment]
         report("; ".join(starting) or f"{len(active)} faults left; tasks so far: {_describe_tally(tally)}")
 
 

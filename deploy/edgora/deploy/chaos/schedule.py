@@ -14,7 +14,7 @@ from edgora.deploy.scenario import PlannedFault, Scenario
 from edgora.wire.errors import Refused
 from edgora.wire.ledger import faulty
 
-__all__ = ["planned", "told", "written"]
+__all__ = ["describe_fault", "plan_faults", "replay_toml"]
 
 _FIRST_FAULT_S = 1.0
 """The start time of the first random fault."""
@@ -24,7 +24,7 @@ _KIND_WEIGHTS = {"kill": 4, "pause": 3, "cut": 4, "slow": 3, "full_disk": 2, "cl
 """The relative frequency of each kind among random faults."""
 
 
-def planned(scenario: Scenario) -> Scenario:
+def plan_faults(scenario: Scenario) -> Scenario:
     """Return the scenario with explicit faults, random ones if it has none. Raises Refused for an invalid fault."""
     chaos, nodes = scenario.chaos, range(scenario.consortium.nodes)
     if not chaos.faults:
@@ -86,7 +86,7 @@ def _draw_faults(scenario: Scenario) -> Iterable[PlannedFault]:
         at_s = round(at_s + chaos.every_s * rng.uniform(0.5, 1.5), 1)
 
 
-def told(fault: PlannedFault) -> str:
+def describe_fault(fault: PlannedFault) -> str:
     """Describe a fault in words."""
     noun = "nodes" if len(fault.nodes) > 1 else "node"
     subject = f"{noun} {', '.join(map(str, fault.nodes))}"
@@ -107,7 +107,7 @@ def told(fault: PlannedFault) -> str:
     return f"{text}, for {fault.for_s:g} s"
 
 
-def written(scenario: Scenario) -> str:
+def replay_toml(scenario: Scenario) -> str:
     """Return the scenario as TOML text, without the values that equal their defaults."""
     return "# Repeats this run: edgora chaos --scenario FILE\n" + tomlkit.dumps(_without_defaults(scenario))
 

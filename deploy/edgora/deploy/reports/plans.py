@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
 
-from edgora.allocator.plan_met import Ran, reached
+from edgora.allocator.plan_met import TaskMeans, reached
 from edgora.node.duties.pacing import Pace
 from edgora.ue.records import FleetRun, TaskRecord
 from edgora.ue.waves import Wave
@@ -104,7 +104,7 @@ def wave_lines(run: FleetRun) -> list[WaveLine]:
 
 def _delivered_tasks(
     wave: Wave, records: Sequence[TaskRecord], ue_numbers: Mapping[str, int], *, planned: bool
-) -> list[Ran]:
+) -> list[TaskMeans]:
     """Each UE's delivered tasks, with planned or with measured delays."""
     if wave.request is None:
         return []
@@ -117,7 +117,7 @@ def _delivered_tasks(
         if share is not None and outcomes:
             delays = _mean_delays(f.planned_ms if planned else f.met_ms for f in outcomes)
             phi = statistics.fmean(f.phi_met for f in outcomes)
-            ran.append(Ran(user, servers[share.server], share, phi, delays))
+            ran.append(TaskMeans(user, servers[share.server], share, phi, delays))
     return ran
 
 

@@ -15,7 +15,7 @@ from edgora.deploy.reports.money import Money, count_money
 from edgora.deploy.reports.papers import paper_parts
 from edgora.deploy.reports.plans import PlanLine, WaveLine, plan_lines, wave_lines
 from edgora.deploy.reports.rounds import RoundLine, late_proposals, round_lines
-from edgora.deploy.reports.work_rounds import Compared, MinerLine, compared, miner_lines
+from edgora.deploy.reports.work_rounds import Compared, MinerLine, compare_predictions, miner_lines
 from edgora.node.duties.pacing import Pace
 from edgora.ports.bus import Skipped
 from edgora.ports.chain import Chain
@@ -212,7 +212,7 @@ async def report_run(
     return Report(
         papers=paper_parts(run, mining.policy, rounds, miners),
         miners=miners,
-        predictions=[] if work is None else compared(events, work),
+        predictions=[] if work is None else compare_predictions(events, work),
         scenario=name,
         seed=seed,
         chain=chain_kind,

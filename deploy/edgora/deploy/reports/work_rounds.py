@@ -22,7 +22,7 @@ from edgora.wire.work import (
     WorkWon,
 )
 
-__all__ = ["Compared", "MinerLine", "compared", "miner_lines"]
+__all__ = ["Compared", "MinerLine", "compare_predictions", "miner_lines"]
 
 _GWEI = 10**9
 _DRAWS = 1_000
@@ -87,7 +87,7 @@ def miner_lines(events: Sequence[TimedEvent]) -> list[MinerLine]:
     ]
 
 
-def compared(events: Sequence[TimedEvent], params: WorkParams) -> list[Compared]:
+def compare_predictions(events: Sequence[TimedEvent], params: WorkParams) -> list[Compared]:
     """Compare the measured wins, rewards, orphans and times with their predictions."""
     won = {e.round: e for _, e in of_kind(events, WorkWon)}
     paid = {e.batch_id: from_u96(e.wei) // _GWEI for _, e in of_kind(events, RewardPaid)}

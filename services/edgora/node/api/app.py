@@ -15,7 +15,7 @@ from edgora.node.api.edge import Edge
 from edgora.node.api.pages import Pages
 from edgora.node.api.paths import Paths
 from edgora.node.api.problems import errors, install
-from edgora.node.api.shortcuts import Shortcuts, UsualTask
+from edgora.node.api.shortcuts import FastPath, Shortcuts
 from edgora.node.api.traffic import BodyRule, Traffic
 from edgora.node.api.uploaders import Uploaders
 from edgora.node.rates import Buckets
@@ -50,7 +50,7 @@ def build_app(
     routers: Sequence[APIRouter],
     requests: Buckets,
     origins: Sequence[str],
-    fast_path: UsualTask,
+    fast_path: FastPath,
     uploaders: Uploaders,
     limits: LimitSettings,
     folder: Path,

@@ -6,7 +6,7 @@ from fastapi import APIRouter, Request, Response
 
 from edgora.node import views
 from edgora.node.api.parameters import DEFAULT_TIMEOUT_MS, Hash, TimeoutMs
-from edgora.node.api.problems import also, errors
+from edgora.node.api.problems import errors, extra_response
 from edgora.node.api.uploaders import PROOF, uploader_of
 from edgora.node.bulk import Bulk
 from edgora.node.deliveries import Deliveries
@@ -37,7 +37,7 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
         status_code=201,
         response_model=rest.StoredInput,
         openapi_extra={"parameters": [PROOF["offer"], PROOF["signature"]]},
-        responses=also(200, rest.StoredInput, "It was stored already") | errors(413, 422),
+        responses=extra_response(200, rest.StoredInput, "It was stored already") | errors(413, 422),
     )
     async def put_input(
         digest: Hash, upload: rest.InputUpload, request: Request, response: Response
@@ -73,7 +73,7 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
         status_code=201,
         response_model=rest.Module,
         openapi_extra=_WASM_BODY | {"parameters": [PROOF["signature"]]},
-        responses=also(200, rest.Module, "It was stored already") | errors(413, 422),
+        responses=extra_response(200, rest.Module, "It was stored already") | errors(413, 422),
     )
     async def put_module(digest: Hash, request: Request, response: Response) -> rest.Module:
         """Upload a WASM module. The node validates and stores it, and compiles it if a known account signed."""

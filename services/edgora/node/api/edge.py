@@ -76,7 +76,7 @@ class Edge:
             try:
                 self._requests.take(source)
                 stack.enter_context(self._traffic.request(source))
-                uploader = self._uploaders.tell(scope, source)
+                uploader = self._uploaders.identify(scope, source)
                 if scope["method"] not in ("GET", "HEAD", "OPTIONS"):
                     async with self._traffic.body(scope, receive, uploader) as body:
                         replay = _replay_body(body, receive)

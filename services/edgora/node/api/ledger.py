@@ -76,7 +76,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
             if (stored := store.block(height)) is not None:
                 certified = certified or store.certificate_from(height) is not None  # implies all lower blocks
                 header, certificate = stored.block.header, stored.certificate
-                validators = follower.executor.members.of_epoch(header.epoch)
+                validators = follower.executor.members.addresses_in(header.epoch)
                 kinds = Counter(views.kind_name(signed.tx.kind) for signed in stored.block.txs)
                 summary = views.like(
                     rest.BlockSummary,

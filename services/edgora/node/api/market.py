@@ -183,7 +183,7 @@ def router(
     @routes.get("/allocations")
     async def list_allocations(cursor: Cursor = None, limit: Limit = DEFAULT_LIMIT) -> rest.AllocationPage:
         """Allocation rounds, newest first."""
-        records, next_cursor = page(archive.listed(archive.rounds, cursor), cursor, limit)
+        records, next_cursor = page(archive.list_records(archive.rounds, cursor), cursor, limit)
         return rest.AllocationPage(
             items=[allocation_of(record, with_instance=False) for record in records], cursor=next_cursor
         )
@@ -219,7 +219,7 @@ def router(
     @routes.get("/batches")
     async def list_batches(cursor: Cursor = None, limit: Limit = DEFAULT_LIMIT) -> rest.BatchPage:
         """Settlement batches, newest first."""
-        records, next_cursor = page(archive.listed(archive.batches, cursor), cursor, limit)
+        records, next_cursor = page(archive.list_records(archive.batches, cursor), cursor, limit)
         return rest.BatchPage(items=[batch_of(record) for record in records], cursor=next_cursor)
 
     @routes.get("/batches/{id}", responses=errors(404))

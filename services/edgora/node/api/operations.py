@@ -53,7 +53,7 @@ def router(
         """Report the UEs' positions and the papers that they follow, for the board. On development chains only."""
         if faucet is None:
             raise NotFound("this is not a development chain", fix="nothing needs positions of UEs: leave them out")
-        return positions.tell(report)
+        return positions.update(report)
 
     @routes.post("/v1/dev/faucet", responses=errors(404, 413, 504), name="faucet")
     async def use_faucet(order: rest.FaucetOrder) -> rest.FaucetReceipt:

@@ -8,12 +8,12 @@ from edgora.node.queries import MAX_PAGE, PAGE
 
 __all__ = ["Address", "Cursor", "Hash", "Height", "Limit", "TimeoutMs"]
 
-MOST_TIMEOUT_MS = 60_000
+MAX_TIMEOUT_MS = 60_000
 Hash = Annotated[str, Path(pattern="^0x[0-9a-f]{64}$", description="32 bytes, 0x-hex")]
 Address = Annotated[str, Path(pattern="^0x[0-9a-f]{40}$", description="20 bytes, 0x-hex")]
 Height = Annotated[int, Path(ge=0, le=2**53)]
 Cursor = Annotated[str | None, Query(pattern="^[0-9]{1,18}$", description="`cursor` of the previous page")]
 Limit = Annotated[int, Query(ge=1, le=MAX_PAGE)]
-TimeoutMs = Annotated[int, Query(ge=1, le=MOST_TIMEOUT_MS, description="the longest time to wait, in ms")]
+TimeoutMs = Annotated[int, Query(ge=1, le=MAX_TIMEOUT_MS, description="the longest time to wait, in ms")]
 DEFAULT_LIMIT = PAGE
 DEFAULT_TIMEOUT_MS = 15_000

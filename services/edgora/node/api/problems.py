@@ -21,7 +21,16 @@ from edgora.wire.errors import EdgoraError, NotFound, Refused
 from edgora.wire.problems import problem_of
 from edgora.wire.rest import Problem
 
-__all__ = ["PROBLEM_JSON", "also", "answer_to", "errors", "from_validation", "install", "problem", "problem_response"]
+__all__ = [
+    "PROBLEM_JSON",
+    "error_response",
+    "errors",
+    "extra_response",
+    "from_validation",
+    "install",
+    "problem",
+    "problem_response",
+]
 
 PROBLEM_JSON = "application/problem+json"
 _log = logging.getLogger("edgora.api")
@@ -70,10 +79,10 @@ class _WrongMethod(Refused):
 
 
 async def _handle_error(_: Request, error: Exception) -> Response:
-    return answer_to(error)
+    return error_response(error)
 
 
-def answer_to(error: Exception) -> Response:
+def error_response(error: Exception) -> Response:
     """Return the response for a request that raised `error`."""
     match error:
         case EdgoraError():
@@ -133,7 +142,7 @@ def errors(*statuses: int) -> dict[int | str, dict[str, Any]]:
     return {status: {"description": HTTPStatus(status).phrase, "content": content} for status in statuses}
 
 
-def also(status: int, model: type, description: str) -> dict[int | str, dict[str, Any]]:
+def extra_response(status: int, model: type, description: str) -> dict[int | str, dict[str, Any]]:
     """Return the `responses=` entry that declares an additional status with `model` as its body."""
     return {status: {"model": model, "description": description}}
 
@@ -142,3 +151,6 @@ def install(app: FastAPI) -> None:
     """Register the exception handlers that turn every error into a problem document."""
     for kind in (EdgoraError, RequestValidationError, HTTPException, Exception):
         app.add_exception_handler(kind, _handle_error)
+
+
+also = extra_response  # released name

@@ -16,8 +16,8 @@ from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from edgora.node.api.edge import source_of
-from edgora.node.api.parameters import DEFAULT_TIMEOUT_MS, MOST_TIMEOUT_MS
-from edgora.node.api.problems import answer_to
+from edgora.node.api.parameters import DEFAULT_TIMEOUT_MS, MAX_TIMEOUT_MS
+from edgora.node.api.problems import error_response
 from edgora.node.api.tasks import open_task_of
 from edgora.node.api.uploaders import Uploader, uploader_of
 from edgora.node.deliveries import Deliveries
@@ -27,7 +27,7 @@ from edgora.node.uploads import Uploads
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["Shortcuts", "UsualTask"]
+__all__ = ["FastPath", "Shortcuts"]
 
 _INPUT_PATH = re.compile("/v1/inputs/(0x[0-9a-f]{64})")
 _DELIVERY_PATH = re.compile("/v1/tasks/(0x[0-9a-f]{64})/delivery")
@@ -50,10 +50,10 @@ def _timeout_ms(query: bytes) -> int | None:
     if not query:
         return DEFAULT_TIMEOUT_MS
     match = _TIMEOUT_QUERY.fullmatch(query)
-    return int(match[1]) if match and int(match[1]) <= MOST_TIMEOUT_MS else None
+    return int(match[1]) if match and int(match[1]) <= MAX_TIMEOUT_MS else None
 
 
-class UsualTask:
+class FastPath:
     """The request handlers of the fast path."""
 
     def __init__(self, uploads: Uploads, submissions: Submissions, deliveries: Deliveries, txs: Buckets) -> None:
@@ -96,7 +96,7 @@ class UsualTask:
 class Shortcuts:
     """ASGI middleware for the fast path. It must run behind `Edge`, which delivers each body in one message."""
 
-    def __init__(self, app: ASGIApp, *, usual: UsualTask) -> None:
+    def __init__(self, app: ASGIApp, *, usual: FastPath) -> None:
         self._app, self._usual = app, usual
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -119,7 +119,7 @@ class Shortcuts:
             # Only a GET has no buffered body. It may wait long, so it is cancelled if the client leaves.
             response = await (handler if buffered else _unless_disconnected(handler, receive))
         except EdgoraError as error:
-            response = answer_to(error)
+            response = error_response(error)
         if response is not None:
             await response(scope, receive, send)
 

@@ -80,7 +80,7 @@ def router(
         if state is not None:  # the archive keeps CERTIFIED tasks as FINAL: certification has no event per task
             labels["state"] = TaskState.FINAL if state == "CERTIFIED" else TaskState[state]
         unknown_server = server is not None and member.market.server(server) is None  # avoids a scan of all tasks
-        newest = iter(()) if unknown_server else archive.listed(archive.tasks, cursor, labels)
+        newest = iter(()) if unknown_server else archive.list_records(archive.tasks, cursor, labels)
         matching = ((number, task) for number, task in newest if state is None or queries.state(task).name == state)
         records, next_cursor = page(matching, cursor, limit)
         return rest.TaskPage(
@@ -138,17 +138,17 @@ def router(
     @routes.get("/accounts/{address}/exit", responses=errors(503))
     async def get_exit(address: Address) -> rest.Exit:
         """An account's deposit on the chain, and whether an exit (a withdrawal of the deposit) is pending."""
-        return await exits.look(address)
+        return await exits.status(address)
 
     @routes.post("/accounts/{address}/exit", responses=errors(400, 422, 503))
     async def open_exit(address: Address, order: rest.ExitOrder) -> rest.Exit:
         """Request the withdrawal of an account's whole deposit. The account signs, and this node pays the gas."""
-        return await exits.carry(address, order)
+        return await exits.relay(address, order)
 
     @routes.post("/accounts/{address}/move", responses=errors(400, 422, 503))
     async def open_move(address: Address, order: rest.MoveOrder) -> rest.Exit:
         """Request to move an account's whole deposit to another region of the same contract. This node pays the gas."""
-        return await exits.carry(address, order)
+        return await exits.relay(address, order)
 
     @routes.post("/accounts/{address}/withdraw", responses=errors(400, 409, 422, 503))
     async def withdraw(address: Address) -> rest.Exit:

@@ -23,11 +23,11 @@ from edgora.wire.errors import Refused, TooLarge, TooMany
 
 __all__ = ["BodyRule", "Traffic"]
 
-PATIENCE_S = 30.0
+BASE_TIMEOUT_S = 30.0
 """The base timeout for receiving a request body or sending a large response."""
-SLOWEST = 64 * 1024
-"""The minimum transfer rate in bytes/s. The timeout grows by one second for every SLOWEST bytes."""
-REQUEST = 16 * 1024
+MIN_RATE = 64 * 1024
+"""The minimum transfer rate in bytes/s. The timeout grows by one second for every MIN_RATE bytes."""
+REQUEST_OCTETS = 16 * 1024
 """Bytes of memory that each pending request is charged, not counting its body."""
 _CONTENT_LENGTH = b"content-length"
 
@@ -70,7 +70,7 @@ class Traffic:
 
     def request(self, client: str) -> AbstractContextManager[None]:
         """Charge one pending request to `client` until the context exits. Raises TooMany."""
-        return self._small.hold(client, REQUEST)
+        return self._small.hold(client, REQUEST_OCTETS)
 
     @asynccontextmanager
     async def body(self, scope: Scope, receive: Receive, uploader: Uploader) -> AsyncIterator[bytes]:
@@ -97,7 +97,7 @@ class Traffic:
                 raise SlowBody(
                     f"the body was not complete after {_timeout_s(octets):.0f} s",
                     field="body",
-                    fix=f"send at least {SLOWEST // 1024} KiB a second",
+                    fix=f"send at least {MIN_RATE // 1024} KiB a second",
                 ) from None
             file.seek(0)
             if on_disk:
@@ -137,7 +137,7 @@ class Traffic:
 
 
 def _timeout_s(octets: int) -> float:
-    return PATIENCE_S + octets / SLOWEST
+    return BASE_TIMEOUT_S + octets / MIN_RATE
 
 
 def _split(message: Message) -> list[Message]:

@@ -17,7 +17,7 @@ from starlette.types import Receive, Scope, Send
 
 from edgora.node import views
 from edgora.node.api.edge import source_of
-from edgora.node.api.problems import also, errors, from_validation, problem, problem_response
+from edgora.node.api.problems import errors, extra_response, from_validation, problem, problem_response
 from edgora.node.gateway import Gateway, Level, Ordered
 from edgora.node.rates import Buckets
 from edgora.wire import rest
@@ -136,7 +136,7 @@ class PostTxs(_Handler):
 
 _BINARY_BODY = {"content": {"application/msgpack": {"schema": {"type": "string", "format": "binary"}}}}
 _REACHED: dict[int | str, dict[str, Any]] = {200: {"description": "the level that was asked for is reached"}}
-_ADMITTED = also(202, rest.TxOutcome, "admitted to this node's pool, not yet committed")
+_ADMITTED = extra_response(202, rest.TxOutcome, "admitted to this node's pool, not yet committed")
 
 
 def router(gateway: Gateway, txs: Buckets) -> APIRouter:

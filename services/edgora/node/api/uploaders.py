@@ -50,7 +50,7 @@ class Uploaders:
     def __init__(self, domain: Domain, follower: Follower) -> None:
         self._domain, self._follower = domain, follower
 
-    def tell(self, scope: Scope, address: str) -> Uploader:
+    def identify(self, scope: Scope, address: str) -> Uploader:
         """Identify the sender of a request, and store the result in `scope` for `uploader_of`."""
         uploader = scope[_SCOPE_KEY] = self._identify(scope, address)
         return uploader

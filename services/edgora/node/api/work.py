@@ -48,7 +48,7 @@ def router(member: Member) -> APIRouter:
     @routes.get("/work")
     async def list_work(cursor: Cursor = None, limit: Limit = DEFAULT_LIMIT) -> rest.WorkPage:
         """Work rounds, newest first, and each server's hash power, reputation and rewards."""
-        records, next_cursor = page(archive.listed(archive.work, cursor), cursor, limit)
+        records, next_cursor = page(archive.list_records(archive.work, cursor), cursor, limit)
         return rest.WorkPage(miners=miners(), items=[_work_round(record) for record in records], cursor=next_cursor)
 
     return routes

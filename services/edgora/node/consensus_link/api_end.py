@@ -137,7 +137,7 @@ class SocketConsensus:
                 connection.send(Serve())
             self._connected.set()
             try:
-                async for message in connection.heard(reader):
+                async for message in connection.read_messages(reader):
                     if isinstance(message, Stored):
                         self._height = max(self._height, message.height)
                         self._height_changed.set()

@@ -9,7 +9,7 @@ from typing import TypeVar
 
 import msgspec
 
-from edgora.adapters.background import Background, Questions
+from edgora.adapters.background import Background, PendingRequests
 from edgora.node.consensus_link.frames import Answer, Asked, Message, Question, Serve, Stored, read_frame, write_frame
 from edgora.wire.errors import EdgoraError, Unavailable
 
@@ -27,7 +27,7 @@ class Connection:
     def __init__(self, writer: asyncio.StreamWriter, handler: Callable[[Question], Awaitable[object]]) -> None:
         """`handler` handles the requests of the other half."""
         self.writer, self._answer = writer, handler
-        self._pending, self._background = Questions[Answer](), Background()
+        self._pending, self._background = PendingRequests[Answer](), Background()
 
     def send(self, message: Message) -> None:
         write_frame(self.writer, message)
@@ -41,7 +41,7 @@ class Connection:
             raise Unavailable(reply.refusal)
         return msgspec.msgpack.decode(reply.answer, type=kind)
 
-    async def heard(self, reader: asyncio.StreamReader) -> AsyncIterator[Serve | Stored]:
+    async def read_messages(self, reader: asyncio.StreamReader) -> AsyncIterator[Serve | Stored]:
         """Read until the connection ends. Handle requests and answers, and yield all other messages."""
         while True:
             message = await read_frame(reader)
@@ -49,7 +49,7 @@ class Connection:
                 case Asked():
                     self._background.start(self._reply(message))
                 case Answer():
-                    self._pending.answered(message.id, message)
+                    self._pending.resolve(message.id, message)
                 case _:
                     yield message
 

@@ -52,7 +52,7 @@ class ConsensusSocket:
         self._connections.add(connection)
         height_sender = self._background.start(self._send_heights(connection))
         try:
-            async for message in connection.heard(reader):
+            async for message in connection.read_messages(reader):
                 if isinstance(message, Serve):
                     self._consensus.serve(partial(_forward_to_api, connection))
         except (OSError, EOFError):

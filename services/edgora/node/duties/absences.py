@@ -15,7 +15,7 @@ from edgora.wire.market import Absent, code_name
 __all__ = ["SILENT_MS", "Absences"]
 
 _log = logging.getLogger("edgora.duty.absences")
-LOOK_S = 1.0
+POLL_S = 1.0
 """The polling interval."""
 SILENT_MS = 5_000
 """How long a disconnected validator must be silent to count as absent. A restart usually takes less time."""
@@ -39,10 +39,10 @@ class Absences:
                     server = member.market.core.state.signers.get(voter.address)
                     if server is not None and _is_absent(voter):
                         await self._report(Absent(server))
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
 
     async def _report(self, absent: Absent) -> None:
-        if self._member.advised(Kind.ABSENT, absent).code:
+        if self._member.predict(Kind.ABSENT, absent).code:
             return  # the server has no task to reassign, or we have already reported it
         receipt = await self._member.file(Kind.ABSENT, absent)
         self.says = f"server {absent.server} was reported away"

@@ -24,13 +24,13 @@ from edgora.wire.market_events import Event, FactApplied, ServerNotLive
 __all__ = ["Adverts"]
 
 _log = logging.getLogger("edgora.duty.adverts")
-LOOK_S = 1.0
+POLL_S = 1.0
 """The polling interval."""
-REST_S = 0.2
+FIRST_BACKOFF_S = 0.2
 """The first backoff after a refused advert. The ledger accepts one advert per server every 100 ms."""
-MOST_REST_S = 60.0
+MAX_BACKOFF_S = 60.0
 """The cap of that backoff. The backoff grows because every refused advert takes up space in a block."""
-FEW_DRAWS = 64
+MIN_DRAWS_LEFT = 64
 """The audit chain is renewed when it has fewer values left than this."""
 
 
@@ -45,7 +45,7 @@ class Adverts:
         """`measure` returns the fuel/s that this server reaches for any module. It caps the advertised speed."""
         self._member, self._chains, self._settings, self._measure = member, chains, offered, measure
         self.says = "not started"
-        self._backoff_s = REST_S
+        self._backoff_s = FIRST_BACKOFF_S
         self._alarm = member.follower.alarm(ServerNotLive, FactApplied, concerns=self._is_relevant)
 
     async def run(self) -> None:
@@ -55,7 +55,7 @@ class Adverts:
         while True:
             self._alarm.clear()
             if not await self._file_if_due():
-                await within(LOOK_S, self._alarm.wait())
+                await within(POLL_S, self._alarm.wait())
 
     def _cap_speed(self, speed: int) -> None:
         if speed < self._settings.speed:
@@ -88,9 +88,9 @@ class Adverts:
             self.says = f"refused: {refusal_sentence(receipt.code, refusal_numbers(receipt.output[2:]))}"
             _log.warning("advert refused", extra={"rule": code_name(receipt.code)})
             await asyncio.sleep(self._backoff_s)
-            self._backoff_s = min(2 * self._backoff_s, MOST_REST_S)
+            self._backoff_s = min(2 * self._backoff_s, MAX_BACKOFF_S)
         else:
-            self._backoff_s = REST_S
+            self._backoff_s = FIRST_BACKOFF_S
             _log.info("advert filed", extra={"until_ms": advert.until_ms, "new_tip": tip is not None})
         return True
 
@@ -98,7 +98,7 @@ class Adverts:
         """Return the audit chain tip for the next advert. None if the chain need not or cannot be replaced now."""
         if server.tip is None:
             return self._chains.tip
-        if self._chains.left(server.tip) >= FEW_DRAWS or waiting_for(self._member.market.core, server.id):
+        if self._chains.left(server.tip) >= MIN_DRAWS_LEFT or waiting_for(self._member.market.core, server.id):
             return None
         if self._chains.newest_has(server.tip):
             self._chains.renew()

@@ -19,7 +19,7 @@ from edgora.node.audit_chain import AuditChains
 from edgora.node.bulk import Bulk
 from edgora.node.duties.workers import Workers
 from edgora.node.member import Member
-from edgora.node.task_run import NO_DIGEST, Ran, TaskRunner
+from edgora.node.task_run import NO_DIGEST, RunOutcome, TaskRunner
 from edgora.ports.tracing import Stage
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger import Kind
@@ -115,7 +115,9 @@ class Audits:
             await asyncio.sleep(RETRY_S)  # delay the retry: `run` restarts the audit as soon as this worker ends
             raise
         code, fuel, index = result.code.name, result.fuel_used, self._member.index
-        self._member.over(offer_id, Stage.AUDIT, began_ms, index, code=code, fuel_used=fuel, executor=duty.executor)
+        self._member.record_span(
+            offer_id, Stage.AUDIT, began_ms, index, code=code, fuel_used=fuel, executor=duty.executor
+        )
         self._finished.add(duty)
         if result.code not in DETERMINISTIC_CODES and result.code is not ResultCode.NO_KEY:
             _log.warning("audit not filed", extra={"task": offer_id, "detail": result.detail})
@@ -129,7 +131,7 @@ class Audits:
         receipt = await self._member.file(Kind.RESULT_HASH, filing, offer_id=offer_id)
         _log.info("audit filed", extra={"task": offer_id, "result": result.code.name, "rule": code_name(receipt.code)})
 
-    async def _run_again(self, duty: AuditDuty) -> Ran:
+    async def _run_again(self, duty: AuditDuty) -> RunOutcome:
         member, offer = self._member, duty.offer
         holders = [duty.executor, offer.source]
         while True:
@@ -138,12 +140,12 @@ class Audits:
                 break
             except Unavailable as error:
                 if member.ledger_ms() + KEY_LEAD_MS >= duty.by_ms:
-                    return Ran(ResultCode.NO_KEY, detail=error.detail)
+                    return RunOutcome(ResultCode.NO_KEY, detail=error.detail)
                 await asyncio.sleep(RETRY_S)
         module = offer.module_digest
         servers = [*holders, *(server.id for server in member.market.servers())]
         wasm = None if self._runner.knows(module) else await self._bulk.module(module, servers)
         result = await self._runner.run(record, wasm, duty.by_ms - member.ledger_ms())
         if result.code is ResultCode.UNAVAILABLE and result.digest == NO_DIGEST:
-            return Ran(ResultCode.NO_KEY, detail=result.detail)
+            return RunOutcome(ResultCode.NO_KEY, detail=result.detail)
         return result

@@ -19,7 +19,7 @@ from collections.abc import Sequence
 
 from edgora.market.duties import head_due
 from edgora.node.chain_memory import ChainMemory
-from edgora.node.chain_rollback import opposite, untrue
+from edgora.node.chain_rollback import describe_fatal_loss, opposite
 from edgora.node.member import Member, within
 from edgora.ports.chain import Chain, ChainBlock
 from edgora.ports.journal import Journal
@@ -32,19 +32,19 @@ __all__ = ["ChainFacts"]
 _log = logging.getLogger("edgora.duty.chain")
 DEV_CHAINS = frozenset((31337, 131277322940537))
 """The chain ids of anvil and eth-tester. These chains have one block producer, which mines at once."""
-SETTLED_MS = 2_000
+CONFIRM_AGE_MS = 2_000
 """On a development chain, how long after we first see a block its facts are attested."""
-DEEP = 12
+DEFAULT_CONFIRMATIONS = 12
 """The default number of confirmations on a chain that does not report finality."""
 BLOCK_S = 2.0
 """The polling interval, equal to a development chain's block interval. A slower chain is polled twice per block."""
-MOST_REST_S = 60.0
+MAX_BACKOFF_S = 60.0
 """The cap of the exponential backoff while the chain is unreachable."""
 TASK_WAITS_MS = 15_000
 """Roughly how long a task waits for Heads. We may have to file several Heads in that time."""
-ASKED_REST_MS = 1_000
+MIN_HEAD_GAP_MS = 1_000
 """The minimum interval between Heads filed for waiting tasks. It gives the other validators time to answer."""
-SPAN = 1_000
+BLOCKS_PER_QUERY = 1_000
 """The maximum number of blocks in one query for events."""
 IN_FLIGHT = 32
 """The maximum number of attestations in flight. It is smaller than the gap that the ledger allows in a lane."""
@@ -71,7 +71,7 @@ class ChainFacts:
         """Whether a block is attested by its age, as on a development chain, instead of by its depth."""
         self.memory = ChainMemory(journal, first_block, forgives=self._by_age)
         self._confirmations = confirmations
-        self.lag_s = SETTLED_MS // 1000
+        self.lag_s = CONFIRM_AGE_MS // 1000
         """How long a fact is on the chain before it is attested."""
 
     async def look(self) -> None:
@@ -85,14 +85,14 @@ class ChainFacts:
         while True:
             self._wake.clear()
             try:
-                await self.once()
+                await self.poll_once()
                 delay_s = self._poll_delay_s()
             except EdgoraError as error:
                 self.says = f"the chain is unreachable: {error.detail}"
-                delay_s = min(2 * delay_s, MOST_REST_S)
+                delay_s = min(2 * delay_s, MAX_BACKOFF_S)
             await within(delay_s, self._wake.wait())
 
-    async def once(self) -> None:
+    async def poll_once(self) -> None:
         """Poll the chain once and attest new facts. Raises Unavailable if the chain is unreachable."""
         latest = await self._chain.latest()
         await self.memory.compare(self._chain, latest)
@@ -107,7 +107,7 @@ class ChainFacts:
         await self._attest_new_facts(latest)
         self.says = f"attested up to chain block {self.memory.read} of {latest.number}"
         age_s = self._member.clock.now_ms() // 1000 - latest.time_s
-        if age_s > MOST_REST_S + 10 * self._chain.block_ms // 1000:
+        if age_s > MAX_BACKOFF_S + 10 * self._chain.block_ms // 1000:
             self.says += f"; the chain has made no block for {age_s} s, and tasks wait until it does"
         if missing := self.memory.log.missing:
             self.says += f"; {missing}"
@@ -115,8 +115,8 @@ class ChainFacts:
     def _poll_delay_s(self) -> float:
         """Return the seconds until the next poll: the usual interval, or less if a block gets old enough sooner."""
         now = self._member.clock.now_ms()
-        waits_ms = [seen_ms + SETTLED_MS - now for _, seen_ms in self._first_seen.values()]
-        interval_s = min(max(BLOCK_S, self._chain.block_ms / 2000), MOST_REST_S / 4)
+        waits_ms = [seen_ms + CONFIRM_AGE_MS - now for _, seen_ms in self._first_seen.values()]
+        interval_s = min(max(BLOCK_S, self._chain.block_ms / 2000), MAX_BACKOFF_S / 4)
         return min([interval_s, *(wait_ms / 1000 for wait_ms in waits_ms if wait_ms > 0)])
 
     # ---- Head
@@ -131,7 +131,7 @@ class ChainFacts:
         due = head_due(member.market, member.index, now, posted_ms=self._posted_ms)
         behind_others = newest_ms - own_ms >= interval_ms // 2
         periodic = due and now - own_ms >= interval_ms
-        urgent = task_waits and not member.follower.chain_seen(now) and now - own_ms >= ASKED_REST_MS
+        urgent = task_waits and not member.follower.chain_seen(now) and now - own_ms >= MIN_HEAD_GAP_MS
         if urgent or behind_others or periodic:
             fact = ChainFact(latest.hash, 0, 0, Head(latest.number, latest.time_s))
             await member.file(Kind.CHAIN_FACT, fact)
@@ -149,7 +149,7 @@ class ChainFacts:
             return
         rollback = await memory.log.rollback(self._chain)
         lost = () if rollback is None else rollback.lost
-        lost_state = await untrue(self._chain, lost)
+        lost_state = await describe_fatal_loss(self._chain, lost)
         if not self._by_age and (rollback is None or lost_state):
             memory.trouble = f"the chain was rolled back and lost {lost_state or 'more than this node remembers'}"
             memory.fix = (
@@ -169,7 +169,7 @@ class ChainFacts:
         if not self._by_age:
             self.lag_s = max(0, latest.number - confirmed) * self._chain.block_ms // 1000
         while self.memory.read < confirmed:
-            last = min(self.memory.read + SPAN, confirmed)
+            last = min(self.memory.read + BLOCKS_PER_QUERY, confirmed)
             facts = await self._chain.events(self.memory.read + 1, last)
             await self._attest_all(
                 [item.fact for item in facts if not self._member.market.has_fact(item.fact, self._member.index)]
@@ -193,16 +193,16 @@ class ChainFacts:
         if self._confirmations is not None:
             return latest.number - self._confirmations
         final = await self._chain.final()
-        return latest.number - DEEP if final is None else final
+        return latest.number - DEFAULT_CONFIRMATIONS if final is None else final
 
     async def _old_enough(self, latest: ChainBlock) -> int:
-        """Return the number of the highest block that we saw at least SETTLED_MS ago and that is still canonical."""
+        """Return the number of the highest block that we saw at least CONFIRM_AGE_MS ago and that is still canonical."""
         now = self._member.clock.now_ms()
         self._first_seen = {n: seen for n, seen in self._first_seen.items() if n > self.memory.read}
         sighting = self._first_seen.get(latest.number)
         if latest.number > self.memory.read and (sighting is None or sighting[0] != latest.hash):
             self._first_seen[latest.number] = (latest.hash, now)
-        old_blocks = sorted(number for number, (_, seen) in self._first_seen.items() if now - seen >= SETTLED_MS)
+        old_blocks = sorted(number for number, (_, seen) in self._first_seen.items() if now - seen >= CONFIRM_AGE_MS)
         confirmed = self.memory.read
         known_hashes = {latest.number: latest.hash, latest.number - 1: latest.parent}  # known without a query
         for number in reversed(old_blocks):

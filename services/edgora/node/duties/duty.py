@@ -13,7 +13,7 @@ from edgora.node.member import Member
 from edgora.ports.bus import Bus
 from edgora.wire.errors import Broken, EdgoraError, Unavailable
 
-__all__ = ["Duty", "Post", "hear", "keep"]
+__all__ = ["Duty", "Post", "consume", "supervise"]
 
 _log = logging.getLogger("edgora.duty")
 FIRST_PAUSE_S = 0.2
@@ -41,7 +41,7 @@ class Duty(Protocol):
         ...
 
 
-async def keep(duty: Duty) -> None:
+async def supervise(duty: Duty) -> None:
     """Run a duty forever, restarting it when it fails. Only Broken propagates, and then the node must stop."""
     backoff_s = FIRST_PAUSE_S
     loop = asyncio.get_running_loop()
@@ -62,7 +62,7 @@ async def keep(duty: Duty) -> None:
         await asyncio.sleep(backoff_s)
 
 
-async def hear(duty: Duty, bus: Bus, topic: str, node: int, on_message: Callable[[bytes], None]) -> None:
+async def consume(duty: Duty, bus: Bus, topic: str, node: int, on_message: Callable[[bytes], None]) -> None:
     """Call `on_message` with every message of `topic`, until cancelled. Report an unreachable bus in `duty.says`."""
     while True:
         try:
@@ -74,3 +74,6 @@ async def hear(duty: Duty, bus: Bus, topic: str, node: int, on_message: Callable
         except Unavailable as error:
             duty.says = f"the bus is unreachable: {error.detail}"
             await asyncio.sleep(BUS_RETRY_S)
+
+
+keep = supervise  # released name

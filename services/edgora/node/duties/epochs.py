@@ -16,7 +16,7 @@ __all__ = ["Epochs"]
 _log = logging.getLogger("edgora.duty.epochs")
 STEP_MS = 4_000
 """The minimum length of each validator's turn."""
-LOOK_S = 1.0
+POLL_S = 1.0
 """The polling interval while the ledger makes no blocks."""
 
 
@@ -33,17 +33,17 @@ class Epochs:
     async def run(self) -> None:
         """Check whether the contract is behind the ledger, until cancelled."""
         while True:
-            await self.look()
-            await self._member.moved_or(LOOK_S)
+            await self.advance_if_due()
+            await self._member.wait_for_block(POLL_S)
 
-    async def look(self) -> None:
+    async def advance_if_due(self) -> None:
         """Advance the contract by one epoch, if it is behind and our turn has come."""
         member, epoch = self._member, self._member.market.meta.chain_epoch
         if member.follower.executor.members.epoch <= epoch:
             self._turns.clear()
             return
         handover = member.follower.handover(epoch)
-        if not self._turns.ours(epoch, block_ms=self._chain.block_ms) or handover is None:
+        if not self._turns.is_our_turn(epoch, block_ms=self._chain.block_ms) or handover is None:
             return
         self._turns.pause(epoch)
         try:

@@ -23,7 +23,7 @@ from edgora.wire.pbft import Evidence, Offence, SignedVote
 __all__ = ["EvidenceDuty"]
 
 _log = logging.getLogger("edgora.duty.evidence")
-LOOK_S = 2.0
+POLL_S = 2.0
 """The polling interval."""
 STEP_MS = 4_000
 """The length of each validator's turn. A turn to slash lasts at least two chain blocks."""
@@ -50,7 +50,7 @@ class EvidenceDuty:
                 accused = self._cached_offender(evidence.proof)
                 if accused is not None and accused != self._member.signer.address and self._member.market.version >= 2:
                     await self._file_or_slash(decode(evidence.proof, Evidence), accused)
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
 
     def _find_offender(self, proof: bytes) -> bytes | None:
         """Return the address of the validator that the evidence convicts, or None if the evidence is invalid."""
@@ -60,7 +60,7 @@ class EvidenceDuty:
         accused_hex = f"0x{accused.hex()}"
         first_turn = accused[-1]  # any number will do on which all validators agree
         if self._member.market.guilt(accused) is None:
-            if self._turns.ours((accused, "file"), first_turn):
+            if self._turns.is_our_turn((accused, "file"), first_turn):
                 receipt = await self._member.file(Kind.EVIDENCE, evidence)
                 _log.warning("evidence filed", extra={"accused": accused_hex, "rule": code_name(receipt.code)})
         elif (
@@ -70,7 +70,7 @@ class EvidenceDuty:
         ):
             self.says = f"validator {accused_hex} stands convicted"
             can_slash = evidence.offence == Offence.DOUBLE_VOTE and not self._validator_change_pending
-            if can_slash and self._turns.ours((accused, "fine"), first_turn, self._chain.block_ms):
+            if can_slash and self._turns.is_our_turn((accused, "fine"), first_turn, self._chain.block_ms):
                 await self._slash(accused, evidence.first, evidence.second)
 
     @property

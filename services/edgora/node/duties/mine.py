@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from edgora.market import work
 from edgora.market.work_records import WorkRound
-from edgora.node.duties.duty import hear
+from edgora.node.duties.duty import consume
 from edgora.node.follower import Step
 from edgora.node.member import Member, within
 from edgora.ports.bus import Bus, GrantsAnswer, GrantsRequest, grants_topic, rounds_topic
@@ -71,7 +71,7 @@ class Mine:
             group.create_task(self._mine())
             group.create_task(self._request_grants())
             group.create_task(self._file_grants())
-            group.create_task(hear(self, self._bus, grants_topic(index), index, self._on_answer))
+            group.create_task(consume(self, self._bus, grants_topic(index), index, self._on_answer))
 
     # ---- mining
 
@@ -111,7 +111,7 @@ class Mine:
         has caught up.
         """
         proof = self._proof(round_, nonce)
-        while (code := self._member.advised(Kind.WORK, proof).code) in {0, Code.TOO_MANY_HASHES}:
+        while (code := self._member.predict(Kind.WORK, proof).code) in {0, Code.TOO_MANY_HASHES}:
             if not code:
                 receipt = await self._member.file(Kind.WORK, proof)
                 code = receipt.code
@@ -145,7 +145,7 @@ class Mine:
         """File each proposal of grants that the ledger would accept."""
         while True:
             proposal = await self._proposals.get()
-            code = self._member.advised(Kind.GRANTS, proposal).code
+            code = self._member.predict(Kind.GRANTS, proposal).code
             if not code:
                 code = (await self._member.file(Kind.GRANTS, proposal)).code
             _log.info("grants", extra={"round": proposal.round, "policy": proposal.policy, "rule": code_name(code)})

@@ -35,9 +35,9 @@ class OldKeys:
         """Check the retired keys ten times per `keep_ms`, until cancelled."""
         while True:
             await asyncio.sleep(self._member.genesis.market.keep_ms / 10_000)
-            await self.look()
+            await self.delete_unused()
 
-    async def look(self) -> None:
+    async def delete_unused(self) -> None:
         """Delete the keys that no input needs."""
         keys, server, now = self._keys, self._member.own, self._member.clock.now_ms()
         self._used_ms |= dict.fromkeys(keys.used, now)

@@ -14,7 +14,7 @@ import logging
 from dataclasses import dataclass
 
 from edgora.market.duties import RunDuty
-from edgora.node.duties.duty import hear
+from edgora.node.duties.duty import consume
 from edgora.node.latest import Latest
 from edgora.node.member import Member
 from edgora.ports.bus import Bus, Shares, shares_topic
@@ -29,7 +29,7 @@ FILE_LEAD_MS = 1_000
 """A run is stopped this long before its result must be filed."""
 FINISH_MS = 2_000
 """A paced run aims to end this much earlier still, to leave time to seal, replicate and file its result."""
-PACES = 1_024
+MAX_PACES = 1_024
 """The number of recent tasks whose pace is kept."""
 
 
@@ -65,7 +65,7 @@ class Pacing:
         """`default_speed` is used while this server has no advert on the ledger."""
         self._member, self._bus, self._default_speed = member, bus, default_speed
         self.says = "no shares received: every task runs as fast as it can"
-        self.paces = Latest[bytes, Pace](PACES)
+        self.paces = Latest[bytes, Pace](MAX_PACES)
         """The pace of each recent task, by offer id."""
         self._shares = Shares(member.index, 0, 0, ())
         self._speeds: dict[bytes, int] = {}
@@ -92,7 +92,7 @@ class Pacing:
 
     async def run(self) -> None:
         """Receive shares from the bus, until cancelled."""
-        await hear(self, self._bus, shares_topic(self._member.index), self._member.index, self._on_shares)
+        await consume(self, self._bus, shares_topic(self._member.index), self._member.index, self._on_shares)
 
     def _on_shares(self, data: bytes) -> None:
         """Replace all shares with those in the message, unless the message is older. Duplicates are harmless."""

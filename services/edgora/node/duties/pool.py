@@ -19,11 +19,11 @@ from edgora.wire.work import WorkParams
 __all__ = ["Pool", "pool_voucher"]
 
 _log = logging.getLogger("edgora.duty.pool")
-BATCHES = 1_000
+REFILL_BATCHES = 1_000
 """The number of batches whose rewards one refill covers."""
-TASKS = 100
+TASKS_PER_BATCH = 100
 """The number of tasks per batch that the size of a refill assumes."""
-LOOK_S = 2.0
+POLL_S = 2.0
 """The polling interval."""
 VALID_S = 10 * 365 * 86_400
 """The lifetime of the pool's voucher."""
@@ -42,7 +42,7 @@ class Pool:
     def __init__(self, member: Member, chain: Chain, outbox: Outbox, params: WorkParams) -> None:
         """`outbox` sends transactions that are signed with the deployer's key."""
         self._member, self._chain, self._outbox = member, chain, outbox
-        self._refill_wei = BATCHES * (params.fixed_gwei + TASKS * params.line_gwei) * 10**9
+        self._refill_wei = REFILL_BATCHES * (params.fixed_gwei + TASKS_PER_BATCH * params.line_gwei) * 10**9
         self.says = "the pool is not filled yet"
 
     async def run(self) -> None:
@@ -59,10 +59,10 @@ class Pool:
             if 2 * balance < self._refill_wei:
                 await self._chain.deposit_for(key, address, self._refill_wei)
                 while (account := self._member.market.account(address)) is None or account.balance <= balance:
-                    await self._member.moved_or(LOOK_S)
+                    await self._member.wait_for_block(POLL_S)
             if account is not None and account.cap < account.spent + account.balance:
                 voucher = pool_voucher(self._member, key, account.spent + account.balance)
                 receipt = await self._outbox.send(Kind.POOL, encode(voucher))
                 self.says = f"the pool holds {account.balance // 10**9:,} gwei for rewards"
                 _log.info("pool filled", extra={"wei": account.balance, "rule": code_name(receipt.code)})
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)

@@ -18,9 +18,9 @@ from edgora.wire.errors import Broken, Refused, Unavailable
 __all__ = ["Registration"]
 
 _log = logging.getLogger("edgora.duty.registration")
-LOOK_S = 0.5
+POLL_S = 0.5
 """The polling interval."""
-MOST_REST_S = 60.0
+MAX_BACKOFF_S = 60.0
 """The cap of the exponential backoff after failures."""
 GWEI = 10**9
 
@@ -45,10 +45,10 @@ class Registration:
 
     async def run(self) -> None:
         """Wait for the contract, register when it is our turn, then idle until cancelled."""
-        delay_s = LOOK_S
+        delay_s = POLL_S
         while not await self._try():
             await asyncio.sleep(delay_s)
-            delay_s = min(2 * delay_s, MOST_REST_S) if self._failed else LOOK_S
+            delay_s = min(2 * delay_s, MAX_BACKOFF_S) if self._failed else POLL_S
         await asyncio.Event().wait()
 
     async def _try(self) -> bool:

@@ -12,7 +12,7 @@ import logging
 import msgspec
 
 from edgora.market.reasons import skipped_sentence
-from edgora.node.duties.duty import hear
+from edgora.node.duties.duty import consume
 from edgora.node.follower import Step
 from edgora.node.latest import Latest
 from edgora.node.member import Member
@@ -26,9 +26,9 @@ from edgora.wire.market_events import RoundClosed, RoundOpened
 __all__ = ["Rounds"]
 
 _log = logging.getLogger("edgora.duty.rounds")
-ROUNDS = 1_024
+MAX_ROUNDS = 1_024
 """The number of recent rounds that `Rounds.skipped` keeps."""
-POLICIES = 16
+MAX_POLICIES = 16
 """The maximum number of policies per round in `Rounds.skipped`."""
 EVERY_POLICY = "*"
 _answer_decoder: msgspec.msgpack.Decoder[Answer] = msgspec.msgpack.Decoder(Answer)
@@ -46,7 +46,7 @@ class Rounds:
         self._sending: set[asyncio.Task[None]] = set()
         self._proposed: tuple[int, set[bytes]] = (0, set())
         """The latest round for which we had proposals, and their payloads. Used to drop duplicates."""
-        self.skipped = Latest[int, list[Skipped]](ROUNDS)
+        self.skipped = Latest[int, list[Skipped]](MAX_ROUNDS)
         """For each round, the policies of this node that made no proposal, and why."""
         member.follower.listen(self._on_step)
 
@@ -71,7 +71,7 @@ class Rounds:
         index = self._member.index
         async with asyncio.TaskGroup() as group:
             group.create_task(self._publish())
-            group.create_task(hear(self, self._bus, answers_topic(index), index, self._on_answer))
+            group.create_task(consume(self, self._bus, answers_topic(index), index, self._on_answer))
 
     async def _publish(self) -> None:
         member = self._member
@@ -102,7 +102,7 @@ class Rounds:
     def _record_skip(self, policy: str, number: int, reason: Reason) -> None:
         """Record why `policy` made no proposal in round `number`."""
         skips = self.skipped.setdefault(number, [])
-        if len(skips) < POLICIES and policy not in {skip.policy for skip in skips}:
+        if len(skips) < MAX_POLICIES and policy not in {skip.policy for skip in skips}:
             skips.append(Skipped(self._member.index, policy, number, reason))
 
     def _propose(self, allocation: Allocation) -> None:
@@ -118,7 +118,7 @@ class Rounds:
             self._record_skip(policy, number, Reason("ROUND_OVER", policy, (number,)))
             return
         self._proposed = (number, proposed | {payload})
-        outcome = member.advised(Kind.ALLOCATION, allocation)
+        outcome = member.predict(Kind.ALLOCATION, allocation)
         if outcome.code:
             refusal = refusal_sentence(outcome.code, refusal_numbers(outcome.output))
             self.says = f"a proposal of policy {policy} would be refused: {refusal}"

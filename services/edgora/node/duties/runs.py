@@ -20,7 +20,7 @@ from edgora.node.duties.pacing import FILE_LEAD_MS, Pacing
 from edgora.node.duties.workers import Workers
 from edgora.node.member import Member
 from edgora.node.records import InputRecord, ResultRecord, context_of
-from edgora.node.task_run import Ran, TaskRunner
+from edgora.node.task_run import RunOutcome, TaskRunner
 from edgora.ports.tracing import Stage
 from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.ledger import Kind
@@ -30,15 +30,15 @@ from edgora.wire.market_events import Event, TaskAssigned, TaskEnded, TaskReopen
 __all__ = ["Runs"]
 
 _log = logging.getLogger("edgora.duty.runs")
-FETCHES = 4
+FETCH_ATTEMPTS = 4
 """The number of attempts to fetch a task's input and module."""
 BETWEEN_FETCHES_S = 0.5
-FETCHES_OF_WITHHELD = 24
+WITHHELD_FETCH_ATTEMPTS = 24
 """The number of attempts if the source withheld the input from an earlier executor.
 
 The extra attempts give the UE time to notice and to upload the input to this server.
 """
-BEGINNINGS = 3
+MAX_STARTS = 3
 """How many times a task is started if its worker keeps failing. After that the task is left to the next server."""
 
 
@@ -95,7 +95,7 @@ class Runs:
         assigned_ms, starts = self._starts.get(duty.offer_id, (duty.assigned_ms, 0))
         starts = starts if assigned_ms == duty.assigned_ms else 0
         self._starts[duty.offer_id] = (duty.assigned_ms, starts + 1)
-        return starts < BEGINNINGS
+        return starts < MAX_STARTS
 
     async def _serve_traced(self, duty: RunDuty) -> None:
         began_ms = self._member.clock.now_ms()
@@ -116,7 +116,7 @@ class Runs:
     def _record_span(
         self, duty: RunDuty, stage: Stage, began_ms: int, *, error: str | None = None, **attributes: str | int
     ) -> None:
-        self._member.over(duty.offer_id, stage, began_ms, self._member.index, error=error, **attributes)
+        self._member.record_span(duty.offer_id, stage, began_ms, self._member.index, error=error, **attributes)
 
     async def _serve(self, duty: RunDuty) -> str | None:
         """Fetch, run, replicate and file one task. Return why the run is not paid, or None if it is paid."""
@@ -126,7 +126,7 @@ class Runs:
             record, wasm = await self._fetch_with_retries(duty)
         except Unavailable as error:
             self._record_span(duty, Stage.FETCH, began_ms, error=error.detail)
-            await self._file(duty, Ran(ResultCode.UNAVAILABLE, detail=error.detail))
+            await self._file(duty, RunOutcome(ResultCode.UNAVAILABLE, detail=error.detail))
             return error.detail
         fetched_ms = now_ms()
         self._member.work("transfer", fetched_ms - began_ms)
@@ -158,7 +158,7 @@ class Runs:
         offer = duty.offer
         servers = [offer.source, *(s.id for s in self._member.market.servers() if s.id != offer.source)]
         self._set_progress(duty, "INPUT_NOT_FETCHED", 0, offer.input_octets)
-        attempts = FETCHES_OF_WITHHELD if duty.withheld else FETCHES
+        attempts = WITHHELD_FETCH_ATTEMPTS if duty.withheld else FETCH_ATTEMPTS
         for _ in range(attempts - 1):
             try:
                 return await self._fetch(duty, servers)
@@ -171,7 +171,7 @@ class Runs:
         module = duty.offer.module_digest
         return record, None if self._runner.knows(module) else await self._bulk.module(module, servers)
 
-    async def _run_paced(self, duty: RunDuty, record: InputRecord, wasm: bytes | None) -> Ran:
+    async def _run_paced(self, duty: RunDuty, record: InputRecord, wasm: bytes | None) -> RunOutcome:
         began_ms = self._member.clock.now_ms()
         pace = self._pacing.choose(duty)
         self.progress.pop(duty.offer_id, None)
@@ -186,14 +186,14 @@ class Runs:
         )
         return outcome
 
-    def _seal_log(self, record: InputRecord, outcome: Ran) -> Envelope:
+    def _seal_log(self, record: InputRecord, outcome: RunOutcome) -> Envelope:
         """Seal the run's log so that only the task's owner can read it."""
         key = public_key(record.result_key)
         context = context_of(self._member.genesis, record.offer)
         return seal(outcome.log.pack(), [key], context, secrets.token_bytes)[0]
 
     async def _file(
-        self, duty: RunDuty, outcome: Ran, cipher_digest: bytes | None = None, held: tuple[HeldPart, ...] = ()
+        self, duty: RunDuty, outcome: RunOutcome, cipher_digest: bytes | None = None, held: tuple[HeldPart, ...] = ()
     ) -> None:
         began_ms = self._member.clock.now_ms()
         self._filing.add(duty.offer_id)
@@ -216,5 +216,5 @@ class Runs:
         _log.info("result filed", extra=extra)
 
 
-def _failure(outcome: Ran) -> str | None:
+def _failure(outcome: RunOutcome) -> str | None:
     return None if outcome.code in PAID_CODES else f"{outcome.code.name} {outcome.detail}"

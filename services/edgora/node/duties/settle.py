@@ -33,11 +33,11 @@ __all__ = ["Settle"]
 _log = logging.getLogger("edgora.duty.settle")
 STEP_MS = 2_000
 """The minimum length of each validator's turn."""
-LOOK_S = 0.5
+POLL_S = 0.5
 """The polling interval."""
-ASK_MS = STEP_MS // 2
+GAS_POLL_MS = STEP_MS // 2
 """The interval between gas price queries. The first validator sees a lower price before the second one's turn."""
-AGAIN_MS = 10_000
+RESEND_MS = 10_000
 """The delay before a chain transaction that had no effect is sent again."""
 
 
@@ -77,12 +77,12 @@ class Settle:
             else:
                 await self._settle(duty)
             await self._refund_expired()
-            await within(LOOK_S, self._alarm.wait())
+            await within(POLL_S, self._alarm.wait())
 
     async def _certify(self, duty: SettlementDuty) -> None:
         batch_id = duty.payload.batch_id
         self.says = f"batch {batch_id} is frozen and waits for its SETTLEMENT"
-        if not self._turns.ours((batch_id, "frozen"), duty.first):
+        if not self._turns.is_our_turn((batch_id, "frozen"), duty.first):
             return
         receipt = await self._member.file(Kind.SETTLEMENT, duty.payload)
         _log.info("settlement filed", extra={"batch": batch_id, "rule": code_name(receipt.code)})
@@ -99,8 +99,8 @@ class Settle:
         if await self._gas_too_expensive(record, now):
             self._turns.clear()  # restart the turns once gas is cheaper, or all validators would settle at once
             return
-        our_turn = self._turns.ours((record.id, "certified"), duty.first, self._chain.block_ms)
-        if not our_turn or now - self._sent_ms.get(record.id, 0) < AGAIN_MS:
+        our_turn = self._turns.is_our_turn((record.id, "certified"), duty.first, self._chain.block_ms)
+        if not our_turn or now - self._sent_ms.get(record.id, 0) < RESEND_MS:
             return
         archived = member.follower.archive.batches.get(record.id)
         if archived is None or archived.settlement_tx is None:
@@ -133,7 +133,9 @@ class Settle:
             self.gas_used[record.id] = mined.gas_used
             span_key = (record.id, member.index)
             for task in tasks:
-                member.over(task, Stage.CHAIN, now, *span_key, batch=record.id, gas=mined.gas_used, lines=len(tasks))
+                member.record_span(
+                    task, Stage.CHAIN, now, *span_key, batch=record.id, gas=mined.gas_used, lines=len(tasks)
+                )
             _log.info("batch settled", extra={"batch": record.id, "gas": mined.gas_used, "chain_tx": mined.tx_hash})
 
     async def _gas_too_expensive(self, batch: BatchRecord, now: int) -> bool:
@@ -142,7 +144,7 @@ class Settle:
         paid_price = 1_000 * params.gas_price
         if not paid_price or self._last_paid == batch.id or now - batch.frozen_ms > params.margin_ms // 2:
             return False
-        if now - self._gas_queried_ms >= ASK_MS:
+        if now - self._gas_queried_ms >= GAS_POLL_MS:
             with suppress(Unavailable):  # `_send` reports an unreachable chain
                 self._gas_price = await self._chain.gas_price()
             self._gas_queried_ms = now
@@ -163,12 +165,15 @@ class Settle:
         for lock in refundable_locks(member.market, chain_s):
             key = bytes(lock_key(lock.ue, lock.offer))
             first = int.from_bytes(key[:8], "big") % member.market.core.validators
-            if self._turns.ours(key, first, self._chain.block_ms) and now - self._sent_ms.get(key, 0) >= AGAIN_MS:
+            if (
+                self._turns.is_our_turn(key, first, self._chain.block_ms)
+                and now - self._sent_ms.get(key, 0) >= RESEND_MS
+            ):
                 self._sent_ms[key] = now
                 await self._refund_lock(lock)
         if len(self._sent_ms) > 1_024:
             self._sent_ms = {
-                sent_key: sent_ms for sent_key, sent_ms in self._sent_ms.items() if now - sent_ms < AGAIN_MS
+                sent_key: sent_ms for sent_key, sent_ms in self._sent_ms.items() if now - sent_ms < RESEND_MS
             }
 
     async def _refund_lock(self, lock: Lock) -> None:

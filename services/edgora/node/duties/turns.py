@@ -6,7 +6,7 @@ from edgora.node.member import Member
 
 __all__ = ["Turns"]
 
-MOST_STEP_MS = 60_000
+MAX_STEP_MS = 60_000
 """The maximum length of a turn."""
 
 
@@ -18,14 +18,14 @@ class Turns:
         self._member, self._step_ms = member, step_ms
         self._since: dict[Hashable, int] = {}
 
-    def ours(self, job: Hashable, first: int = 0, block_ms: int = 0) -> bool:
+    def is_our_turn(self, job: Hashable, first: int = 0, block_ms: int = 0) -> bool:
         """Return whether our turn for `job` has come. The first call for a job starts its turns.
 
         `first` is the position of the validator that goes first. For a job on the chain, pass the chain's block
         interval as `block_ms`: a turn then lasts at least two blocks. A server that is not a validator never gets a
         turn.
         """
-        step_ms = min(max(self._step_ms, 2 * block_ms), MOST_STEP_MS)
+        step_ms = min(max(self._step_ms, 2 * block_ms), MAX_STEP_MS)
         core, now = self._member.market.core, self._member.clock.now_ms()
         index = core.place_of(self._member.index)
         since_ms = self._since.setdefault(job, now)

@@ -115,12 +115,14 @@ class Folder:
             raise NotFound(f"job {self.id} has no file {name[:100]!r}", field="path.name", fix="see `files` of the job")
         return self.files / name
 
-    def complaint(self) -> str:
+    def last_log_line(self) -> str:
         """Return the last line that the job's process wrote to stderr, cut to 300 characters."""
         with contextlib.suppress(OSError):
             lines = self.log.read_bytes()[-_LOG_TAIL:].decode(errors="replace").strip().splitlines()
             return lines[-1][:300] if lines else ""
         return ""
+
+    complaint = last_log_line  # released name
 
     def remove(self) -> None:
         shutil.rmtree(self.path)

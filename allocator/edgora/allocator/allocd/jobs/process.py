@@ -20,7 +20,7 @@ from typing import IO, Any, TypeVar
 import msgspec
 
 from edgora.allocator import registry
-from edgora.allocator.allocd.child import Child, Lost, tell
+from edgora.allocator.allocd.child import Child, Lost, send_to_parent
 from edgora.allocator.allocd.jobs.folder import Folder, exclusive
 from edgora.allocator.allocd.jobs.requests import (
     EvaluateJob,
@@ -175,7 +175,7 @@ def _run_job(folder: Path) -> Ended:
     threading.Thread(target=_watch_stdin, args=(stop,), daemon=True).start()
 
     def note(progress: Progress) -> None:
-        tell(Step(done=progress.done, total=progress.total, figures=progress.figures))
+        send_to_parent(Step(done=progress.done, total=progress.total, figures=progress.figures))
 
     with exclusive(folder / "lock", wait=True):
         job = msgspec.json.decode((folder / "job.json").read_bytes(), type=Job)

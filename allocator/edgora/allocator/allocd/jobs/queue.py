@@ -86,7 +86,7 @@ class _JobEntry:
     end: JobState = "interrupted"
     """The state that the job enters if `stop` ends it."""
     changed: asyncio.Condition = field(default_factory=asyncio.Condition)
-    noted: int = -1
+    last_milestone: int = -1
     """The progress step of the last progress event (see `Jobs._progress`)."""
 
     def update(self, **fields: Any) -> None:
@@ -212,10 +212,12 @@ class Jobs:
         """Return the path of one of a job's output files. Raises NotFound."""
         return self._find(name).folder.file(file)
 
-    def over(self, name: str, after: int) -> bool:
+    def is_drained(self, name: str, after: int) -> bool:
         """Whether the job has ended and has no events after the id `after`. Raises NotFound."""
         entry = self._find(name)
         return entry.job.state in ENDED and entry.job.event <= after
+
+    over = is_drained  # released name
 
     def admit_stream(self, name: str) -> None:
         """Check that another event stream may be opened. Raises NotFound, TooMany."""
@@ -266,7 +268,7 @@ class Jobs:
     def _start(self) -> None:
         while self._queue and self._running < self.limits.running and not self._closing:
             entry = self._queue[0]
-            entry.stop, entry.end, entry.noted = asyncio.Event(), "interrupted", -1
+            entry.stop, entry.end, entry.last_milestone = asyncio.Event(), "interrupted", -1
             entry.task = asyncio.create_task(self._run(entry), name=f"job {entry.folder.id}")
 
     async def _run(self, entry: _JobEntry) -> None:
@@ -287,7 +289,7 @@ class Jobs:
         try:
             result = await run(entry.folder, self.limits.memory_mb, entry.stop, lambda s: self._progress(entry, s))
         except Lost as error:
-            last_line = entry.folder.complaint()
+            last_line = entry.folder.last_log_line()
             why = f"its process ended with {error.detail}" + (f": {last_line}" if last_line else "")
             return (entry.end if entry.stop.is_set() else "interrupted"), f"{why}; it can be resumed"
         except EdgoraError as error:
@@ -346,8 +348,8 @@ class Jobs:
         entry.update(progress=step)
         # A solver run has no known length, so it emits an event each time its number of improvements doubles.
         milestone = step.done * _PROGRESS_STEPS // step.total if step.total else step.done.bit_length()
-        if milestone > entry.noted:
-            entry.noted = milestone
+        if milestone > entry.last_milestone:
+            entry.last_milestone = milestone
             await self._emit(entry, progress=step)
 
     async def _emit(self, entry: _JobEntry, **what: Any) -> None:

@@ -39,7 +39,7 @@ from edgora.node.api.problems import PROBLEM_JSON, errors, install, problem
 from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.rest import Problem
 
-__all__ = ["bounded", "create_jobs_app", "install_problems", "jobs_router"]
+__all__ = ["create_jobs_app", "install_problems", "jobs_router", "read_body"]
 
 _DEFAULT_FIX = "see /openapi.json for what the field may be"
 _MAX_ECHO_OCTETS = 100
@@ -64,7 +64,7 @@ def _json(value: object, status: int = 200, headers: Mapping[str, str] | None = 
     return Response(msgspec.json.encode(value), status, dict(headers or {}), "application/json")
 
 
-async def bounded(request: Request, max_octets: int, what: str) -> bytes:
+async def read_body(request: Request, max_octets: int, what: str) -> bytes:
     """Read the request body. Raises TooLarge as soon as it exceeds `max_octets` bytes."""
     body = bytearray()
     async for chunk in request.stream():
@@ -78,7 +78,7 @@ async def _read_json_body(request: Request) -> bytes:
     """Read the body of a request that must be declared as JSON. Raises Refused, TooLarge."""
     if request.headers.get("content-type", "").partition(";")[0].strip().lower() != "application/json":
         raise Refused("the body must be JSON", field="header.Content-Type", fix="send Content-Type: application/json")
-    return await bounded(request, MAX_REQUEST_OCTETS, "a job's request")
+    return await read_body(request, MAX_REQUEST_OCTETS, "a job's request")
 
 
 def jobs_router(jobs: Jobs) -> APIRouter:
@@ -125,7 +125,7 @@ def jobs_router(jobs: Jobs) -> APIRouter:
     ) -> Response:
         """Stream a job's events, starting after the given event id, or from the beginning if none is given."""
         name, start = check_id(id), resume_from(last_event_id, after) or 0
-        if jobs.over(name, start):
+        if jobs.is_drained(name, start):
             return Response(status_code=204)
         jobs.admit_stream(name)
         headers = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}

@@ -15,7 +15,17 @@ from edgora.allocator.conic.program import Step
 from edgora.allocator.dpe import Model, draw, fp
 from edgora.allocator.dpe.association import relaxation
 from edgora.allocator.dpe.reproduction.methods import COLUMNS, LABELS, METHODS, PAPER, compare, rows, run, warm
-from edgora.allocator.reproduce.item import Note, Printed, Reproduction, Rows, Setting, Spread, lines, settled, spread
+from edgora.allocator.reproduce.item import (
+    Note,
+    Printed,
+    Reproduction,
+    Rows,
+    Setting,
+    Spread,
+    convergence_index,
+    lines,
+    spread,
+)
 
 __all__ = ["fig5", "fig6", "fig7"]
 
@@ -37,7 +47,7 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
         runs.append(compare(draw(seed).model))
         table += rows("fig5c", "10x2", seed, runs[-1])
 
-    after = [settled([s.primal for s in steps]) for steps in (qcqp, resources)]
+    after = [convergence_index([s.primal for s in steps]) for steps in (qcqp, resources)]
     means = {name: spread([made[name].dpe for made in runs]) for name in METHODS}
     for name, mean in means.items():
         points.append(("DPE, Mbit per unit cost", "here", (name, mean.mean, mean.half)))

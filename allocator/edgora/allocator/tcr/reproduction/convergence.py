@@ -9,7 +9,7 @@ from typing import Any
 
 import numpy as np
 
-from edgora.allocator.reproduce.item import SIZES, Note, Printed, Reproduction, Rows, Setting, lines, settled
+from edgora.allocator.reproduce.item import SIZES, Note, Printed, Reproduction, Rows, Setting, convergence_index, lines
 from edgora.allocator.tcr.association import Association, Coefficients, Pairs
 from edgora.allocator.tcr.instance import Instance
 from edgora.allocator.tcr.powers import Powers
@@ -58,7 +58,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - it tak
         points += [("part 1: V - yC of the relaxation, by iteration", size, (k, at)) for k, (at, _) in enumerate(part1)]
         points += [("part 2: surrogate of V - yC, by solve", size, at) for at in enumerate(part2, 1)]
         iterations[size], stop_counts[size] = len(part1) - 1, stops(part2)
-        settles.append(str(settled([primal for primal, _ in part1])))
+        settles.append(str(convergence_index([primal for primal, _ in part1])))
         gains.append(f"{part2[-1] - part2[CAP - 1]:.2f}")
     return Reproduction(
         title="How the two parts of DASHF converge",
