@@ -34,7 +34,6 @@ WITHDRAWN = {
     "edgora.allocator.baas.features": "what learned policies read, in units that only their weights know",
     "edgora.allocator.baas.learned.BlockScorer": "as features",
     "edgora.allocator.baas.learned.PairScorer": "as features",
-    "edgora.allocator.conic.bordered": "a faster form of one program; the plain one gives the same",
     "edgora.allocator.conic.cone_data": "a map inside conic.program, in cvxpy's own arrays",
     "edgora.allocator.learn.run.Tally": "a sum that a training loop kept for itself",
     "edgora.allocator.learn.shallow": "a network with one layer that a learner could train; learn.network has any number",

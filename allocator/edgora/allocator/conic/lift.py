@@ -46,9 +46,9 @@ MAX_FULL_ORDER = 110
 """The largest order of a full lift for Clarabel. Larger ones take gigabytes and minutes (tcr.md 3, dpe.md 3)."""
 
 CONSTANT = -1
-"""In the index matrices of `_places`, marks the entry that is the constant 1."""
+"""In the index matrices of `Lift._layout`, marks the entry that is the constant 1."""
 _FREE = -2
-"""In the index matrices of `_places`, marks an entry that has no variable index yet."""
+"""In the index matrices of `Lift._layout`, marks an entry that has no variable index yet."""
 
 
 def affordable(users: int, servers: int, kind: Kind, solver: str) -> None:
@@ -89,40 +89,40 @@ class Lift:
         pairs = users * servers
         self._x = slice(2 * users, 2 * users + pairs)
         self._product = slice(2 * users + pairs, 2 * users + 2 * pairs)
-        self._place, size = _places(users, servers, kind)
+        self._index, size = self._layout()
         entries = cp.Variable(size, name="lifted")
         self.entries: Any = entries
         self.phi: Any = entries[:users]
         square = entries[users : 2 * users]
         self.x: Any = cp.reshape(entries[self._x], (users, servers), order="C")
         self.product: Any = cp.reshape(entries[self._product], (users, servers), order="C")
-        flat = self._place.ravel()
-        known = np.flatnonzero(flat != CONSTANT)
-        chosen = sp.csr_array((np.ones(len(known)), (known, flat[known])), shape=(len(flat), size))
+        flat = self._index.ravel()
+        variable = np.flatnonzero(flat != CONSTANT)
+        selection = sp.csr_array((np.ones(len(variable)), (variable, flat[variable])), shape=(len(flat), size))
         self.matrices: Any = cp.reshape(
-            chosen @ entries + (flat == CONSTANT).astype(np.float64), self._place.shape, order="C"
+            selection @ entries + (flat == CONSTANT).astype(np.float64), self._index.shape, order="C"
         )
-        least, most = (np.broadcast_to(np.asarray(bound, dtype=np.float64), users) for bound in (low, high))
+        phi_min, phi_max = (np.broadcast_to(np.asarray(bound, dtype=np.float64), users) for bound in (low, high))
         self.constraints: list[Any] = [
             cp.PSD(self.matrices),
             cp.sum(self.x, axis=1) == 1,
-            self.phi >= least,
-            self.phi <= most,
-            square <= cp.multiply(least + most, self.phi) - least * most,
+            self.phi >= phi_min,
+            self.phi <= phi_max,
+            square <= cp.multiply(phi_min + phi_max, self.phi) - phi_min * phi_max,
         ]
         if tight >= 1:
             self.constraints += [self.x >= 0, self.product >= 0]
         if tight >= 2:
             self.constraints += [
                 cp.sum(self.product, axis=1) == self.phi,
-                self.product >= cp.multiply(np.outer(least, np.ones(servers)), self.x),
-                self.product <= cp.multiply(np.outer(most, np.ones(servers)), self.x),
+                self.product >= cp.multiply(np.outer(phi_min, np.ones(servers)), self.x),
+                self.product <= cp.multiply(np.outer(phi_max, np.ones(servers)), self.x),
             ]
 
     @property
     def order(self) -> int:
         """The number of rows of each matrix: M + 2 for `blocks`, N + N M + 1 for `full`."""
-        return int(self._place.shape[-1])
+        return int(self._index.shape[-1])
 
     def coefficients(self, x: ArrayLike, product: ArrayLike, matrices: Floats | None = None) -> Floats:
         """Return c such that c @ entries = <x, self.x> + <product, self.product> + <matrices, self.matrices>.
@@ -130,14 +130,14 @@ class Lift:
         The constant entry's contribution to the last term is left out. cvxpy compiles a single parameter c with a
         fraction of the time and memory that three separate parameters would need.
         """
-        found = np.zeros(self.entries.size)
+        objective = np.zeros(self.entries.size)
         if matrices is not None:
-            place = self._place.ravel()
-            known = place != CONSTANT
-            found += np.bincount(place[known], weights=matrices.ravel()[known], minlength=len(found))
-        found[self._x] += np.asarray(x, dtype=np.float64).ravel()
-        found[self._product] += np.asarray(product, dtype=np.float64).ravel()
-        return found
+            index = self._index.ravel()
+            variable = index != CONSTANT
+            objective += np.bincount(index[variable], weights=matrices.ravel()[variable], minlength=len(objective))
+        objective[self._x] += np.asarray(x, dtype=np.float64).ravel()
+        objective[self._product] += np.asarray(product, dtype=np.float64).ravel()
+        return objective
 
     def read(self, values: Mapping[str, Floats]) -> Lifted:
         """Extract the relaxation's solution from `Solved.values`."""
@@ -147,29 +147,29 @@ class Lift:
             phi=entries[: self.users].copy(),
             x=entries[self._x].reshape(shape),
             product=entries[self._product].reshape(shape),
-            matrices=extended[self._place],
+            matrices=extended[self._index],
         )
 
+    def _layout(self) -> tuple[Ints, int]:
+        """Return the index into the variable for each matrix entry (blocks,k,k), and the length of the variable.
 
-def _places(users: int, servers: int, kind: Kind) -> tuple[Ints, int]:
-    """Return the index into the variable for each matrix entry (blocks,k,k), and the length of the variable.
-
-    With `blocks`, there is one matrix per user. With `full`, one matrix covers all users.
-    """
-    everyone, pairs = np.arange(users), users * servers
-    places, count = [], 2 * users + 2 * pairs
-    for some in everyone[:, None] if kind == "blocks" else everyone[None]:
-        x = (some[:, None] * servers + np.arange(servers)).ravel()
-        phi, at = np.arange(len(some)), len(some) + np.arange(len(x))
-        owner = np.repeat(phi, servers)
-        place = np.full((len(some) + len(x) + 1,) * 2, _FREE)
-        place[phi, phi] = users + some
-        place[phi, -1] = place[-1, phi] = some
-        place[at, at] = place[at, -1] = place[-1, at] = 2 * users + x
-        place[owner, at] = place[at, owner] = 2 * users + pairs + x
-        place[-1, -1] = CONSTANT
-        row, column = np.nonzero(np.triu(place == _FREE))
-        place[row, column] = place[column, row] = count + np.arange(len(row))
-        places.append(place)
-        count += len(row)
-    return np.array(places), count
+        With `blocks`, there is one matrix per user. With `full`, one matrix covers all users.
+        """
+        users, servers = self.users, self.servers
+        all_users, pairs = np.arange(users), users * servers
+        indices, count = [], 2 * users + 2 * pairs
+        for group in all_users[:, None] if self.kind == "blocks" else all_users[None]:
+            x = (group[:, None] * servers + np.arange(servers)).ravel()
+            phi_rows, x_rows = np.arange(len(group)), len(group) + np.arange(len(x))
+            owner = np.repeat(phi_rows, servers)
+            index = np.full((len(group) + len(x) + 1,) * 2, _FREE)
+            index[phi_rows, phi_rows] = users + group
+            index[phi_rows, -1] = index[-1, phi_rows] = group
+            index[x_rows, x_rows] = index[x_rows, -1] = index[-1, x_rows] = 2 * users + x
+            index[owner, x_rows] = index[x_rows, owner] = 2 * users + pairs + x
+            index[-1, -1] = CONSTANT
+            row, column = np.nonzero(np.triu(index == _FREE))
+            index[row, column] = index[column, row] = count + np.arange(len(row))
+            indices.append(index)
+            count += len(row)
+        return np.array(indices), count

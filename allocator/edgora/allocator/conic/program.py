@@ -136,7 +136,7 @@ class Program:
         ProgramUnbounded or ProgramFailed, and Refused for a solver that is unknown or not installed.
         """
         require(solver)
-        began = time.process_time()
+        start_s = time.process_time()
         careful = self._careful and solver == "clarabel"
         with self._lock:
             for name, value in values.items():
@@ -144,26 +144,26 @@ class Program:
             data, chain, inverse = self._data(solver)
             for attempts, step in enumerate(_CAREFUL_STEPS if careful else (None,), 1):  # noqa: B007 - read below
                 options = _options(solver, tolerance, time_limit_s, step)
-                answer = chain.solve_via_data(self.problem, data, solver_opts=options)
-                found = chain.invert(answer, inverse)
-                if found.status != cp.SOLVER_ERROR:
+                raw = chain.solve_via_data(self.problem, data, solver_opts=options)
+                solution = chain.invert(raw, inverse)
+                if solution.status != cp.SOLVER_ERROR:
                     break
         residuals: tuple[float | None, float | None] = (None, None)
         if solver == "clarabel":
-            residuals = answer.r_prim, answer.r_dual
+            residuals = raw.r_prim, raw.r_dual
         elif solver == "scs":
-            residuals = answer["info"]["res_pri"], answer["info"]["res_dual"]
-            if answer["info"]["status_val"] == 2:  # hit a limit, which cvxpy reports as inaccurate
-                found.status = cp.USER_LIMIT
+            residuals = raw["info"]["res_pri"], raw["info"]["res_dual"]
+            if raw["info"]["status_val"] == 2:  # hit a limit, which cvxpy reports as inaccurate
+                solution.status = cp.USER_LIMIT
         return Solved(
             solver=solver,
-            status=_checked_status(solver, found.status),
-            value=float(found.opt_val),
-            values={v.name(): np.asarray(found.primal_vars[v.id]) for v in self.problem.variables()},
-            iterations=int(found.attr.get("num_iters", 0)),
+            status=_checked_status(solver, solution.status),
+            value=float(solution.opt_val),
+            values={v.name(): np.asarray(solution.primal_vars[v.id]) for v in self.problem.variables()},
+            iterations=int(solution.attr.get("num_iters", 0)),
             primal_residual=residuals[0],
             dual_residual=residuals[1],
-            cpu_s=time.process_time() - began,
+            cpu_s=time.process_time() - start_s,
             attempts=attempts,
         )
 
@@ -177,18 +177,18 @@ class Program:
         settings = chain.solver.parse_solver_opts(False, options)
         cones = dims_to_solver_cones(data["dims"])  # type: ignore[no-untyped-call]
         sign, offset = -1.0 if isinstance(self.problem.objective, cp.Maximize) else 1.0, inverse[-1]["offset"]
-        found: list[Step] = []
+        steps: list[Step] = []
 
-        def look(info: Any) -> bool:
+        def record_step(info: Any) -> bool:
             primal, dual = sign * (info.cost_primal + offset), sign * (info.cost_dual + offset)
-            found.append(Step(primal, dual, info.res_primal, info.res_dual))
+            steps.append(Step(primal, dual, info.res_primal, info.res_dual))
             return False
 
-        curve = sp.triu(data.get("P", sp.csc_array((data["A"].shape[1],) * 2)), format="csc")
-        solver = clarabel.DefaultSolver(curve, data["c"], data["A"], data["b"], cones, settings)
-        solver.set_termination_callback(look)
+        quadratic = sp.triu(data.get("P", sp.csc_array((data["A"].shape[1],) * 2)), format="csc")
+        solver = clarabel.DefaultSolver(quadratic, data["c"], data["A"], data["b"], cones, settings)
+        solver.set_termination_callback(record_step)
         solver.solve()
-        return found
+        return steps
 
     def _data(self, solver: str) -> Any:
         """Return cvxpy's (data, solving chain, inverse data) for the current values. Only the first call compiles."""
@@ -203,27 +203,27 @@ def _options(
     solver: Solver, tolerance: float | None = None, time_limit_s: float | None = None, step: float | None = None
 ) -> dict[str, object]:
     """Translate the options to the solver's own names. Solvers use one thread, so that results are bit-identical."""
-    names: tuple[str, ...]
+    tolerance_names: tuple[str, ...]
     match solver:
         case "clarabel":
-            fixed: dict[str, object] = {"max_threads": 1}
+            options: dict[str, object] = {"max_threads": 1}
             # There are no infinite bounds for presolve to remove, and `lift` does its own chordal decomposition.
-            fixed |= {"presolve_enable": False, "chordal_decomposition_enable": False}
+            options |= {"presolve_enable": False, "chordal_decomposition_enable": False}
             if step:
-                fixed |= {"max_step_fraction": step, "linesearch_backtrack_step": 0.9, "equilibrate_enable": False}
+                options |= {"max_step_fraction": step, "linesearch_backtrack_step": 0.9, "equilibrate_enable": False}
             else:  # refinement takes half the time with large PSD blocks, and gains nothing at tolerances above 1e-8
-                fixed |= {"iterative_refinement_enable": False}
-            limit, names = "time_limit", ("tol_feas", "tol_gap_abs", "tol_gap_rel")
+                options |= {"iterative_refinement_enable": False}
+            limit_name, tolerance_names = "time_limit", ("tol_feas", "tol_gap_abs", "tol_gap_rel")
         case "scs":
-            fixed, limit, names = {"max_iters": 100_000}, "time_limit_secs", ("eps",)
+            options, limit_name, tolerance_names = {"max_iters": 100_000}, "time_limit_secs", ("eps",)
         case "mosek":
-            fixed, limit = {"MSK_IPAR_NUM_THREADS": 1}, "MSK_DPAR_OPTIMIZER_MAX_TIME"
-            names = tuple(f"MSK_DPAR_INTPNT_CO_TOL_{gap}" for gap in ("PFEAS", "DFEAS", "REL_GAP"))
+            options, limit_name = {"MSK_IPAR_NUM_THREADS": 1}, "MSK_DPAR_OPTIMIZER_MAX_TIME"
+            tolerance_names = tuple(f"MSK_DPAR_INTPNT_CO_TOL_{gap}" for gap in ("PFEAS", "DFEAS", "REL_GAP"))
     if time_limit_s is not None:
-        fixed[limit] = time_limit_s
+        options[limit_name] = time_limit_s
     if tolerance is not None:
-        fixed |= dict.fromkeys(names, tolerance)
-    return {"mosek_params": fixed} if solver == "mosek" else fixed
+        options |= dict.fromkeys(tolerance_names, tolerance)
+    return {"mosek_params": options} if solver == "mosek" else options
 
 
 def require(solver: str) -> None:
@@ -257,7 +257,7 @@ _VERDICTS: Mapping[str, tuple[type[ProgramError] | None, str]] = {
 
 def _checked_status(solver: str, status: str) -> str:
     """Return our status text if the solve succeeded, else raise the matching `ProgramError`."""
-    error, word = _VERDICTS.get(status, (ProgramFailed, f"status {status}"))
+    error, text = _VERDICTS.get(status, (ProgramFailed, f"status {status}"))
     if error is not None:
-        raise error(f"{solver} ended with: {word}", solver=solver, solver_status=word)
-    return word
+        raise error(f"{solver} ended with: {text}", solver=solver, solver_status=text)
+    return text

@@ -26,14 +26,14 @@ def hungarian(fractions: Floats) -> Servers:
     method places every user. Rows whose sum exceeds 1 are normalised first. Ties are broken as in SciPy.
     """
     users, servers = fractions.shape
-    places = crowd(users, servers)
+    per_server = crowd(users, servers)
     total = fractions.sum(axis=1, keepdims=True)
     weight = fractions / np.maximum(total, 1.0)
-    square = np.zeros((servers * places, servers * places))
-    square[:users] = np.repeat(weight, places, axis=1)
+    square = np.zeros((servers * per_server, servers * per_server))
+    square[:users] = np.repeat(weight, per_server, axis=1)
     rows, columns = linear_sum_assignment(square, maximize=True)
     assoc = np.empty(len(rows), dtype=np.int64)
-    assoc[rows] = columns // places
+    assoc[rows] = columns // per_server
     return assoc[:users]
 
 
@@ -41,11 +41,11 @@ def random(fractions: Floats, rng: np.random.Generator) -> Servers:
     """Give user n the server m with probability proportional to max(X_nm, 0), using one random number per user."""
     weight = np.maximum(fractions, 0.0)
     total = weight.sum(axis=1, keepdims=True)
-    edges = np.cumsum(
+    cumulative = np.cumsum(
         np.divide(weight, total, out=np.full_like(weight, 1.0 / weight.shape[1]), where=total > 0), axis=1
     )
-    drawn: Servers = (rng.random(len(weight))[:, None] >= edges[:, :-1]).sum(axis=1)
-    return drawn
+    assoc: Servers = (rng.random(len(weight))[:, None] >= cumulative[:, :-1]).sum(axis=1)
+    return assoc
 
 
 def nearest(fractions: Floats) -> Servers:
@@ -58,15 +58,17 @@ def nearest(fractions: Floats) -> Servers:
 
     users, servers = fractions.shape
     ones_n, ones_m = np.ones((1, users)), np.ones((1, servers))
-    rows = [
+    constraints = [
         LinearConstraint(sp.kron(sp.eye_array(users), ones_m).tocsr(), 1.0, 1.0),
         LinearConstraint(sp.kron(ones_n, sp.eye_array(servers)).tocsr(), 0.0, float(crowd(users, servers))),
     ]
-    whole = np.ones(users * servers, dtype=np.int64)
-    found = milp((1.0 - 2.0 * fractions).ravel(), integrality=whole, bounds=Bounds(0, 1), constraints=rows)
-    assert found.x is not None, found.message  # always feasible with L users per server
-    chosen: Servers = found.x.reshape(users, servers).argmax(axis=1)
-    return chosen
+    integrality = np.ones(users * servers, dtype=np.int64)
+    result = milp(
+        (1.0 - 2.0 * fractions).ravel(), integrality=integrality, bounds=Bounds(0, 1), constraints=constraints
+    )
+    assert result.x is not None, result.message  # always feasible with L users per server
+    assoc: Servers = result.x.reshape(users, servers).argmax(axis=1)
+    return assoc
 
 
 def greedy(fractions: Floats) -> Servers:
@@ -84,8 +86,8 @@ def greedy(fractions: Floats) -> Servers:
 
 def largest(fractions: Floats) -> Servers:
     """Give each user the server with its largest fraction. Ties go to the lower server index."""
-    chosen: Servers = fractions.argmax(axis=1)
-    return chosen
+    assoc: Servers = fractions.argmax(axis=1)
+    return assoc
 
 
 def rank_one(matrices: Floats, users: int, servers: int) -> Floats:

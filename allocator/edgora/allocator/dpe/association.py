@@ -28,7 +28,8 @@ import numpy as np
 
 from edgora.allocator.arrays import Count, Floats, Ints, Strict
 from edgora.allocator.conic import rounding
-from edgora.allocator.conic.lift import Kind, Lift, Lifted, affordable
+from edgora.allocator.conic.bordered import Bordered
+from edgora.allocator.conic.lift import Kind, Lift, Lifted, Tight, affordable
 from edgora.allocator.conic.program import Program, Solved, Solver
 from edgora.allocator.conic.rank import Alternated, alternate
 from edgora.allocator.dpe.model import Model
@@ -62,9 +63,9 @@ Weights = Literal["user", "whatif", "literal"]
 the paper, which gives 0/0 for unconnected pairs, and sets their beta to 0.
 """
 
-_LEAST_SHARE = 1e-3
+_MIN_SHARE = 1e-3
 """The minimum phi after the step. At phi = 0, the next step's multiplier alpha could be infinite."""
-_WHOLE = 0.999
+_ROUND_UP_ABOVE = 0.999
 """A phi above this fraction of phi_max is rounded up to phi_max."""
 
 
@@ -141,6 +142,8 @@ class Relaxation:
 
     lift: Lift
     program: Program
+    penalised: "Relaxation | None" = None
+    """An equivalent but faster relaxation for solves with a rank penalty."""
 
     def solve(
         self,
@@ -156,7 +159,9 @@ class Relaxation:
 
         `weights` is None for no penalty. Return the solver's result, the point, and its objective without the penalty.
         """
-        e = model.instance
+        if self.penalised and weights is not None and weights.any():
+            return self.penalised.solve(gains, used, model, weights, solver, tolerance, time_limit_s)
+        inst = model.instance
         # Scaling keeps small coefficients above the solvers' absolute tolerances. It does not change the solution.
         scale = max(float(np.abs(gains.k).max()), float(np.abs(gains.k0).max())) or 1.0
         solved = self.program.solve(
@@ -164,8 +169,8 @@ class Relaxation:
             tolerance=tolerance,
             time_limit_s=time_limit_s,
             worth=self.lift.coefficients(-gains.k0, gains.k, None if weights is None else -weights) / scale,
-            band=used.b / e.B,
-            clock=used.fs / e.fs_max,
+            band=used.b / inst.B,
+            clock=used.fs / inst.fs_max,
         )
         lifted = self.lift.read(solved.values)
         return solved, lifted, gains.worth(lifted.product, lifted.x)
@@ -174,23 +179,33 @@ class Relaxation:
 @functools.lru_cache(maxsize=32)
 def relaxation(users: int, servers: int, low: float, high: float, kind: Kind, rlt: bool) -> Relaxation:
     """Build the relaxation for one size and one range of phi."""
-    lift = Lift(users, servers, low, high, kind, 2 if rlt else 1)
+    tight: Tight = 2 if rlt else 1
+    penalised = _relax(Bordered(users, servers, low, high, tight)) if kind == "full" else None
+    return _relax(Lift(users, servers, low, high, kind, tight), penalised)
+
+
+def _relax(lift: Lift, penalised: Relaxation | None = None) -> Relaxation:
     worth = cp.Parameter(lift.entries.size, name="worth")
-    band, clock = (cp.Parameter((users, servers), name=name, nonneg=True) for name in ("band", "clock"))
+    band, clock = (cp.Parameter(lift.x.shape, name=name, nonneg=True) for name in ("band", "clock"))
     constraints = [
         *lift.constraints,
         cp.sum(cp.multiply(band, lift.x), axis=0) <= 1,  # C6: bandwidth budget
         cp.sum(cp.multiply(clock, lift.x), axis=0) <= 1,  # C8: CPU budget
     ]
-    return Relaxation(lift, Program(cp.Problem(cp.Maximize(worth @ lift.entries), constraints)))
+    return Relaxation(lift, Program(cp.Problem(cp.Maximize(worth @ lift.entries), constraints)), penalised)
 
 
 def nominal(model: Model, p: Floats, gamma: Floats) -> Shares:
     """Give every pair 1/L of its server's budgets, with L = ceil(N/M) for N users and M servers."""
-    e = model.instance
-    places = rounding.crowd(e.N, e.M)
-    shape = (e.N, e.M)
-    return Shares(np.broadcast_to(e.B / places, shape), np.broadcast_to(e.fs_max / places, shape), p, gamma)
+    inst = model.instance
+    users_per_server = rounding.crowd(inst.N, inst.M)
+    shape = (inst.N, inst.M)
+    return Shares(
+        np.broadcast_to(inst.B / users_per_server, shape),
+        np.broadcast_to(inst.fs_max / users_per_server, shape),
+        p,
+        gamma,
+    )
 
 
 def gains(
@@ -200,28 +215,28 @@ def gains(
 
     alpha and beta are evaluated at (assoc, phi) with the resources `at`, which default to `shares`.
     """
-    e = model.instance
-    per_phi, fixed = _costs(model, shares), e.w_t * e.t_chain
-    a = e.c_s * e.d[:, None] * phi[:, None]
+    inst = model.instance
+    per_phi, fixed = _costs(model, shares), inst.w_t * inst.t_chain
+    a = inst.c_s * inst.d[:, None] * phi[:, None]
     b = (per_phi if at is None else _costs(model, at)) * phi[:, None] + fixed
     alpha, beta = 1.0 / b, a / b
-    users = np.arange(e.N)
+    users = np.arange(inst.N)
     if weights == "user":
         alpha, beta = alpha[users, assoc][:, None], beta[users, assoc][:, None]
     elif weights == "literal":
-        beta = np.where(assoc[:, None] == np.arange(e.M), beta, 0.0)
-    return Gains(alpha * (e.c_s * e.d[:, None] - beta * per_phi), alpha * beta * fixed)
+        beta = np.where(assoc[:, None] == np.arange(inst.M), beta, 0.0)
+    return Gains(alpha * (inst.c_s * inst.d[:, None] - beta * per_phi), alpha * beta * fixed)
 
 
 def _costs(model: Model, shares: Shares) -> Floats:
     """Return w_t tau + w_e e, the cost of offloading all d bits, for every pair (N,M)."""
-    e = model.instance
+    inst = model.instance
     g1, g2 = shares.gamma * shares.fs, (1.0 - shares.gamma) * shares.fs
-    p, d = shares.p[:, None], e.d[:, None]
-    air = np.log(2.0) / (shares.b * np.log1p(model.snr_hz * p / shares.b))  # seconds per bit
-    tau = d * (air + e.eta_s / g1 + e.omega_b * e.eta_b / g2)
-    energy = d * (p * air + e.kappa_s * (e.eta_s * g1**2 + e.omega_b * e.eta_b * g2**2))
-    cost: Floats = e.w_t * tau + e.w_e * energy
+    p, d = shares.p[:, None], inst.d[:, None]
+    seconds_per_bit = np.log(2.0) / (shares.b * np.log1p(model.snr_hz * p / shares.b))
+    tau = d * (seconds_per_bit + inst.eta_s / g1 + inst.omega_b * inst.eta_b / g2)
+    energy = d * (p * seconds_per_bit + inst.kappa_s * (inst.eta_s * g1**2 + inst.omega_b * inst.eta_b * g2**2))
+    cost: Floats = inst.w_t * tau + inst.w_e * energy
     return cost
 
 
@@ -240,30 +255,30 @@ def associate(
 
     Raises ProgramError, and Refused for a lift that is too large.
     """
-    e = model.instance
-    low, high = e.phi_min, e.phi_max
-    affordable(e.N, e.M, options.lift, options.solver)
-    value = gains(model, assoc, phi, shares, options.weights, at=at)
-    if e.M == 1:  # x = 1 is forced, so the relaxation is not needed and has no interior point
-        lifted = _single_server(value, low, high)
-        worth = value.worth(lifted.product, lifted.x)
+    inst = model.instance
+    low, high = inst.phi_min, inst.phi_max
+    affordable(inst.N, inst.M, options.lift, options.solver)
+    coefficients = gains(model, assoc, phi, shares, options.weights, at=at)
+    if inst.M == 1:  # x = 1 is forced, so the relaxation is not needed and has no interior point
+        lifted = _single_server(coefficients, low, high)
+        objective = coefficients.worth(lifted.product, lifted.x)
         return Associated(
-            np.zeros(e.N, dtype=np.int64),
+            np.zeros(inst.N, dtype=np.int64),
             share_range(lifted.phi, low, high),
             lifted,
-            Alternated(lifted, [], [worth], [0.0], "rank one"),
-            value,
+            Alternated(lifted, [], [objective], [0.0], "rank one"),
+            coefficients,
         )
-    program = relaxation(e.N, e.M, low, high, options.lift, bool(options.rlt))
+    program = relaxation(inst.N, inst.M, low, high, options.lift, bool(options.rlt))
     alternated = alternate(
-        lambda penalty: program.solve(value, shares, model, penalty, options.solver, options.accuracy),
+        lambda penalty: program.solve(coefficients, shares, model, penalty, options.solver, options.accuracy),
         options.tau_w,
         rounds=options.dc_rounds if options.rank == "keep" else 0,
         over=over,
     )
     lifted = alternated.lifted
     return Associated(
-        rounded(lifted, options.rounding, rng), share_range(lifted.phi, low, high), lifted, alternated, value
+        rounded(lifted, options.rounding, rng), share_range(lifted.phi, low, high), lifted, alternated, coefficients
     )
 
 
@@ -293,5 +308,5 @@ def rounded(lifted: Lifted, how: Rounding, rng: np.random.Generator) -> Servers:
 
 def share_range(phi: Floats, low: float, high: float) -> Floats:
     """Clip the relaxed shares to their range and away from 0. Shares close to `high` are rounded up to it."""
-    least = min(high, max(low, _LEAST_SHARE))
-    return np.where(phi > _WHOLE * high, high, np.clip(phi, least, high))
+    minimum = min(high, max(low, _MIN_SHARE))
+    return np.where(phi > _ROUND_UP_ABOVE * high, high, np.clip(phi, minimum, high))
