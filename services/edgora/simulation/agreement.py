@@ -29,12 +29,12 @@ class Agreement:
         """Check a block that a correct machine publishes. Return True if no machine published this height before."""
         reference, header = self._reference, executed.block.header
         height, block_hash = header.height, bytes(header.struct_hash())
-        first = height == reference.height + 1
+        is_new = height == reference.height + 1
         if height > reference.height + 1:
             raise Violation(
                 "P1", f"replica {host.name} publishes height {height} before {reference.height + 1} is known"
             )
-        if first:
+        if is_new:
             reference.commit(executed.block, executed.state_root)
             self._hashes.append(block_hash)
             self.bodies[height] = executed
@@ -53,7 +53,7 @@ class Agreement:
         if executed.certificate is not None and height not in self.certificates:
             self._check_certificate(height, block_hash, executed.certificate)
         host.height = max(host.height, height)
-        return first
+        return is_new
 
     def _check_certificate(self, height: int, block_hash: bytes, certificate: Certificate) -> None:
         vote = certificate.vote
@@ -76,6 +76,6 @@ class Agreement:
     def results_certified(self) -> bool:
         """Whether every receipt so far is covered by a header that has a commit certificate."""
         reference = self._reference
-        results = next((h for h in range(reference.height, 0, -1) if reference.receipts[h]), 0)
-        top = max(self.certificates, default=0)
-        return results == 0 or reference.headers[top].exec_height >= results
+        receipt_height = next((h for h in range(reference.height, 0, -1) if reference.receipts[h]), 0)
+        certified_height = max(self.certificates, default=0)
+        return receipt_height == 0 or reference.headers[certified_height].exec_height >= receipt_height

@@ -29,7 +29,7 @@ Letter = tuple[int, bytes, int]
 Letters = list[Letter] | None
 """The letters that a behaviour sends instead of a message, or None if it leaves the message unchanged."""
 
-_REWRITTEN = (
+_REWRITE_RULES = (
     ("silent_primary", pbft.PrePrepare | pbft.NewView),
     ("equivocate", pbft.PrePrepare | pbft.Prepare | pbft.Commit),
     ("bad_blocks", pbft.PrePrepare),
@@ -59,14 +59,14 @@ class Byzantine:
         self._n, self._index, self._timeout_ms = options.n, index, options.timeout_ms
         self._others = [i for i in range(options.n) if i != index]
         self._behaviours = frozenset(options.behaviours)
-        self._favourite = options.seed % 9
-        self._lies: dict[tuple[int, int], Header] = {}
+        self._favourite_case = options.seed % 9
+        self._false_headers: dict[tuple[int, int], Header] = {}
         """The conflicting header that this replica proposed, by (view, height)."""
-        self._believers: frozenset[int] = frozenset()
+        self._fooled_peers: frozenset[int] = frozenset()
         self._old_view_changes: list[pbft.ViewChange] = []
         self._received: list[pbft.Message] = []
-        self._made_up: dict[bytes, Block] = {}
-        self._proposed: deque[SignedTx] = deque(maxlen=200)
+        self._fabricated_blocks: dict[bytes, Block] = {}
+        self._recent_txs: deque[SignedTx] = deque(maxlen=200)
         """The transactions that this replica proposed recently."""
 
     # ---- hooks that `Post` calls -------------------------------------------------------------------------------------
@@ -74,20 +74,20 @@ class Byzantine:
     def rewrite(self, send: Send) -> list[Letter]:
         """Return the letters that the machine sends in place of `send`."""
         targets = self._others if send.dest == ALL else [send.dest]
-        for name, kinds in _REWRITTEN:
+        for name, kinds in _REWRITE_RULES:
             if name in self._behaviours and isinstance(send.message, kinds):
                 letters: Letters = getattr(self, f"_{name}")(send.message, targets)
                 if letters is not None:
                     return letters
-        return self._post(send.message, targets)
+        return self._make_letters(send.message, targets)
 
     def overhear(self, peer: int, message: pbft.Message) -> list[Letter]:
         """Record a received message for later replay. If it requests a fabricated block, return the reply."""
         if len(self._received) < 400 or self._rng.random() < 0.1:
             self._received.append(message)
             del self._received[: len(self._received) - 400]
-        if isinstance(message, pbft.GetBody) and message.block_hash in self._made_up:
-            return self._post(pbft.PutBody(message.epoch, self._made_up[message.block_hash]), [peer])
+        if isinstance(message, pbft.GetBody) and message.block_hash in self._fabricated_blocks:
+            return self._make_letters(pbft.PutBody(message.epoch, self._fabricated_blocks[message.block_hash]), [peer])
         return []
 
     def tick(self, host: Host) -> list[Letter]:
@@ -103,23 +103,23 @@ class Byzantine:
         if "foreign" in self._behaviours:
             letters += self._foreign(status.epoch, status.view, status.height)
         if "stale_view_change" in self._behaviours and self._old_view_changes:
-            letters += self._post(self._rng.choice(self._old_view_changes), self._others)
+            letters += self._make_letters(self._rng.choice(self._old_view_changes), self._others)
         if "lying_sync" in self._behaviours:
             letters += self._false_status(status.epoch, status.view, status.height)
         if self._received and self._rng.random() < 0.3:
-            letters += self._post(self._rng.choice(self._received), [self._rng.choice(self._others)])
+            letters += self._make_letters(self._rng.choice(self._received), [self._rng.choice(self._others)])
         return letters
 
     # ---- tools -----------------------------------------------------------------------------------------------------------
 
-    def _post(self, message: pbft.Message, targets: list[int], delay_ms: int = 0) -> list[Letter]:
+    def _make_letters(self, message: pbft.Message, targets: list[int], delay_ms: int = 0) -> list[Letter]:
         data = pbft.encode_message(message)
         return [(target, data, delay_ms) for target in targets]
 
     def _sign(self, body: Vote | pbft.ViewChangeBody | pbft.NewViewBody | CheckpointBody) -> bytes:
         return self._signer.sign(body.digest(self._domain))
 
-    def _some_peers(self) -> list[int]:
+    def _sample_peers(self) -> list[int]:
         return self._rng.sample(self._others, self._rng.randint(1, len(self._others) - 1))
 
     def _with_txs(self, header: Header, txs: tuple[SignedTx, ...]) -> Header:
@@ -131,10 +131,10 @@ class Byzantine:
         self, lie: pbft.Message, truth: pbft.Message, targets: list[int], fooled: Container[int]
     ) -> list[Letter]:
         """Send `lie` to the targets in `fooled` and `truth` to the other targets."""
-        told = self._post(lie, [t for t in targets if t in fooled])
-        return told + self._post(truth, [t for t in targets if t not in fooled])
+        letters = self._make_letters(lie, [t for t in targets if t in fooled])
+        return letters + self._make_letters(truth, [t for t in targets if t not in fooled])
 
-    def _proposal(self, original: pbft.PrePrepare, header: Header, txs: tuple[SignedTx, ...]) -> pbft.PrePrepare:
+    def _sign_proposal(self, original: pbft.PrePrepare, header: Header, txs: tuple[SignedTx, ...]) -> pbft.PrePrepare:
         vote = Vote(Phase.PREPARE, original.epoch, original.view, header.height, header.struct_hash())
         return replace(original, header=header, txs=txs, hashes=(), signature=self._sign(vote))
 
@@ -143,42 +143,48 @@ class Byzantine:
     def _silent_primary(self, message: pbft.PrePrepare | pbft.NewView, targets: list[int]) -> Letters:
         if isinstance(message, pbft.PrePrepare):
             return [] if self._rng.random() < 0.7 else None
-        return self._post(message, self._rng.sample(targets, len(targets) // 2)) if self._rng.random() < 0.3 else None
+        return (
+            self._make_letters(message, self._rng.sample(targets, len(targets) // 2))
+            if self._rng.random() < 0.3
+            else None
+        )
 
     def _equivocate(self, message: pbft.PrePrepare | pbft.Prepare | pbft.Commit, targets: list[int]) -> Letters:
         if isinstance(message, pbft.PrePrepare):
             header, txs = message.header, message.txs[1:]
-            above = self._lies.get((message.view, header.height - 1))
-            if above is None:
-                self._believers = frozenset(self._some_peers())
-            parent = header.parent if above is None else above.struct_hash()
+            parent_lie = self._false_headers.get((message.view, header.height - 1))
+            if parent_lie is None:
+                self._fooled_peers = frozenset(self._sample_peers())
+            parent = header.parent if parent_lie is None else parent_lie.struct_hash()
             lie = self._with_txs(replace(header, time_ms=header.time_ms + 1, parent=parent), txs)
-            self._lies[message.view, header.height] = lie
-            return self._lie_to_some(self._proposal(message, lie, txs), message, targets, self._believers)
-        lied = self._lies.get((message.view, message.height))
-        if lied is None:
+            self._false_headers[message.view, header.height] = lie
+            return self._lie_to_some(self._sign_proposal(message, lie, txs), message, targets, self._fooled_peers)
+        false_header = self._false_headers.get((message.view, message.height))
+        if false_header is None:
             return None
-        false = replace(message, block_hash=lied.struct_hash())
-        return self._lie_to_some(replace(false, signature=self._sign(false.vote())), message, targets, self._believers)
+        false_vote = replace(message, block_hash=false_header.struct_hash())
+        return self._lie_to_some(
+            replace(false_vote, signature=self._sign(false_vote.vote())), message, targets, self._fooled_peers
+        )
 
     def _bad_blocks(self, message: pbft.PrePrepare, targets: list[int]) -> Letters:
         header, txs, rng = message.header, message.txs, self._rng
-        old = tuple(self._proposed)
-        self._proposed.extend(txs)
-        luck = rng.random()
+        old_txs = tuple(self._recent_txs)
+        self._recent_txs.extend(txs)
+        roll = rng.random()
         # Most invalid blocks cause a view change. Repeating an old transaction (case 2) does not, so it is the most
         # frequent case. Otherwise the seed picks a favourite case, so that each case is well covered by some seeds.
-        lie = 2 if luck < 0.6 else self._favourite if luck < 0.9 else rng.randrange(9)
-        if luck < 0.3 or (lie < 2 and not txs) or (lie == 2 and not old):
+        case_number = 2 if roll < 0.6 else self._favourite_case if roll < 0.9 else rng.randrange(9)
+        if roll < 0.3 or (case_number < 2 and not txs) or (case_number == 2 and not old_txs):
             return None
-        match lie:
+        match case_number:
             case 0:
                 body = replace(txs[0].tx, seq=txs[0].tx.seq + 1)
                 txs = (SignedTx(body, txs[0].signature), *txs[1:])
             case 1:
                 txs = (*txs, txs[0])
             case 2:
-                txs = (*txs, rng.choice(old))
+                txs = (*txs, rng.choice(old_txs))
             case 3:
                 header = replace(header, state_root=rng.randbytes(32))
             case 4:
@@ -186,27 +192,27 @@ class Byzantine:
             case 5:
                 header = replace(header, parent=rng.randbytes(32))
             case 6:
-                leap = rng.choice((10_000, 10**9))
-                header = replace(header, time_ms=header.time_ms + leap)
+                leap_ms = rng.choice((10_000, 10**9))
+                header = replace(header, time_ms=header.time_ms + leap_ms)
             case 7:
                 header = replace(header, exec_height=header.height)
             case _:
                 header = replace(header, next_epoch=rng.randbytes(32))
-        return self._post(self._proposal(message, self._with_txs(header, txs), txs), targets)
+        return self._make_letters(self._sign_proposal(message, self._with_txs(header, txs), txs), targets)
 
     def _few_backups(self, message: pbft.Message, targets: list[int]) -> Letters:
         """Send the message to only quorum - 1 or quorum - 2 backups."""
-        served, start = quorum(self._n) - 1 - self._rng.randrange(2), self._rng.randrange(2)
-        return self._post(message, targets[start : start + served])
+        count, start = quorum(self._n) - 1 - self._rng.randrange(2), self._rng.randrange(2)
+        return self._make_letters(message, targets[start : start + count])
 
     def _slow_drip(self, message: pbft.Message, targets: list[int]) -> Letters:
         """Delay the proposal until shortly before the backups time out."""
-        return self._post(message, targets, self._timeout_ms * 8 // 10)
+        return self._make_letters(message, targets, self._timeout_ms * 8 // 10)
 
     # ---- as voter ------------------------------------------------------------------------------------------------------
 
     def _selective_commit(self, message: pbft.Message, targets: list[int]) -> Letters:
-        return self._post(message, [self._rng.choice(targets)]) if self._rng.random() < 0.5 else []
+        return self._make_letters(message, [self._rng.choice(targets)]) if self._rng.random() < 0.5 else []
 
     def _stale_view_change(self, message: pbft.ViewChange, targets: list[int]) -> Letters:
         """Send some peers a VIEW_CHANGE that omits the prepared tip and may name an old commit."""
@@ -216,46 +222,46 @@ class Byzantine:
         base = self._rng.choice(self._old_view_changes)
         body = replace(base.body, new_view=message.body.new_view, tip_view=0, tip_height=0, tip_hash=bytes(32))
         stale = replace(base, body=body, tip=None, headers=(), signature=self._sign(body))
-        return self._lie_to_some(stale, message, targets, self._some_peers())
+        return self._lie_to_some(stale, message, targets, self._sample_peers())
 
     def _forged_view_change(self, message: pbft.ViewChange, targets: list[int]) -> Letters:
         """Claim a tip that no quorum prepared."""
         if message.signer != self._index:
             return None
         rng, body = self._rng, message.body
-        source, headers = message.tip, message.headers
+        real_tip, headers = message.tip, message.headers
         donor = next((m for m in reversed(self._received) if isinstance(m, pbft.PrePrepare)), None)
-        if donor is not None and (source is None or rng.random() < 0.7):
+        if donor is not None and (real_tip is None or rng.random() < 0.7):
             header = replace(donor.header, parent=body.commit_hash, height=body.commit_height + 1)
             headers, height, block_hash = (header,), header.height, header.struct_hash()
-            self._made_up[block_hash] = Block(header, donor.txs)
-        elif source is not None:
-            height, block_hash = source.vote.height, Digest(source.vote.block_hash)
+            self._fabricated_blocks[block_hash] = Block(header, donor.txs)
+        elif real_tip is not None:
+            height, block_hash = real_tip.vote.height, Digest(real_tip.vote.block_hash)
         else:
             return None
-        raised = Vote(Phase.PREPARE, body.epoch, body.new_view - 1, height, block_hash)
+        false_vote = Vote(Phase.PREPARE, body.epoch, body.new_view - 1, height, block_hash)
         signers = (1 << quorum(self._n)) - 1
-        forged = Certificate(raised, signers, tuple(self._sign(raised) for _ in range(quorum(self._n))))
-        false = replace(body, tip_view=raised.view, tip_height=height, tip_hash=block_hash)
-        lie = replace(message, body=false, tip=forged, headers=headers, signature=self._sign(false))
-        return self._post(lie, targets)
+        forged = Certificate(false_vote, signers, tuple(self._sign(false_vote) for _ in range(quorum(self._n))))
+        false_body = replace(body, tip_view=false_vote.view, tip_height=height, tip_hash=block_hash)
+        lie = replace(message, body=false_body, tip=forged, headers=headers, signature=self._sign(false_body))
+        return self._make_letters(lie, targets)
 
     def _malleate(self, message: pbft.Prepare | pbft.Commit, targets: list[int]) -> Letters:
         """Corrupt the signature of a vote: flip its v, use its high-s form, or send random or zero bytes."""
         if self._rng.random() < 0.5:
             return None
-        old, rng = message.signature, self._rng
-        order = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD0364141
-        high = (order - int.from_bytes(old[32:64], "big")) % order
+        original, rng = message.signature, self._rng
+        curve_order = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD0364141
+        high_s = (curve_order - int.from_bytes(original[32:64], "big")) % curve_order
         signature = rng.choice(
             (
-                old[:64] + bytes((old[64] ^ 7,)),
-                old[:32] + high.to_bytes(32, "big") + bytes((old[64] ^ 7,)),
+                original[:64] + bytes((original[64] ^ 7,)),
+                original[:32] + high_s.to_bytes(32, "big") + bytes((original[64] ^ 7,)),
                 rng.randbytes(65),
                 bytes(65),
             )
         )
-        return self._post(replace(message, signature=signature), targets)
+        return self._make_letters(replace(message, signature=signature), targets)
 
     # ---- as a source of blocks -------------------------------------------------------------------------------------------
 
@@ -266,43 +272,54 @@ class Byzantine:
         rng = self._rng
         if isinstance(message, pbft.PutBlocks) and message.blocks:
             blocks = list(message.blocks)
-            where = rng.randrange(len(blocks))
-            false = replace(blocks[where].header, state_root=rng.randbytes(32))
-            blocks[where] = replace(blocks[where], header=false)
-            return self._post(replace(message, blocks=tuple(blocks)), targets)
+            index = rng.randrange(len(blocks))
+            false_header = replace(blocks[index].header, state_root=rng.randbytes(32))
+            blocks[index] = replace(blocks[index], header=false_header)
+            return self._make_letters(replace(message, blocks=tuple(blocks)), targets)
         if isinstance(message, pbft.PutBody):
             header = replace(message.block.header, time_ms=message.block.header.time_ms + 1)
             block = replace(message.block, header=header)
-            return self._post(replace(message, block=block), targets)
+            return self._make_letters(replace(message, block=block), targets)
         if isinstance(message, pbft.PutChunk) and message.buckets:
             buckets = (*message.buckets[:-1], ((b"n/x", rng.randbytes(8)),))
-            return self._post(replace(message, buckets=buckets), targets)
+            return self._make_letters(replace(message, buckets=buckets), targets)
         return None
 
     def _false_status(self, epoch: int, view: int, height: int) -> list[Letter]:
         """Claim to be ahead, so that a peer requests blocks from this replica."""
         rng = self._rng
-        ahead = height + rng.choice((1, 100, 2**40))
+        false_height = height + rng.choice((1, 100, 2**40))
         status = pbft.Status(
-            epoch, view, True, ahead, ahead, rng.randbytes(32), ahead // 2, 0, rng.getrandbits(60), suspects=True
+            epoch,
+            view,
+            True,
+            false_height,
+            false_height,
+            rng.randbytes(32),
+            false_height // 2,
+            0,
+            rng.getrandbits(60),
+            suspects=True,
         )
-        return self._post(status, [rng.choice(self._others)])
+        return self._make_letters(status, [rng.choice(self._others)])
 
     # ---- noise -------------------------------------------------------------------------------------------------------------
 
     def _huge_views(self, epoch: int, height: int) -> list[Letter]:
         rng = self._rng
-        view, zero = rng.choice(_HUGE_VIEWS), bytes(32)
-        body = pbft.ViewChangeBody(epoch, view, 0, 0, self._genesis, 0, 0, zero)
+        view, zero_hash = rng.choice(_HUGE_VIEWS), bytes(32)
+        body = pbft.ViewChangeBody(epoch, view, 0, 0, self._genesis, 0, 0, zero_hash)
         view_change = pbft.ViewChange(epoch, self._index, body, None, None, (), self._sign(body))
         vote = Vote(rng.choice((Phase.PREPARE, Phase.COMMIT)), epoch, view, height + 1, rng.randbytes(32))
         kind = pbft.Prepare if vote.phase == Phase.PREPARE else pbft.Commit
-        inner = pbft.NewViewBody(epoch, view, pbft.view_changes_hash((view_change,), self._domain))
+        new_view_body = pbft.NewViewBody(epoch, view, pbft.view_changes_hash((view_change,), self._domain))
         return [
-            *self._post(view_change, self._others),
-            *self._post(kind(epoch, view, height + 1, vote.block_hash, self._sign(vote)), self._others),
-            *self._post(pbft.Status(epoch, view, True, height, height, zero, 0, 0, 1, suspects=True), self._others),
-            *self._post(pbft.NewView(epoch, view, (view_change,), self._sign(inner)), self._others),
+            *self._make_letters(view_change, self._others),
+            *self._make_letters(kind(epoch, view, height + 1, vote.block_hash, self._sign(vote)), self._others),
+            *self._make_letters(
+                pbft.Status(epoch, view, True, height, height, zero_hash, 0, 0, 1, suspects=True), self._others
+            ),
+            *self._make_letters(pbft.NewView(epoch, view, (view_change,), self._sign(new_view_body)), self._others),
         ]
 
     def _garbage(self) -> list[Letter]:
@@ -310,28 +327,30 @@ class Byzantine:
         rng = self._rng
         data = rng.randbytes(rng.randint(0, 60))
         if self._received and rng.random() < 0.7:
-            whole = bytearray(pbft.encode_message(rng.choice(self._received)))
+            corrupted = bytearray(pbft.encode_message(rng.choice(self._received)))
             for _ in range(rng.randint(1, 3)):
-                whole[rng.randrange(len(whole))] ^= 1 << rng.randrange(8)
-            data = bytes(whole[: rng.randint(1, len(whole))]) if rng.random() < 0.3 else bytes(whole)
-        letters = [(target, data, 0) for target in self._some_peers()]
+                corrupted[rng.randrange(len(corrupted))] ^= 1 << rng.randrange(8)
+            data = bytes(corrupted[: rng.randint(1, len(corrupted))]) if rng.random() < 0.3 else bytes(corrupted)
+        letters = [(target, data, 0) for target in self._sample_peers()]
         body = CheckpointBody(0, rng.choice((8, 16, 128, 2**50)), rng.randbytes(32), rng.randbytes(32))
-        wanted: list[pbft.Message] = [
+        nonsense: list[pbft.Message] = [
             pbft.GetBlocks(0, rng.choice((0, 1, 2**60))),
             pbft.GetBody(0, rng.randbytes(32)),
             pbft.GetChunk(0, rng.choice((0, 8, 2**60)), rng.choice((0, 4095, 65535))),
             pbft.CheckpointVote(0, body, self._sign(body)),
         ]
-        return letters + self._post(rng.choice(wanted), [rng.choice(self._others)])
+        return letters + self._make_letters(rng.choice(nonsense), [rng.choice(self._others)])
 
     def _foreign(self, epoch: int, view: int, height: int) -> list[Letter]:
         """Send votes that belong to another epoch or another chain."""
         rng = self._rng
         block_hash = rng.randbytes(32)
         vote = Vote(Phase.COMMIT, epoch, view, height + 1, block_hash)
-        elsewhere = self._signer.sign(vote.digest(Domain.ledger(99, bytes(32))))
-        later = Vote(Phase.COMMIT, epoch + 1, view, height + 1, block_hash)
+        foreign_signature = self._signer.sign(vote.digest(Domain.ledger(99, bytes(32))))
+        next_epoch_vote = Vote(Phase.COMMIT, epoch + 1, view, height + 1, block_hash)
         return [
-            *self._post(pbft.Commit(epoch, view, height + 1, block_hash, elsewhere), self._others),
-            *self._post(pbft.Commit(epoch + 1, view, height + 1, block_hash, self._sign(later)), self._others),
+            *self._make_letters(pbft.Commit(epoch, view, height + 1, block_hash, foreign_signature), self._others),
+            *self._make_letters(
+                pbft.Commit(epoch + 1, view, height + 1, block_hash, self._sign(next_epoch_vote)), self._others
+            ),
         ]

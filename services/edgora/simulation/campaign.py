@@ -131,8 +131,8 @@ def campaign(jobs: Sequence[Job], workers: int) -> Iterator[SeedResult]:
 
 def summarise(results: Sequence[SeedResult], seconds: float) -> Summary:
     """Compute the statistics of `results`, which must not be empty."""
-    events, blocks = [o.events for o in results], [o.blocks for o in results]
-    rules = [o.rule for o in results if o.rule]
+    events, blocks = [result.events for result in results], [result.blocks for result in results]
+    rules = [result.rule for result in results if result.rule]
     return Summary(
         schedules=len(results),
         events_min=min(events),
@@ -140,8 +140,8 @@ def summarise(results: Sequence[SeedResult], seconds: float) -> Summary:
         events_total=sum(events),
         blocks_min=min(blocks),
         blocks_total=sum(blocks),
-        views_total=sum(o.views for o in results),
-        answered_total=sum(o.answered for o in results),
+        views_total=sum(result.views for result in results),
+        answered_total=sum(result.answered for result in results),
         forks=rules.count(FORK),
         lost_commits=rules.count(LOST),
         stuck=rules.count(STUCK),
@@ -164,9 +164,9 @@ def shrink(job: Job, rule: str, progress: Callable[[str], None] = lambda _: None
     changed = True
     while changed:
         changed = False
-        for smaller in _smaller(best):
-            if fails(smaller):
-                best, changed = smaller, True
+        for variant in _simplifications(best):
+            if fails(variant):
+                best, changed = variant, True
                 progress(
                     f"{len(best.faults)} faults, behaviours {best.behaviours}, drop {best.drop}, {best.safety_ms} ms"
                 )
@@ -174,7 +174,7 @@ def shrink(job: Job, rule: str, progress: Callable[[str], None] = lambda _: None
     return best
 
 
-def _smaller(options: Options) -> Iterator[Options]:
+def _simplifications(options: Options) -> Iterator[Options]:
     """Yield variants of `options` with one simplification each, the largest simplifications first."""
     replace = msgspec.structs.replace
     faults = options.faults
@@ -192,10 +192,10 @@ def _smaller(options: Options) -> Iterator[Options]:
         yield replace(options, dead=())
     for i in range(len(options.changes)):
         yield replace(options, changes=options.changes[:i] + options.changes[i + 1 :])
-    calm = Options(seed=0)
+    defaults = Options(seed=0)
     for name in ("drop", "duplicate", "burst", "skew_ms", "drift_ppm", "sync_ms", "verify_ms", "stranger", "delay_ms"):
-        smaller = replace(options, **{name: getattr(calm, name)})
-        if smaller != options:
-            yield smaller
+        variant = replace(options, **{name: getattr(defaults, name)})
+        if variant != options:
+            yield variant
     if options.safety_ms > 1_000:
         yield replace(options, safety_ms=options.safety_ms // 2)

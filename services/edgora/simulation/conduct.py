@@ -47,8 +47,8 @@ class Frontier:
         """Whether correct replicas prepared different blocks at one (epoch, view, height): the primary equivocated."""
         self._prepared: dict[tuple[int, int, int], bytes] = {}
 
-    def prepared(self, place: tuple[int, int, int], block_hash: bytes) -> None:
-        self.split = self.split or self._prepared.setdefault(place, block_hash) != block_hash
+    def prepared(self, position: tuple[int, int, int], block_hash: bytes) -> None:
+        self.split = self.split or self._prepared.setdefault(position, block_hash) != block_hash
 
 
 class Conduct:
@@ -57,7 +57,7 @@ class Conduct:
         self._frontier = frontier
         self._durable: set[Fact] = set()
         self._votes: dict[tuple[int, int, int, int], bytes] = {}
-        self._left: Counter[int] = Counter()
+        self._requested_view: Counter[int] = Counter()
         """The highest view that this replica has requested, by epoch."""
         self._checkpoints: dict[int, bytes] = {}
 
@@ -70,69 +70,72 @@ class Conduct:
         match message:
             case pbft.PrePrepare():
                 block_hash = message.header.struct_hash()
-                self._vote(Phase.PREPARE, message.epoch, message.view, message.header.height, block_hash)
+                self._check_vote(Phase.PREPARE, message.epoch, message.view, message.header.height, block_hash)
             case pbft.Prepare():
-                self._vote(Phase.PREPARE, message.epoch, message.view, message.height, message.block_hash)
+                self._check_vote(Phase.PREPARE, message.epoch, message.view, message.height, message.block_hash)
             case pbft.Commit():
-                self._vote(Phase.COMMIT, message.epoch, message.view, message.height, message.block_hash)
+                self._check_vote(Phase.COMMIT, message.epoch, message.view, message.height, message.block_hash)
             case pbft.ViewChange():
-                self._view_change(message)
-            case pbft.NewView() if self._leads(message):
+                self._check_view_change(message)
+            case pbft.NewView() if self._has_joined(message):
                 self._require_durable(("entered", message.epoch, message.view), f"NEW_VIEW of view {message.view}")
             case pbft.CheckpointVote():
-                self._checkpoint(message)
+                self._check_checkpoint(message)
             case _:
                 pass
 
-    def _leads(self, message: pbft.NewView) -> bool:
+    def _has_joined(self, message: pbft.NewView) -> bool:
         """Whether the replica has durably requested or entered this view. If not, it only relays the NEW_VIEW."""
-        place = message.epoch, message.view
-        return ("left", *place) in self._durable or ("entered", *place) in self._durable
+        position = message.epoch, message.view
+        return ("left", *position) in self._durable or ("entered", *position) in self._durable
 
-    def _require_durable(self, fact: Fact, what: str) -> None:
+    def _require_durable(self, fact: Fact, description: str) -> None:
         if fact not in self._durable:
-            raise Violation("P4", f"replica {self.index} sends {what} before it is durable")
+            raise Violation("P4", f"replica {self.index} sends {description} before it is durable")
 
-    def _vote(self, phase: Phase, epoch: int, view: int, height: int, block_hash: bytes) -> None:
-        what = f"{phase.name} at view {view}, height {height}"
-        known = self._votes.get((phase, epoch, view, height))
-        if known is None:
+    def _check_vote(self, phase: Phase, epoch: int, view: int, height: int, block_hash: bytes) -> None:
+        description = f"{phase.name} at view {view}, height {height}"
+        earlier_hash = self._votes.get((phase, epoch, view, height))
+        if earlier_hash is None:
             self._votes[phase, epoch, view, height] = block_hash
             if phase == Phase.PREPARE:
                 self._frontier.prepared((epoch, view, height), block_hash)
-        elif known != block_hash:
-            raise Violation("P3", f"replica {self.index} signs two hashes: {what}")
-        if known is None and view < self._left[epoch]:  # resending an identical old vote is allowed
-            raise Violation("P3", f"replica {self.index} left for view {self._left[epoch]} and sends {what}")
+        elif earlier_hash != block_hash:
+            raise Violation("P3", f"replica {self.index} signs two hashes: {description}")
+        if earlier_hash is None and view < self._requested_view[epoch]:  # resending an identical old vote is allowed
+            raise Violation(
+                "P3", f"replica {self.index} left for view {self._requested_view[epoch]} and sends {description}"
+            )
         record = "accepted" if phase == Phase.PREPARE else "tip"
-        self._require_durable((record, epoch, view, height, block_hash), what)
+        self._require_durable((record, epoch, view, height, block_hash), description)
         if view:
             self._require_durable(("entered", epoch, view), f"a vote in view {view} (its NEW_VIEW)")
 
-    def _view_change(self, message: pbft.ViewChange) -> None:
-        body, epoch, asked = message.body, message.epoch, self._frontier.views
+    def _check_view_change(self, message: pbft.ViewChange) -> None:
+        body, epoch, requested = message.body, message.epoch, self._frontier.views
         self._require_durable(("left", epoch, body.new_view), f"VIEW_CHANGE to {body.new_view}")
-        self._left[epoch] = max(self._left[epoch], body.new_view)
-        if body.new_view > asked[epoch] + 1:
-            why = f"no correct one had asked for more than {asked[epoch]}"
-            raise Violation("P5", f"replica {self.index} leaves for {body.new_view}, {why}")
-        asked[epoch] = max(asked[epoch], body.new_view)
-        best = max((body.tip_view, body.tip_height), (body.commit_view, body.commit_height))
+        self._requested_view[epoch] = max(self._requested_view[epoch], body.new_view)
+        if body.new_view > requested[epoch] + 1:
+            detail = f"no correct one had asked for more than {requested[epoch]}"
+            raise Violation("P5", f"replica {self.index} leaves for {body.new_view}, {detail}")
+        requested[epoch] = max(requested[epoch], body.new_view)
+        reported = max((body.tip_view, body.tip_height), (body.commit_view, body.commit_height))
         forgotten = [
             (view, height)
-            for phase, voted_in, view, height in self._votes
-            if (phase, voted_in) == (Phase.COMMIT, epoch)
-            and best < (view, height)
+            for phase, vote_epoch, view, height in self._votes
+            if (phase, vote_epoch) == (Phase.COMMIT, epoch)
+            and reported < (view, height)
             and view < body.new_view
             and body.commit_height < height
         ]
         if forgotten:
-            voted = max(forgotten)
+            highest_vote = max(forgotten)
             raise Violation(
-                "P3", f"replica {self.index} leaves for {body.new_view} naming {best}, voted COMMIT at {voted}"
+                "P3",
+                f"replica {self.index} leaves for {body.new_view} naming {reported}, voted COMMIT at {highest_vote}",
             )
 
-    def _checkpoint(self, message: pbft.CheckpointVote) -> None:
+    def _check_checkpoint(self, message: pbft.CheckpointVote) -> None:
         body = message.body
         if self._checkpoints.setdefault(body.height, body.state_root) != body.state_root:
             raise Violation("P3", f"replica {self.index} signs two checkpoints at height {body.height}")

@@ -22,7 +22,7 @@ LIMIT = 1_000_000
 OVER_LIMIT = 16
 """The receipt code of an addition that would exceed LIMIT."""
 
-_RUNG = b"n/rung"
+_FIRED_KEY = b"n/rung"
 """The state key of the number of alarms that have fired."""
 
 
@@ -49,7 +49,7 @@ class AlarmRang(msgspec.Struct, frozen=True, array_like=True, tag=True):
     height: U64
 
 
-def _number(value: int) -> bytes:
+def _encode_u64(value: int) -> bytes:
     return value.to_bytes(8, "big")
 
 
@@ -57,12 +57,12 @@ class CounterApp:
     """The `Application` of the simulator's default load."""
 
     def __init__(self, known: Iterable[bytes]) -> None:
-        self._founders = frozenset(known)
+        self._genesis_senders = frozenset(known)
         self._state: dict[bytes, bytes] = {}
         self._alarms: list[int] = []
 
     def knows(self, sender: bytes) -> bool:
-        return sender in self._founders or b"s/" + sender in self._state
+        return sender in self._genesis_senders or b"s/" + sender in self._state
 
     def may_validate(self, _address: bytes, _server: int) -> bool:
         return True
@@ -87,9 +87,9 @@ class CounterApp:
     def apply(self, block: BlockContext, txs: Sequence[OrderedTx]) -> Applied:
         writes: dict[bytes, bytes | None] = {}
         events: list[msgspec.Struct] = []
-        outcomes = [self._run(block, tx, index, writes) for index, tx in enumerate(txs)]
+        outcomes = [self._execute(block, tx, index, writes) for index, tx in enumerate(txs)]
         while self._alarms and self._alarms[0] <= block.time_ms:
-            self._ring(block, writes, events)
+            self._fire_alarm(block, writes, events)
         return Applied(outcomes, writes, events)
 
     def _get(self, key: bytes) -> int:
@@ -98,7 +98,7 @@ class CounterApp:
     def _put(self, key: bytes, value: bytes, writes: dict[bytes, bytes | None]) -> None:
         self._state[key] = writes[key] = value
 
-    def _run(self, block: BlockContext, tx: OrderedTx, index: int, writes: dict[bytes, bytes | None]) -> Outcome:
+    def _execute(self, block: BlockContext, tx: OrderedTx, index: int, writes: dict[bytes, bytes | None]) -> Outcome:
         if tx.tx.kind == Kind.EVIDENCE:
             return Outcome(LedgerCode.BAD_PAYLOAD)
         try:
@@ -109,29 +109,29 @@ class CounterApp:
         value = self._get(key)
         if op.do == Do.ADD:
             if value + op.amount > LIMIT:
-                return Outcome(OVER_LIMIT, _number(value))
+                return Outcome(OVER_LIMIT, _encode_u64(value))
             value += op.amount
         elif op.do == Do.PUT:
             value = op.amount
         elif op.do == Do.READ:
-            return Outcome(0, _number(value))
+            return Outcome(0, _encode_u64(value))
         elif op.do == Do.ALARM:
             due = block.time_ms + op.amount
-            self._put(b"a/" + _number(due) + _number(block.height) + index.to_bytes(4, "big"), b"\x01", writes)
+            self._put(b"a/" + _encode_u64(due) + _encode_u64(block.height) + index.to_bytes(4, "big"), b"\x01", writes)
             self._alarms = sorted([*self._alarms, due])
-            return Outcome(0, _number(due))
+            return Outcome(0, _encode_u64(due))
         elif op.do == Do.ENROL and len(op.key) == 20:
             self._put(b"s/" + op.key, b"\x01", writes)
-            return Outcome(0, _number(1))
+            return Outcome(0, _encode_u64(1))
         else:
             return Outcome(LedgerCode.BAD_PAYLOAD)
-        self._put(key, _number(value), writes)
-        return Outcome(0, _number(value))
+        self._put(key, _encode_u64(value), writes)
+        return Outcome(0, _encode_u64(value))
 
-    def _ring(self, block: BlockContext, writes: dict[bytes, bytes | None], events: list[msgspec.Struct]) -> None:
+    def _fire_alarm(self, block: BlockContext, writes: dict[bytes, bytes | None], events: list[msgspec.Struct]) -> None:
         due = self._alarms.pop(0)
-        key = min(k for k in self._state if k.startswith(b"a/" + _number(due)))
+        key = min(k for k in self._state if k.startswith(b"a/" + _encode_u64(due)))
         del self._state[key]
         writes[key] = None
-        self._put(_RUNG, _number(self._get(_RUNG) + 1), writes)
+        self._put(_FIRED_KEY, _encode_u64(self._get(_FIRED_KEY) + 1), writes)
         events.append(AlarmRang(due, block.height))

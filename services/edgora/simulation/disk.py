@@ -16,7 +16,7 @@ from edgora.wire import pbft
 
 __all__ = ["Disk"]
 
-_PREALLOCATED = 64
+_PADDING_OCTETS = 64
 """The number of zero bytes after the content of a segment, as in a preallocated file."""
 
 _MAX_LOST_RECORDS = 30
@@ -45,11 +45,11 @@ class Disk:
         self._unsynced: list[pbft.WalRecord] = []
         self._snapshots: list[tuple[int, SnapshotImage]] = []
         """The snapshots, oldest first, as (log index at the time of writing, image)."""
-        self._drop: list[tuple[int, int]] = []
+        self._compactions: list[tuple[int, int]] = []
         """The pending compactions, as (log index that must be durable first, first log index to keep)."""
         self.merging = False
         """Whether the store is busy merging blocks. Meanwhile snapshots stay unwritten and the log is not compacted."""
-        self._waiting: list[tuple[int, SnapshotImage]] = []
+        self._delayed_snapshots: list[tuple[int, SnapshotImage]] = []
 
     @property
     def written(self) -> int:
@@ -64,10 +64,12 @@ class Disk:
         """Write the records and the snapshot of one step, without syncing them."""
         if snapshot is not None:
             image = snapshot._replace(state=dict(snapshot.state))
-            (self._waiting if self.merging else self._snapshots).append((self._next_index + len(records), image))
+            (self._delayed_snapshots if self.merging else self._snapshots).append(
+                (self._next_index + len(records), image)
+            )
         if compacted:
             self._segments.append(_Segment(self._next_index, []))
-            self._drop.append((self._next_index + len(records), self._next_index))
+            self._compactions.append((self._next_index + len(records), self._next_index))
         self._segments[-1].records.extend(records)
         self._unsynced.extend(records)
         self._next_index += len(records)
@@ -75,20 +77,20 @@ class Disk:
     def sync(self, position: int) -> list[pbft.WalRecord]:
         """Complete an fsync that covers the log up to `position`. Return the records that became durable."""
         count = max(0, position - self._synced_index)
-        fresh, self._unsynced = self._unsynced[:count], self._unsynced[count:]
+        synced_records, self._unsynced = self._unsynced[:count], self._unsynced[count:]
         self._synced_index += count
-        for needed, first in [d for d in self._drop if d[0] <= position and not self.merging]:
-            self._drop.remove((needed, first))
+        for required_index, first in [d for d in self._compactions if d[0] <= position and not self.merging]:
+            self._compactions.remove((required_index, first))
             self._segments = [s for s in self._segments if s.first >= first]
             durable = [s for s in self._snapshots if s[0] <= position]
             self._snapshots = durable[-1:] + [s for s in self._snapshots if s[0] > position]
-        return fresh
+        return synced_records
 
     def merged(self) -> None:
         """End the store's busy period and write the snapshots that waited."""
         self.merging = False
-        self._snapshots += self._waiting
-        self._waiting.clear()
+        self._snapshots += self._delayed_snapshots
+        self._delayed_snapshots.clear()
 
     def layout(self, end: int | None = None) -> list[tuple[int, bytearray]]:
         """Encode the log, synced or not, as (first index, bytes) per segment. `end` is an exclusive index limit."""
@@ -107,27 +109,27 @@ class Disk:
             self._synced_index = max(
                 self._segments[0].first, self._synced_index - self._rng.randint(0, _MAX_LOST_RECORDS)
             )
-        survivors = self._torn()
-        read = scan([(first, bytes(data)) for first, data in survivors], self._segment_octets)
+        survivors = self._tear_files()
+        scanned = scan([(first, bytes(data)) for first, data in survivors], self._segment_octets)
         synced = self._synced_index
-        kept = read.cursor.next_index if survivors else synced
-        if kept < synced:
-            raise Violation("P3", f"the log scan lost synced records {kept}..{synced - 1}")
-        self._drop.clear()
+        next_index = scanned.cursor.next_index if survivors else synced
+        if next_index < synced:
+            raise Violation("P3", f"the log scan lost synced records {next_index}..{synced - 1}")
+        self._compactions.clear()
         self._unsynced.clear()
-        self._waiting.clear()
+        self._delayed_snapshots.clear()
         self.merging = False
-        self._segments = [_Segment(first, []) for first, _ in survivors] or [_Segment(kept, [])]
-        for index, record in zip(read.indices, read.records, strict=True):
-            home = max((s for s in self._segments if s.first <= index), key=lambda s: s.first)
-            home.records.append(record)
-        self._segments = [s for s in self._segments if s.records] or [_Segment(kept, [])]
-        self._next_index = self._synced_index = kept
+        self._segments = [_Segment(first, []) for first, _ in survivors] or [_Segment(next_index, [])]
+        for index, record in zip(scanned.indices, scanned.records, strict=True):
+            segment = max((s for s in self._segments if s.first <= index), key=lambda s: s.first)
+            segment.records.append(record)
+        self._segments = [s for s in self._segments if s.records] or [_Segment(next_index, [])]
+        self._next_index = self._synced_index = next_index
         # A snapshot is a separate file: an unsynced one survives whole or not at all, independently of the records.
         self._snapshots = [
-            (min(at, kept), decode_snapshot(encode_snapshot(image)))
-            for at, image in self._snapshots
-            if at <= synced or self._rng.random() < 0.5
+            (min(log_index, next_index), decode_snapshot(encode_snapshot(image)))
+            for log_index, image in self._snapshots
+            if log_index <= synced or self._rng.random() < 0.5
         ]
 
     def boot(self) -> tuple[SnapshotImage | None, tuple[pbft.WalRecord, ...]]:
@@ -135,21 +137,21 @@ class Disk:
         newest = self._snapshots[-1][1] if self._snapshots else None
         return newest, tuple(r for s in self._segments for r in s.records)
 
-    def _torn(self) -> list[tuple[int, bytearray]]:
+    def _tear_files(self) -> list[tuple[int, bytearray]]:
         """Return the segment files as a crash leaves them: all synced bytes, then a random prefix of the rest."""
-        files, synced = self.layout(), {first: len(data) for first, data in self.layout(self._synced_index)}
-        keep = self._rng.randint(0, sum(len(data) - synced.get(first, 0) for first, data in files))
+        files, synced_sizes = self.layout(), {first: len(data) for first, data in self.layout(self._synced_index)}
+        budget = self._rng.randint(0, sum(len(data) - synced_sizes.get(first, 0) for first, data in files))
         survivors: list[tuple[int, bytearray]] = []
         for first, data in files:
-            end = synced.get(first, 0)
-            take = min(len(data) - end, keep)
-            keep -= take
-            if end + take == 0:
+            synced_size = synced_sizes.get(first, 0)
+            extra = min(len(data) - synced_size, budget)
+            budget -= extra
+            if synced_size + extra == 0:
                 break
-            rest = bytes(_PREALLOCATED)
-            if end + take < len(data) and self._rng.random() < 0.3:
-                rest = self._rng.randbytes(self._rng.randint(1, 8)) + rest
-            survivors.append((first, data[: end + take] + rest))
-            if end + take < len(data):
+            tail = bytes(_PADDING_OCTETS)
+            if synced_size + extra < len(data) and self._rng.random() < 0.3:
+                tail = self._rng.randbytes(self._rng.randint(1, 8)) + tail
+            survivors.append((first, data[: synced_size + extra] + tail))
+            if synced_size + extra < len(data):
                 break
         return survivors

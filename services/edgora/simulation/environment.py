@@ -67,11 +67,11 @@ class Environment:
         self.now = max(self.now, when_ms)
         return False
 
-    def note(self, *words: object) -> None:
+    def note(self, *fields: object) -> None:
         """Add an entry to the trace, which must be identical in every run of a seed."""
-        self.trace.update(repr((self.now, *words)).encode())
-        if self.tell is not None and words[0] != "to":
-            self.tell(f"{self.now:>7} {' '.join(map(str, words))}")
+        self.trace.update(repr((self.now, *fields)).encode())
+        if self.tell is not None and fields[0] != "to":
+            self.tell(f"{self.now:>7} {' '.join(map(str, fields))}")
 
     def passes(self, _host: Host, _receiver: Host, _message: pbft.Message) -> bool:
         """Whether a message is handed to the network. `ScenarioWorld` overrides this to withhold messages."""

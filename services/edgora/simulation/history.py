@@ -42,33 +42,33 @@ class Operation:
 
 def check_history(operations: Iterable[Operation], chain: Mapping[bytes, Receipt]) -> None:
     """Raise Violation unless the history is linearizable. `chain` maps transaction hashes to their first receipts."""
-    placed: list[tuple[tuple[int, int], Operation]] = []
-    invoked: dict[bytes, int] = {}
+    on_chain: list[tuple[tuple[int, int], Operation]] = []
+    invoked_ms: dict[bytes, int] = {}
     for operation in operations:
-        invoked.setdefault(operation.hash, operation.invoked_ms)
+        invoked_ms.setdefault(operation.hash, operation.invoked_ms)
         receipt = chain.get(operation.hash)
         if operation.receipt is None:
             if receipt is not None:
-                placed.append(((receipt.height, receipt.index), operation))
+                on_chain.append(((receipt.height, receipt.index), operation))
             continue
         if receipt is None:
             raise Violation("P6", f"answered {operation.hash.hex()[:12]} which no committed block holds")
         if receipt != operation.receipt:
             raise Violation("P6", f"answered {operation.receipt} where the order gives {receipt}")
-        placed.append(((receipt.height, receipt.index), operation))
-    placed.sort(key=lambda item: item[0], reverse=True)
+        on_chain.append(((receipt.height, receipt.index), operation))
+    on_chain.sort(key=lambda item: item[0], reverse=True)
     earliest_answer_above: tuple[int, Operation] | None = None
-    for _, operation in placed:
-        if earliest_answer_above is not None and earliest_answer_above[0] < invoked[operation.hash]:
+    for _, operation in on_chain:
+        if earliest_answer_above is not None and earliest_answer_above[0] < invoked_ms[operation.hash]:
             later = earliest_answer_above[1]
             raise Violation(
                 "P6",
                 f"{later.hash.hex()[:12]} was answered at {earliest_answer_above[0]} ms, before "
-                f"{operation.hash.hex()[:12]} was invoked at {invoked[operation.hash]} ms, but is ordered behind it",
+                f"{operation.hash.hex()[:12]} was invoked at {invoked_ms[operation.hash]} ms, but is ordered behind it",
             )
-        answered = operation.answered_ms
-        if answered is not None and (earliest_answer_above is None or answered < earliest_answer_above[0]):
-            earliest_answer_above = (answered, operation)
+        answered_ms = operation.answered_ms
+        if answered_ms is not None and (earliest_answer_above is None or answered_ms < earliest_answer_above[0]):
+            earliest_answer_above = (answered_ms, operation)
 
 
 SAMPLES = 3
@@ -77,7 +77,7 @@ FLIPS = 4
 """The number of copies of each proof that are checked with one flipped bit."""
 
 
-def _chain(world: Environment, height: int) -> tuple[tuple[Header, ...], Certificate] | None:
+def _certified_headers(world: Environment, height: int) -> tuple[tuple[Header, ...], Certificate] | None:
     """Return the headers from `height` up to the first certified one, and its certificate. None if there is none."""
     for top in range(height, world.height + 1):
         certificate = world.agreement.certificates.get(top)
@@ -88,7 +88,7 @@ def _chain(world: Environment, height: int) -> tuple[tuple[Header, ...], Certifi
 
 def tx_proof(world: Environment, receipt: Receipt) -> TxProof | None:
     """Build the inclusion proof of the receipt's transaction. Return None if no certificate covers it yet."""
-    chain = _chain(world, receipt.height)
+    chain = _certified_headers(world, receipt.height)
     if chain is None:
         return None
     txs = world.agreement.bodies[receipt.height].block.txs
@@ -100,14 +100,16 @@ def tx_proof(world: Environment, receipt: Receipt) -> TxProof | None:
 def receipt_proof(world: Environment, receipt: Receipt) -> ReceiptProof | None:
     """Build the proof of a receipt. Return None if no certified header covers it yet."""
     headers = world.reference.headers
-    top = next((h.height for h in headers[receipt.height + 1 :] if h.exec_height >= receipt.height), None)
-    chain = None if top is None else _chain(world, top)
-    if top is None or chain is None:
+    covering_height = next((h.height for h in headers[receipt.height + 1 :] if h.exec_height >= receipt.height), None)
+    chain = None if covering_height is None else _certified_headers(world, covering_height)
+    if covering_height is None or chain is None:
         return None
-    first, last = headers[top - 1].exec_height + 1, headers[top].exec_height
-    row = [r for height in range(first, last + 1) for r in world.reference.receipts[height]]
-    leaf = row.index(receipt)
-    return ReceiptProof(receipt, leaf, tuple(merkle_path([r.struct_hash() for r in row], leaf)), *chain)
+    first, last = headers[covering_height - 1].exec_height + 1, headers[covering_height].exec_height
+    receipts = [r for height in range(first, last + 1) for r in world.reference.receipts[height]]
+    leaf_index = receipts.index(receipt)
+    return ReceiptProof(
+        receipt, leaf_index, tuple(merkle_path([r.struct_hash() for r in receipts], leaf_index)), *chain
+    )
 
 
 def check_proofs(world: Environment, operations: Iterable[Operation]) -> None:
@@ -115,32 +117,34 @@ def check_proofs(world: Environment, operations: Iterable[Operation]) -> None:
     rng = random.Random(f"proofs:{world.options.seed}")
     answered = [operation.receipt for operation in operations if operation.receipt is not None]
     for receipt in [*rng.sample(answered, min(SAMPLES, len(answered))), *answered[-1:]]:
-        _check(world, rng, receipt)
+        _check_answer(world, rng, receipt)
 
 
-def _check(world: Environment, rng: random.Random, receipt: Receipt) -> None:
-    name = receipt.tx_hash.hex()[:12]
-    kinds: tuple[tuple[str, TxProof | ReceiptProof | None, Callable[..., str | None]], ...] = (
+def _check_answer(world: Environment, rng: random.Random, receipt: Receipt) -> None:
+    short_hash = receipt.tx_hash.hex()[:12]
+    proofs: tuple[tuple[str, TxProof | ReceiptProof | None, Callable[..., str | None]], ...] = (
         ("transaction", tx_proof(world, receipt), check_tx_proof),
         ("receipt", receipt_proof(world, receipt), check_receipt_proof),
     )
-    for what, proof, check in kinds:
+    for kind, proof, check in proofs:
         if proof is None:
-            raise Violation("P7", f"no certificate covers the {what} of the answered {name}, block {receipt.height}")
+            raise Violation(
+                "P7", f"no certificate covers the {kind} of the answered {short_hash}, block {receipt.height}"
+            )
         epoch = proof.headers[-1].epoch
         context = world.reference.epochs[epoch], world.domain, epoch, world.registry.recover
         fault = check(proof, *context)
         if fault is not None:
-            raise Violation("P7", f"the proof of the {what} {name} is refused: {fault}")
+            raise Violation("P7", f"the proof of the {kind} {short_hash} is refused: {fault}")
         for _ in range(FLIPS):
-            false = _flipped(rng, encode(proof))
+            corrupted = _flip_bit(rng, encode(proof))
             with suppress(WireError, ValueError):
-                if check(decode(false, type(proof)), *context) is None:
-                    raise Violation("P7", f"a proof of a {what} with a flipped bit passes: {false.hex()}")
+                if check(decode(corrupted, type(proof)), *context) is None:
+                    raise Violation("P7", f"a proof of a {kind} with a flipped bit passes: {corrupted.hex()}")
 
 
-def _flipped(rng: random.Random, data: bytes) -> bytes:
-    where = rng.randrange(8 * len(data))
+def _flip_bit(rng: random.Random, data: bytes) -> bytes:
+    bit = rng.randrange(8 * len(data))
     changed = bytearray(data)
-    changed[where // 8] ^= 1 << where % 8
+    changed[bit // 8] ^= 1 << bit % 8
     return bytes(changed)

@@ -42,7 +42,7 @@ _MAX_BATCH = 64
 """The maximum number of queued inputs that a replica processes as one batch."""
 _BUSY_SHARE = 0.5
 """The probability that a machine is busy, which means that it queues its inputs briefly."""
-_BUSY_MS = 3
+_MAX_BUSY_MS = 3
 """The maximum time for which a busy machine leaves an input in its queue."""
 
 
@@ -108,12 +108,12 @@ class Host:
         self._registry, self._application = registry, application
         self._options = options = world.options
         skew, drift = options.skew_ms, options.drift_ppm
-        known = self.index < len(skew)
-        self._clock = Clock(skew[self.index] if known else 0, drift[self.index] if known else 0)
+        has_skew = self.index < len(skew)
+        self._clock = Clock(skew[self.index] if has_skew else 0, drift[self.index] if has_skew else 0)
         self._rng = random.Random(f"host:{options.seed}:{name}")
-        lies = self.index == options.byzantine and "lying_disk" in options.behaviours
+        lying_disk = self.index == options.byzantine and "lying_disk" in options.behaviours
         segment_octets = (4_096, 64 * 2**20)[options.seed % 2]
-        self.disk = Disk(self._rng, segment_octets, begun=config.index >= 0, lies=lies)
+        self.disk = Disk(self._rng, segment_octets, begun=config.index >= 0, lies=lying_disk)
         self._outbox: deque[tuple[int, Effects]] = deque()
         """The effects that wait for an fsync, each with the log position that must be durable first."""
         self._unstored: list[Effects] = []
@@ -149,7 +149,7 @@ class Host:
         self.replica = Replica(self.config, self.signer, self._application(), self._registry.recover)
         snapshot, records = self.disk.boot()
         self._sync_target = self.disk.written
-        self._durable(records)
+        self._report_durable(records)
         self.step(Boot(DurableState(snapshot, records, self._rng.getrandbits(63), self.disk.begun)))
 
     def lose_disk(self) -> None:
@@ -167,7 +167,7 @@ class Host:
         self._timers.clear()
         self._backlog.clear()
         self._syncing = False
-        self.boots += 1  # cancels pending fsyncs and signature checks, see `_later`
+        self.boots += 1  # cancels pending fsyncs and signature checks, see `_schedule`
         self.disk.crash()
 
     def pause(self, until_ms: int) -> None:
@@ -180,9 +180,9 @@ class Host:
         if self.world.now < self.paused_until:
             return
         backlog, self._backlog = self._backlog, deque()
-        for place, event in enumerate(backlog, 1):
+        for position, event in enumerate(backlog, 1):
             if self.up:
-                self.step(event, more=place < len(backlog) and place % _MAX_BATCH > 0)
+                self.step(event, more=position < len(backlog) and position % _MAX_BATCH > 0)
 
     # ---- inputs ------------------------------------------------------------------------------------------------------
 
@@ -196,7 +196,7 @@ class Host:
         elif len(self._backlog) < MAX_BACKLOG:
             self._backlog.append(event)
             if not paused and len(self._backlog) == 1:
-                self._later(self.world.now + self._rng.randint(0, _BUSY_MS), self.resume)
+                self._schedule(self.world.now + self._rng.randint(0, _MAX_BUSY_MS), self.resume)
 
     def submit(self, tx: SignedTx, tx_hash: bytes) -> None:
         """Check a transaction's signature and pass the transaction to the replica, as the API half does."""
@@ -206,9 +206,9 @@ class Host:
     def step(self, event: Input, *, more: bool = False) -> None:
         """Give the replica an input and perform its effects. `more` says that another input follows immediately."""
         assert self.replica is not None
-        life = self.boots
+        incarnation = self.boots
         todo: deque[Input] = deque((event,))
-        while todo and self.up and life == self.boots:
+        while todo and self.up and incarnation == self.boots:
             effects = self.replica.step(self.local_ms(), todo.popleft(), more=more)
             self._perform(effects, todo)
 
@@ -220,7 +220,7 @@ class Host:
         if effects.sync:
             self._sync_target = self.disk.written
         for timer in effects.timers:
-            self._arm(timer.name, timer.deadline_ms)
+            self._set_timer(timer.name, timer.deadline_ms)
         for work in effects.verify:
             self._verify(work, todo)
         if effects.alarm is not None:
@@ -229,29 +229,29 @@ class Host:
             self._outbox.append((self._sync_target, effects))
         self._flush()
 
-    def _later(self, when_ms: int, act: Callable[..., None], *args: object) -> None:
+    def _schedule(self, when_ms: int, act: Callable[..., None], *args: object) -> None:
         """Schedule `act(*args)` at a virtual time. The call is skipped if the machine crashes before then."""
-        life = self.boots
-        self.world.at(when_ms, lambda: act(*args) if life == self.boots else None)
+        incarnation = self.boots
+        self.world.at(when_ms, lambda: act(*args) if incarnation == self.boots else None)
 
-    def _arm(self, name: str, deadline_ms: int | None) -> None:
+    def _set_timer(self, name: str, deadline_ms: int | None) -> None:
         if deadline_ms is None:
             self._timers.pop(name, None)
         elif self._timers.get(name) != deadline_ms:
             self._timers[name] = deadline_ms
             when = self._clock.when(deadline_ms - self.world.epoch_ms)
-            self._later(max(when, self.world.now), self._fire, name, deadline_ms)
+            self._schedule(max(when, self.world.now), self._fire_timer, name, deadline_ms)
 
-    def _fire(self, name: str, deadline_ms: int) -> None:
+    def _fire_timer(self, name: str, deadline_ms: int) -> None:
         if self._timers.get(name) == deadline_ms:
             del self._timers[name]
             self.offer(TimerFired(name))
 
     def _verify(self, work: Verify, todo: deque[Input]) -> None:
-        recover, longest = self._registry.recover, self._options.verify_ms
+        recover, max_delay_ms = self._registry.recover, self._options.verify_ms
         result = Verified(work.token, tuple(recover(digest, sig) == signer for signer, digest, sig in work.items))
-        if longest:
-            self._later(self.world.now + self._rng.randint(0, longest), self.offer, result)
+        if max_delay_ms:
+            self._schedule(self.world.now + self._rng.randint(0, max_delay_ms), self.offer, result)
         else:
             todo.append(result)
 
@@ -259,32 +259,32 @@ class Host:
 
     def _flush(self) -> None:
         """Release the effects whose records are durable, and start an fsync if one is needed."""
-        life = self.boots
+        incarnation = self.boots
         while self._outbox and self._outbox[0][0] <= self.disk.synced:
             _, effects = self._outbox.popleft()
             self.world.releasing(self, effects)
-            if life == self.boots:
+            if incarnation == self.boots:
                 self._release(effects)
-            if life != self.boots:
+            if incarnation != self.boots:
                 return
         if not self._syncing and self._sync_target > self.disk.synced:
             self._syncing = True
-            span = (50, 400) if self.world.now < self.slow_until else self._options.sync_ms
-            position, delay = self.disk.written, self._rng.randint(*span)
+            delay_range = (50, 400) if self.world.now < self.slow_until else self._options.sync_ms
+            position, delay = self.disk.written, self._rng.randint(*delay_range)
             if delay:
-                self._later(self.world.now + delay, self._synced, position)
+                self._schedule(self.world.now + delay, self._synced, position)
             else:
                 self._synced(position)
 
     def _synced(self, position: int) -> None:
         if self.world.now < self.paused_until:
-            self._later(self.paused_until, self._synced, position)
+            self._schedule(self.paused_until, self._synced, position)
             return
         self._syncing = False
-        self._durable(self.disk.sync(position))
+        self._report_durable(self.disk.sync(position))
         self._flush()
 
-    def _durable(self, records: Iterable[pbft.WalRecord]) -> None:
+    def _report_durable(self, records: Iterable[pbft.WalRecord]) -> None:
         if self.conduct is not None:
             for record in records:
                 self.conduct.durable(record)

@@ -26,11 +26,11 @@ RESTARTS_MS = 150
 def check_progress(world: Environment) -> None:
     """Check P5: every live correct machine commits new blocks."""
     world.run_until(world.now + RESTARTS_MS)
-    patience = _longest_timeout_ms(world)
+    timeout_ms = _longest_timeout_ms(world)
     goal = world.height + NEW_BLOCKS
-    deadline = world.now + PATIENCE * patience
+    deadline = world.now + PATIENCE * timeout_ms
     if not world.run_until(deadline, lambda: all(host.height >= goal for host in world.live)):
-        raise Violation("P5", f"height {goal} is not reached everywhere {PATIENCE} x {patience} ms after healing")
+        raise Violation("P5", f"height {goal} is not reached everywhere {PATIENCE} x {timeout_ms} ms after healing")
 
 
 def check_together(world: Environment) -> None:
@@ -44,8 +44,8 @@ def check_together(world: Environment) -> None:
 
 def _views(world: Environment) -> set[tuple[int, bool]]:
     """Return the distinct (view, active) pairs of the live validators."""
-    stands = [host.status() for host in world.live]
-    return {(stand.view, stand.active) for stand in stands if stand.index >= 0}
+    statuses = [host.status() for host in world.live]
+    return {(status.view, status.active) for status in statuses if status.index >= 0}
 
 
 def check_takeover(world: Environment) -> None:
@@ -68,7 +68,7 @@ def check_drained(world: Environment, load: Load) -> None:
     load.stop()
     deadline = world.now + 2 * PATIENCE * _longest_timeout_ms(world)
     if not world.run_until(deadline, lambda: not load.unfinished() and world.settled):
-        waiting = [o.hash.hex()[:12] for o in load.unfinished()]
+        waiting = [operation.hash.hex()[:12] for operation in load.unfinished()]
         heights = {host.name: host.height for host in world.live}
         raise Violation("P5", f"clients still wait for {waiting}; heights {heights}")
 

@@ -74,20 +74,20 @@ class Load:
             if operation is not None and host.name in operation.asked:
                 self._answer(operation, self._world.reference.first_receipt[receipt.tx_hash])
 
-    def approve(self, signer: Signer, wanted: Upgrade | NextMembers, lane: int = UPGRADE_LANE) -> None:
+    def approve(self, signer: Signer, change: Upgrade | NextMembers, lane: int = UPGRADE_LANE) -> None:
         """Send a validator's approval of an upgrade or a validator set to every machine.
 
         The approval may be lost: no check requires an answer to it.
         """
-        until = self._world.height + VALID_BLOCKS
-        tx = Tx(Kind.RECONFIG, signer.address, lane, 0, until, encode(wanted))
+        valid_until = self._world.height + VALID_BLOCKS
+        tx = Tx(Kind.RECONFIG, signer.address, lane, 0, valid_until, encode(change))
         operation = self._signed(signer, tx, honest=False)
         for host in self._world.doors:
             self._send(operation, host)
 
     def _under_way(self, sender: bytes, lane: int) -> int:
         """Return the number of pending transactions in the sender's lane."""
-        return sum((o.tx.tx.sender, o.tx.tx.lane) == (sender, lane) for o in self._waiting.values())
+        return sum((op.tx.tx.sender, op.tx.tx.lane) == (sender, lane) for op in self._waiting.values())
 
     def _signed(self, signer: Signer, tx: Tx, *, honest: bool) -> Operation:
         digest = bytes(tx.digest(self._world.domain))
@@ -96,9 +96,9 @@ class Load:
         self._waiting[digest] = operation
         return operation
 
-    def _send(self, operation: Operation, door: Host | None = None) -> None:
+    def _send(self, operation: Operation, target: Host | None = None) -> None:
         world = self._world
-        host = door or self._rng.choice(world.doors)
+        host = target or self._rng.choice(world.doors)
         operation.sent_ms = world.now
         if not host.up or operation.hash not in self._waiting:  # another machine may have answered it
             return
@@ -123,11 +123,13 @@ class CounterLoad(Load):
     def __init__(self, seed: int, clients: Sequence[Signer], strangers: Sequence[Signer], ops_per_s: int) -> None:
         super().__init__(random.Random(f"load:{seed}"))
         self._clients, self._strangers = clients, strangers
-        self._known = [s.address for s in (*clients, *strangers[1:])]  # strangers[0] is not known to the application
+        self._known_senders = [
+            s.address for s in (*clients, *strangers[1:])
+        ]  # strangers[0] is not known to the application
         self._gap_ms = 1_000 // ops_per_s
 
     def application(self) -> Application:
-        return CounterApp(self._known)
+        return CounterApp(self._known_senders)
 
     def start(self, world: Environment) -> None:
         self.attach(world)
@@ -141,7 +143,7 @@ class CounterLoad(Load):
     def invoke(self, count: int) -> None:
         """Start `count` operations now and send each of them to every machine."""
         for i in range(count):
-            operation = self._order(self._clients[i % len(self._clients)], 0)
+            operation = self._next_operation(self._clients[i % len(self._clients)], 0)
             for host in self._world.doors:
                 self._send(operation, host)
 
@@ -156,34 +158,36 @@ class CounterLoad(Load):
             number = rng.randrange(len(self._clients))
             client, lane = self._clients[number], rng.randrange(1 + number % 2)
             if self._under_way(client.address, lane) < IN_FLIGHT:
-                self._send(self._order(client, lane))
+                self._send(self._next_operation(client, lane))
         if self._strangers and rng.random() < 0.3:
             self._misbehave(rng.choice(self._strangers))
 
-    def _order(self, client: Signer, lane: int) -> Operation:
+    def _next_operation(self, client: Signer, lane: int) -> Operation:
         """Create and sign the client's next operation in this lane."""
         seq = self._next[client.address, lane]
         self._next[client.address, lane] += 1
-        return self._sign(client, lane, seq, self._payload(), honest=True)
+        return self._sign(client, lane, seq, self._draw_payload(), honest=True)
 
-    def _payload(self) -> bytes:
+    def _draw_payload(self) -> bytes:
         rng = self._rng
-        do = rng.choices((Do.ADD, Do.PUT, Do.READ, Do.ALARM, Do.ENROL), (60, 10, 20, 5, 5))[0]
-        if do == Do.ENROL:
-            return encode(CounterOp(do, rng.randbytes(20), 0))
-        amount = rng.choice((10, 400, 2_500)) if do == Do.ALARM else rng.randint(0, 400_000)
-        return encode(CounterOp(do, rng.choice((b"x", b"y", b"zebra")), amount))
+        action = rng.choices((Do.ADD, Do.PUT, Do.READ, Do.ALARM, Do.ENROL), (60, 10, 20, 5, 5))[0]
+        if action == Do.ENROL:
+            return encode(CounterOp(action, rng.randbytes(20), 0))
+        amount = rng.choice((10, 400, 2_500)) if action == Do.ALARM else rng.randint(0, 400_000)
+        return encode(CounterOp(action, rng.choice((b"x", b"y", b"zebra")), amount))
 
-    def _sign(self, signer: Signer, lane: int, seq: int, payload: bytes, *, honest: bool, life: int = 0) -> Operation:
-        until = self._world.height + (life or self._rng.choice((60, 150, 250)))
-        tx = Tx(self._rng.choice(KINDS), signer.address, lane, seq, until, payload)
+    def _sign(
+        self, signer: Signer, lane: int, seq: int, payload: bytes, *, honest: bool, valid_blocks: int = 0
+    ) -> Operation:
+        valid_until = self._world.height + (valid_blocks or self._rng.choice((60, 150, 250)))
+        tx = Tx(self._rng.choice(KINDS), signer.address, lane, seq, valid_until, payload)
         return self._signed(signer, tx, honest=honest)
 
     def _misbehave(self, signer: Signer) -> None:
         rng = self._rng
         lane, seq = rng.choice((0, 0, 1, rng.randrange(40))), rng.choice((0, 0, 1, 2, 3, 70, 2**63))
-        payload = rng.choice((self._payload(), b"", b"\xc1", rng.randbytes(12)))
-        operation = self._sign(signer, lane, seq, payload, honest=False, life=rng.choice((1, 2, 5, 100, 2_000)))
+        payload = rng.choice((self._draw_payload(), b"", b"\xc1", rng.randbytes(12)))
+        operation = self._sign(signer, lane, seq, payload, honest=False, valid_blocks=rng.choice((1, 2, 5, 100, 2_000)))
         for _ in range(rng.randint(1, 3)):
             self._send(operation)
 
@@ -194,7 +198,7 @@ class CounterLoad(Load):
         if operation.honest and receipt.code == LedgerCode.SEQ_GAP:
             # A faulty primary ordered the transaction too early, and its receipt is final. The sequence number is still
             # unused and would block the lane, so sign a new transaction with it.
-            self._renewed(operation)
+            self._renew(operation)
 
     def _retry(self) -> None:
         world = self._world
@@ -202,19 +206,19 @@ class CounterLoad(Load):
         for operation in list(self._waiting.values()):
             if world.now - operation.sent_ms < RETRY_MS:
                 continue
-            tx, placed = operation.tx.tx, operation.hash in world.reference.first_receipt
-            if not placed and tx.seq < world.reference.due(tx):
+            tx, on_chain = operation.tx.tx, operation.hash in world.reference.first_receipt
+            if not on_chain and tx.seq < world.reference.due(tx):
                 # An earlier transaction with the same sequence number was executed after all.
                 self._forget(operation)
-            elif not placed and world.height > tx.valid_until:
+            elif not on_chain and world.height > tx.valid_until:
                 # The transaction has expired, so its sequence number is free for a new one.
                 self._forget(operation)
                 if operation.honest:
-                    self._send(self._renewed(operation))
+                    self._send(self._renew(operation))
             elif operation.honest:
                 self._send(operation)
 
-    def _renewed(self, operation: Operation) -> Operation:
+    def _renew(self, operation: Operation) -> Operation:
         """Sign a new transaction with the same sender, lane, sequence number and payload."""
         tx = operation.tx.tx
         client = next(client for client in self._clients if client.address == tx.sender)

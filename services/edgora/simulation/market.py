@@ -65,7 +65,7 @@ class MarketWorldLoad(Load):
         self._world = world
         market = world.reference.application
         assert isinstance(market, Market)
-        self._market, self._watch = market, Watch(market)
+        self._market, self._invariants = market, Watch(market)
         world.at(world.now + TICK_MS, self._tick)
 
     def _tick(self) -> None:
@@ -74,7 +74,7 @@ class MarketWorldLoad(Load):
         if not self._stopped:
             for order in self._actors.orders(self._market, world.epoch_ms + world.now):
                 if not self._under_way(order.key.address, order.lane):
-                    self._take(order)
+                    self._submit(order)
         for operation in list(self._waiting.values()):
             if world.now - operation.sent_ms < RETRY_MS:
                 continue
@@ -84,12 +84,12 @@ class MarketWorldLoad(Load):
             else:
                 self._send(operation)
 
-    def _take(self, order: Order) -> None:
+    def _submit(self, order: Order) -> None:
         """Sign and send an order. Skip it if the current rules lack its kind, because a pool would refuse it."""
         if order.kind > Kind.CANCEL and self._market.core.version < 2:
             return
-        sender, until = order.key.address, self._world.height + self._rng.choice((60, 150, 250))
-        tx = Tx(order.kind, sender, order.lane, self._next[sender, order.lane], until, order.payload)
+        sender, valid_until = order.key.address, self._world.height + self._rng.choice((60, 150, 250))
+        tx = Tx(order.kind, sender, order.lane, self._next[sender, order.lane], valid_until, order.payload)
         honest = sender not in self._liars and self._market.knows(sender)
         self._send(self._signed(self._registry.wrap(order.key), tx, honest=honest))
 
@@ -100,6 +100,6 @@ class MarketWorldLoad(Load):
         super()._answer(operation, receipt)
 
     def check(self, txs: Sequence[OrderedTx], applied: Applied) -> None:
-        found = self._watch.observe(txs, applied)
-        if found:
-            raise Violation("J", "; ".join(found))
+        violations = self._invariants.observe(txs, applied)
+        if violations:
+            raise Violation("J", "; ".join(violations))

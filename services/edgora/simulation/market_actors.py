@@ -159,8 +159,8 @@ class Ue:
         """Return a voucher that covers this offer in addition to the UE's past spending and unfinished tasks."""
         account = market.account(self.address)
         spent, reserved = (account.spent, account.reserved) if account else (0, 0)
-        p = market.params
-        until_s = (market.now_ms + p.exit_delay_s * 1000 - p.margin_ms) // 1000
+        params = market.params
+        until_s = (market.now_ms + params.exit_delay_s * 1000 - params.margin_ms) // 1000
         if account and account.voucher and account.unfinished:
             until_s = max(until_s, account.voucher.valid_until_s)
         return self.voucher(spent + reserved + market.reserve(offer), until_s)
@@ -173,12 +173,12 @@ class Seller:
         self.consortium = consortium
         self.id = number
         self.key = key
-        self._chains = 0
+        self._chain_count = 0
         self.renew_chain()
 
     def renew_chain(self) -> None:
-        self._chains += 1
-        seed = keccak(f"{self.consortium.label} audit {self.id} {self._chains}".encode())
+        self._chain_count += 1
+        seed = keccak(f"{self.consortium.label} audit {self.id} {self._chain_count}".encode())
         self.chain = AuditChain(seed, _CHAIN_LENGTH)
 
     def advert(self, *, until_ms: int, tip: bool = False, **fields: object) -> Advert:
@@ -258,9 +258,9 @@ class Seller:
         self, market: Market, pairs: Sequence[tuple[int, int]], value: int, policy: str = "test"
     ) -> Allocation:
         """Build a proposal for the open allocation round."""
-        view = market.round_state()
-        assert view is not None
-        return Allocation(view.instance.round, view.digest, tuple(pairs), to_u128(value), None, policy, 5)
+        round_state = market.round_state()
+        assert round_state is not None
+        return Allocation(round_state.instance.round, round_state.digest, tuple(pairs), to_u128(value), None, policy, 5)
 
 
 @dataclass
@@ -285,9 +285,9 @@ class DevChain:
 
     def _fact(self, fact: Fact) -> ChainFact:
         number = len(self.facts)
-        placed = ChainFact(keccak(b"chain block %d" % number), number % 7, 0, fact)
-        self.facts.append(placed)
-        return placed
+        chain_fact = ChainFact(keccak(b"chain block %d" % number), number % 7, 0, fact)
+        self.facts.append(chain_fact)
+        return chain_fact
 
     def _account(self, ue: bytes) -> _ChainAccount:
         return self.accounts.setdefault(ue, _ChainAccount())

@@ -42,7 +42,7 @@ from edgora.wire.market import (
 __all__ = ["MarketLoad", "Order"]
 
 _PRICES = (40, 61, 103, 150, 401)
-_FUELS = (1_000_000, 20_000_000, 300_000_000)
+_FUEL_LIMITS = (1_000_000, 20_000_000, 300_000_000)
 RESULT_LANE = 100
 """The first of the eight lanes that servers use for results."""
 
@@ -76,7 +76,7 @@ class MarketLoad:
         n = len(consortium.sellers)
         self.liars = liars if liars is not None else frozenset(self._rng.sample(range(n), faulty(n)))
         self._last_ms: int | None = None
-        self._locked: list[tuple[Ue, Offer]] = []
+        self._pending_locks: list[tuple[Ue, Offer]] = []
         """The offers whose lock is on the chain but not yet in the market state."""
         self.stopped = False
         """Set this to True to stop offering new tasks. Existing tasks still run to completion."""
@@ -88,22 +88,22 @@ class MarketLoad:
             self.chain.register_all()
             for ue in self._ues[1:]:  # the first UE has no account until a later random deposit
                 self.chain.deposit(ue.address, self._rng.choice((10**13, 10**15, 10**18)))
-        elapsed, self._last_ms = now_ms - self._last_ms, now_ms
-        self._move_chain(market, now_ms)
-        found = [*self._users(market, now_ms, elapsed)]
+        elapsed_ms, self._last_ms = now_ms - self._last_ms, now_ms
+        self._advance_chain(market, now_ms)
+        orders = [*self._user_orders(market, now_ms, elapsed_ms)]
         for seller in self.consortium.sellers:
-            found += self._facts(market, seller, now_ms)
-            found += self._sells(market, seller, now_ms)
-            found += self._runs(market, seller, now_ms)
-            found += self._proposes(market, seller)
+            orders += self._attest_facts(market, seller, now_ms)
+            orders += self._seller_orders(market, seller, now_ms)
+            orders += self._file_results(market, seller, now_ms)
+            orders += self._propose_plan(market, seller)
             if seller.id in self.liars:
-                found += self._lies(market, seller, now_ms)
-        self._rng.shuffle(found)
-        return found
+                orders += self._liar_orders(market, seller, now_ms)
+        self._rng.shuffle(orders)
+        return orders
 
     # ---- the chain -----------------------------------------------------------------------------------------------------
 
-    def _move_chain(self, market: Market, now_ms: int) -> None:
+    def _advance_chain(self, market: Market, now_ms: int) -> None:
         rng, now_s = self._rng, now_ms // 1000
         duty = duties.settlement_duty(market)
         if duty is not None and not duty.certify and rng.random() < 0.3:
@@ -120,7 +120,7 @@ class MarketLoad:
         if rng.random() < 0.002:
             self.chain.advance_epoch(market.meta.chain_epoch + 1, market.height)
 
-    def _facts(self, market: Market, seller: Seller, now_ms: int) -> Iterator[Order]:
+    def _attest_facts(self, market: Market, seller: Seller, now_ms: int) -> Iterator[Order]:
         """Attest the validator's next unattested fact, and the chain head if due. A liar often holds the fact back."""
         for fact in self.chain.facts:
             if not market.has_fact(fact, seller.id):
@@ -133,23 +133,23 @@ class MarketLoad:
 
     # ---- users -----------------------------------------------------------------------------------------------------------
 
-    def _users(self, market: Market, now_ms: int, elapsed_ms: int) -> Iterator[Order]:
+    def _user_orders(self, market: Market, now_ms: int, elapsed_ms: int) -> Iterator[Order]:
         rng = self._rng
         expected = self._tasks_per_s * elapsed_ms / 1000
         count = 0 if self.stopped else int(expected) + (rng.random() < expected % 1)
         for _ in range(min(count, 50)):
             ue = rng.choice(self._ues)
-            offer = self._offer(ue, market, now_ms)
+            offer = self._draw_offer(ue, market, now_ms)
             if by_lock(offer):
                 ends_s = (market.core.end_ms(offer.deadline_ms) + market.params.margin_ms) // 1000
                 self.chain.open(ue.address, ue.offer_id(offer), maximum(offer), ends_s + rng.choice((0, 1, 60)))
-                self._locked.append((ue, offer))
+                self._pending_locks.append((ue, offer))
             else:
                 payload = ue.task(offer, ue.voucher_for(market, offer))
                 yield _order(ue, Kind.TASK, payload, rng.randrange(8))
-        for ue, offer in list(self._locked):
+        for ue, offer in list(self._pending_locks):
             if market.lock(ue.address, ue.offer_id(offer)) is not None:
-                self._locked.remove((ue, offer))
+                self._pending_locks.remove((ue, offer))
                 yield _order(ue, Kind.TASK, ue.task(offer, None), rng.randrange(8))
         state = market.core.state
         owners: dict[bytes, Ue] = {ue.address: ue for ue in self._ues}
@@ -162,22 +162,22 @@ class MarketLoad:
             if owner := owners.get(state.tasks[offer_id].offer.ue):
                 yield _order(owner, Kind.DISPUTE, Dispute(offer_id), 9)
 
-    def _offer(self, ue: Ue, market: Market, now_ms: int) -> Offer:
+    def _draw_offer(self, ue: Ue, market: Market, now_ms: int) -> Offer:
         rng = self._rng
         flags = (OfferFlag.AUDITABLE if rng.random() < 0.8 else 0) | (OfferFlag.BY_LOCK if rng.random() < 0.15 else 0)
-        ahead = rng.choice((700, 2_000, 10_000, 60_000, 600_000))
+        ahead_ms = rng.choice((700, 2_000, 10_000, 60_000, 600_000))
         offer = ue.offer(
-            deadline_ms=now_ms + ahead,
+            deadline_ms=now_ms + ahead_ms,
             source=rng.randrange(len(self.consortium.sellers)),
             price=rng.choice(_PRICES),
-            fuel_limit=rng.choice(_FUELS),
+            fuel_limit=rng.choice(_FUEL_LIMITS),
             input_octets=rng.choice((1, 5_000, 200_000)),
             flags=flags,
             desired_ms=rng.choice((10, 1_000, 3_600_000)),
         )
         if rng.random() >= 0.03:
             return offer
-        nonsense = (
+        invalid_fields = (
             ("fuel_limit", 10**12 + 1),
             ("desired_ms", 0),
             ("source", 60),
@@ -185,21 +185,21 @@ class MarketLoad:
             ("flags", 9),
             ("price", 0),
         )
-        return replace(offer, **dict([rng.choice(nonsense)]))
+        return replace(offer, **dict([rng.choice(invalid_fields)]))
 
     # ---- servers ---------------------------------------------------------------------------------------------------------
 
-    def _sells(self, market: Market, seller: Seller, now_ms: int) -> Iterator[Order]:
-        rng, own = self._rng, market.server(seller.id)
-        if own is None:
+    def _seller_orders(self, market: Market, seller: Seller, now_ms: int) -> Iterator[Order]:
+        rng, server = self._rng, market.server(seller.id)
+        if server is None:
             return
         if duties.advert_due(market, seller.id, now_ms, 60_000) and rng.random() < 0.3:
-            spent = own.tip is not None and not seller.chain.left(own.tip)
-            if spent:
+            chain_used_up = server.tip is not None and not seller.chain.left(server.tip)
+            if chain_used_up:
                 seller.renew_chain()
             advert = seller.advert(
                 until_ms=market.now_ms + rng.choice((100_000, 3_000_000)),
-                tip=spent or own.tip is None,
+                tip=chain_used_up or server.tip is None,
                 ask=rng.choice((30, 50, 80)),
                 speed=rng.choice((5 * 10**7, 10**8, 10**9)),
                 slots=rng.choice((1, 2, 4)),
@@ -214,14 +214,16 @@ class MarketLoad:
         if duty is not None and duty.certify and rng.random() < 0.5:
             yield _order(seller, Kind.SETTLEMENT, duty.payload)
 
-    def _runs(self, market: Market, seller: Seller, now_ms: int) -> Iterator[Order]:
+    def _file_results(self, market: Market, seller: Seller, now_ms: int) -> Iterator[Order]:
         rng = self._rng
         for run in duties.runs_owed(market, seller.id):
             if now_ms >= run.assigned_ms + run.expected_ms * rng.choice((1, 1, 2)) and rng.random() < 0.4:
-                yield self._result_order(seller, run.offer_id, self._run(seller, run.offer_id, run.offer, now_ms))
+                yield self._result_order(
+                    seller, run.offer_id, self._build_result(seller, run.offer_id, run.offer, now_ms)
+                )
         for audit in duties.audits_owed(market, seller.id):
             if rng.random() < 0.4:
-                filing = self._audited(seller, audit)
+                filing = self._build_audit(seller, audit)
                 yield self._result_order(seller, audit.offer_id, filing)
 
     @staticmethod
@@ -231,36 +233,45 @@ class MarketLoad:
         code = (ResultCode.OK, ResultCode.OK, ResultCode.OK, ResultCode.TRAP, ResultCode.OUT_OF_FUEL)[number % 5]
         return code, offer.fuel_limit if code == ResultCode.OUT_OF_FUEL else 1 + number % offer.fuel_limit
 
-    def _run(self, seller: Seller, offer_id: bytes, offer: Offer, now_ms: int) -> ResultHash:
+    def _build_result(self, seller: Seller, offer_id: bytes, offer: Offer, now_ms: int) -> ResultHash:
         rng = self._rng
         code, fuel = self.truth(offer_id, offer)
         others = [s.id for s in self.consortium.sellers if s.id != seller.id]
-        needed = faulty(len(self.consortium.sellers)) + 1
+        holder_count = faulty(len(self.consortium.sellers)) + 1
         if rng.random() < 0.05:
-            failed = rng.choice((ResultCode.WALL, ResultCode.BAD_INPUT, ResultCode.BAD_MODULE, ResultCode.UNAVAILABLE))
-            return ResultHash(offer_id, failed, bytes(32), 0)
+            failure_code = rng.choice(
+                (ResultCode.WALL, ResultCode.BAD_INPUT, ResultCode.BAD_MODULE, ResultCode.UNAVAILABLE)
+            )
+            return ResultHash(offer_id, failure_code, bytes(32), 0)
         seen_ms = now_ms - rng.choice((0, 10, 50))
-        filing = seller.result(offer_id, seen_ms=seen_ms, holders=rng.sample(others, needed), code=code, fuel_used=fuel)
+        filing = seller.result(
+            offer_id, seen_ms=seen_ms, holders=rng.sample(others, holder_count), code=code, fuel_used=fuel
+        )
         if seller.id not in self.liars or rng.random() < 0.4:
             return filing
         forged = HeldPart(others[0], seen_ms, seller.key.sign(keccak(b"not a Held")))
         lies: tuple[Callable[[], ResultHash], ...] = (
             lambda: seller.result(
-                offer_id, seen_ms=0, holders=rng.sample(others, needed), output=b"lie", fuel_used=fuel
+                offer_id, seen_ms=0, holders=rng.sample(others, holder_count), output=b"lie", fuel_used=fuel
             ),
             lambda: seller.result(
-                offer_id, seen_ms=seen_ms, holders=rng.sample(others, needed), fuel_used=fuel, code=code, sealed=b"lie"
+                offer_id,
+                seen_ms=seen_ms,
+                holders=rng.sample(others, holder_count),
+                fuel_used=fuel,
+                code=code,
+                sealed=b"lie",
             ),
             lambda: replace(filing, fuel_used=offer.fuel_limit),
             lambda: replace(filing, fuel_used=offer.fuel_limit + 1),
-            lambda: replace(filing, held=(filing.held[0],) * needed),
+            lambda: replace(filing, held=(filing.held[0],) * holder_count),
             lambda: replace(filing, held=filing.held[:-1]),
             lambda: replace(filing, held=(*filing.held[1:], forged)),
             lambda: replace(filing, code=17),
         )
         return rng.choice(lies)()
 
-    def _audited(self, seller: Seller, audit: duties.AuditDuty) -> ResultHash:
+    def _build_audit(self, seller: Seller, audit: duties.AuditDuty) -> ResultHash:
         offer_id, (code, fuel) = audit.offer_id, self.truth(audit.offer_id, audit.offer)
         if seller.id in self.liars and self._rng.random() < 0.6:
             lie = self._rng.choice((ResultCode.NO_KEY, ResultCode.OK, ResultCode.UNAVAILABLE))
@@ -272,11 +283,15 @@ class MarketLoad:
 
     # ---- allocation ------------------------------------------------------------------------------------------------------
 
-    def _proposes(self, market: Market, seller: Seller) -> Iterator[Order]:
+    def _propose_plan(self, market: Market, seller: Seller) -> Iterator[Order]:
         """Propose the greedy plan with random improvements. A liar may overstate its value or send a bad plan."""
         rng, book = self._rng, market.book()
-        view = market.round_state()
-        if book is None or view is None or any(v.server == seller.id and v.pairs is not None for v in view.voters):
+        round_state = market.round_state()
+        if (
+            book is None
+            or round_state is None
+            or any(v.server == seller.id and v.pairs is not None for v in round_state.voters)
+        ):
             return
         if rng.random() < 0.6:
             return
@@ -284,10 +299,10 @@ class MarketLoad:
         plan = dict(book.greedy.pairs)
         for _ in range(4):
             j, i = rng.randrange(len(table.instance.tasks)), rng.randrange(len(table.ids))
-            changed = {**plan, j: table.ids[i]}
+            candidate = {**plan, j: table.ids[i]}
             with suppress(Refusal):
-                if check_plan(table, sorted(changed.items())) >= plan_value(table, plan.items()):
-                    plan = changed
+                if check_plan(table, sorted(candidate.items())) >= plan_value(table, plan.items()):
+                    plan = candidate
         pairs = sorted(plan.items())
         value = plan_value(table, pairs)
         if seller.id in self.liars:
@@ -303,14 +318,14 @@ class MarketLoad:
 
     # ---- lies ------------------------------------------------------------------------------------------------------------
 
-    def _lies(self, market: Market, seller: Seller, now_ms: int) -> Iterator[Order]:
+    def _liar_orders(self, market: Market, seller: Seller, now_ms: int) -> Iterator[Order]:
         rng = self._rng
         if rng.random() < 0.1:
             fake = ChainFact(rng.randbytes(32), 0, 0, Deposited(rng.choice(self._ues).address, to_u96(10**20)))
             yield _order(seller, Kind.CHAIN_FACT, fake, 30)
         if self.chain.facts and rng.random() < 0.1:
-            true = rng.choice(self.chain.facts)
-            stolen_fact = replace(true, fact=Deposited(seller.key.address, to_u96(1)))
+            real_fact = rng.choice(self.chain.facts)
+            stolen_fact = replace(real_fact, fact=Deposited(seller.key.address, to_u96(1)))
             yield _order(seller, Kind.CHAIN_FACT, stolen_fact, 31)
         if rng.random() < 0.05:
             unpaid = SettlementPayload(market.meta.last_batch, rng.randbytes(32))
@@ -324,9 +339,9 @@ class MarketLoad:
                 yield _order(seller, Kind.CANCEL, Cancel(victim.offer_id), 34)
                 filing = seller.result(victim.offer_id, seen_ms=now_ms, holders=(), output=b"not mine")
                 yield _order(seller, Kind.RESULT_HASH, filing, 35)
-                stolen = replace(victim.offer, ue=seller.key.address) if auditable(victim.offer) else victim.offer
+                stolen_offer = replace(victim.offer, ue=seller.key.address) if auditable(victim.offer) else victim.offer
                 ue = Ue(self.consortium, seller.key)
-                yield _order(seller, Kind.TASK, ue.task(stolen, None), 36)
+                yield _order(seller, Kind.TASK, ue.task(stolen_offer, None), 36)
         if rng.random() < 0.05:
             kind = rng.choice(list(Kind))
             yield Order(seller.key, kind, 37, rng.choice((b"", b"\xc1", rng.randbytes(40), encode((1, 2, 3)))))

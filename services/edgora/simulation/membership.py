@@ -16,14 +16,14 @@ __all__ = ["Membership"]
 PATIENCE = 40
 """After healing, a change must take effect within this multiple of T, the view timeout."""
 
-_LANE = 1_000
+_BASE_LANE = 1_000
 """The base lane for approvals. Each change uses a new lane, so that a lost approval does not block later ones."""
 
 
 class Membership:
     def __init__(self, world: Environment, load: Load) -> None:
         self._world, self._load = world, load
-        self._asked = 0
+        self._change_count = 0
 
     def plan(self) -> None:
         """Schedule all validator changes in the options."""
@@ -35,33 +35,35 @@ class Membership:
         world, reference = self._world, self._world.reference
         if reference.upcoming is not None:
             return
-        present = list(reference.validators)
-        absent = [host for host in world.doors if host.conduct is not None and host.address not in present]
-        kinds = ["key"] + ["replace", "replace", "add"] * bool(absent) + ["remove"] * (len(present) > MIN_MEMBERS)
-        kind, place = world.rng.choice(kinds), world.rng.randrange(len(present))
+        validators = list(reference.validators)
+        candidates = [host for host in world.doors if host.conduct is not None and host.address not in validators]
+        kinds = (
+            ["key"] + ["replace", "replace", "add"] * bool(candidates) + ["remove"] * (len(validators) > MIN_MEMBERS)
+        )
+        kind, index = world.rng.choice(kinds), world.rng.randrange(len(validators))
         servers = {hosts[0].address: hosts[0].index for hosts in world.machines}
 
         def member(address: bytes, key: bytes) -> Member:
             return Member(address, servers[address], key, f"machine{servers[address]}:7000")
 
-        members = [member(address, address) for address in present]
+        members = [member(address, address) for address in validators]
         match kind:
             case "key":
-                members[place] = member(present[place], b"new")
+                members[index] = member(validators[index], b"new")
             case "remove":
-                del members[place]
+                del members[index]
             case _:
-                new = world.rng.choice(absent).address
-                members[place : place + (kind == "replace")] = [member(new, new)]
+                newcomer = world.rng.choice(candidates).address
+                members[index : index + (kind == "replace")] = [member(newcomer, newcomer)]
         self._approve(NextMembers(reference.epoch + 1, tuple(members)))
-        world.note("change", kind, place, reference.epoch + 1)
+        world.note("change", kind, index, reference.epoch + 1)
 
-    def _approve(self, wanted: NextMembers) -> None:
-        self._asked += 1
+    def _approve(self, next_set: NextMembers) -> None:
+        self._change_count += 1
         for host in self.hosts():
             if not host.disk.begun:
                 continue  # such a node sends no transactions until it knows that its key has not been used before
-            self._load.approve(host.signer, wanted, _LANE + self._asked)
+            self._load.approve(host.signer, next_set, _BASE_LANE + self._change_count)
 
     def hosts(self) -> list[Host]:
         """Return the machines of the current validators, in the order of the validator set."""
@@ -77,10 +79,10 @@ class Membership:
         epoch = world.reference.epoch + 1
         self.change()
 
-        def begun() -> bool:
+        def has_begun() -> bool:
             """Whether all live machines are in the new epoch, including any that has just become a validator."""
             return world.reference.epoch == epoch and all(host.status().epoch == epoch for host in world.live)
 
-        if not world.run_until(deadline, begun):
-            stand = {host.name: host.status().epoch for host in world.live}
-            raise Violation("P12", f"epoch {epoch} has not begun everywhere: {stand}")
+        if not world.run_until(deadline, has_begun):
+            epochs = {host.name: host.status().epoch for host in world.live}
+            raise Violation("P12", f"epoch {epoch} has not begun everywhere: {epochs}")

@@ -91,13 +91,13 @@ class Misfortunes:
             case "half_merged":
                 for host in hosts:
                     host.disk.merging = host.up
-                    world.at(until, self._half_merged, host)
+                    world.at(until, self._crash_if_merging, host)
             case "few_commits":
-                few = world.rng.sample(range(world.options.n), quorum(world.options.n) - 1)
-                world.network.few_commits(sum(1 << i for i in few), until)
+                receivers = world.rng.sample(range(world.options.n), quorum(world.options.n) - 1)
+                world.network.few_commits(sum(1 << i for i in receivers), until)
             case _:
                 self._nemeses.append(fault)
 
-    def _half_merged(self, host: Host) -> None:
+    def _crash_if_merging(self, host: Host) -> None:
         if host.disk.merging:
             self.crash(host, 50)

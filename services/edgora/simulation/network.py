@@ -26,7 +26,7 @@ class Network:
         self._options = options
         self._rng = random.Random(f"network:{options.seed}")
         self._filters: list[tuple[int, Filter]] = []
-        self._late: list[tuple[int, int]] = []
+        self._vote_delays: list[tuple[int, int]] = []
         self._healed = False
 
     def heal(self) -> None:
@@ -47,7 +47,10 @@ class Network:
 
     def flap(self, mask: int, until_ms: int, period_ms: int) -> None:
         """Like `split`, but switch the partition on and off every `period_ms`."""
-        self.admit(lambda now, s, t, _m: now // period_ms % 2 == 1 or not (mask >> s ^ mask >> t) & 1, until_ms)
+        self.admit(
+            lambda now, source, target, _m: now // period_ms % 2 == 1 or not (mask >> source ^ mask >> target) & 1,
+            until_ms,
+        )
 
     def starve(self, mask: int, until_ms: int) -> None:
         """Drop block bodies sent to the masked validators. They still receive votes."""
@@ -60,7 +63,7 @@ class Network:
 
     def old_votes_last(self, mask: int, until_ms: int) -> None:
         """Delay votes to the masked validators by several seconds."""
-        self._late.append((mask, until_ms))
+        self._vote_delays.append((mask, until_ms))
 
     def fates(self, now_ms: int, source: int, target: int, message: pbft.Message) -> tuple[int, ...]:
         """Return the delay in ms of each copy of the message that arrives. The tuple is empty if it is lost."""
@@ -74,7 +77,7 @@ class Network:
         delay = rng.randint(*options.delay_ms)
         if options.burst and rng.randrange(1_000) < options.burst:
             delay = rng.randint(1, 600)
-        late = any(until > now_ms and mask >> target & 1 for mask, until in self._late)
+        late = any(until > now_ms and mask >> target & 1 for mask, until in self._vote_delays)
         if late and isinstance(message, pbft.Prepare | pbft.Commit):
             delay = rng.randint(*LATE_MS)
         if options.duplicate and rng.randrange(1_000) < options.duplicate:

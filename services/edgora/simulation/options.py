@@ -129,55 +129,58 @@ def _random_subset(rng: random.Random, n: int) -> int:
     return sum(1 << i for i in rng.sample(range(n), rng.randint(1, n - 1)))
 
 
-def _fault(rng: random.Random, n: int, until_ms: int) -> Fault:
-    at = rng.randrange(200, until_ms)
-    one = 1 << rng.randrange(n)
+def _draw_fault(rng: random.Random, n: int, until_ms: int) -> Fault:
+    at_ms = rng.randrange(200, until_ms)
+    single = 1 << rng.randrange(n)
     # The last kind, `half_merged`, is drawn separately in `expand`.
     kind = rng.choices((*FAULT_KINDS[:-1], "nemesis"), (4, 1, 1, 3, 2, 1, 1, 1, 1, 2, 5))[0]
     match kind:
         case "crash":
             return Fault(
-                at, kind, _random_subset(rng, n) if rng.random() < 0.2 else one, rng.choice((50, 400, 2_000, 6_000))
+                at_ms,
+                kind,
+                _random_subset(rng, n) if rng.random() < 0.2 else single,
+                rng.choice((50, 400, 2_000, 6_000)),
             )
         case "crash_all":
-            return Fault(at, kind, (1 << n) - 1, rng.randint(20, 2_000))
+            return Fault(at_ms, kind, (1 << n) - 1, rng.randint(20, 2_000))
         case "pause":
-            return Fault(at, kind, one, rng.choice((300, 3_000, 10_000)))
+            return Fault(at_ms, kind, single, rng.choice((300, 3_000, 10_000)))
         case "split" | "one_way" | "flap":
-            return Fault(at, kind, _random_subset(rng, n), rng.choice((300, 1_500, 4_000, 8_000)))
+            return Fault(at_ms, kind, _random_subset(rng, n), rng.choice((300, 1_500, 4_000, 8_000)))
         case "slow_disk":
-            return Fault(at, kind, one, rng.choice((1_000, 5_000)))
+            return Fault(at_ms, kind, single, rng.choice((1_000, 5_000)))
         case "starve" | "old_votes_last" | "few_commits":
-            return Fault(at, kind, one, rng.choice((500, 2_000, 5_000)))
+            return Fault(at_ms, kind, single, rng.choice((500, 2_000, 5_000)))
         case _:
             strike = rng.choice(("crash", "cut"))
-            return Fault(at, f"nemesis:{rng.choice(NEMESES)}", 0, rng.choice((200, 1_500, 4_000)), strike)
+            return Fault(at_ms, f"nemesis:{rng.choice(NEMESES)}", 0, rng.choice((200, 1_500, 4_000)), strike)
 
 
 def expand(seed: int, app: App = "counter") -> Options:
     """Return the schedule of a seed."""
     rng = random.Random(f"options:{seed}")
-    later = random.Random(f"later:{seed}")  # a separate stream: its draws do not shift those of `rng`
+    extra_rng = random.Random(f"later:{seed}")  # a separate stream: its draws do not shift those of `rng`
     n = rng.choices((4, 5, 7), (6, 2, 1))[0]
-    if later.random() < 0.04:
+    if extra_rng.random() < 0.04:
         n = 10
     safety_ms = rng.choice((4_000, 7_000, 10_000))
     if rng.random() < 0.05:
         return Options(seed=seed, app=app, n=n, safety_ms=safety_ms, ops_per_s=10)
-    hard = rng.random() < 0.3
-    low = rng.choice((1, 1, 5, 20))
+    harsh_network = rng.random() < 0.3
+    min_delay_ms = rng.choice((1, 1, 5, 20))
     byzantine = rng.randrange(n) if rng.random() < 0.5 else None
     behaviours = tuple(sorted(rng.sample(BEHAVIOURS[:-1], rng.randint(1, 3)))) if byzantine is not None else ()
-    spare = faulty(n) - (byzantine is not None)
-    alive = [i for i in range(n) if i != byzantine]
-    dead = tuple(sorted(rng.sample(alive, spare))) if spare and rng.random() < 0.4 else ()
-    faults = [_fault(rng, n, safety_ms) for _ in range(rng.choice((0, 2, 4, 6, 10)))]
-    if byzantine is not None and later.random() < 0.1:
+    faults_left = faulty(n) - (byzantine is not None)
+    correct = [i for i in range(n) if i != byzantine]
+    dead = tuple(sorted(rng.sample(correct, faults_left))) if faults_left and rng.random() < 0.4 else ()
+    faults = [_draw_fault(rng, n, safety_ms) for _ in range(rng.choice((0, 2, 4, 6, 10)))]
+    if byzantine is not None and extra_rng.random() < 0.1:
         behaviours = ("lying_disk",)
-        faults += [Fault(later.randrange(200, safety_ms), "crash", 1 << byzantine, 200) for _ in range(4)]
-    if later.random() < 0.2:
-        at, one = later.randrange(200, safety_ms), 1 << later.randrange(n)
-        faults.append(Fault(at, "half_merged", one, later.choice((500, 2_000, 4_000))))
+        faults += [Fault(extra_rng.randrange(200, safety_ms), "crash", 1 << byzantine, 200) for _ in range(4)]
+    if extra_rng.random() < 0.2:
+        at_ms, victim_mask = extra_rng.randrange(200, safety_ms), 1 << extra_rng.randrange(n)
+        faults.append(Fault(at_ms, "half_merged", victim_mask, extra_rng.choice((500, 2_000, 4_000))))
     return Options(
         seed=seed,
         app=app,
@@ -185,9 +188,9 @@ def expand(seed: int, app: App = "counter") -> Options:
         window=rng.choice((1, 2, 4, 4, 8)),
         block_txs=rng.choice((1, 5, 20)),
         checkpoint_every=rng.choice((8, 16, 32)),
-        drop=rng.choice((0, 10, 50, 200)) if hard else rng.choice((0, 0, 10)),
+        drop=rng.choice((0, 10, 50, 200)) if harsh_network else rng.choice((0, 0, 10)),
         duplicate=rng.choice((0, 0, 20, 100)),
-        delay_ms=(low, low + rng.choice((3, 20, 100, 580) if hard else (3, 20))),
+        delay_ms=(min_delay_ms, min_delay_ms + rng.choice((3, 20, 100, 580) if harsh_network else (3, 20))),
         burst=rng.choice((0, 0, 5, 30)),
         skew_ms=tuple(rng.randint(-700, 700) if rng.random() < 0.5 else 0 for _ in range(n)),
         drift_ppm=tuple(rng.randint(-500, 500) if rng.random() < 0.5 else 0 for _ in range(n)),
@@ -210,12 +213,12 @@ def expand_members(seed: int) -> Options:
     """Return a variant of the seed's schedule in which the validator set changes."""
     rng = random.Random(f"members:{seed}")
     options = expand(seed)
-    until = options.safety_ms
+    until_ms = options.safety_ms
     return msgspec.structs.replace(
         options,
         checkpoint_every=rng.choice((4, 8, 16)),
         dead=(),
         version=NEWEST,
         spares=rng.randint(1, 3),
-        changes=tuple(sorted(rng.randrange(100, until) for _ in range(rng.randint(2, 8)))),
+        changes=tuple(sorted(rng.randrange(100, until_ms) for _ in range(rng.randint(2, 8)))),
     )

@@ -48,7 +48,7 @@ class Post:
         self._world = world
         self._byzantine = byzantine
         self._misfortunes = misfortunes
-        self._led: set[tuple[str, int, int]] = set()
+        self._counted_views: set[tuple[str, int, int]] = set()
         self.sent = 0
         """The number of messages that correct machines sent, once per receiver, excluding gossip and STATUS."""
         self.octets = 0
@@ -65,21 +65,21 @@ class Post:
         """Send a machine's message to one peer or to all."""
         options = self._world.options
         if self._byzantine is not None and host.index == options.byzantine and options.behaviours != ("twin",):
-            for target, data, extra in self._byzantine.rewrite(send):
-                self._post(host, target, Envelope.of(data), extra)
+            for target, data, extra_ms in self._byzantine.rewrite(send):
+                self._send(host, target, Envelope.of(data), extra_ms)
             return
         message = send.message
-        if isinstance(message, pbft.NewView) and (host.name, message.epoch, message.view) not in self._led:
-            self._led.add((host.name, message.epoch, message.view))
+        if isinstance(message, pbft.NewView) and (host.name, message.epoch, message.view) not in self._counted_views:
+            self._counted_views.add((host.name, message.epoch, message.view))
             self.views += 1
         self._misfortunes.hear(host, message)
         envelope = Envelope.of(pbft.encode_message(message))
         if not isinstance(message, pbft.Status | pbft.TxGossip):
             self.sent += options.n - 1 if send.dest == ALL else 1
         for target in range(options.n + options.spares) if send.dest == ALL else (send.dest,):
-            self._post(host, target, envelope, 0)
+            self._send(host, target, envelope, 0)
 
-    def _post(self, host: Host, target: int, envelope: Envelope, extra_ms: int) -> None:
+    def _send(self, host: Host, target: int, envelope: Envelope, extra_ms: int) -> None:
         if target == host.index:
             return
         world, message = self._world, envelope.message
@@ -87,11 +87,11 @@ class Post:
         for receiver in world.machines[target]:
             if message is None:
                 world.at(world.now + 1, self.deliver, receiver, host.index, envelope)
-            elif self._connected(host, receiver) and world.passes(host, receiver, message):
+            elif self._are_connected(host, receiver) and world.passes(host, receiver, message):
                 for delay in world.network.fates(world.now, host.index, target, message):
                     world.at(world.now + delay + extra_ms, self.deliver, receiver, host.index, envelope)
 
-    def _connected(self, host: Host, receiver: Host) -> bool:
+    def _are_connected(self, host: Host, receiver: Host) -> bool:
         """Whether two machines are connected. Each twin is connected to only some of the other machines."""
         for twin, other in ((host, receiver), (receiver, host)):
             if len(self._world.machines[twin.index]) > 1:
@@ -105,12 +105,12 @@ class Post:
         world.note("to", receiver.name, source, len(envelope.data))
         if world.tell is not None:
             down = "" if receiver.up else " (down)"
-            world.tell(f"{world.now:>7} {source} -> {receiver.name}{down} {_short(message)}")
+            world.tell(f"{world.now:>7} {source} -> {receiver.name}{down} {_describe(message)}")
         if message is None:
             return  # a real link also drops undecodable bytes, and penalises the peer
         if self._byzantine is not None and receiver.index == world.options.byzantine:
-            for target, data, extra in self._byzantine.overhear(source, message):
-                self._post(receiver, target, Envelope.of(data), extra)
+            for target, data, extra_ms in self._byzantine.overhear(source, message):
+                self._send(receiver, target, Envelope.of(data), extra_ms)
         receiver.offer(Recv(source, message))
 
     def _tick(self) -> None:
@@ -118,12 +118,12 @@ class Post:
         assert self._byzantine is not None
         assert world.options.byzantine is not None
         host = world.machines[world.options.byzantine][0]
-        for target, data, extra in self._byzantine.tick(host):
-            self._post(host, target, Envelope.of(data), extra)
+        for target, data, extra_ms in self._byzantine.tick(host):
+            self._send(host, target, Envelope.of(data), extra_ms)
         world.at(world.now + TICK_MS, self._tick)
 
 
-def _short(message: pbft.Message | None) -> str:
+def _describe(message: pbft.Message | None) -> str:
     """Return a short description of a message for the log."""
     match message:
         case None:

@@ -68,29 +68,29 @@ class Cores:
     """A pool of identical cores that serves jobs first come, first served."""
 
     def __init__(self, clock: _Clock, count: int) -> None:
-        self._clock, self._free = clock, count
+        self._clock, self._idle_cores = clock, count
         self._waiting: deque[tuple[Job, Callable[[], None]]] = deque()
-        self._rest_us = 0
+        self._carry_us = 0
         self.busy_us = 0
 
     def take(self, job: Job, then: Callable[[], None]) -> None:
         """Queue a job. `then` is called once the job has run and its CPU time has elapsed."""
         self._waiting.append((job, then))
-        self._next()
+        self._start_jobs()
 
-    def _next(self) -> None:
-        while self._free and self._waiting:
+    def _start_jobs(self) -> None:
+        while self._idle_cores and self._waiting:
             job, then = self._waiting.popleft()
-            self._free -= 1
+            self._idle_cores -= 1
             spent_us = job()
             self.busy_us += spent_us
-            whole_ms, self._rest_us = divmod(self._rest_us + spent_us, 1_000)
-            self._clock.at(self._clock.now + whole_ms, self._end, then)
+            whole_ms, self._carry_us = divmod(self._carry_us + spent_us, 1_000)
+            self._clock.at(self._clock.now + whole_ms, self._finish_job, then)
 
-    def _end(self, then: Callable[[], None]) -> None:
-        self._free += 1
+    def _finish_job(self, then: Callable[[], None]) -> None:
+        self._idle_cores += 1
         then()
-        self._next()
+        self._start_jobs()
 
 
 class Program:

@@ -48,26 +48,26 @@ def predict(races: Sequence[Race], order_ms: float, runs: int) -> dict[str, Pred
     """
     rng = random.Random("races 0")
     servers = sorted({server for race in races for server, _ in race.grants})
-    found: dict[str, list[float]] = {}
+    samples: dict[str, list[float]] = {}
     for _ in range(runs):
-        wins, rewards, orphans, spent = dict.fromkeys(servers, 0), dict.fromkeys(servers, 0), 0, 0.0
+        wins, rewards, orphans, total_ms = dict.fromkeys(servers, 0), dict.fromkeys(servers, 0), 0, 0.0
         for race in races:
-            done = sorted((_first_proof_ms(rng, race, power), server) for server, power in race.grants)
-            won_ms, winner = done[0]
+            proofs = sorted((_first_proof_ms(rng, race, power), server) for server, power in race.grants)
+            won_ms, winner = proofs[0]
             wins[winner] += 1
             rewards[winner] += race.reward
-            orphans += sum(ms < won_ms + order_ms for ms, _ in done[1:])
-            spent += won_ms + order_ms
-        run = {"orphans": float(orphans), "round ms": spent / max(len(races), 1)}
-        run |= {f"wins {server}": float(wins[server]) for server in servers}
-        run |= {f"reward {server}": float(rewards[server]) for server in servers}
-        for name, value in run.items():
-            found.setdefault(name, []).append(value)
-    return {name: Prediction.of(values) for name, values in found.items()}
+            orphans += sum(ms < won_ms + order_ms for ms, _ in proofs[1:])
+            total_ms += won_ms + order_ms
+        metrics = {"orphans": float(orphans), "round ms": total_ms / max(len(races), 1)}
+        metrics |= {f"wins {server}": float(wins[server]) for server in servers}
+        metrics |= {f"reward {server}": float(rewards[server]) for server in servers}
+        for name, value in metrics.items():
+            samples.setdefault(name, []).append(value)
+    return {name: Prediction.of(values) for name, values in samples.items()}
 
 
 def _first_proof_ms(rng: random.Random, race: Race, power: int) -> float:
     """Draw the time at which a server with this hash power finds its first valid proof."""
-    chance = race.base / _HASH_SPACE * power
-    tries = math.floor(math.log(1.0 - rng.random()) / math.log1p(-chance)) if chance > 0 else math.inf
+    probability = race.base / _HASH_SPACE * power
+    tries = math.floor(math.log(1.0 - rng.random()) / math.log1p(-probability)) if probability > 0 else math.inf
     return 1_000.0 * tries / race.tries_per_s

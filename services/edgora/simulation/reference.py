@@ -28,16 +28,16 @@ SET = b"\x00ledger/member-approval/"
 TERM = b"\x00ledger/epoch/"
 
 
-def _result(height: int) -> bytes:
+def _result_key(height: int) -> bytes:
     return RESULT + height.to_bytes(8, "big")
 
 
-def _runs(tx: Tx, version: int) -> bool:
+def _is_for_application(tx: Tx, version: int) -> bool:
     """Whether the application executes the transaction, under this version of the rules."""
     return version >= 2 if tx.kind == Kind.EVIDENCE else tx.kind not in {Kind.RECONFIG, Kind.NOOP}
 
 
-def _least_quorum(n: int) -> int:
+def _min_quorum(n: int) -> int:
     """Return the smallest size at which any two sets out of `n` validators share a correct validator."""
     return next(q for q in range(n + 1) if 2 * q - n > (n - 1) // 3)
 
@@ -49,15 +49,15 @@ def state_root_of(state: Mapping[bytes, bytes]) -> bytes:
         value = state[key]
         packed = len(key).to_bytes(4, "big") + key + len(value).to_bytes(4, "big") + value
         buckets.setdefault(int.from_bytes(keccak(key)[:2], "big") >> 4, []).append(packed)
-    row = {number: bytes(keccak(b"\x02" + b"".join(pairs))) for number, pairs in buckets.items()}
+    level = {index: bytes(keccak(b"\x02" + b"".join(pairs))) for index, pairs in buckets.items()}
     empty, width = bytes(keccak(b"\x02")), BUCKETS
     while width > 1:
-        row = {
-            number: bytes(keccak(b"\x01" + row.get(2 * number, empty) + row.get(2 * number + 1, empty)))
-            for number in sorted({number >> 1 for number in row})
+        level = {
+            index: bytes(keccak(b"\x01" + level.get(2 * index, empty) + level.get(2 * index + 1, empty)))
+            for index in sorted({index >> 1 for index in level})
         }
         empty, width = bytes(keccak(b"\x01" + empty + empty)), width // 2
-    return row.get(0, empty)
+    return level.get(0, empty)
 
 
 class Reference:
@@ -84,12 +84,12 @@ class Reference:
         """The validators of each epoch, by index."""
         self.upcoming: tuple[int, NextMembers] | None = None
         """The approved change that is not yet in effect, as (first height of the new epoch, validator set)."""
-        self._sets: dict[bytes, NextMembers] = {}
+        self._set_approvals: dict[bytes, NextMembers] = {}
         self.domain, self.recover, self._params = domain, recover, params
-        self._next: dict[bytes, dict[int, int]] = {}
+        self._next_seq: dict[bytes, dict[int, int]] = {}
         self.upgrades = [Upgrade(version, 0)]
         """Each version of the rules, with the height at which it takes effect."""
-        self._approvals: dict[bytes, Upgrade] = {}
+        self._upgrade_approvals: dict[bytes, Upgrade] = {}
         self._state: dict[bytes, bytes] = dict(application.snapshot())
         self.roots = [state_root_of(self._state)]
         """The state root after each height, as reported by the first replica that published it."""
@@ -109,7 +109,7 @@ class Reference:
 
     def commit(self, block: Block, reported_root: bytes) -> None:
         """Validate and execute the next block. Raises Violation. `reported_root` is only stored, for `check_root`."""
-        hashes = self._check(block)
+        hashes = self._check_block(block)
         receipts = self._execute(block, hashes)
         self.headers.append(block.header)
         self.receipts.append(receipts)
@@ -119,7 +119,7 @@ class Reference:
 
     def due(self, tx: Tx) -> int:
         """Return the next expected sequence number in the transaction's lane."""
-        return self._next.get(tx.sender, {}).get(tx.lane, 0)
+        return self._next_seq.get(tx.sender, {}).get(tx.lane, 0)
 
     def check_root(self) -> None:
         if state_root_of(self._state) != self.roots[-1]:
@@ -127,7 +127,7 @@ class Reference:
 
     # ---- validity ----------------------------------------------------------------------------------------------------
 
-    def _check(self, block: Block) -> list[bytes]:
+    def _check_block(self, block: Block) -> list[bytes]:
         header, parent = block.header, self.headers[-1]
         hashes = [bytes(signed.tx.digest(self.domain)) for signed in block.txs]
         leaves = [digest + signed.signature for digest, signed in zip(hashes, block.txs, strict=True)]
@@ -139,7 +139,7 @@ class Reference:
             (header.epoch == self.epoch, f"epoch {header.epoch}, not {self.epoch}"),
             (header.time_ms > parent.time_ms, f"time {header.time_ms} is not above its parent's {parent.time_ms}"),
             (header.proposer in self.validators, "proposer is not a validator"),
-            (header.next_epoch == self._announced(header.height), "names a next epoch that nobody decided"),
+            (header.next_epoch == self._expected_next_epoch(header.height), "names a next epoch that nobody decided"),
             (parent.exec_height <= header.exec_height < header.height, f"execHeight {header.exec_height}"),
             (header.height - header.exec_height <= self._params.window + 1, "certifies results too late"),
             (header.tx_count == len(block.txs) <= self._params.block_txs, f"{len(block.txs)} transactions"),
@@ -150,37 +150,41 @@ class Reference:
             (header.exec_height < header.height and header.state_root == self.roots[header.exec_height], "stateRoot"),
             (header.receipt_root == merkle_root([r.struct_hash() for r in certified]), "receiptRoot"),
         ]
-        for holds, what in rules:
+        for holds, problem in rules:
             if not holds:
-                raise Violation("P2", f"committed block {header.height}: {what}")
+                raise Violation("P2", f"committed block {header.height}: {problem}")
         for digest, signed in zip(hashes, block.txs, strict=True):
             self._check_tx(header.height, digest, signed.tx, signed.signature)
         return hashes
 
     def _check_tx(self, height: int, digest: bytes, tx: Tx, signature: bytes) -> None:
-        what = f"committed block {height}, transaction {digest.hex()[:12]}"
+        label = f"committed block {height}, transaction {digest.hex()[:12]}"
         if self.recover(digest, signature) != tx.sender:
-            raise Violation("P2", f"{what}: not signed by its sender")
+            raise Violation("P2", f"{label}: not signed by its sender")
         if not height <= tx.valid_until <= height + self._params.validity_window:
-            raise Violation("P2", f"{what}: valid until {tx.valid_until}")
+            raise Violation("P2", f"{label}: valid until {tx.valid_until}")
         if tx.kind not in set(Kind):
-            raise Violation("P2", f"{what}: unknown kind {tx.kind}")
+            raise Violation("P2", f"{label}: unknown kind {tx.kind}")
         if len(encode(tx)) > MAX_TX_OCTETS:
-            raise Violation("P2", f"{what}: {len(encode(tx))} octets")
+            raise Violation("P2", f"{label}: {len(encode(tx))} octets")
 
     # ---- execution ---------------------------------------------------------------------------------------------------
 
     def _execute(self, block: Block, hashes: Sequence[bytes]) -> tuple[Receipt, ...]:
         header = block.header
-        codes = [self._lane_code(signed.tx) for signed in block.txs]
+        codes = [self._advance_lane(signed.tx) for signed in block.txs]
         version = max(upgrade.version for upgrade in self.upgrades if upgrade.height <= header.height)
-        runs = [i for i, code in enumerate(codes) if code == OK and _runs(block.txs[i].tx, version)]
-        changed = self.validators if self.epoch else ()
-        context = BlockContext(header.height, header.time_ms, header.struct_hash(), header.proposer, version, changed)
-        ordered = [OrderedTx(hashes[i], block.txs[i].tx) for i in runs]
+        app_indices = [
+            i for i, code in enumerate(codes) if code == OK and _is_for_application(block.txs[i].tx, version)
+        ]
+        epoch_validators = self.validators if self.epoch else ()
+        context = BlockContext(
+            header.height, header.time_ms, header.struct_hash(), header.proposer, version, epoch_validators
+        )
+        ordered = [OrderedTx(hashes[i], block.txs[i].tx) for i in app_indices]
         applied = self.application.apply(context, ordered)
         self.ran = ordered, applied
-        outcomes = dict(zip(runs, applied.outcomes, strict=True))
+        outcomes = dict(zip(app_indices, applied.outcomes, strict=True))
         receipts = []
         for index, (digest, signed, code) in enumerate(zip(hashes, block.txs, codes, strict=True)):
             if index in outcomes:
@@ -203,39 +207,41 @@ class Reference:
                 if code == OK
             }
         )
-        self._write({_result(h): None for h in range(header.exec_height + 1)})
+        self._write({_result_key(h): None for h in range(header.exec_height + 1)})
         leaves = b"".join(receipt.struct_hash() for receipt in receipts)
-        self._write({_result(header.height): self.roots[-1] + leaves})
+        self._write({_result_key(header.height): self.roots[-1] + leaves})
         return tuple(receipts)
 
     def _approve_upgrade(self, tx: Tx) -> Outcome:
         """Execute a validator's approval of an upgrade."""
         try:
-            wanted = decode(tx.payload, Upgrade)
+            upgrade = decode(tx.payload, Upgrade)
         except WireError:
             return Outcome(LedgerCode.BAD_PAYLOAD)
         if tx.sender not in self.validators:
             return Outcome(LedgerCode.BAD_PAYLOAD)
         newest = self.upgrades[-1].version
-        if wanted.version <= newest:
-            return Outcome(LedgerCode.UPGRADE_OLD, encode((wanted.version, newest)))
-        self._approvals[tx.sender] = wanted
-        self._write({APPROVAL + tx.sender: encode(wanted)})
+        if upgrade.version <= newest:
+            return Outcome(LedgerCode.UPGRADE_OLD, encode((upgrade.version, newest)))
+        self._upgrade_approvals[tx.sender] = upgrade
+        self._write({APPROVAL + tx.sender: encode(upgrade)})
         return Outcome(OK)
 
     def _decide_upgrade(self, height: int) -> None:
         """If a quorum has approved a version, schedule it to take effect 16 blocks later."""
-        present = [approval for validator, approval in self._approvals.items() if validator in self.validators]
-        for version in {approval.version for approval in present}:
-            approvals = [a for a in present if a.version == version and a.height <= height]
-            if len(approvals) >= _least_quorum(len(self.validators)):
+        member_approvals = [
+            approval for validator, approval in self._upgrade_approvals.items() if validator in self.validators
+        ]
+        for version in {approval.version for approval in member_approvals}:
+            approvals = [a for a in member_approvals if a.version == version and a.height <= height]
+            if len(approvals) >= _min_quorum(len(self.validators)):
                 self.upgrades.append(Upgrade(version, height + 16))
-                self._write({APPROVAL + validator: None for validator in self._approvals})
+                self._write({APPROVAL + validator: None for validator in self._upgrade_approvals})
                 self._write({b"\x00ledger/upgrades": encode(self.upgrades[1:])})
-                self._approvals = {}
+                self._upgrade_approvals = {}
                 return
 
-    def _announced(self, height: int) -> bytes:
+    def _expected_next_epoch(self, height: int) -> bytes:
         """Return the expected `next_epoch` field of the header at this height."""
         if self.upcoming is None or self.upcoming[0] != height + 1:
             return bytes(32)
@@ -246,38 +252,40 @@ class Reference:
     def _approve_set(self, tx: Tx, version: int) -> Outcome | None:
         """Execute an approval of the next validator set. Return None if `tx` does not count as one."""
         try:
-            wanted = decode(tx.payload, NextMembers)
+            next_set = decode(tx.payload, NextMembers)
         except WireError:
             return None
         if tx.sender not in self.validators or version < 2:
             return None
         if self.upcoming is not None:
             return Outcome(LedgerCode.EPOCH_DECIDED, encode((self.upcoming[0],)))
-        if wanted.epoch != self.epoch + 1:
-            return Outcome(LedgerCode.EPOCH_OTHER, encode((wanted.epoch, self.epoch + 1)))
-        self._sets[tx.sender] = wanted
-        self._write({SET + tx.sender: encode(wanted)})
+        if next_set.epoch != self.epoch + 1:
+            return Outcome(LedgerCode.EPOCH_OTHER, encode((next_set.epoch, self.epoch + 1)))
+        self._set_approvals[tx.sender] = next_set
+        self._write({SET + tx.sender: encode(next_set)})
         return Outcome(OK)
 
     def _change_epoch(self, header: Header) -> None:
         """Enter the upcoming epoch if it is due. If there is none, schedule the set that a quorum has approved."""
         height = header.height
         if self.upcoming is not None:
-            first, wanted = self.upcoming
-            if first == height + 1:
-                self.epochs.append(tuple(member.address for member in wanted.members))
-                term = [self.epoch, first, wanted.members, bytes(header.struct_hash())]
-                self._write({b"\x00ledger/upcoming": None, TERM + self.epoch.to_bytes(8, "big"): encode(term)})
+            first_height, next_set = self.upcoming
+            if first_height == height + 1:
+                self.epochs.append(tuple(member.address for member in next_set.members))
+                epoch_record = [self.epoch, first_height, next_set.members, bytes(header.struct_hash())]
+                self._write({b"\x00ledger/upcoming": None, TERM + self.epoch.to_bytes(8, "big"): encode(epoch_record)})
                 self.upcoming = None
             return
-        for wanted in set(self._sets.values()):
-            if sum(other == wanted for other in self._sets.values()) >= _least_quorum(len(self.validators)):
-                first = height + self._params.window + 2
-                first += -first % self._params.checkpoint_interval
-                self.upcoming = first, wanted
-                self._write({SET + validator: None for validator in self._sets})
-                self._write({b"\x00ledger/upcoming": encode([wanted.epoch, first, wanted.members, bytes(32)])})
-                self._sets = {}
+        for next_set in set(self._set_approvals.values()):
+            if sum(other == next_set for other in self._set_approvals.values()) >= _min_quorum(len(self.validators)):
+                first_height = height + self._params.window + 2
+                first_height += -first_height % self._params.checkpoint_interval
+                self.upcoming = first_height, next_set
+                self._write({SET + validator: None for validator in self._set_approvals})
+                self._write(
+                    {b"\x00ledger/upcoming": encode([next_set.epoch, first_height, next_set.members, bytes(32)])}
+                )
+                self._set_approvals = {}
                 return
 
     def _write(self, writes: Mapping[bytes, bytes | None]) -> None:
@@ -287,14 +295,14 @@ class Reference:
             else:
                 self._state[key] = value
 
-    def _lane_code(self, tx: Tx) -> int:
+    def _advance_lane(self, tx: Tx) -> int:
         if not self.application.knows(tx.sender) and tx.sender not in self.validators:
             return LedgerCode.UNKNOWN_SENDER
-        lanes = self._next.get(tx.sender, {})
+        lanes = self._next_seq.get(tx.sender, {})
         if tx.lane not in lanes and len(lanes) >= MAX_LANES and tx.sender not in self.validators:
             return LedgerCode.TOO_MANY_LANES
-        due = lanes.get(tx.lane, 0)
-        if tx.seq != due:
-            return LedgerCode.DUPLICATE if tx.seq < due else LedgerCode.SEQ_GAP
-        self._next.setdefault(tx.sender, {})[tx.lane] = due + 1
+        next_seq = lanes.get(tx.lane, 0)
+        if tx.seq != next_seq:
+            return LedgerCode.DUPLICATE if tx.seq < next_seq else LedgerCode.SEQ_GAP
+        self._next_seq.setdefault(tx.sender, {})[tx.lane] = next_seq + 1
         return LedgerCode.OK

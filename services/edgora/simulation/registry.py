@@ -13,7 +13,7 @@ from edgora.wire.units import NOBODY, Address
 
 __all__ = ["RealRegistry", "Registry", "Signer", "StubRegistry"]
 
-_TAIL = bytes(12) + b"\x1b"
+_PADDING = bytes(12) + b"\x1b"
 """The padding that extends address and digest to 65 bytes. Its last byte is a valid recovery id (v)."""
 
 
@@ -50,7 +50,7 @@ class _StubKey:
     def sign(self, digest: bytes) -> bytes:
         body = self.address + digest
         self.signed.add(body)
-        return body + _TAIL
+        return body + _PADDING
 
 
 class StubRegistry(Registry):
@@ -65,6 +65,6 @@ class StubRegistry(Registry):
 
     def recover(self, digest: bytes, signature: bytes) -> Address:
         body = signature[:52]
-        if signature[52:] != _TAIL or body[20:] != digest or body not in self._signed:
+        if signature[52:] != _PADDING or body[20:] != digest or body not in self._signed:
             return NOBODY
         return Address(body[:20])

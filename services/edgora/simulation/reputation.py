@@ -69,34 +69,34 @@ class Standing(msgspec.Struct, frozen=True):
 
 def live_through(tasks: int = 10_000, seed: int = 1) -> list[Standing]:
     """Simulate each of `CONDUCTS` on the same tasks and return the results."""
-    plain = _run(CONDUCTS[0], tasks, seed, 0.0)
-    return [_run(conduct, tasks, seed, plain.reward) for conduct in CONDUCTS]
+    baseline = _simulate(CONDUCTS[0], tasks, seed, 0.0)
+    return [_simulate(conduct, tasks, seed, baseline.reward) for conduct in CONDUCTS]
 
 
-def _run(conduct: Conduct, tasks: int, seed: int, honest: float) -> Standing:
-    """Simulate one conduct. `honest` is the reward share of the honest run, or 0 if this is the honest run."""
+def _simulate(conduct: Conduct, tasks: int, seed: int, honest_reward: float) -> Standing:
+    """Simulate one conduct. `honest_reward` is the reward share of the honest run, or 0 if this is the honest run."""
     params, rng = WorkParams(), random.Random(f"reputation {seed}")
     miners = [Miner() for _ in range(SERVERS)]
     scores: list[float] = []
     shares: list[float] = []
     for task in range(tasks):
-        server, luck, audit = task % SERVERS, rng.uniform(0.3, 1.1), rng.random()
-        taken = luck * DESIRED_MS
+        server, time_factor, audit_draw = task % SERVERS, rng.uniform(0.3, 1.1), rng.random()
+        latency_ms = time_factor * DESIRED_MS
         if server == 0:
-            taken *= conduct.slower
-            away = conduct.away[0] * tasks <= task < conduct.away[1] * tasks
-            if away or audit < conduct.wrong * AUDITED:
-                taken = LATE * DESIRED_MS
-        miners[server] = trust.add_latency(params, miners[server], DESIRED_MS, int(taken))
+            latency_ms *= conduct.slower
+            in_outage = conduct.away[0] * tasks <= task < conduct.away[1] * tasks
+            if in_outage or audit_draw < conduct.wrong * AUDITED:
+                latency_ms = LATE * DESIRED_MS
+        miners[server] = trust.add_latency(params, miners[server], DESIRED_MS, int(latency_ms))
         if conduct.own and server == 0:
             miners[0] = trust.add_latency(params, miners[0], 3_600_000, OWN_MS)
         scores.append(trust.trust_ppm(miners[0]) / PPM)
         if task % TASKS_A_BATCH == 0:
-            known = [(i, trust.trust_ppm(miner)) for i, miner in enumerate(miners)]
-            powers = [power for _, power in grants.built_in(params, known)]
+            reputations = [(i, trust.trust_ppm(miner)) for i, miner in enumerate(miners)]
+            powers = [power for _, power in grants.built_in(params, reputations)]
             shares.append(powers[0] / sum(powers))
     # An honest task takes 0.7 of the desired time on average.
     busy = (conduct.slower * (1 - conduct.wrong)) + conduct.own * OWN_MS / (0.7 * DESIRED_MS)
     tail = scores[-max(tasks // 10, 1) :]
     reward = 100.0 * sum(shares) / len(shares)
-    return Standing(conduct.name, tasks, min(scores), sum(tail) / len(tail), reward, honest or reward, busy)
+    return Standing(conduct.name, tasks, min(scores), sum(tail) / len(tail), reward, honest_reward or reward, busy)

@@ -75,66 +75,66 @@ class Scenario(msgspec.Struct, frozen=True, kw_only=True):
     """Whether a few blocks are committed before the first stage starts."""
 
 
-def _mask(rng: random.Random, n: int, victim: int) -> int:
+def _draw_mask(rng: random.Random, n: int, victim: int) -> int:
     """Return a random mask of receivers. It often holds only the victim, or everyone except the victim."""
     everyone = (1 << n) - 1
-    one = 1 << (victim if rng.random() < 0.6 else rng.randrange(n))
-    return rng.choice((0, one, one, everyone & ~one, everyone, everyone, rng.randrange(1 << n)))
+    single = 1 << (victim if rng.random() < 0.6 else rng.randrange(n))
+    return rng.choice((0, single, single, everyone & ~single, everyone, everyone, rng.randrange(1 << n)))
 
 
 def _stage(rng: random.Random, n: int, victim: int, was_alone: bool) -> Stage:
     """Draw a stage. `was_alone` says that some votes of the previous stage reached only the victim."""
     everyone = (1 << n) - 1
-    last = rng.choice((0, 0, 1)) if was_alone else rng.randrange(HEIGHTS)
+    last_height = rng.choice((0, 0, 1)) if was_alone else rng.randrange(HEIGHTS)
     # The top one to three heights are the critical ones. Votes for lower heights are delivered more often.
-    critical = last + 1 - rng.choice((1, 1, 2, 2, 3))
-    prepared = everyone if was_alone and rng.random() < 0.6 else _mask(rng, n, victim)
-    committed = _mask(rng, n, victim) if rng.random() < 0.6 else 0
+    first_critical = last_height + 1 - rng.choice((1, 1, 2, 2, 3))
+    prepare_mask = everyone if was_alone and rng.random() < 0.6 else _draw_mask(rng, n, victim)
+    commit_mask = _draw_mask(rng, n, victim) if rng.random() < 0.6 else 0
     prepare, commit = [0] * HEIGHTS, [0] * HEIGHTS
-    for height in range(last + 1):
-        if height < critical:
-            prepare[height] = everyone if rng.random() < 0.9 else _mask(rng, n, victim)
-            commit[height] = everyone if rng.random() < 0.4 else _mask(rng, n, victim)
+    for height in range(last_height + 1):
+        if height < first_critical:
+            prepare[height] = everyone if rng.random() < 0.9 else _draw_mask(rng, n, victim)
+            commit[height] = everyone if rng.random() < 0.4 else _draw_mask(rng, n, victim)
         else:
-            prepare[height], commit[height] = prepared, committed
-    propose = [last + 1 if rng.random() < 0.85 else rng.randint(0, HEIGHTS) for _ in range(n)]
+            prepare[height], commit[height] = prepare_mask, commit_mask
+    propose = [last_height + 1 if rng.random() < 0.85 else rng.randint(0, HEIGHTS) for _ in range(n)]
     cut = mute = 0
     if rng.random() < (0.7 if was_alone else 0.2):
         cut = 1 << (victim if rng.random() < 0.9 else rng.randrange(n))
-    if 1 << victim in {prepared, committed}:  # some votes of the critical heights reach only the victim
+    if 1 << victim in {prepare_mask, commit_mask}:  # some votes of the critical heights reach only the victim
         mute = 1 << victim if rng.random() < 0.7 else 0
     elif rng.random() < 0.5:
         mute = 1 << rng.choice([i for i in range(n) if i != victim])  # so that the victim's VIEW_CHANGE counts
     return Stage(
-        txs=rng.choice((1, last + 1, HEIGHTS, HEIGHTS)),
+        txs=rng.choice((1, last_height + 1, HEIGHTS, HEIGHTS)),
         propose_up_to=tuple(propose),
         prepare_to=tuple(prepare),
         commit_to=tuple(commit),
         cut=cut,
         mute=mute,
-        new_view_to=everyone if rng.random() < 0.9 else _mask(rng, n, victim),
-        view_change_to=everyone if rng.random() < 0.9 else _mask(rng, n, victim),
+        new_view_to=everyone if rng.random() < 0.9 else _draw_mask(rng, n, victim),
+        view_change_to=everyone if rng.random() < 0.9 else _draw_mask(rng, n, victim),
         sync=rng.random() < 0.2,
         restart=rng.choice((0, 0, 0, 1 << rng.randrange(n), rng.randrange(1 << n))),
         twin_sides=rng.getrandbits(2 * n),
     )
 
 
-def _braid(rng: random.Random, n: int) -> list[Stage]:
+def _draw_fork_stages(rng: random.Random, n: int) -> list[Stage]:
     """Draw three stages: one replica alone gets the highest certificates, the others go on without it, it rejoins."""
     everyone = (1 << n) - 1
-    alone = rng.randrange(n)
-    other = rng.choice([i for i in range(n) if i != alone])
-    shared = rng.randint(0, 2)
-    branch = rng.randint(1, HEIGHTS - shared)
+    victim = rng.randrange(n)
+    other = rng.choice([i for i in range(n) if i != victim])
+    shared_blocks = rng.randint(0, 2)
+    branch_blocks = rng.randint(1, HEIGHTS - shared_blocks)
 
-    def stage(prepare: list[int], commit: list[int], *, cut: int, mute: int) -> Stage:
-        none = [0] * HEIGHTS
+    def make_stage(prepare: list[int], commit: list[int], *, cut: int, mute: int) -> Stage:
+        padding = [0] * HEIGHTS
         return Stage(
             txs=HEIGHTS,
             propose_up_to=(len(prepare),) * n,
-            prepare_to=tuple((prepare + none)[:HEIGHTS]),
-            commit_to=tuple((commit + none)[:HEIGHTS]),
+            prepare_to=tuple((prepare + padding)[:HEIGHTS]),
+            commit_to=tuple((commit + padding)[:HEIGHTS]),
             cut=cut,
             mute=mute,
             new_view_to=everyone,
@@ -144,31 +144,33 @@ def _braid(rng: random.Random, n: int) -> list[Stage]:
             twin_sides=rng.getrandbits(2 * n),
         )
 
-    some = (0, 0, 1 << other, everyone)
-    first = stage(
-        [everyone] * shared + [1 << alone] * branch,
-        [rng.choice((0, 1 << alone, everyone))] * shared + [rng.choice((0, 1 << alone))] * branch,
+    commit_masks = (0, 0, 1 << other, everyone)
+    first = make_stage(
+        [everyone] * shared_blocks + [1 << victim] * branch_blocks,
+        [rng.choice((0, 1 << victim, everyone))] * shared_blocks + [rng.choice((0, 1 << victim))] * branch_blocks,
         cut=0,
-        mute=1 << alone,
+        mute=1 << victim,
     )
-    height = rng.randint(1, max(1, shared + branch - 1))
-    second = stage([everyone] * height, [rng.choice(some)] * height, cut=1 << alone, mute=rng.choice((1 << other, 0)))
+    height = rng.randint(1, max(1, shared_blocks + branch_blocks - 1))
+    second = make_stage(
+        [everyone] * height, [rng.choice(commit_masks)] * height, cut=1 << victim, mute=rng.choice((1 << other, 0))
+    )
     height = rng.randint(1, HEIGHTS)
-    third = stage(
+    third = make_stage(
         [everyone] * height,
-        [rng.choice(some)] * height,
+        [rng.choice(commit_masks)] * height,
         cut=rng.choice((1 << other, 0)),
         mute=rng.choice((1 << other, 0)),
     )
     return [first, second, third]
 
 
-def _stages(rng: random.Random, n: int) -> tuple[Stage, ...]:
-    victim, alone = rng.randrange(n), False
-    stages = _braid(rng, n) if rng.random() < 0.4 else []
+def _draw_stages(rng: random.Random, n: int) -> tuple[Stage, ...]:
+    victim, was_alone = rng.randrange(n), False
+    stages = _draw_fork_stages(rng, n) if rng.random() < 0.4 else []
     for _ in range(rng.randint(0, 2) if stages else rng.randint(3, 6)):
-        stages.append(_stage(rng, n, victim, alone))
-        alone = 1 << victim in {*stages[-1].prepare_to, *stages[-1].commit_to}
+        stages.append(_stage(rng, n, victim, was_alone))
+        was_alone = 1 << victim in {*stages[-1].prepare_to, *stages[-1].commit_to}
     return tuple(stages)
 
 
@@ -187,7 +189,7 @@ def draw(number: int) -> Scenario:
         number=number,
         n=n,
         window=rng.choice((1, 2, 4, 4, 4, 8)),
-        stages=_stages(rng, n),
+        stages=_draw_stages(rng, n),
         byzantine=byzantine,
         behaviours=behaviours,
         block_txs=rng.choice((1, 1, 1, 2)),
@@ -200,8 +202,8 @@ class ScenarioWorld(World):
     def __init__(self, scenario: Scenario, registry: Registry | None = None) -> None:
         self.scenario = scenario
         self._healed = False
-        self._stage_since: dict[int, int] = {}
-        self._base: dict[int, int] = {}
+        self._stage_start_ms: dict[int, int] = {}
+        self._base_height: dict[int, int] = {}
         self._withheld: list[tuple[Host, int, pbft.Message]] = []
         options = Options(
             seed=scenario.number,
@@ -238,11 +240,11 @@ class ScenarioWorld(World):
     def _stage(self, view: int) -> Stage:
         return self.scenario.stages[min(view, len(self.scenario.stages) - 1)]
 
-    def _enter(self, view: int) -> None:
+    def _enter_stage(self, view: int) -> None:
         """Start the stage of `view`, and restart the machines that the previous stage names."""
         self._view = view
-        self._stage_since[view] = self.now
-        self._base[view] = min(host.height for host in self.correct)
+        self._stage_start_ms[view] = self.now
+        self._base_height[view] = min(host.height for host in self.correct)
         self.note("stage", view)
         for host in self.doors:
             if view and self._stage(view - 1).restart >> host.index & 1 and host.up:
@@ -254,46 +256,46 @@ class ScenarioWorld(World):
 
         Blocked messages, except gossip and STATUS, are saved so that `heal` can deliver them late.
         """
-        lets = self._lets(host, receiver, message)
-        if not lets and not isinstance(message, pbft.TxGossip | pbft.Status):
+        allowed = self._allows(host, receiver, message)
+        if not allowed and not isinstance(message, pbft.TxGossip | pbft.Status):
             self._withheld.append((receiver, host.index, message))
-        return lets
+        return allowed
 
-    def _lets(self, host: Host, receiver: Host, message: pbft.Message) -> bool:
-        if self._healed or not self._stage_since:
+    def _allows(self, host: Host, receiver: Host, message: pbft.Message) -> bool:
+        if self._healed or not self._stage_start_ms:
             return True
         if isinstance(message, pbft.TxGossip):
             return False  # not needed: clients send each transaction to every machine
-        current = self._stage(self._view)
-        silent = self.now - self._stage_since[self._view] > STAGE_MS
-        unheard = current.mute if silent else current.cut
-        if (unheard >> receiver.index | unheard >> host.index) & 1 and not self._overdue():
+        stage = self._stage(self._view)
+        stage_over = self.now - self._stage_start_ms[self._view] > STAGE_MS
+        cut_off = stage.mute if stage_over else stage.cut
+        if (cut_off >> receiver.index | cut_off >> host.index) & 1 and not self._is_overdue():
             return False
         match message:
             case pbft.PrePrepare() | pbft.Prepare() | pbft.Commit():
                 return self._vote_passes(receiver, message)
             case pbft.ViewChange():
-                return bool(current.view_change_to >> receiver.index & 1) or self._overdue()
+                return bool(stage.view_change_to >> receiver.index & 1) or self._is_overdue()
             case pbft.NewView():
-                if message.view not in self._stage_since and message.view < len(self.scenario.stages):
-                    self._enter(message.view)
-                return bool(self._stage(message.view).new_view_to >> receiver.index & 1) or self._overdue()
+                if message.view not in self._stage_start_ms and message.view < len(self.scenario.stages):
+                    self._enter_stage(message.view)
+                return bool(self._stage(message.view).new_view_to >> receiver.index & 1) or self._is_overdue()
             case pbft.Status(suspects=True):
                 return True  # replicas need these to leave a stalled view
             case _:
-                return current.sync
+                return stage.sync
 
-    def _overdue(self) -> bool:
+    def _is_overdue(self) -> bool:
         """Whether the view has lasted so long that cuts are lifted and all view change messages pass."""
-        return self.now - self._stage_since.get(self._view, 0) > 6 * TIMEOUT_MS
+        return self.now - self._stage_start_ms.get(self._view, 0) > 6 * TIMEOUT_MS
 
     def _vote_passes(self, receiver: Host, message: pbft.PrePrepare | pbft.Prepare | pbft.Commit) -> bool:
         view = message.view
-        if view not in self._stage_since or self.now - self._stage_since[view] > STAGE_MS:
+        if view not in self._stage_start_ms or self.now - self._stage_start_ms[view] > STAGE_MS:
             return False
         stage = self._stage(view)
         height = message.header.height if isinstance(message, pbft.PrePrepare) else message.height
-        relative = max(0, height - self._base[view] - 1)
+        relative = max(0, height - self._base_height[view] - 1)
         if isinstance(message, pbft.PrePrepare):
             return relative < stage.propose_up_to[receiver.index]
         masks = stage.prepare_to if isinstance(message, pbft.Prepare) else stage.commit_to
@@ -312,9 +314,9 @@ class ScenarioWorld(World):
             self._clients.invoke(3)
             self.run_until(120)
             self._healed = False
-        self._enter(0)
-        last = len(self.scenario.stages) - 1
-        self.run_until(self.now + LIMIT_MS, lambda: last in self._stage_since)
+        self._enter_stage(0)
+        last_view = len(self.scenario.stages) - 1
+        self.run_until(self.now + LIMIT_MS, lambda: last_view in self._stage_start_ms)
         self.run_until(self.now + STAGE_MS)
         self.heal()
         self._settle()
@@ -339,10 +341,10 @@ class ScenarioWorld(World):
         """Check liveness (P5): every invoked operation must be answered, and all machines must catch up."""
         self.run_until(self.now + 70)
         self._clients.invoke(1)
-        patience = 20 * self.options.timeout_cap_ms
-        if not self.run_until(self.now + patience, lambda: not self.load.unfinished() and self.settled):
+        timeout_ms = 20 * self.options.timeout_cap_ms
+        if not self.run_until(self.now + timeout_ms, lambda: not self.load.unfinished() and self.settled):
             heights = {host.name: host.height for host in self.live}
-            detail = f"{len(self.load.unfinished())} answers are missing {patience} ms later; heights {heights}"
+            detail = f"{len(self.load.unfinished())} answers are missing {timeout_ms} ms later; heights {heights}"
             raise Violation("P5", detail)
 
 

@@ -19,16 +19,16 @@ __all__ = ["Station"]
 
 _MAX_TURN_INPUTS = 64
 """The maximum number of inputs in one turn."""
-_SIGNED = (pbft.PrePrepare, pbft.Prepare, pbft.Commit, pbft.CheckpointVote, pbft.ViewChange, pbft.NewView)
+_SIGNED_MESSAGES = (pbft.PrePrepare, pbft.Prepare, pbft.Commit, pbft.CheckpointVote, pbft.ViewChange, pbft.NewView)
 _INCLUDED_SIGNATURES = 3
 """The number of signatures in a result when there are four servers. `Prices.execute` already includes them."""
 
 
 class Station(Host):
-    def __init__(self, own: Cores, api: Cores, meter: Meter, *machine: Any) -> None:
-        """The consensus half runs on `own` and the API half on `api`. `machine` holds the arguments of `Host`."""
-        super().__init__(*machine)
-        self._cores, self._meter = own, meter
+    def __init__(self, consensus: Cores, api: Cores, meter: Meter, *host_args: Any) -> None:
+        """The consensus half runs on `consensus` and the API half on `api`. `host_args` holds the arguments of `Host`."""
+        super().__init__(*host_args)
+        self._cores, self._meter = consensus, meter
         self.api = Program(api, meter)
         """The API half of the node."""
         self._in_turn = self._stepping = self._writing = False
@@ -37,38 +37,38 @@ class Station(Host):
     def offer(self, event: Input) -> None:
         if self.up and len(self._backlog) < MAX_BACKLOG:
             self._backlog.append(event)
-            self._begin()
+            self._queue_turn()
 
-    def _begin(self) -> None:
+    def _queue_turn(self) -> None:
         if self._backlog and not self._in_turn:
             self._in_turn = True
-            self._cores.take(self._turn, self._end)
+            self._cores.take(self._run_turn, self._end_turn)
 
-    def _turn(self) -> int:
+    def _run_turn(self) -> int:
         """Process the next batch of inputs. Return its CPU microseconds."""
         self._spent_us, self._stepping = 0, True
         events = [self._backlog.popleft() for _ in range(min(_MAX_TURN_INPUTS, len(self._backlog)))]
-        for place, event in enumerate(events, 1):
+        for position, event in enumerate(events, 1):
             if isinstance(event, Recv):
                 self._charge("message", 0.5)
                 self._charge("step")
-            self.step(event, more=place < len(events))
+            self.step(event, more=position < len(events))
         return self._spent_us
 
-    def _end(self) -> None:
+    def _end_turn(self) -> None:
         """Sync the turn's writes. The next turn starts when the fsync completes."""
         self._stepping, self._writing = False, True
         self._flush()
-        self._written()
+        self._resume_if_synced()
 
-    def _written(self) -> None:
+    def _resume_if_synced(self) -> None:
         if self._writing and not self._syncing:
             self._writing = self._in_turn = False
-            self._begin()
+            self._queue_turn()
 
     def _synced(self, position: int) -> None:
         super()._synced(position)
-        self._written()
+        self._resume_if_synced()
 
     def _flush(self) -> None:
         if not self._stepping:
@@ -81,7 +81,7 @@ class Station(Host):
         peers = self.world.options.n - 1
         for send in effects.send:
             self._charge("message", 0.5 * (peers if send.dest == ALL else 1))
-            if isinstance(send.message, _SIGNED):
+            if isinstance(send.message, _SIGNED_MESSAGES):
                 self._charge("sign")
         self._charge("check", sum(len(work.items) for work in effects.verify))
         for executed in effects.executed:

@@ -112,23 +112,23 @@ class _Contract:
 
     def __init__(self, stake: int, lambda_bps: int) -> None:
         self.stakes, self.earned, self.tasks = [stake] * SERVERS, [0] * SERVERS, [0] * SERVERS
-        self._lambda = lambda_bps
+        self._lambda_bps = lambda_bps
 
     def settle(self, payload: Payload) -> None:
         """Apply the payments and fines of a batch, assuming that no section is skipped."""
         ids = [row.id for row in payload.servers]
         for line in (line for section in payload.sections for line in section.lines):
-            source, rest = split(line_amount(line), self._lambda)
-            self.earned[ids[line.receiver]] += source
-            self.earned[ids[line.executor]] += rest
+            source_wei, executor_wei = split(line_amount(line), self._lambda_bps)
+            self.earned[ids[line.receiver]] += source_wei
+            self.earned[ids[line.executor]] += executor_wei
             self.tasks[ids[line.executor]] += 1
-        left = [stake // 10 for stake in self.stakes]
+        fine_budget = [stake // 10 for stake in self.stakes]
         for fine in payload.penalties:
-            taken = min(fine.wei, left[fine.server])
-            left[fine.server] -= taken
-            self.stakes[fine.server] -= taken
+            fine_wei = min(fine.wei, fine_budget[fine.server])
+            fine_budget[fine.server] -= fine_wei
+            self.stakes[fine.server] -= fine_wei
             if fine.beneficiary != BURN:
-                self.earned[ids[fine.beneficiary]] += taken
+                self.earned[ids[fine.beneficiary]] += fine_wei
 
 
 class _MarketRun:
@@ -161,7 +161,7 @@ class _MarketRun:
             context = BlockContext(
                 self._height, self._now_ms, block_hash, self.consortium.keys[0].address, self._version
             )
-            for event in self.market.apply(context, list(self._txs())).events:
+            for event in self.market.apply(context, list(self._next_txs())).events:
                 if isinstance(event, Verdict):
                     for server in event.against:
                         self.caught[server] += 1
@@ -169,12 +169,12 @@ class _MarketRun:
     def _tx(self, seller: Seller, kind: Kind, payload: object) -> OrderedTx:
         return ordered(self.consortium.ledger_domain, seller.key, kind, payload, seq=self._height)
 
-    def _txs(self) -> Iterator[OrderedTx]:
+    def _next_txs(self) -> Iterator[OrderedTx]:
         """Yield the transactions of all servers and the UE for the next block."""
         market, now = self.market, self._now_ms
-        batch = duties.settlement_duty(market)
-        if batch is not None and not batch.certify:
-            record = batch.batch.record
+        duty = duties.settlement_duty(market)
+        if duty is not None and not duty.certify:
+            record = duty.batch.record
             if self.chain.settle(record.id, record.task_root, record.payload, now // 1000) is not None:
                 self.contract.settle(decode_payload(record.payload, SERVERS))
         for seller in self.consortium.sellers:
@@ -184,16 +184,14 @@ class _MarketRun:
             if duties.head_due(market, seller.id, now, posted_ms=now):
                 yield self._tx(seller, Kind.CHAIN_FACT, ChainFact(bytes(32), 0, 0, Head(self._height, now // 1000)))
             if duties.advert_due(market, seller.id, now, 60_000):
-                own = market.server(seller.id)
-                advert = seller.advert(until_ms=now + 3_000_000, tip=own is None or own.tip is None, ask=ASK)
+                server = market.server(seller.id)
+                advert = seller.advert(until_ms=now + 3_000_000, tip=server is None or server.tip is None, ask=ASK)
                 yield self._tx(seller, Kind.ADVERT, advert)
             if duties.draw_due(market, seller.id) and (draw := seller.draw(market, market.height)) is not None:
                 yield self._tx(seller, Kind.DRAW, draw)
-            if batch is not None and batch.certify and batch.first == seller.id:
-                yield self._tx(
-                    seller, Kind.SETTLEMENT, SettlementPayload(batch.batch.record.id, batch.batch.record.hash)
-                )
-            yield from self._work(market, seller)
+            if duty is not None and duty.certify and duty.first == seller.id:
+                yield self._tx(seller, Kind.SETTLEMENT, SettlementPayload(duty.batch.record.id, duty.batch.record.hash))
+            yield from self._file_results(market, seller)
         if self._tasks_left and market.chain_seen() and len(market.core.live()) == SERVERS:
             self._tasks_left -= 1
             offer = self._ue.offer(
@@ -205,51 +203,53 @@ class _MarketRun:
             payload = self._ue.task(offer, self._ue.voucher_for(market, offer))
             yield ordered(self.consortium.ledger_domain, self._ue.key, Kind.TASK, payload, seq=self._height)
 
-    def _work(self, market: Market, seller: Seller) -> Iterator[OrderedTx]:
+    def _file_results(self, market: Market, seller: Seller) -> Iterator[OrderedTx]:
         """Yield the server's results for the tasks and audits that it owes."""
-        cheat = self.strategy if seller.id == 0 else STRATEGIES[0]
+        strategy = self.strategy if seller.id == 0 else STRATEGIES[0]
         for run in duties.runs_owed(market, seller.id):
-            if cheat.files and self._now_ms >= run.assigned_ms + run.expected_ms:
-                yield self._tx(seller, Kind.RESULT_HASH, self._result(seller, cheat, run.offer_id, run.offer))
+            if strategy.files and self._now_ms >= run.assigned_ms + run.expected_ms:
+                yield self._tx(seller, Kind.RESULT_HASH, self._build_result(seller, strategy, run.offer_id, run.offer))
         for audit in duties.audits_owed(market, seller.id):
-            yield self._tx(seller, Kind.RESULT_HASH, self._audit(market, seller, cheat, audit))
+            yield self._tx(seller, Kind.RESULT_HASH, self._build_audit(market, seller, strategy, audit))
 
     @staticmethod
-    def _fuel(offer_id: bytes, offer: Offer) -> int:
+    def _true_fuel(offer_id: bytes, offer: Offer) -> int:
         """Return the fuel that the task really needs: 20 to 100 % of its limit."""
         return offer.fuel_limit * (20 + int.from_bytes(keccak(offer_id)[:4], "big") % 81) // 100
 
-    def _result(self, seller: Seller, cheat: Strategy, offer_id: bytes, offer: Offer) -> ResultHash:
-        fuel = self._fuel(offer_id, offer)
-        self.computed[seller.id] += fuel if cheat.computes else 0
+    def _build_result(self, seller: Seller, strategy: Strategy, offer_id: bytes, offer: Offer) -> ResultHash:
+        fuel = self._true_fuel(offer_id, offer)
+        self.computed[seller.id] += fuel if strategy.computes else 0
         holders = range(SERVERS - faulty(SERVERS) - 1, SERVERS)
         return seller.result(
             offer_id,
             seen_ms=self._now_ms,
             holders=[i if i != seller.id else 1 for i in holders],
-            fuel_used=fuel + (offer.fuel_limit - fuel) * cheat.claims // 100,
-            output=b"output" if cheat.computes else b"made up",
-            sealed=None if cheat.seals else b"rubbish",
+            fuel_used=fuel + (offer.fuel_limit - fuel) * strategy.claims // 100,
+            output=b"output" if strategy.computes else b"made up",
+            sealed=None if strategy.seals else b"rubbish",
         )
 
-    def _audit(self, market: Market, seller: Seller, cheat: Strategy, audit: duties.AuditDuty) -> ResultHash:
+    def _build_audit(
+        self, market: Market, seller: Seller, own_strategy: Strategy, audit: duties.AuditDuty
+    ) -> ResultHash:
         task = market.task(audit.offer_id)
         assert task is not None
         assert task.result is not None
-        filed = task.result.filing
+        filing = task.result.filing
         if self.strategy.friend and seller.id == 1 and audit.executor == 0:
-            return seller.audit(audit.offer_id, fuel_used=filed.fuel_used, proven=audit.proven)
-        if cheat.refuses is not None:
-            return seller.audit(audit.offer_id, code=cheat.refuses, fuel_used=0)
-        if cheat.copies or (self.strategy.copiers and seller.id < _FIRST_HONEST):
-            copied = ResultHash(audit.offer_id, filed.code, filed.result_digest, filed.fuel_used)
+            return seller.audit(audit.offer_id, fuel_used=filing.fuel_used, proven=audit.proven)
+        if own_strategy.refuses is not None:
+            return seller.audit(audit.offer_id, code=own_strategy.refuses, fuel_used=0)
+        if own_strategy.copies or (self.strategy.copiers and seller.id < _FIRST_HONEST):
+            copied = ResultHash(audit.offer_id, filing.code, filing.result_digest, filing.fuel_used)
             if not audit.proven:
                 return copied
-            digest = audit_digest(filed.result_digest, task.result.cipher_digest or b"")
+            digest = audit_digest(filing.result_digest, task.result.cipher_digest or b"")
             return replace(copied, result_digest=digest, held=(seller.proof(audit.offer_id, b"not computed"),))
         if audit.executor == audit.offer.source == 0 and seller.id >= self.strategy.shows:  # only if 0 is the source
             return seller.audit(audit.offer_id, code=ResultCode.NO_KEY, fuel_used=0)
-        fuel = self._fuel(audit.offer_id, audit.offer)
+        fuel = self._true_fuel(audit.offer_id, audit.offer)
         self.computed[seller.id] += fuel
         return seller.audit(audit.offer_id, fuel_used=fuel, proven=audit.proven)
 
@@ -260,7 +260,7 @@ class _MarketRun:
         fined = sum(self.stake - contract.stakes[i] for i in servers) // gwei
         cost = sum(amount(self.computed[i], COST) for i in servers) // gwei
         gain = paid - fined - cost
-        tasks, caught = (sum(each[i] for i in servers) for each in (contract.tasks, self.caught))
+        tasks, caught = (sum(counts[i] for i in servers) for counts in (contract.tasks, self.caught))
         return Earnings(
             seed=self.seed,
             strategy=self.strategy.name,
@@ -284,12 +284,12 @@ def compare(
 ) -> list[Earnings]:
     """Return the earnings of each strategy. `stake` is in wei per server; None uses a new consortium's minimum."""
     params = MarketParams(file_ms=10_000 * (faulty(SERVERS) + 1), auditors=2 * faulty(SERVERS))
-    trades = {}
+    runs = {}
     for strategy in {STRATEGIES[0]: None} | dict.fromkeys(strategies):
-        trades[strategy] = _MarketRun(strategy, seed, tasks, params, version, stake or least_stake(params, ASK))
-        trades[strategy].run()
-    found = []
+        runs[strategy] = _MarketRun(strategy, seed, tasks, params, version, stake or least_stake(params, ASK))
+        runs[strategy].run()
+    earnings = []
     for strategy in strategies:
         servers = (0, 1) if strategy.friend else (0,)
-        found.append(trades[strategy].outcome(servers, trades[STRATEGIES[0]].outcome(servers).gain))
-    return found
+        earnings.append(runs[strategy].outcome(servers, runs[STRATEGIES[0]].outcome(servers).gain))
+    return earnings

@@ -18,7 +18,7 @@ from edgora.simulation.world import World
 
 __all__ = ["Plan", "Seen", "Town"]
 
-_IDLE_MS = 100
+_BACKGROUND_MS = 100
 """The interval at which a server is charged its share of the background work, `Prices.second`."""
 
 
@@ -56,10 +56,10 @@ class Town(World):
         halves = 2 * self._cores if self._plan.shared else [Cores(self, 1), Cores(self, 1)]
         if not self._plan.shared:
             self._cores += halves
-        machine = (self, name, config, signer, self.registry, self.life.application, conduct, index)
-        made = Station(halves[0], halves[1], self.meter, *machine)
-        self.stations.append(made)
-        return made
+        host_args = (self, name, config, signer, self.registry, self.life.application, conduct, index)
+        station = Station(halves[0], halves[1], self.meter, *host_args)
+        self.stations.append(station)
+        return station
 
     def parameters(self) -> Params:
         return params_of(self._plan.consensus)
@@ -68,29 +68,35 @@ class Town(World):
         """Boot all servers and start the phones."""
         for station in self.stations:
             self.at(0, station.boot)
-            self.at(station.index % _IDLE_MS, self._idle, station)
+            self.at(station.index % _BACKGROUND_MS, self._charge_background, station)
         self.load.start(self)
 
-    def _idle(self, station: Station) -> None:
-        station.api.do("second", count=_IDLE_MS / 1_000)
-        self.at(self.now + _IDLE_MS, self._idle, station)
+    def _charge_background(self, station: Station) -> None:
+        station.api.do("second", count=_BACKGROUND_MS / 1_000)
+        self.at(self.now + _BACKGROUND_MS, self._charge_background, station)
 
     def watch(self, span_ms: int, tasks: int | None = None) -> Seen:
         """Run for `span_ms`, or until `tasks` more results are delivered, and return the measurements."""
-        begun, blocks, sent, octets, views = self.now, self.height, self.post.sent, self.post.octets, self.views
-        busy, done = sum(cores.busy_us for cores in self._cores), self.meter.done.copy()
-        before = len(self.life.took_ms)
-        enough = None if tasks is None else lambda: len(self.life.took_ms) >= before + tasks
-        self.run_until(begun + span_ms, enough)
-        took = [ms for _, ms in self.life.took_ms[before:]]
+        start_ms, start_height, start_sent, start_octets, start_views = (
+            self.now,
+            self.height,
+            self.post.sent,
+            self.post.octets,
+            self.views,
+        )
+        start_busy_us, start_counts = sum(cores.busy_us for cores in self._cores), self.meter.done.copy()
+        start_results = len(self.life.took_ms)
+        is_done = None if tasks is None else lambda: len(self.life.took_ms) >= start_results + tasks
+        self.run_until(start_ms + span_ms, is_done)
+        latencies = [ms for _, ms in self.life.took_ms[start_results:]]
         return Seen(
-            seconds=(self.now - begun) / 1000,
-            delivered=len(took),
-            latency_ms=sorted(took),
-            blocks=self.height - blocks,
-            messages=self.post.sent - sent,
-            octets=self.post.octets - octets,
-            busy_us=sum(cores.busy_us for cores in self._cores) - busy,
-            done=dict(self.meter.done - done),
-            views=self.views - views,
+            seconds=(self.now - start_ms) / 1000,
+            delivered=len(latencies),
+            latency_ms=sorted(latencies),
+            blocks=self.height - start_height,
+            messages=self.post.sent - start_sent,
+            octets=self.post.octets - start_octets,
+            busy_us=sum(cores.busy_us for cores in self._cores) - start_busy_us,
+            done=dict(self.meter.done - start_counts),
+            views=self.views - start_views,
         )

@@ -31,7 +31,7 @@ from edgora.wire.versions import NEWEST
 
 __all__ = ["Life", "Plan"]
 
-_DEPOSIT = 10**18
+_DEPOSIT_WEI = 10**18
 """The initial deposit of each phone, in wei."""
 _CHAIN_MS = 2_000
 """The latency of a settlement on the chain."""
@@ -128,11 +128,11 @@ class Life(Load):
         self._chain = DevChain(self._consortium)
         self._phones = [_Phone(self._consortium.ue(i), i, i % n) for i in range(plan.phones)]
         self._shared = Shared(self._open_market())
-        self._begun: set[object] = set()
+        self._started_duties: set[object] = set()
         """The duties that a server has already started."""
         self._awaited: list[dict[bytes, _Phone]] = [{} for _ in range(n)]
         """For each server, the phones that wait for a result from it, by offer id."""
-        self._filed: dict[bytes, int] = {}
+        self._filed_at: dict[bytes, int] = {}
         """The height at which each result was filed, by offer id."""
         self.took_ms: list[tuple[int, int]] = []
         """The (delivery time, latency) of each result."""
@@ -150,24 +150,24 @@ class Life(Load):
         market, sellers, now_ms = consortium.market(), consortium.sellers, EPOCH_MS - 60_000
         chain.register_all()
         for phone in self._phones:
-            chain.deposit(phone.ue.address, _DEPOSIT)
+            chain.deposit(phone.ue.address, _DEPOSIT_WEI)
 
-        def block(txs: Iterator[OrderedTx]) -> None:
-            nobody = consortium.keys[0].address
-            found = market.apply(BlockContext(0, now_ms, bytes(32), nobody, NEWEST), list(txs))
-            refused = next((outcome.code for outcome in found.outcomes if outcome.code), 0)
-            assert not refused, f"the market refuses to open: {refused}"
+        def apply_block(txs: Iterator[OrderedTx]) -> None:
+            proposer = consortium.keys[0].address
+            applied = market.apply(BlockContext(0, now_ms, bytes(32), proposer, NEWEST), list(txs))
+            error_code = next((outcome.code for outcome in applied.outcomes if outcome.code), 0)
+            assert not error_code, f"the market refuses to open: {error_code}"
 
-        def say(seller: Seller, kind: Kind, payload: object) -> OrderedTx:
+        def make_tx(seller: Seller, kind: Kind, payload: object) -> OrderedTx:
             return ordered(LEDGER_DOMAIN, seller.key, kind, payload)
 
-        block(say(s, Kind.CHAIN_FACT, fact) for fact in chain.facts for s in sellers[: quorum(len(sellers))])
+        apply_block(make_tx(s, Kind.CHAIN_FACT, fact) for fact in chain.facts for s in sellers[: quorum(len(sellers))])
         head = ChainFact(bytes(32), 0, 0, Head(now_ms // 1000, now_ms // 1000))
-        block(say(s, Kind.CHAIN_FACT, head) for s in sellers)
+        apply_block(make_tx(s, Kind.CHAIN_FACT, head) for s in sellers)
         until_ms = now_ms + 3_500_000
         capacity, slots = 2 * 10**9, self._plan.slots
-        block(
-            say(s, Kind.ADVERT, s.advert(until_ms=until_ms, tip=True, slots=slots, capacity=capacity, ask=20))
+        apply_block(
+            make_tx(s, Kind.ADVERT, s.advert(until_ms=until_ms, tip=True, slots=slots, capacity=capacity, ask=20))
             for s in sellers
         )
         return market
@@ -177,16 +177,16 @@ class Life(Load):
     def start(self, world: Environment) -> None:
         self._world = world
         for phone in self._phones:
-            world.at(world.now + self._rng.randint(1, 100), self._begin, phone)
+            world.at(world.now + self._rng.randint(1, 100), self._start_task, phone)
         world.at(world.now + RETRY_MS, self._retry)
 
-    def _begin(self, phone: _Phone) -> None:
+    def _start_task(self, phone: _Phone) -> None:
         world = self._world
         phone.since_ms = world.now
-        upload = partial(self.stations[phone.source].api.do, "request", partial(self._offer, phone))
+        upload = partial(self.stations[phone.source].api.do, "request", partial(self._submit_offer, phone))
         self.hands.do("phone", upload)
 
-    def _offer(self, phone: _Phone) -> None:
+    def _submit_offer(self, phone: _Phone) -> None:
         """Sign and submit the phone's offer, after its input has reached the source."""
         world, market, ue = self._world, self._shared.market, phone.ue
         offer = ue.offer(deadline_ms=EPOCH_MS + world.now + 60_000, source=phone.source, input_octets=4_096)
@@ -194,22 +194,22 @@ class Life(Load):
         self._awaited[phone.source][ue.offer_id(offer)] = phone
         api = self.stations[phone.source].api
         api.do("request")
-        api.do("check", partial(self._file, phone.source, ue.key, Kind.TASK, payload))
+        api.do("check", partial(self._submit, phone.source, ue.key, Kind.TASK, payload))
 
-    def _delivered(self, phone: _Phone) -> None:
+    def _on_delivered(self, phone: _Phone) -> None:
         now = self._world.now
         self.took_ms.append((now, now - phone.since_ms))
         if not self._plan.once and not self._stopped:
-            self._begin(phone)
+            self._start_task(phone)
 
     # ---- transactions
 
-    def _file(self, server: int, key: Any, kind: Kind, payload: bytes, lane: int | None = None) -> None:
+    def _submit(self, server: int, key: Any, kind: Kind, payload: bytes, lane: int | None = None) -> None:
         """Sign a transaction and give it to a server's replica."""
         lane = kind if lane is None else lane
-        number = self._next[key.address, lane]
+        seq = self._next[key.address, lane]
         self._next[key.address, lane] += 1
-        tx = Tx(kind, key.address, lane, number, self._world.height + _VALID_BLOCKS, payload)
+        tx = Tx(kind, key.address, lane, seq, self._world.height + _VALID_BLOCKS, payload)
         operation = self._signed(self._registry.wrap(key), tx, honest=True)
         self._send(operation, self.stations[server])
 
@@ -219,8 +219,8 @@ class Life(Load):
         world.at(world.now + RETRY_MS, self._retry)
         for operation in list(self._waiting.values()):
             if world.now - operation.sent_ms >= RETRY_MS:
-                door = next(host for host in self.stations if host.name in operation.asked)
-                self._send(operation, door)
+                station = next(host for host in self.stations if host.name in operation.asked)
+                self._send(operation, station)
 
     # ---- servers
 
@@ -228,68 +228,68 @@ class Life(Load):
         del txs
         for event in applied.events:
             if isinstance(event, ResultFiled):
-                self._filed[event.offer_id] = self._world.height
+                self._filed_at[event.offer_id] = self._world.height
             assert not isinstance(event, TaskEnded), f"a task ended without a result: {event.reason}"
 
     def published(self, host: Host, receipts: Sequence[Receipt]) -> None:
         super().published(host, receipts)
         assert isinstance(host, Station)
-        host.api.do("follow", partial(self._followed, host, host.height), count=len(receipts))
+        host.api.do("follow", partial(self._on_block_applied, host, host.height), count=len(receipts))
 
-    def _followed(self, host: Station, height: int) -> None:
+    def _on_block_applied(self, host: Station, height: int) -> None:
         """Deliver certified results and start new duties, after a server's API half has applied a block."""
-        certified = self._world.reference.headers[height].exec_height
+        certified_height = self._world.reference.headers[height].exec_height
         awaited = self._awaited[host.index]
-        for offer_id in [o for o in awaited if self._filed.get(o, height + 1) <= certified]:
-            host.api.do("request", partial(self._delivered, awaited.pop(offer_id)))
-        self._serve(host, self._consortium.sellers[host.index])
+        for offer_id in [o for o in awaited if self._filed_at.get(o, height + 1) <= certified_height]:
+            host.api.do("request", partial(self._on_delivered, awaited.pop(offer_id)))
+        self._start_duties(host, self._consortium.sellers[host.index])
 
     def _claim(self, *duty: object) -> bool:
         """Mark a duty as started. Return False if it was already started."""
-        fresh = duty not in self._begun
-        self._begun.add(duty)
-        return fresh
+        is_new = duty not in self._started_duties
+        self._started_duties.add(duty)
+        return is_new
 
-    def _serve(self, host: Station, seller: Seller) -> None:
-        market, number = self._shared.market, seller.id
-        for run in duties.runs_owed(market, number):
+    def _start_duties(self, host: Station, seller: Seller) -> None:
+        market, server = self._shared.market, seller.id
+        for run in duties.runs_owed(market, server):
             if self._claim("run", run.offer_id, run.assigned_ms):
-                fetched = partial(host.api.do, "run", partial(self._ran, seller, run.offer_id))
-                if run.offer.source == number:
-                    fetched()
+                start_run = partial(host.api.do, "run", partial(self._store_result, seller, run.offer_id))
+                if run.offer.source == server:
+                    start_run()
                 else:
-                    self.stations[run.offer.source].api.do("ask", fetched)
-        for audit in duties.audits_owed(market, number):
-            if self._claim("audit", audit.offer_id, number):
+                    self.stations[run.offer.source].api.do("ask", start_run)
+        for audit in duties.audits_owed(market, server):
+            if self._claim("audit", audit.offer_id, server):
                 filing = encode(seller.audit(audit.offer_id, proven=audit.proven))
-                host.api.do("run", partial(self._result, seller, audit.offer_id, filing))
-        waiting = duties.draw_due(market, number)
-        if waiting and self._claim("draw", number, market.server(number).tip):  # type: ignore[union-attr]
+                host.api.do("run", partial(self._file_result, seller, audit.offer_id, filing))
+        draw_due = duties.draw_due(market, server)
+        if draw_due and self._claim("draw", server, market.server(server).tip):  # type: ignore[union-attr]
             draw = seller.draw(market, market.height)
             if draw is not None:
-                self._file(number, seller.key, Kind.DRAW, encode(draw))
+                self._submit(server, seller.key, Kind.DRAW, encode(draw))
         for fact in self._chain.facts[len(self._consortium.sellers) + len(self._phones) :]:
-            if self._claim("fact", fact, number):
-                self._file(number, seller.key, Kind.CHAIN_FACT, encode(fact))
+            if self._claim("fact", fact, server):
+                self._submit(server, seller.key, Kind.CHAIN_FACT, encode(fact))
         self._settle(seller)
 
-    def _ran(self, seller: Seller, offer_id: bytes) -> None:
+    def _store_result(self, seller: Seller, offer_id: bytes) -> None:
         """Store a sealed result on f + 1 other servers, then file it."""
         n = self._plan.servers
         holders = [(seller.id + 1 + i) % n for i in range(faulty(n) + 1)]
         missing = set(holders)
 
-        def kept(holder: int) -> None:
+        def on_stored(holder: int) -> None:
             missing.discard(holder)
             if not missing:
                 filing = seller.result(offer_id, seen_ms=EPOCH_MS + self._world.now, holders=holders)
-                self._result(seller, offer_id, encode(filing))
+                self._file_result(seller, offer_id, encode(filing))
 
         for holder in holders:
-            self.stations[holder].api.do("ask", partial(kept, holder))
+            self.stations[holder].api.do("ask", partial(on_stored, holder))
 
-    def _result(self, seller: Seller, offer_id: bytes, filing: bytes) -> None:
-        self._file(seller.id, seller.key, Kind.RESULT_HASH, filing, 100 + offer_id[-1] % _RESULT_LANES)
+    def _file_result(self, seller: Seller, offer_id: bytes, filing: bytes) -> None:
+        self._submit(seller.id, seller.key, Kind.RESULT_HASH, filing, 100 + offer_id[-1] % _RESULT_LANES)
 
     def _settle(self, seller: Seller) -> None:
         """If it is this server's turn, certify the pending batch or pay it on the chain. Paying takes `_CHAIN_MS`."""
@@ -298,7 +298,7 @@ class Life(Load):
             return
         record, world = duty.batch.record, self._world
         if duty.certify and self._claim("certify", record.id):
-            self._file(seller.id, seller.key, Kind.SETTLEMENT, encode(duty.payload))
+            self._submit(seller.id, seller.key, Kind.SETTLEMENT, encode(duty.payload))
         elif not duty.certify and self._claim("pay", record.id):
             world.at(world.now + _CHAIN_MS, self._pay, record.id, record.task_root, record.payload)
 

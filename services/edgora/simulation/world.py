@@ -82,8 +82,10 @@ class World(Environment):
         machines = [*signers, *(self.registry.key(f"spare {i}") for i in range(options.spares))]
         self.params = self.parameters()
         genesis, recover = genesis_header(GENESIS_ID, EPOCH_MS - 10_000), self.registry.recover
-        state = self.load.application()
-        self.reference = Reference(genesis, self.validators, self.domain, recover, state, self.params, options.version)
+        application = self.load.application()
+        self.reference = Reference(
+            genesis, self.validators, self.domain, recover, application, self.params, options.version
+        )
         self.agreement = Agreement(self.reference)
         byzantine, self.frontier = None, Frontier()
         self.machines = []
@@ -145,11 +147,11 @@ class World(Environment):
             return
         header = executed.block.header
         self.note("committed", host.name, header.height, bytes(header.struct_hash()).hex())
-        first = self.agreement.published(host, executed)
-        if first:
+        is_new = self.agreement.published(host, executed)
+        if is_new:
             self.load.check(*self.reference.ran)
         self.load.published(host, executed.receipts)
-        if first:
+        if is_new:
             self.misfortunes.strike("first_commit", host)
 
     def installed(self, host: Host, image: SnapshotImage) -> None:
@@ -170,17 +172,17 @@ class World(Environment):
 
     def run(self) -> Report:
         """Run the schedule to its end or to the first violation."""
-        started, collecting = time.perf_counter(), gc.isenabled()
+        started, gc_was_enabled = time.perf_counter(), gc.isenabled()
         gc.disable()  # garbage collection would take a tenth of the run time and free little
         rule = detail = ""
         try:
             self._run()
-        except Violation as finding:
-            rule, detail = finding.rule, finding.detail
+        except Violation as violation:
+            rule, detail = violation.rule, violation.detail
         except Exception:
             rule, detail = "RAISED", traceback.format_exc(limit=-6)
         finally:
-            if collecting:
+            if gc_was_enabled:
                 gc.enable()
         return Report(
             events=self.events,
@@ -191,7 +193,7 @@ class World(Environment):
             trace=self.trace.hexdigest(),
             rule=rule,
             detail=detail,
-            states=tuple(self._state(host) for host in self.doors) if rule else (),
+            states=tuple(self._describe_host(host) for host in self.doors) if rule else (),
         )
 
     def _run(self) -> None:
@@ -222,16 +224,16 @@ class World(Environment):
         self.post.start()
         self.at(PROBE_MS, self._probe)
         self.load.start(self)
-        self.at(self.options.upgrade_ms, self._upgrade)
+        self.at(self.options.upgrade_ms, self._approve_upgrade)
 
-    def _upgrade(self) -> None:
+    def _approve_upgrade(self) -> None:
         """Have each validator approve the newest version of the rules, some only from a later height.
 
         The Byzantine validator approves a version that does not exist.
         """
         for index, signer in enumerate(self._signers):
-            lies = index == self.options.byzantine
-            self.load.approve(signer, Upgrade(NEWEST + lies, index * self.options.seed % 50))
+            is_byzantine = index == self.options.byzantine
+            self.load.approve(signer, Upgrade(NEWEST + is_byzantine, index * self.options.seed % 50))
 
     def heal(self) -> None:
         """End the safety phase: stop all faults, crash the machines in `options.dead` and restart the others."""
@@ -257,12 +259,12 @@ class World(Environment):
         check_caps(self)
         self.at(self.now + PROBE_MS, self._probe)
 
-    def _state(self, host: Host) -> str:
+    def _describe_host(self, host: Host) -> str:
         if not host.up:
             return f"{host.name}: down, height {host.height}"
-        s = host.status()
+        status = host.status()
         return (
-            f"{host.name}: epoch {s.epoch} view {s.view}{'' if s.active else ' (leaving)'} height {s.height} accepted {s.accepted} "
-            f"tip {s.tip_view}/{s.tip_height} checkpoint {s.checkpoint} pool {s.pool} T {s.timeout_ms} - "
-            f"{s.waiting.sentence()}"
+            f"{host.name}: epoch {status.epoch} view {status.view}{'' if status.active else ' (leaving)'} height {status.height} accepted {status.accepted} "
+            f"tip {status.tip_view}/{status.tip_height} checkpoint {status.checkpoint} pool {status.pool} T {status.timeout_ms} - "
+            f"{status.waiting.sentence()}"
         )
