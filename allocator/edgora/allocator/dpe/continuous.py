@@ -107,11 +107,11 @@ class Continuous:
 
 def continuous(model: Model, assoc: Ints, pairs: Pairs | None = None) -> Continuous:
     """Return the optimal offloaded shares and resources for `assoc` (F1, F2, F5)."""
-    e = model.instance
+    inst = model.instance
     pairs = pairs or Pairs.of(model)
-    groups = Groups.of(assoc, e.M)
+    groups = Groups.of(assoc, inst.M)
     solved = solve_groups(pairs, groups)
-    prices = np.zeros((2, e.M))
+    prices = np.zeros((2, inst.M))
     prices[:, groups.server] = solved.prices
     return Continuous(
         decision(model, groups.columns, solved.b, solved.point),
@@ -126,12 +126,12 @@ def continuous(model: Model, assoc: Ints, pairs: Pairs | None = None) -> Continu
 
 def decision(model: Model, columns: Ints, b: Floats, point: Floats) -> Decision:
     """Build a decision from each user's pair index, bandwidth and point."""
-    e = model.instance
+    inst = model.instance
     order = np.argsort(columns)  # sorts by user, because each user has exactly one pair
-    users, assoc = np.divmod(columns[order], e.M)
+    users, assoc = np.divmod(columns[order], inst.M)
     (log_snr, g1, g2), b = point[:, order], b[order]
-    p = np.minimum(e.p_max, np.expm1(log_snr) * b / model.snr_hz[users, assoc])
-    return Decision(assoc, np.full(e.N, e.phi_max), g1 / (g1 + g2), b, p, model.best_fu.copy(), g1 + g2)
+    p = np.minimum(inst.p_max, np.expm1(log_snr) * b / model.snr_hz[users, assoc])
+    return Decision(assoc, np.full(inst.N, inst.phi_max), g1 / (g1 + g2), b, p, model.best_fu.copy(), g1 + g2)
 
 
 class _Newton:
@@ -153,9 +153,9 @@ class _Newton:
             start = np.vstack((log_snr_at(shares[0], self.rows), np.minimum(clocks, 0.97 * self.rows[G_STAR])))
         self.point = np.where(self.slack[self.of] & (np.arange(3) > 0)[:, None], self.rows[G_STAR], start)
         # The initial multipliers are the members' marginal values, weighted by their shares of the budgets.
-        nothing = np.zeros(len(self.of))
-        seen = self.newton.probe(self.rows, pairs.w_t, self.point, nothing, nothing)
-        gains = np.add.reduceat(seen[GAIN_B : GAIN_2 + 1], groups.start, axis=1)
+        zeros = np.zeros(len(self.of))
+        probed = self.newton.probe(self.rows, pairs.w_t, self.point, zeros, zeros)
+        gains = np.add.reduceat(probed[GAIN_B : GAIN_2 + 1], groups.start, axis=1)
         gains[1] = np.where(self.slack, 0.0, np.maximum(gains[1] + gains[2], 0.0))
         self.prices: Floats = gains[:2] / self.budgets
 
@@ -166,13 +166,13 @@ class _Newton:
     def step(self, *, damped: bool) -> Floats:
         """Take one Newton step in all groups. Return each group's relative KKT residual before the step."""
         self.taken += 1
-        seen = self.look()
-        moved = self.newton.balance(seen, self.groups.start, self.budgets, self.slack, self.prices)
-        step = moved[:2]
-        self.newton.advance(self.rows, seen, self.point, *step.take(self.of, axis=1), self.reach, self.course, damped)
+        probed = self.look()
+        balanced = self.newton.balance(probed, self.groups.start, self.budgets, self.slack, self.prices)
+        step = balanced[:2]
+        self.newton.advance(self.rows, probed, self.point, *step.take(self.of, axis=1), self.reach, self.course, damped)
         self.prices = self.prices + step
-        off: Floats = moved[2]
-        return off
+        residual: Floats = balanced[2]
+        return residual
 
     def ease(self) -> None:
         """Solve by continuation: add a large constant to every user's cost, and halve it from level to level.
@@ -180,15 +180,15 @@ class _Newton:
         High costs make V strictly concave and give every user some resources. Users with poor channels then lose their
         resources gradually, one after another.
         """
-        own = self.rows[TAU].copy()
-        above = 10.0 * self.rows[C] / self.look()[WORTH]
+        true_tau = self.rows[TAU].copy()
+        extra_cost = 10.0 * self.rows[C] / self.look()[WORTH]
         for _ in range(_CONTINUATION_LEVELS):
-            above *= 0.5
-            self.rows[TAU] = own + above
+            extra_cost *= 0.5
+            self.rows[TAU] = true_tau + extra_cost
             for _ in range(_STEPS_PER_LEVEL):
                 if (self.step(damped=False) <= _LEVEL_TOLERANCE).all():
                     break
-        self.rows[TAU] = own
+        self.rows[TAU] = true_tau
         for _ in range(LIMIT):
             if (self.step(damped=True) <= TOLERANCE).all():
                 break
@@ -200,49 +200,54 @@ def solve_groups(pairs: Pairs, groups: Groups, start: Floats | None = None) -> S
 
     Groups that undamped Newton steps do not solve get damped steps, and continuation if those fail too.
     """
-    walk = _Newton(pairs, groups, start)
+    state = _Newton(pairs, groups, start)
     for _ in range(_UNDAMPED_STEPS):
-        done = walk.step(damped=False) <= TOLERANCE
+        done = state.step(damped=False) <= TOLERANCE
         if done.all():
             break
     else:  # continue with only the groups that have not converged
-        left = ~done[walk.of]
-        slow = _Newton(pairs, groups.only(~done), walk.point[:, left])
+        unsolved = ~done[state.of]
+        retry = _Newton(pairs, groups.only(~done), state.point[:, unsolved])
         for _ in range(LIMIT):
-            if (slow.step(damped=True) <= TOLERANCE).all():
+            if (retry.step(damped=True) <= TOLERANCE).all():
                 break
         else:
-            slow = _Newton(pairs, slow.groups)
-            slow.ease()
-        walk.taken += slow.taken
-        walk.point[:, left], walk.prices[:, ~done] = slow.point, slow.prices
-    return _finish(walk)
+            retry = _Newton(pairs, retry.groups)
+            retry.ease()
+        state.taken += retry.taken
+        state.point[:, unsolved], state.prices[:, ~done] = retry.point, retry.prices
+    return _finish(state)
 
 
-def _finish(walk: _Newton) -> Solved:
+def _finish(state: _Newton) -> Solved:
     """Scale the points to meet both budgets exactly, then compute their values and certificates."""
-    of, start, budgets, wanted = walk.of, walk.groups.start, walk.budgets, walk.pairs.wanted[walk.groups.columns]
-    lam, mu = walk.prices.take(of, axis=1)
+    group_of, start, budgets, wanted = (
+        state.of,
+        state.groups.start,
+        state.budgets,
+        state.pairs.wanted[state.groups.columns],
+    )
+    lam, mu = state.prices.take(group_of, axis=1)
     for _ in range(2):
-        probed, point = walk.look(), walk.point
+        probed, point = state.look(), state.point
         scale = budgets / np.add.reduceat(probed[:2], start, axis=1)
         np.minimum(scale[1], 1.0, out=scale[1])
-        scale_b, scale_f = scale.take(of, axis=1)
-        if np.abs(scale - 1.0)[:, ~walk.slack].max(initial=0.0) <= _ROUNDING >= np.abs(scale[0] - 1.0).max():
+        scale_b, scale_f = scale.take(group_of, axis=1)
+        if np.abs(scale - 1.0)[:, ~state.slack].max(initial=0.0) <= _ROUNDING >= np.abs(scale[0] - 1.0).max():
             break
         # Some group did not converge: rescale the points and evaluate them again.
-        walk.point = np.vstack((log_snr_at(probed[TAKEN_B] * scale_b, walk.rows), point[1:] * scale_f))
+        state.point = np.vstack((log_snr_at(probed[TAKEN_B] * scale_b, state.rows), point[1:] * scale_f))
     # The remaining scaling is within rounding error, so a first-order correction of the value is enough.
     worth, gain_b, gain_1, gain_2 = probed[WORTH : GAIN_2 + 1]
     b, gain_f = probed[TAKEN_B], gain_1 + gain_2
-    off = (gain_b - lam * b, gain_1 - mu * point[1], gain_2 - mu * point[2])
-    values = (gain_b / b, np.maximum(gain_1 / point[1], gain_2 / point[2]), np.abs(off).max(axis=0), wanted)
-    greatest = np.maximum.reduceat(np.array(values), start, axis=1)
+    residuals = (gain_b - lam * b, gain_1 - mu * point[1], gain_2 - mu * point[2])
+    per_member = (gain_b / b, np.maximum(gain_1 / point[1], gain_2 / point[2]), np.abs(residuals).max(axis=0), wanted)
+    maxima = np.maximum.reduceat(np.array(per_member), start, axis=1)
     # Pairs with zero preference were given a tiny one so that they have an optimum. `wanted` removes it again.
-    moved = wanted * (worth + gain_b * (scale_b - 1.0) + gain_f * (scale_f - 1.0))
-    total, bare = np.add.reduceat(np.array([moved, worth - gain_b - gain_f]), start, axis=1)
-    bound = greatest[0] * budgets[0] + np.maximum(greatest[1], 0.0) * budgets[1] + bare
-    bound = np.maximum(np.where(greatest[3] > 0.0, bound, 0.0), total)
-    residual = greatest[2] / (walk.prices * budgets).sum(axis=0)
+    corrected = wanted * (worth + gain_b * (scale_b - 1.0) + gain_f * (scale_f - 1.0))
+    total, intercept = np.add.reduceat(np.array([corrected, worth - gain_b - gain_f]), start, axis=1)
+    bound = maxima[0] * budgets[0] + np.maximum(maxima[1], 0.0) * budgets[1] + intercept
+    bound = np.maximum(np.where(maxima[3] > 0.0, bound, 0.0), total)
+    residual = maxima[2] / (state.prices * budgets).sum(axis=0)
     point = np.vstack((point[:1], point[1:] * scale_f))
-    return Solved(b * scale_b, point, walk.prices, total, bound, residual, walk.taken)
+    return Solved(b * scale_b, point, state.prices, total, bound, residual, state.taken)

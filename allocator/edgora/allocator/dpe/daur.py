@@ -33,7 +33,7 @@ from edgora.allocator.solvers import Found, Search, Status
 
 __all__ = ["Aauco", "Daur", "split"]
 
-_GROWTH = 1e-4
+_MIN_IMPROVEMENT = 1e-4
 """The outer loop stops when DPE improves by at most this fraction."""
 
 Part = Annotated[float, msgspec.Meta(gt=0, lt=1)]
@@ -62,15 +62,15 @@ class _Options(StepOptions, frozen=True):
 
         The offloaded share is 1/2, clipped to its range.
         """
-        e = model.instance
-        half = float(np.clip(0.5, e.phi_min, e.phi_max))
-        at = model.average(model.gucaa(), half, split(model, self.gamma))
-        return dataclasses.replace(at, fu=model.best_fu)
+        inst = model.instance
+        half = float(np.clip(0.5, inst.phi_min, inst.phi_max))
+        decision = model.average(model.gucaa(), half, split(model, self.gamma))
+        return dataclasses.replace(decision, fu=model.best_fu)
 
     def placed(self, model: Model, step: Associated, p: Floats) -> Decision:
         """Convert the result of an association step into a decision with equal resource shares."""
-        at = model.average(step.assoc, 0.0, split(model, self.gamma))
-        return dataclasses.replace(at, phi=step.phi, p=p, fu=model.best_fu)
+        decision = model.average(step.assoc, 0.0, split(model, self.gamma))
+        return dataclasses.replace(decision, phi=step.phi, p=p, fu=model.best_fu)
 
 
 @dataclass(slots=True)
@@ -84,22 +84,22 @@ class _Log:
     steps: list[dict[str, Any]] = field(default_factory=list)
     began: float = field(default_factory=time.process_time)
 
-    def note(self, kind: str, outer: int, at: Decision, **more: object) -> float:
+    def note(self, kind: str, outer: int, decision: Decision, **details: object) -> float:
         """Record a step, keep its decision if it is the best so far, and return its DPE."""
-        worth = self.model.dpe(at)
+        dpe = self.model.dpe(decision)
         cpu_s = time.process_time() - self.began
-        self.steps.append({"step": kind, "outer": outer, "dpe": worth, "cpu_s": cpu_s, **more})
-        if worth > self.worth or len(self.steps) == 1:
-            self.best, self.worth = at, worth
-            self.search.keep(Found(at), worth)
-        return worth
+        self.steps.append({"step": kind, "outer": outer, "dpe": dpe, "cpu_s": cpu_s, **details})
+        if dpe > self.worth or len(self.steps) == 1:
+            self.best, self.worth = decision, dpe
+            self.search.keep(Found(decision), dpe)
+        return dpe
 
-    def associated(self, step: Associated, outer: int, at: Decision) -> None:
+    def associated(self, step: Associated, outer: int, decision: Decision) -> None:
         rounds = step.rounds
         self.note(
             "association",
             outer,
-            at,
+            decision,
             relaxed=rounds.objectives,
             rank_gaps=rounds.gaps,
             ended=rounds.ended,
@@ -116,18 +116,18 @@ class _Log:
             solves=[solve.record() for solve in step.solves],
         )
 
-    def found(self, status: Status, **more: object) -> Found:
-        return Found(self.best, status=status, info={"steps": self.steps, **more})
+    def found(self, status: Status, **details: object) -> Found:
+        return Found(self.best, status=status, info={"steps": self.steps, **details})
 
 
 class Aauco(_Options, frozen=True):
     """Run only the first association step of DAUR, with equal resource shares and full power (dpe.md 3)."""
 
     def solve(self, model: Model, search: Search) -> Found:
-        at = self.start(model)
-        log = _Log(model, search, at, -np.inf)
-        step = self.associate(model, at, at.p, search, np.random.default_rng(search.seed))
-        log.associated(step, 1, self.placed(model, step, at.p))
+        start = self.start(model)
+        log = _Log(model, search, start, -np.inf)
+        step = self.associate(model, start, start.p, search, np.random.default_rng(search.seed))
+        log.associated(step, 1, self.placed(model, step, start.p))
         return log.found(search.status())
 
 
@@ -143,39 +143,39 @@ class Daur(_Options, frozen=True):
 
     def solve(self, model: Model, search: Search) -> Found:
         """Run DAUR. If a solve fails after a step has completed, return the best iterate with status `numerical`."""
-        at = self.start(model)
-        log = _Log(model, search, at, model.dpe(at))
+        start = self.start(model)
+        log = _Log(model, search, start, model.dpe(start))
         rng = np.random.default_rng(search.seed)
         try:
-            status = self._alternate(model, log, at, rng)
+            status = self._alternate(model, log, start, rng)
         except ProgramError as error:
             if not log.steps:
                 raise
             return log.found("numerical", failure=error.detail)
         return log.found(status)
 
-    def _alternate(self, model: Model, log: _Log, at: Decision, rng: np.random.Generator) -> Status:
-        search, last = log.search, -np.inf
+    def _alternate(self, model: Model, log: _Log, current: Decision, rng: np.random.Generator) -> Status:
+        search, previous = log.search, -np.inf
         for outer in range(1, self.outer + 1):
             for half in range(2):
                 if (half == 0) == (self.order == "association_first"):
-                    step = self.associate(model, at, at.p, search, rng)
-                    at = self.placed(model, step, at.p)
-                    log.associated(step, outer, at)
+                    step = self.associate(model, current, current.p, search, rng)
+                    current = self.placed(model, step, current.p)
+                    log.associated(step, outer, current)
                 else:
-                    resourced = self._allocate(model, at, search)
-                    at = resourced.decision
-                    log.resourced(resourced, outer)
+                    result = self._allocate(model, current, search)
+                    current = result.decision
+                    log.resourced(result, outer)
                 if search.over():
                     return search.status()
-            if log.worth - last <= _GROWTH * abs(log.worth):
+            if log.worth - previous <= _MIN_IMPROVEMENT * abs(log.worth):
                 break
-            last = log.worth
+            previous = log.worth
         return "done"
 
-    def _allocate(self, model: Model, at: Decision, search: Search) -> fp.Resourced:
+    def _allocate(self, model: Model, start: Decision, search: Search) -> fp.Resourced:
         return fp.allocate(
-            model, at, solver=self.solver, tolerance=self.accuracy, rounds=self.fp_iters, over=search.over
+            model, start, solver=self.solver, tolerance=self.accuracy, rounds=self.fp_iters, over=search.over
         )
 
 

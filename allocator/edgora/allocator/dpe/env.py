@@ -16,9 +16,11 @@ class DpeEnv(AssociationEnv):
         return draw(seed, settings)
 
     def radio(self, instance: Instance) -> Radio:
-        e = instance
-        return Radio(e.gain * e.p_max[:, None] / (e.N0 * e.B), e.d, e.B, e.fs_max, np.zeros(e.M))
+        inst = instance
+        return Radio(
+            inst.gain * inst.p_max[:, None] / (inst.N0 * inst.B), inst.d, inst.B, inst.fs_max, np.zeros(inst.M)
+        )
 
     def shared(self, instance: Instance, assoc: Ints) -> tuple[Decision, float]:
-        found = continuous(instance.model, assoc).decision
-        return found, instance.model.dpe(found)
+        decision = continuous(instance.model, assoc).decision
+        return decision, instance.model.dpe(decision)

@@ -38,7 +38,7 @@ Servers = Ints
 
 _START_POWER = 0.9
 """The initial power as a fraction of P_n. It is below the cap, so that it can move in both directions."""
-_LEAST = 1e-9
+_MIN_SHARE = 1e-9
 """The minimum share of a budget. Even a user of no value needs positive resources (constraints C5, C7, C9)."""
 
 
@@ -58,22 +58,22 @@ class Resourced:
 @functools.lru_cache(maxsize=32)
 def program(users: int, servers: int) -> Program:
     """Build the convex surrogate for one size. It is cached, so it is compiled only once."""
-    b, p, f, y, slower, longer = (cp.Variable(users, name=name) for name in ("b", "p", "f", "y", "slower", "longer"))
+    b, p, f, y, inv_y, inv_f = (cp.Variable(users, name=name) for name in ("b", "p", "f", "y", "slower", "longer"))
     names = ("rate", "entropy", "noise", "signal", "air_t", "air_e", "power_e", "clock_t", "clock_e")
     rate, entropy, noise, signal, air_t, air_e, power_e, clock_t, clock_e = (
         cp.Parameter(users, name=name, nonneg=True) for name in names
     )
     served = cp.Parameter((servers, users), name="served", nonneg=True)
     cost = (
-        air_t @ slower
-        + clock_t @ longer
-        + cp.sum(cp.multiply(air_e, cp.square(slower)))
+        air_t @ inv_y
+        + clock_t @ inv_f
+        + cp.sum(cp.multiply(air_e, cp.square(inv_y)))
         + cp.sum(cp.multiply(power_e, cp.square(p)))
         + cp.sum(cp.multiply(clock_e, cp.square(f)))
     )
     constraints = [
-        cp.inv_pos(y) <= slower,
-        cp.inv_pos(f) <= longer,
+        cp.inv_pos(y) <= inv_y,
+        cp.inv_pos(f) <= inv_f,
         cp.multiply(rate, y)
         <= cp.multiply(entropy, b) - cp.rel_entr(b, cp.multiply(noise, b) + cp.multiply(signal, p)),
         p <= 1,  # C9: power cap
@@ -98,64 +98,79 @@ def allocate(
     Stops when the relative change of the sum of A/B is at most `still`, after `rounds` solves, or when `over` returns
     True. Raises ProgramError.
     """
-    e, m = model.instance, start.assoc
-    if not e.c_s[np.arange(e.N), m].any():  # all preferences are 0, so every allocation is optimal
+    inst, m = model.instance, start.assoc
+    if not inst.c_s[np.arange(inst.N), m].any():  # all preferences are 0, so every allocation is optimal
         return Resourced(start, [0.0], [], [])
-    compiled = program(e.N, e.M)
-    served = (m == np.arange(e.M)[:, None]).astype(np.float64)
-    crowd = np.bincount(m, minlength=e.M)[m]
-    now = Decision(m, start.phi, start.gamma, e.B[m] / crowd, _START_POWER * e.p_max, start.fu, e.fs_max[m] / crowd)
-    snr = np.take_along_axis(model.snr_hz, m[:, None], axis=1)[:, 0] * e.p_max / e.B[m]
+    surrogate = program(inst.N, inst.M)
+    served = (m == np.arange(inst.M)[:, None]).astype(np.float64)
+    sharers = np.bincount(m, minlength=inst.M)[m]
+    current = Decision(
+        m, start.phi, start.gamma, inst.B[m] / sharers, _START_POWER * inst.p_max, start.fu, inst.fs_max[m] / sharers
+    )
+    snr = np.take_along_axis(model.snr_hz, m[:, None], axis=1)[:, 0] * inst.p_max / inst.B[m]
     scale = np.maximum(snr, 1.0)
-    offloaded = start.phi * e.d
-    a = e.c_s[np.arange(e.N), m] * offloaded
-    split, rest = start.gamma, 1.0 - start.gamma
-    seconds = offloaded * (e.eta_s[m] / split + e.omega_b * e.eta_b[m] / rest) / e.fs_max[m]
-    joules = e.kappa_s[m] * offloaded * (e.eta_s[m] * split**2 + e.omega_b * e.eta_b[m] * rest**2) * e.fs_max[m] ** 2
-    best, parts, surrogates, solves = now, [model.server_part(now)], [], []
+    offloaded = start.phi * inst.d
+    a = inst.c_s[np.arange(inst.N), m] * offloaded
+    split, block_split = start.gamma, 1.0 - start.gamma
+    seconds = offloaded * (inst.eta_s[m] / split + inst.omega_b * inst.eta_b[m] / block_split) / inst.fs_max[m]
+    joules = (
+        inst.kappa_s[m]
+        * offloaded
+        * (inst.eta_s[m] * split**2 + inst.omega_b * inst.eta_b[m] * block_split**2)
+        * inst.fs_max[m] ** 2
+    )
+    best, server_parts, surrogates, solves = current, [model.server_part(current)], [], []
     for _ in range(rounds):
-        terms = model.terms(now)
+        terms = model.terms(current)
         omega = a / terms.cost_s**2
-        present = math.fsum(omega * (terms.cost_s - e.w_t * e.t_chain[m]))  # the surrogate at the previous iterate
-        omega /= present
-        half_energy = 0.5 * e.w_e * omega * terms.e_ut
-        solved = compiled.solve(
+        baseline = math.fsum(
+            omega * (terms.cost_s - inst.w_t * inst.t_chain[m])
+        )  # the surrogate at the previous iterate
+        omega /= baseline
+        half_energy = 0.5 * inst.w_e * omega * terms.e_ut
+        solved = surrogate.solve(
             solver,
             tolerance=tolerance,
             served=served,
-            rate=terms.rate * math.log(2.0) / e.B[m],
+            rate=terms.rate * math.log(2.0) / inst.B[m],
             entropy=np.log(scale),
             noise=1.0 / scale,
             signal=snr / scale,
-            air_t=e.w_t * omega * terms.t_ut,
+            air_t=inst.w_t * omega * terms.t_ut,
             air_e=half_energy,
-            power_e=half_energy / (now.p / e.p_max) ** 2,
-            clock_t=e.w_t * omega * seconds,
-            clock_e=e.w_e * omega * joules,
+            power_e=half_energy / (current.p / inst.p_max) ** 2,
+            clock_t=inst.w_t * omega * seconds,
+            clock_e=inst.w_e * omega * joules,
         )
         solves.append(solved)
         surrogates.append(solved.value)
         point = solved.values
-        now = within(
+        current = within(
             model,
             Decision(
-                m, start.phi, start.gamma, point["b"] * e.B[m], point["p"] * e.p_max, start.fu, point["f"] * e.fs_max[m]
+                m,
+                start.phi,
+                start.gamma,
+                point["b"] * inst.B[m],
+                point["p"] * inst.p_max,
+                start.fu,
+                point["f"] * inst.fs_max[m],
             ),
         )
-        parts.append(model.server_part(now))
-        if parts[-1] >= max(parts[:-1]):
-            best = now
-        if abs(parts[-1] - parts[-2]) <= still * abs(parts[-1]) or over():
+        server_parts.append(model.server_part(current))
+        if server_parts[-1] >= max(server_parts[:-1]):
+            best = current
+        if abs(server_parts[-1] - server_parts[-2]) <= still * abs(server_parts[-1]) or over():
             break
-    return Resourced(best, parts, surrogates, solves)
+    return Resourced(best, server_parts, surrogates, solves)
 
 
 def within(model: Model, decision: Decision) -> Decision:
     """Scale a decision's resources into the budgets and caps, which the solver meets only up to its tolerance."""
-    e, m = model.instance, decision.assoc
-    b = np.maximum(decision.b, _LEAST * e.B[m])
-    fs = np.maximum(decision.fs, _LEAST * e.fs_max[m])
-    b = b / np.maximum(np.bincount(m, weights=b, minlength=e.M) / e.B, 1.0)[m]
-    fs = fs / np.maximum(np.bincount(m, weights=fs, minlength=e.M) / e.fs_max, 1.0)[m]
-    p = np.clip(decision.p, _LEAST * e.p_max, e.p_max)
+    inst, m = model.instance, decision.assoc
+    b = np.maximum(decision.b, _MIN_SHARE * inst.B[m])
+    fs = np.maximum(decision.fs, _MIN_SHARE * inst.fs_max[m])
+    b = b / np.maximum(np.bincount(m, weights=b, minlength=inst.M) / inst.B, 1.0)[m]
+    fs = fs / np.maximum(np.bincount(m, weights=fs, minlength=inst.M) / inst.fs_max, 1.0)[m]
+    p = np.clip(decision.p, _MIN_SHARE * inst.p_max, inst.p_max)
     return Decision(m, decision.phi, decision.gamma, b, p, decision.fu, fs)

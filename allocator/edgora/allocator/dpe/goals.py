@@ -28,87 +28,87 @@ __all__ = ["measure"]
 Size = tuple[int, int]
 
 _SIZES: Sequence[Size] = ((10, 2), (20, 3), (30, 4))
-_PROOF = 1e-9
+_PROOF_GAP = 1e-9
 """The relative gap between bound and objective at which a solution counts as proven optimal."""
 
-_figure, _least = partial(figure, "dpe"), partial(figure, "dpe", least=True)
+_at_most, _at_least = partial(figure, "dpe"), partial(figure, "dpe", least=True)
 _solve = partial(registry.solve, "dpe")
 
 
 def measure(note: Note) -> Iterator[Measured]:
     _solve("priced", draw(99))
-    for part in (_exact, _proof, _fast, _scale, _continuous, _daur, _baselines):
-        note(f"dpe: {part.__name__[1:]} ...")
-        yield from part()
+    for goal in (_exact, _proof, _fast, _scale, _continuous, _daur, _baselines):
+        note(f"dpe: {goal.__name__[1:]} ...")
+        yield from goal()
 
 
-def _drawn(size: Size, seeds: int, **more: object) -> list[Instance]:
-    return [draw(seed, {"N": size[0], "M": size[1], **more}) for seed in range(seeds)]
+def _instances(size: Size, seeds: int, **settings: object) -> list[Instance]:
+    return [draw(seed, {"N": size[0], "M": size[1], **settings}) for seed in range(seeds)]
 
 
-def _cpu(solutions: Sequence[Any]) -> float:
+def _mean_cpu_s(solutions: Sequence[Any]) -> float:
     return float(mean(solution.cpu_s for solution in solutions))
 
 
 def _gaps(instances: Sequence[Instance], found: Sequence[Any], best: Sequence[Any]) -> list[float]:
     """Return the gap between `found` and `best` on each instance, in percent of the optimal server part."""
     return [
-        100.0 * (most.objective - one.objective) / (most.objective - e.model.user_part)
-        for e, one, most in zip(instances, found, best, strict=True)
+        100.0 * (optimum.objective - solution.objective) / (optimum.objective - inst.model.user_part)
+        for inst, solution, optimum in zip(instances, found, best, strict=True)
     ]
 
 
 def _exact() -> Iterator[Measured]:
     equal = 0
     for size, seeds in (((8, 2), 20), ((10, 2), 20), ((8, 3), 10)):
-        for e in _drawn(size, seeds):
-            ours, every = (_solve(solver, e).objective for solver in ("priced", "exact"))
-            equal += abs(ours - every) <= 1e-6 * every
-    yield _least("G1", "instances where priced equals the subset table to 1e-6", equal, "instances", 50)
+        for inst in _instances(size, seeds):
+            priced, exact = (_solve(solver, inst).objective for solver in ("priced", "exact"))
+            equal += abs(priced - exact) <= 1e-6 * exact
+    yield _at_least("G1", "instances where priced equals the subset table to 1e-6", equal, "instances", 50)
 
 
 def _proof() -> Iterator[Measured]:
     proven = 0
     for size, seeds, limit in zip((*_SIZES, (100, 5)), (20, 20, 20, 5), (0.040, 0.080, 0.120, 0.5), strict=True):
         name = f"{size[0]}x{size[1]}"
-        found = [_solve("priced", e) for e in _drawn(size, seeds)]
-        mine = sum(s.bound is not None and s.bound - s.objective <= _PROOF * s.objective for s in found)
-        yield _figure(f"G2 {name}", f"mean CPU time of a proof, {seeds} instances", _cpu(found), "s", limit)
+        solutions = [_solve("priced", inst) for inst in _instances(size, seeds)]
+        count = sum(s.bound is not None and s.bound - s.objective <= _PROOF_GAP * s.objective for s in solutions)
+        yield _at_most(f"G2 {name}", f"mean CPU time of a proof, {seeds} instances", _mean_cpu_s(solutions), "s", limit)
         if size in _SIZES:
-            proven += mine
+            proven += count
         else:
-            yield _least(f"G2 {name}", "instances proven", mine, "instances", seeds)
-    yield _least("G2", "instances proven at 10x2, 20x3, 30x4", proven, "instances", 60)
+            yield _at_least(f"G2 {name}", "instances proven", count, "instances", seeds)
+    yield _at_least("G2", "instances proven at 10x2, 20x3, 30x4", proven, "instances", 60)
 
 
 def _fast() -> Iterator[Measured]:
     not_below = 0
     for size, limit in zip(_SIZES, (0.010, 0.030, 0.050), strict=True):
         goal = f"G3 {size[0]}x{size[1]}"
-        instances = _drawn(size, 10)
-        fast = [_solve("priced", e, settings={"proof": 0}) for e in instances]
-        best, theirs = ([_solve(solver, e) for e in instances] for solver in ("priced", "daur"))
+        instances = _instances(size, 10)
+        fast = [_solve("priced", inst, settings={"proof": 0}) for inst in instances]
+        best, daur = ([_solve(solver, inst) for inst in instances] for solver in ("priced", "daur"))
         gaps = _gaps(instances, fast, best)
-        not_below += sum(a.objective >= b.objective for a, b in zip(fast, theirs, strict=True))
-        yield _figure(goal, "mean gap of the fast mode, 10 instances", mean(gaps), "%", 0.005)
-        yield _figure(goal, "greatest gap of the fast mode", max(gaps), "%", 0.05)
-        yield _figure(goal, "mean CPU time of the fast mode", _cpu(fast), "s", limit)
-    yield _least("G3", "instances where the fast mode is not below daur", not_below, "instances", 30)
+        not_below += sum(a.objective >= b.objective for a, b in zip(fast, daur, strict=True))
+        yield _at_most(goal, "mean gap of the fast mode, 10 instances", mean(gaps), "%", 0.005)
+        yield _at_most(goal, "greatest gap of the fast mode", max(gaps), "%", 0.05)
+        yield _at_most(goal, "mean CPU time of the fast mode", _mean_cpu_s(fast), "s", limit)
+    yield _at_least("G3", "instances where the fast mode is not below daur", not_below, "instances", 30)
 
 
 def _scale() -> Iterator[Measured]:
-    for size, known, limit in (((300, 10), 2288.5489, 0.060), ((1000, 20), 7433.6547, 0.3)):
+    for size, best_known, limit in (((300, 10), 2288.5489, 0.060), ((1000, 20), 7433.6547, 0.3)):
         goal = f"G4 {size[0]}x{size[1]}"
-        instances = _drawn(size, 2)
-        fast = [_solve("priced", e, settings={"proof": 0}) for e in instances]
-        percent = (known - mean(e.model.user_part for e in instances)) / 100.0
-        below, above = known - mean(s.objective for s in fast), mean(s.bound or np.inf for s in fast) - known
-        yield _figure(goal, "mean CPU time, bound included, seeds 0 and 1", _cpu(fast), "s", limit)
-        yield _figure(goal, "gap below the best known, mean", below / percent, "%", 0.001)
-        yield _figure(goal, "bound above the best known, mean", above / percent, "%", 0.005)
+        instances = _instances(size, 2)
+        fast = [_solve("priced", inst, settings={"proof": 0}) for inst in instances]
+        percent = (best_known - mean(inst.model.user_part for inst in instances)) / 100.0
+        below, above = best_known - mean(s.objective for s in fast), mean(s.bound or np.inf for s in fast) - best_known
+        yield _at_most(goal, "mean CPU time, bound included, seeds 0 and 1", _mean_cpu_s(fast), "s", limit)
+        yield _at_most(goal, "gap below the best known, mean", below / percent, "%", 0.001)
+        yield _at_most(goal, "bound above the best known, mean", above / percent, "%", 0.005)
 
 
-_VARIED: Sequence[Mapping[str, object]] = (
+_VARIANTS: Sequence[Mapping[str, object]] = (
     {},
     {"B": 1e6, "fs_max": 2e9},
     {"w_t": 0.9},
@@ -120,48 +120,50 @@ _VARIED: Sequence[Mapping[str, object]] = (
 
 def _continuous() -> Iterator[Measured]:
     solved = []
-    for changes in _VARIED:
-        for seed, e in enumerate(_drawn((30, 4), 5, **changes)):
-            drawn = np.random.default_rng(seed).integers(0, 4, 30)
-            solved += [continuous(e.model, assoc) for assoc in (e.model.gucaa(), drawn, e.gain.argmax(axis=1))]
-    certificates = [(found.bound - found.worth) / found.worth for found in solved]
-    residual = max(found.residual for found in solved)
-    yield _figure("G5", "greatest relative KKT residual, 90 associations", residual, "", 1e-8)
-    yield _figure("G5", "greatest relative certificate, 90 associations", max(certificates), "", _PROOF)
+    for changes in _VARIANTS:
+        for seed, inst in enumerate(_instances((30, 4), 5, **changes)):
+            random_assoc = np.random.default_rng(seed).integers(0, 4, 30)
+            solved += [
+                continuous(inst.model, assoc) for assoc in (inst.model.gucaa(), random_assoc, inst.gain.argmax(axis=1))
+            ]
+    certificates = [(result.bound - result.worth) / result.worth for result in solved]
+    residual = max(result.residual for result in solved)
+    yield _at_most("G5", "greatest relative KKT residual, 90 associations", residual, "", 1e-8)
+    yield _at_most("G5", "greatest relative certificate, 90 associations", max(certificates), "", _PROOF_GAP)
     for size, limit in (((30, 4), 0.5e-3), ((1000, 20), 4e-3)):
         for compiled in (False, True)[: 1 + COMPILED]:
             goal, form = f"G5 {size[0]}x{size[1]}", "compiled kernels" if compiled else "array kernels"
             times = []
-            for e in _drawn(size, 5):
-                pairs, assoc = Pairs.of(e.model, compiled=compiled), e.model.gucaa()
-                continuous(e.model, assoc, pairs)  # compiles
-                times.append(median(timed(continuous, e.model, assoc, pairs)[1] for _ in range(40)))
-            yield _figure(goal, f"mean CPU time, {form}, 5 instances", mean(times), "s", limit)
+            for inst in _instances(size, 5):
+                pairs, assoc = Pairs.of(inst.model, compiled=compiled), inst.model.gucaa()
+                continuous(inst.model, assoc, pairs)  # compiles
+                times.append(median(timed(continuous, inst.model, assoc, pairs)[1] for _ in range(40)))
+            yield _at_most(goal, f"mean CPU time, {form}, 5 instances", mean(times), "s", limit)
 
 
 def _daur() -> Iterator[Measured]:
     for size, gap, limit in zip(_SIZES, (0.9, 1.0, 1.2), (0.2, 0.4, 0.8), strict=True):
         goal = f"G6 {size[0]}x{size[1]}"
         _solve("daur", draw(98, {"N": size[0], "M": size[1]}))  # compiles
-        instances = _drawn(size, 10)
-        theirs, best = ([_solve(solver, e) for e in instances] for solver in ("daur", "priced"))
-        yield _figure(goal, "mean gap of daur, 10 instances", mean(_gaps(instances, theirs, best)), "%", gap)
-        yield _figure(goal, "mean CPU time of daur, compiled before", _cpu(theirs), "s", limit)
+        instances = _instances(size, 10)
+        daur, best = ([_solve(solver, inst) for inst in instances] for solver in ("daur", "priced"))
+        yield _at_most(goal, "mean gap of daur, 10 instances", mean(_gaps(instances, daur, best)), "%", gap)
+        yield _at_most(goal, "mean CPU time of daur, compiled before", _mean_cpu_s(daur), "s", limit)
     instance = draw(0)
     full = [_solve("daur", instance, settings={"lift": "full"}) for _ in range(2)][1]
-    apart = abs(_relaxed(full) / _relaxed(_solve("daur", instance)) - 1.0)
-    yield _figure("G6 10x2 full", "CPU time with the rank penalty, compiled before", full.cpu_s, "s", 1.5)
-    yield _figure("G6 10x2 full", "relaxed value against the blocks', relative", apart, "", 1e-6)
+    deviation = abs(_relaxed_value(full) / _relaxed_value(_solve("daur", instance)) - 1.0)
+    yield _at_most("G6 10x2 full", "CPU time with the rank penalty, compiled before", full.cpu_s, "s", 1.5)
+    yield _at_most("G6 10x2 full", "relaxed value against the blocks', relative", deviation, "", 1e-6)
     larger = _solve("aauco", draw(0, {"N": 20, "M": 3}), settings={"lift": "full", "rank": "drop"})
-    yield _figure("G6 20x3 full", "CPU time of the relaxation with Clarabel", larger.cpu_s, "s", 15.0)
-    held, asked = 0, len(_SIZES) * len(_OPTIONS)
-    for size, options in product(_SIZES, _OPTIONS):
-        (instance,) = _drawn(size, 1)
-        held += _solve("daur", instance, settings={"outer": 1, **options}).objective is not None
-    yield _least("G6", f"option sets of {asked} that pass the audit at three sizes", held, "runs", asked)
+    yield _at_most("G6 20x3 full", "CPU time of the relaxation with Clarabel", larger.cpu_s, "s", 15.0)
+    passed, total = 0, len(_SIZES) * len(_DAUR_OPTIONS)
+    for size, options in product(_SIZES, _DAUR_OPTIONS):
+        (instance,) = _instances(size, 1)
+        passed += _solve("daur", instance, settings={"outer": 1, **options}).objective is not None
+    yield _at_least("G6", f"option sets of {total} that pass the audit at three sizes", passed, "runs", total)
 
 
-_OPTIONS: Sequence[Mapping[str, object]] = (
+_DAUR_OPTIONS: Sequence[Mapping[str, object]] = (
     *(
         {"rounding": how, "rank": rank}
         for how in ("hungarian", "random", "secondary", "rank1", "greedy")
@@ -173,7 +175,7 @@ _OPTIONS: Sequence[Mapping[str, object]] = (
 )
 
 
-def _relaxed(solution: Any) -> float:
+def _relaxed_value(solution: Any) -> float:
     """The value of the first relaxation, without the penalty."""
     return float(solution.info["steps"][0]["relaxed"][0])
 
@@ -187,9 +189,9 @@ _REFERENCE = (
 
 
 def _baselines() -> Iterator[Measured]:
-    furthest = max(
+    deviation = max(
         abs(_solve(solver, draw(seed, settings)).objective - value) / value
         for seed, settings, values in _REFERENCE
         for solver, value in zip(("rucaa", "gucaa", "gucro"), values, strict=True)
     )
-    yield _figure("G7", "furthest baseline from its known value, relative", furthest, "", 1e-8)
+    yield _at_most("G7", "furthest baseline from its known value, relative", deviation, "", 1e-8)

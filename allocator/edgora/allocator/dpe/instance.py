@@ -26,7 +26,7 @@ MAX_PAIRS = 1_000_000
 """Limit on N * M. A larger instance is refused, so that it cannot exhaust memory."""
 
 
-_THERMAL = 10.0**-20.4
+_THERMAL_NOISE = 10.0**-20.4
 """The thermal noise density, -174 dBm/Hz, in W/Hz."""
 
 _FIELDS: Mapping[str, Field] = {
@@ -44,7 +44,7 @@ _FIELDS: Mapping[str, Field] = {
     "eta_b": Field("M", 1e-9, 1e12, default=737.5),
     "kappa_s": Field("M", 1e-60, 1e3, zero=True, default=1e-29),
     "t_chain": Field("M", 1e-12, 1e12, zero=True, default=0.0),
-    "N0": Field("", 1e-40, 1e3, default=_THERMAL),
+    "N0": Field("", 1e-40, 1e3, default=_THERMAL_NOISE),
     "omega_b": Field("", 1e-9, 1e9, default=1.0),
     "w_t": Field("", 1e-9, 1e9, default=0.5),
     "w_e": Field("", 1e-12, 1e9, zero=True, default=0.5),
@@ -57,13 +57,18 @@ _FORMAT = Format("dpe", DrawSettings, _FIELDS)
 
 
 def made(
-    gain: ArrayLike, d: ArrayLike, *, seed: int | None = None, params: DrawSettings | None = None, **given: ArrayLike
+    gain: ArrayLike,
+    d: ArrayLike,
+    *,
+    seed: int | None = None,
+    params: DrawSettings | None = None,
+    **overrides: ArrayLike,
 ) -> Instance:
     """Build an instance from gains (N,M), data sizes (N,) and any other fields of `Instance`. Scalars are broadcast.
 
     Omitted fields get the defaults of dpe.md 2, except `t_chain`, which is 0. Raises Refused with the invalid field.
     """
-    for name in given:
+    for name in overrides:
         if name not in _FIELDS:
             raise Refused(f"{name} is not a field of a dpe instance: use one of {', '.join(_FIELDS)}", field=name)
     try:
@@ -75,17 +80,17 @@ def made(
     if math.prod(shape) > MAX_PAIRS:
         raise Refused(f"gain has {shape[0]} x {shape[1]} entries: must be at most {MAX_PAIRS}", field="gain")
     sizes = dict(zip("NM", shape, strict=True))
-    taken: dict[str, Any] = {}
+    fields: dict[str, Any] = {}
     for name, rule in _FIELDS.items():
-        value = {"gain": gain, "d": d}.get(name, given.get(name, rule.default))
+        value = {"gain": gain, "d": d}.get(name, overrides.get(name, rule.default))
         assert value is not None
-        taken[name] = checked(name, value, rule, sizes, fill=True)
+        fields[name] = checked(name, value, rule, sizes, fill=True)
         if not rule.shape:
-            taken[name] = float(taken[name])
-    if taken["phi_min"] > taken["phi_max"]:
-        detail = f"phi_min is {taken['phi_min']!r}: must be at most phi_max, {taken['phi_max']!r}"
+            fields[name] = float(fields[name])
+    if fields["phi_min"] > fields["phi_max"]:
+        detail = f"phi_min is {fields['phi_min']!r}: must be at most phi_max, {fields['phi_max']!r}"
         raise Refused(detail, field="phi_min")
-    return Instance(seed=seed, params=params or DrawSettings(), **taken)
+    return Instance(seed=seed, params=params or DrawSettings(), **fields)
 
 
 def load(data: bytes) -> Instance:
@@ -103,26 +108,33 @@ def draw(seed: int, settings: Settings | None = None, places: Places | None = No
     With `places`, positions come from real stations and users in a square of side 2 `radius`. The square grows if it
     holds too few of them.
     """
-    s = read_settings(settings or {}, DrawSettings, "dpe draw")
+    params = read_settings(settings or {}, DrawSettings, "dpe draw")
     number("seed", seed, 0, 2**63 - 1)
-    if s.N * s.M > MAX_PAIRS:
-        raise Refused(f"N is {s.N} and M is {s.M}: N * M must be at most {MAX_PAIRS}", field="N")
+    if params.N * params.M > MAX_PAIRS:
+        raise Refused(f"N is {params.N} and M is {params.M}: N * M must be at most {MAX_PAIRS}", field="N")
     rng = np.random.default_rng(seed)
     if places is None:
-        servers, users = uniform_disc(rng, s.M, s.radius), uniform_disc(rng, s.N, s.radius)
+        servers, users = uniform_disc(rng, params.M, params.radius), uniform_disc(rng, params.N, params.radius)
     else:
-        servers, users = places.choose(rng, s.M, s.N, 2.0 * s.radius)
-    fading = RayleighFading().factor(rng, (s.N, s.M))
-    loss = LogDistance(s.pl0, s.pl1, s.d_min)
-    drawn: dict[str, Floats] = {
+        servers, users = places.choose(rng, params.M, params.N, 2.0 * params.radius)
+    fading = RayleighFading().factor(rng, (params.N, params.M))
+    loss = LogDistance(params.pl0, params.pl1, params.d_min)
+    random_fields: dict[str, Floats] = {
         "gain": fading * loss.gain(distances(users, servers)),
-        "d": (s.d_lo + (s.d_hi - s.d_lo) * rng.random(s.N)) * s.kb_bits,
+        "d": (params.d_lo + (params.d_hi - params.d_lo) * rng.random(params.N)) * params.kb_bits,
     }
-    if s.c_mixed:
-        drawn["c_u"] = s.c * rng.random(s.N)
-        drawn["c_s"] = s.c * rng.random((s.N, s.M))
-    verify = 0.0 if s.M == 1 else s.block_bits / s.wire + s.verify_cycles / s.fs_max  # all servers are alike
-    constant = {name: getattr(s, name) for name in _FIELDS if hasattr(s, name)}
-    constant |= {"c_u": s.c, "c_s": s.c, "t_chain": verify, "N0": 10.0 ** ((s.n0_dbm_hz - 30.0) / 10.0)}
-    values: dict[str, ArrayLike] = {**constant, **drawn}
-    return made(values.pop("gain"), values.pop("d"), seed=seed, params=s, **values)
+    if params.c_mixed:
+        random_fields["c_u"] = params.c * rng.random(params.N)
+        random_fields["c_s"] = params.c * rng.random((params.N, params.M))
+    t_chain = (
+        0.0 if params.M == 1 else params.block_bits / params.wire + params.verify_cycles / params.fs_max
+    )  # all servers are alike
+    fixed_fields = {name: getattr(params, name) for name in _FIELDS if hasattr(params, name)}
+    fixed_fields |= {
+        "c_u": params.c,
+        "c_s": params.c,
+        "t_chain": t_chain,
+        "N0": 10.0 ** ((params.n0_dbm_hz - 30.0) / 10.0),
+    }
+    values: dict[str, ArrayLike] = {**fixed_fields, **random_fields}
+    return made(values.pop("gain"), values.pop("d"), seed=seed, params=params, **values)

@@ -39,7 +39,7 @@ _MAX_STEP = 0.4
 
 log mu may decrease by up to 3, because the multiplier of a slack CPU budget must approach 0.
 """
-_TIGHT = 1e-11
+_TANGENT_TOLERANCE = 1e-11
 """A tangent bound is tight enough if it exceeds the surplus by at most this fraction of a pair's mean value."""
 
 
@@ -65,16 +65,16 @@ class Market:
 
     def __init__(self, pairs: Pairs) -> None:
         self.pairs, self.newton = pairs, kernels(pairs)
-        share = max(pairs.N / pairs.M, 1.0)
+        sharers = max(pairs.N / pairs.M, 1.0)
         self.server = np.tile(np.arange(pairs.M), pairs.N)
         budgets = pairs.budgets[:, self.server]
         root = np.sqrt(pairs.rows[ETA])
-        clocks = np.minimum(root / root.sum(axis=0) * budgets[1] / share, 0.97 * pairs.rows[G_STAR])
-        self.points = np.vstack((log_snr_at(budgets[0] / share, pairs.rows), clocks))
+        clocks = np.minimum(root / root.sum(axis=0) * budgets[1] / sharers, 0.97 * pairs.rows[G_STAR])
+        self.points = np.vstack((log_snr_at(budgets[0] / sharers, pairs.rows), clocks))
         self.prices = np.zeros((2, pairs.M))
         self.look()
         gain = self.seen[GAIN_B : GAIN_2 + 1].reshape(3, pairs.N, pairs.M).mean(axis=1)
-        self.prices = np.maximum(np.array((gain[0], gain[1] + gain[2])) * share / pairs.budgets, 1e-300)
+        self.prices = np.maximum(np.array((gain[0], gain[1] + gain[2])) * sharers / pairs.budgets, 1e-300)
         self.scale = float(self.seen[WORTH].mean())
 
     def look(self) -> Look:
@@ -96,33 +96,33 @@ class Market:
         A pair whose bound comes within `margin` of its user's best surplus takes further Newton steps at fixed
         multipliers, until the bound is tight up to rounding error. Each pair keeps its smallest bound.
         """
-        pairs, priced = self.pairs, self.look()
-        least = np.repeat(priced.surplus.max(axis=1), pairs.M) - margin
-        columns, rows, points, seen = np.arange(len(least)), pairs.rows, self.points, self.seen
-        upper = np.full(len(least), np.inf)
-        reach, course, still = np.ones(len(least)), np.zeros(len(least)), np.zeros(len(least))
+        pairs, current = self.pairs, self.look()
+        threshold = np.repeat(current.surplus.max(axis=1), pairs.M) - margin
+        columns, rows, points, probed = np.arange(len(threshold)), pairs.rows, self.points, self.seen
+        upper = np.full(len(threshold), np.inf)
+        reach, course, no_step = np.ones(len(threshold)), np.zeros(len(threshold)), np.zeros(len(threshold))
         for step in range(60):
             lam, mu = self.prices[:, self.server[columns]]
-            upper[columns] = np.fmin(upper[columns], self._tangents(columns, points, seen))
-            surplus = seen[WORTH] - lam * seen[TAKEN_B] - mu * seen[TAKEN_F]
+            upper[columns] = np.fmin(upper[columns], self._tangent_bounds(columns, points, probed))
+            surplus = probed[WORTH] - lam * probed[TAKEN_B] - mu * probed[TAKEN_F]
             loose = np.flatnonzero(
-                (upper[columns] > least[columns]) & ~(upper[columns] - surplus <= _TIGHT * self.scale)
+                (upper[columns] > threshold[columns]) & ~(upper[columns] - surplus <= _TANGENT_TOLERANCE * self.scale)
             )
             if not len(loose):
                 break
             columns, reach, course, lam, mu = columns[loose], reach[loose], course[loose], lam[loose], mu[loose]
-            rows, points, seen = (table.take(loose, axis=1) for table in (rows, points, seen))
-            self.newton.advance(rows, seen, points, still[columns], still[columns], reach, course, step >= 10)
-            seen = self.newton.probe(rows, pairs.w_t, points, lam, mu)
+            rows, points, probed = (table.take(loose, axis=1) for table in (rows, points, probed))
+            self.newton.advance(rows, probed, points, no_step[columns], no_step[columns], reach, course, step >= 10)
+            probed = self.newton.probe(rows, pairs.w_t, points, lam, mu)
         table = upper.reshape(pairs.N, pairs.M)
-        return table, priced.resources + float(table.max(axis=1).sum())
+        return table, current.resources + float(table.max(axis=1).sum())
 
-    def _tangents(self, columns: Ints, points: Floats, seen: Floats) -> Floats:
+    def _tangent_bounds(self, columns: Ints, points: Floats, probed: Floats) -> Floats:
         """Bound U for the pairs in `columns`: maximise the surplus of V's tangent within the server's budgets."""
-        gains = seen[GAIN_B : GAIN_2 + 1]
+        gains = probed[GAIN_B : GAIN_2 + 1]
         (lam, mu), (B, F) = self.prices[:, self.server[columns]], self.pairs.budgets[:, self.server[columns]]
         clocks = np.minimum(F, self.pairs.rows[G_STAR, columns])
-        upper = seen[WORTH] - gains.sum(axis=0) + B * np.maximum(gains[0] / seen[TAKEN_B] - lam, 0.0)
+        upper = probed[WORTH] - gains.sum(axis=0) + B * np.maximum(gains[0] / probed[TAKEN_B] - lam, 0.0)
         upper += (clocks * np.maximum(gains[1:] / points[1:] - mu, 0.0)).sum(axis=0)
         return np.where(np.isfinite(upper), upper, np.inf)
 
@@ -130,43 +130,43 @@ class Market:
 @np.errstate(all="ignore")  # the multiplier of a slack budget tends to 0
 def descend(market: Market, over: Callable[[], bool] = bool) -> list[float]:
     """Minimise D over the multipliers, or stop early if `over` returns True. Return the estimate of D at every step."""
-    looks: list[float] = []
+    estimates: list[float] = []
     stride, M = _MAX_STEP, market.pairs.M
     for heat in _TEMPERATURES:
-        last = np.inf
+        previous = np.inf
         for _ in range(_STEPS_PER_STAGE):
-            if looks and over():
-                return looks
-            priced = market.look()
-            looks.append(priced.bound)
-            value, gradient, step = _smoothed_dual(market, priced, heat * market.scale)
-            stride, last = 0.5 * stride if value > last * (1.0 + 1e-6) else min(_MAX_STEP, 1.2 * stride), value
+            if estimates and over():
+                return estimates
+            current = market.look()
+            estimates.append(current.bound)
+            value, gradient, step = _smoothed_dual(market, current, heat * market.scale)
+            stride, previous = 0.5 * stride if value > previous * (1.0 + 1e-6) else min(_MAX_STEP, 1.2 * stride), value
             step *= min(1.0, stride / max(float(np.abs(step[:M]).max()), float(step.max()), 1e-9))
             market.move(market.prices * np.expm1(step.reshape(2, M)))
             if float(np.linalg.norm(gradient)) < _GRADIENT_TOLERANCE * value:
                 break
-    return looks
+    return estimates
 
 
-def _smoothed_dual(market: Market, priced: Look, heat: float) -> tuple[float, Floats, Floats]:
+def _smoothed_dual(market: Market, current: Look, heat: float) -> tuple[float, Floats, Floats]:
     """Return the smoothed D, its gradient in the logarithms of the multipliers (2 M,), and the Newton step."""
-    best = priced.surplus.max(axis=1, keepdims=True)
-    split = np.exp((priced.surplus - best) / heat)  # each user's softmax weights over the servers
+    best = current.surplus.max(axis=1, keepdims=True)
+    split = np.exp((current.surplus - best) / heat)  # each user's softmax weights over the servers
     split[split < 1e-12] = 0.0  # products of smaller numbers are subnormal, and slow
     total = split.sum(axis=1, keepdims=True)
     split /= total
-    value = priced.resources + float(best.sum() + heat * np.log(total).sum())
+    value = current.resources + float(best.sum() + heat * np.log(total).sum())
     M, (lam, mu) = market.pairs.M, market.prices
     b, f, h_bb, h_bf, h_ff = market.seen[:5].reshape(5, *split.shape)
     b, f = b * lam, f * mu
-    taken = np.concatenate((split * b, split * f), axis=1)
-    gradient = (market.prices * market.pairs.budgets).ravel() - taken.sum(axis=0)
-    hessian = np.einsum("ni,nj->ij", taken, taken) / -heat
-    each, both = np.arange(M), np.arange(2 * M)
-    hessian[each, each] += (split * (b * b / heat + h_bb * (lam * lam))).sum(axis=0)
+    usage = np.concatenate((split * b, split * f), axis=1)
+    gradient = (market.prices * market.pairs.budgets).ravel() - usage.sum(axis=0)
+    hessian = np.einsum("ni,nj->ij", usage, usage) / -heat
+    servers, diagonal = np.arange(M), np.arange(2 * M)
+    hessian[servers, servers] += (split * (b * b / heat + h_bb * (lam * lam))).sum(axis=0)
     cross = (split * (b * f / heat + h_bf * (lam * mu))).sum(axis=0)
-    hessian[each, each + M] += cross
-    hessian[each + M, each] += cross
-    hessian[each + M, each + M] += (split * (f * f / heat + h_ff * (mu * mu))).sum(axis=0)
-    hessian[both, both] += np.maximum(gradient, 0.0) + 1e-12 * np.trace(hessian)
+    hessian[servers, servers + M] += cross
+    hessian[servers + M, servers] += cross
+    hessian[servers + M, servers + M] += (split * (f * f / heat + h_ff * (mu * mu))).sum(axis=0)
+    hessian[diagonal, diagonal] += np.maximum(gradient, 0.0) + 1e-12 * np.trace(hessian)
     return value, gradient, np.maximum(np.linalg.solve(hessian, -gradient), -3.0)

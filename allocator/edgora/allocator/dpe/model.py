@@ -218,8 +218,8 @@ class Model:
     @cached_property
     def best_fu(self) -> Floats:
         """Each user's optimal CPU frequency, min(fu_max, (w_t / (2 w_e kappa_u))^(1/3)), cycle/s (N,) (F1)."""
-        e = self.instance
-        return np.minimum(e.fu_max, _best_clock(e.w_t, e.w_e, e.kappa_u))
+        inst = self.instance
+        return np.minimum(inst.fu_max, _best_clock(inst.w_t, inst.w_e, inst.kappa_u))
 
     @cached_property
     def user_part(self) -> float:
@@ -229,14 +229,14 @@ class Model:
     @cached_property
     def g_star(self) -> Floats:
         """g*, the server CPU frequency that minimises the cost per cycle, cycle/s (M,) (F6); inf if energy is free."""
-        e = self.instance
-        return _best_clock(e.w_t, e.w_e, e.kappa_s)
+        inst = self.instance
+        return _best_clock(inst.w_t, inst.w_e, inst.kappa_s)
 
     @cached_property
     def gamma0(self) -> Floats:
         """The CPU split gamma that minimises delay alone (M,) (F6)."""
-        e = self.instance
-        processing, block = np.sqrt(e.eta_s), np.sqrt(e.omega_b * e.eta_b)
+        inst = self.instance
+        processing, block = np.sqrt(inst.eta_s), np.sqrt(inst.omega_b * inst.eta_b)
         split: Floats = processing / (processing + block)
         return split
 
@@ -249,8 +249,8 @@ class Model:
 
     def user_terms(self, fu: Floats) -> Floats:
         """Return c_n ratio_u,n at the CPU frequencies `fu` (N,). If a user offloads everything, this is the limit."""
-        e = self.instance
-        return e.c_u / (e.eta_u * (e.w_t / fu + e.w_e * e.kappa_u * fu**2))
+        inst = self.instance
+        return inst.c_u / (inst.eta_u * (inst.w_t / fu + inst.w_e * inst.kappa_u * fu**2))
 
     def rate(self, decision: Decision) -> Floats:
         """Return each user's upload rate by equation (1), bit/s (N,)."""
@@ -259,20 +259,20 @@ class Model:
 
     def terms(self, decision: Decision) -> Terms:
         """Evaluate equations (1)-(13) and both ratios of every user. A user who offloads needs positive resources."""
-        e, x, m = self.instance, decision, decision.assoc
-        offloaded = x.phi * e.d
+        inst, x, m = self.instance, decision, decision.assoc
+        offloaded = x.phi * inst.d
         with np.errstate(all="ignore"):  # an infeasible decision may divide by 0; the audit reports it
-            local, g1, g2 = e.d - offloaded, x.gamma * x.fs, (1.0 - x.gamma) * x.fs
-            processing, block = offloaded * e.eta_s[m], offloaded * e.omega_b * e.eta_b[m]
+            local, g1, g2 = inst.d - offloaded, x.gamma * x.fs, (1.0 - x.gamma) * x.fs
+            processing, block = offloaded * inst.eta_s[m], offloaded * inst.omega_b * inst.eta_b[m]
             rate = self.rate(x)
-            t_up, e_up = local * e.eta_u / x.fu, e.kappa_u * local * e.eta_u * x.fu**2
+            t_up, e_up = local * inst.eta_u / x.fu, inst.kappa_u * local * inst.eta_u * x.fu**2
             t_ut = offloaded / rate
             e_ut = x.p * t_ut
-            t_sp, e_sp = processing / g1, e.kappa_s[m] * processing * g1**2
-            t_sg, e_sg = block / g2, e.kappa_s[m] * block * g2**2
-            cost_u = e.w_t * t_up + e.w_e * e_up
-            cost_s = e.w_t * (t_ut + t_sp + t_sg + e.t_chain[m]) + e.w_e * (e_ut + e_sp + e_sg)
-            server = np.where(offloaded > 0.0, e.c_s[np.arange(e.N), m] * offloaded / cost_s, 0.0)
+            t_sp, e_sp = processing / g1, inst.kappa_s[m] * processing * g1**2
+            t_sg, e_sg = block / g2, inst.kappa_s[m] * block * g2**2
+            cost_u = inst.w_t * t_up + inst.w_e * e_up
+            cost_s = inst.w_t * (t_ut + t_sp + t_sg + inst.t_chain[m]) + inst.w_e * (e_ut + e_sp + e_sg)
+            server = np.where(offloaded > 0.0, inst.c_s[np.arange(inst.N), m] * offloaded / cost_s, 0.0)
             user = self.user_terms(x.fu)
         return Terms(rate, t_up, e_up, t_ut, e_ut, t_sp, e_sp, t_sg, e_sg, cost_u, cost_s, user, server)
 
@@ -287,16 +287,16 @@ class Model:
 
     def audit(self, decision: Decision) -> Audit:
         """Check C3-C10 within `TOLERANCE`; NaN counts as a violation. C1 and C2 always hold by the form of `assoc`."""
-        e, x = self.instance, decision
+        inst, x = self.instance, decision
         slack, violations = audited(
-            ("C3", "phi of user", np.minimum(x.phi - e.phi_min, e.phi_max - x.phi), TOLERANCE),
+            ("C3", "phi of user", np.minimum(x.phi - inst.phi_min, inst.phi_max - x.phi), TOLERANCE),
             ("C4", "gamma of user", np.minimum(x.gamma, 1.0 - x.gamma), None),
             ("C5", "b of user", x.b, None),
-            ("C6", "bandwidth of server", e.B - np.bincount(x.assoc, x.b, e.M), TOLERANCE * e.B),
+            ("C6", "bandwidth of server", inst.B - np.bincount(x.assoc, x.b, inst.M), TOLERANCE * inst.B),
             ("C7", "fs of user", x.fs, None),
-            ("C8", "clock of server", e.fs_max - np.bincount(x.assoc, x.fs, e.M), TOLERANCE * e.fs_max),
-            ("C9", "p of user", capped(x.p, e.p_max), TOLERANCE * e.p_max),
-            ("C10", "fu of user", capped(x.fu, e.fu_max), TOLERANCE * e.fu_max),
+            ("C8", "clock of server", inst.fs_max - np.bincount(x.assoc, x.fs, inst.M), TOLERANCE * inst.fs_max),
+            ("C9", "p of user", capped(x.p, inst.p_max), TOLERANCE * inst.p_max),
+            ("C10", "fu of user", capped(x.fu, inst.fu_max), TOLERANCE * inst.fu_max),
         )
         return Audit(not violations, slack, violations)
 
@@ -307,17 +307,17 @@ class Model:
 
         The users' powers and CPU frequencies are at their caps. `gamma` is a scalar or has one entry per server.
         """
-        e = self.instance
-        crowd = np.bincount(assoc, minlength=e.M)[assoc]
-        split = np.broadcast_to(np.asarray(gamma, dtype=np.float64), (e.M,))[assoc]
+        inst = self.instance
+        sharers = np.bincount(assoc, minlength=inst.M)[assoc]
+        split = np.broadcast_to(np.asarray(gamma, dtype=np.float64), (inst.M,))[assoc]
         return Decision(
             assoc,
-            np.full(e.N, phi),
+            np.full(inst.N, phi),
             split,
-            e.B[assoc] / crowd,
-            e.p_max.copy(),
-            e.fu_max.copy(),
-            e.fs_max[assoc] / crowd,
+            inst.B[assoc] / sharers,
+            inst.p_max.copy(),
+            inst.fu_max.copy(),
+            inst.fs_max[assoc] / sharers,
         )
 
     def gucaa(self) -> Ints:

@@ -70,14 +70,14 @@ U                        the first of nine rows, three for each of ln b, ln g1 a
 """
 ROWS = U + 9
 
-_LEAST_CURVE = 1e-12
+_MIN_CURVATURE = 1e-12
 """A relative floor on a pair's curvature and on a group's response to a multiplier."""
 _TINY = 1e-300
 """Added to denominators, to keep quotients finite for a user with zero value and zero curvature."""
 _ALL = slice(None)
 
 
-def _probed(rows: Any, w_t: float, point: Any, lam: Any, mu: Any, i: Any) -> Any:
+def _probe_pair(rows: Any, w_t: float, point: Any, lam: Any, mu: Any, i: Any) -> Any:
     """Return the rows listed above for the pairs in columns `i`."""
     log_snr, g1, g2 = point[0, i], point[1, i], point[2, i]
     b, air_cost, slope_b, bend_b, sigma = air(log_snr, rows, i)
@@ -85,26 +85,26 @@ def _probed(rows: Any, w_t: float, point: Any, lam: Any, mu: Any, i: Any) -> Any
     energy_1, energy_2 = rows[ETA_S, i] * rows[KAPPA, i] * g1 * g1, rows[ETA_B, i] * rows[KAPPA, i] * g2 * g2
     slope_1, slope_2 = delay_1 - 2.0 * energy_1, delay_2 - 2.0 * energy_2
     total = rows[TAU, i] + air_cost + (delay_1 + energy_1) + (delay_2 + energy_2)
-    worth = rows[C, i] / total
-    q = worth / total  # dV/dK = -q
+    value = rows[C, i] / total
+    q = value / total  # dV/dK = -q
     gain_b, gain_1, gain_2 = q * slope_b, q * slope_1, q * slope_2
     r_b, r_1, r_2 = gain_b - lam * b, gain_1 - mu * g1, gain_2 - mu * g2
     inverse_b = 1.0 / (q * bend_b + gain_b + _TINY)
     inverse_1 = 1.0 / (q * (delay_1 + 4.0 * energy_1) + gain_1 + _TINY)
     inverse_2 = 1.0 / (q * (delay_2 + 4.0 * energy_2) + gain_2 + _TINY)
-    off_1, off_2 = np.abs(r_1) / (q * delay_1 + _TINY), np.abs(r_2) / (q * delay_2 + _TINY)
-    least = (log_snr >= rows[L_MOST, i]) & (r_b < 0.0)
-    if some(least):  # fix these pairs at the minimum bandwidth, and optimise only their CPU frequencies
-        r_b, slope_b, inverse_b = choose(least, 0.0, r_b), choose(least, 0.0, slope_b), choose(least, 0.0, inverse_b)
-        slowest = least & (np.minimum(g1, g2) <= rows[LEAST_CLOCK, i] * (1.0 + 1e-9))
+    err_1, err_2 = np.abs(r_1) / (q * delay_1 + _TINY), np.abs(r_2) / (q * delay_2 + _TINY)
+    floor = (log_snr >= rows[L_MOST, i]) & (r_b < 0.0)
+    if some(floor):  # fix these pairs at the minimum bandwidth, and optimise only their CPU frequencies
+        r_b, slope_b, inverse_b = (choose(floor, 0.0, r_b), choose(floor, 0.0, slope_b), choose(floor, 0.0, inverse_b))
+        slowest = floor & (np.minimum(g1, g2) <= rows[LEAST_CLOCK, i] * (1.0 + 1e-9))
         stay_1, stay_2 = slowest & (r_1 < 0.0), slowest & (r_2 < 0.0)
-        r_1, slope_1, off_1 = choose(stay_1, 0.0, r_1), choose(stay_1, 0.0, slope_1), choose(stay_1, 0.0, off_1)
-        r_2, slope_2, off_2 = choose(stay_2, 0.0, r_2), choose(stay_2, 0.0, slope_2), choose(stay_2, 0.0, off_2)
+        r_1, slope_1, err_1 = (choose(stay_1, 0.0, r_1), choose(stay_1, 0.0, slope_1), choose(stay_1, 0.0, err_1))
+        r_2, slope_2, err_2 = (choose(stay_2, 0.0, r_2), choose(stay_2, 0.0, slope_2), choose(stay_2, 0.0, err_2))
         inverse_1, inverse_2 = choose(stay_1, 0.0, inverse_1), choose(stay_2, 0.0, inverse_2)
-    off = np.maximum(np.abs(r_b) / (gain_b + _TINY), np.maximum(off_1, off_2))
+    residual = np.maximum(np.abs(r_b) / (gain_b + _TINY), np.maximum(err_1, err_2))
     w_b, w_1, w_2 = slope_b * inverse_b, slope_1 * inverse_1, slope_2 * inverse_2
     rank = 2.0 * q / total
-    rank = rank / np.maximum(1.0 - rank * (slope_b * w_b + slope_1 * w_1 + slope_2 * w_2), _LEAST_CURVE)
+    rank = rank / np.maximum(1.0 - rank * (slope_b * w_b + slope_1 * w_1 + slope_2 * w_2), _MIN_CURVATURE)
     s_b, s_g, s_r = b * w_b, g1 * w_1 + g2 * w_2, w_b * r_b + w_1 * r_1 + w_2 * r_2
     w_b, w_1, w_2 = w_b * rank, w_1 * rank, w_2 * rank
     b_0, b_lam, b_mu = r_b * inverse_b + w_b * s_r, b * inverse_b + w_b * s_b, w_b * s_g
@@ -112,44 +112,44 @@ def _probed(rows: Any, w_t: float, point: Any, lam: Any, mu: Any, i: Any) -> Any
     g2_0, g2_lam, g2_mu = r_2 * inverse_2 + w_2 * s_r, w_2 * s_b, g2 * inverse_2 + w_2 * s_g
     sums = (b, g1 + g2, b * b_lam, b * b_mu, g1 * g1_mu + g2 * g2_mu, b * b_0, g1 * g1_0 + g2 * g2_0)
     moves = (b_0, b_lam, b_mu, g1_0, g1_lam, g1_mu, g2_0, g2_lam, g2_mu)
-    return (*sums, worth, gain_b, gain_1, gain_2, off, sigma, *moves)
+    return (*sums, value, gain_b, gain_1, gain_2, residual, sigma, *moves)
 
 
-def _balanced(sums: Any, off: Any, budgets: Any, slack: Any, prices: Any) -> Any:
+def _balance_group(sums: Any, residual: Any, budgets: Any, slack: Any, prices: Any) -> Any:
     """Return the steps of a group's lam and mu, and its largest relative residual.
 
     `slack` is true if the group's CPU budget is not binding, so that mu stays 0.
     """
-    over_b, over_f = sums[0] - budgets[0], sums[1] - budgets[1]
-    t_b, t_f = sums[5] + over_b, sums[6] + over_f
+    excess_b, excess_f = sums[0] - budgets[0], sums[1] - budgets[1]
+    t_b, t_f = sums[5] + excess_b, sums[6] + excess_f
     # The added floor lets a multiplier decrease even if all members are at their lower bounds.
-    h_bb = sums[2] + _LEAST_CURVE * budgets[0] / (prices[0] + _LEAST_CURVE**2)
-    h_ff = sums[4] + _LEAST_CURVE * budgets[1] / (prices[1] + _LEAST_CURVE**2)
+    h_bb = sums[2] + _MIN_CURVATURE * budgets[0] / (prices[0] + _MIN_CURVATURE**2)
+    h_ff = sums[4] + _MIN_CURVATURE * budgets[1] / (prices[1] + _MIN_CURVATURE**2)
     determinant = h_bb * h_ff - sums[3] * sums[3] + _TINY
     dlam, dmu = (t_b * h_ff - t_f * sums[3]) / determinant, (t_f * h_bb - t_b * sums[3]) / determinant
     if some(slack):
-        dlam, dmu, over_f = choose(slack, t_b / h_bb, dlam), choose(slack, 0.0, dmu), choose(slack, 0.0, over_f)
-    off = np.maximum(off, np.maximum(np.abs(over_b) / budgets[0], np.abs(over_f) / budgets[1]))
+        dlam, dmu, excess_f = choose(slack, t_b / h_bb, dlam), choose(slack, 0.0, dmu), choose(slack, 0.0, excess_f)
+    residual = np.maximum(residual, np.maximum(np.abs(excess_b) / budgets[0], np.abs(excess_f) / budgets[1]))
     # A multiplier changes by at most a factor of five per step.
     dlam = np.minimum(np.maximum(dlam, -0.8 * prices[0]), 4.0 * prices[0])
-    return dlam, np.minimum(np.maximum(dmu, -0.8 * prices[1]), 4.0 * prices[1]), off
+    return dlam, np.minimum(np.maximum(dmu, -0.8 * prices[1]), 4.0 * prices[1]), residual
 
 
-def _advanced(
-    rows: Any, seen: Any, point: Any, dlam: Any, dmu: Any, reach: Any, course: Any, damped: bool, i: Any
+def _advance_pair(
+    rows: Any, probed: Any, point: Any, dlam: Any, dmu: Any, reach: Any, course: Any, damped: bool, i: Any
 ) -> Any:
     """Return the next l, g1, g2, `reach` and `course`.
 
     `reach` scales the limit on the step length, and `course` is the previous step of ln g1. With `damped`, `reach`
     shrinks when that step changes sign, and otherwise grows back towards 1.
     """
-    b = seen[U, i] - dlam * seen[U + 1, i] - dmu * seen[U + 2, i]
-    g1 = seen[U + 3, i] - dlam * seen[U + 4, i] - dmu * seen[U + 5, i]
-    g2 = seen[U + 6, i] - dlam * seen[U + 7, i] - dmu * seen[U + 8, i]
+    b = probed[U, i] - dlam * probed[U + 1, i] - dmu * probed[U + 2, i]
+    g1 = probed[U + 3, i] - dlam * probed[U + 4, i] - dmu * probed[U + 5, i]
+    g2 = probed[U + 6, i] - dlam * probed[U + 7, i] - dmu * probed[U + 8, i]
     if damped:
         reach, course = np.minimum(choose(g1 * course < 0.0, 0.4, 1.3) * reach, 1.0), g1
     low, high = -3.0 * reach, 2.0 * reach  # limits on the step of each logarithm
-    log_snr = point[0, i] * np.exp(-seen[SIGMA, i] * np.minimum(np.maximum(b, low), high) / point[0, i])
+    log_snr = point[0, i] * np.exp(-probed[SIGMA, i] * np.minimum(np.maximum(b, low), high) / point[0, i])
     log_snr = np.minimum(np.maximum(log_snr, rows[L_LEAST, i]), rows[L_MOST, i])
     g1 = np.minimum(point[1, i] * np.exp(np.minimum(np.maximum(g1, low), high)), rows[G_STAR, i])
     g2 = np.minimum(point[2, i] * np.exp(np.minimum(np.maximum(g2, low), high)), rows[G_STAR, i])
@@ -162,49 +162,51 @@ def _advanced(
 
 
 def _probe(rows: Floats, w_t: float, point: Floats, lam: Floats, mu: Floats) -> Floats:
-    return np.array(_probed(rows, w_t, point, lam, mu, _ALL))
+    return np.array(_probe_pair(rows, w_t, point, lam, mu, _ALL))
 
 
-def _balance(seen: Floats, start: Ints, budgets: Floats, slack: Bools, prices: Floats) -> Floats:
-    sums, off = np.add.reduceat(seen[SUMS], start, axis=1), np.maximum.reduceat(seen[OFF], start)
-    return np.array(_balanced(sums, off, budgets, slack, prices))
+def _balance(probed: Floats, start: Ints, budgets: Floats, slack: Bools, prices: Floats) -> Floats:
+    sums, residual = np.add.reduceat(probed[SUMS], start, axis=1), np.maximum.reduceat(probed[OFF], start)
+    return np.array(_balance_group(sums, residual, budgets, slack, prices))
 
 
 def _advance(
-    rows: Floats, seen: Floats, point: Floats, dlam: Floats, dmu: Floats, reach: Floats, course: Floats, damped: bool
+    rows: Floats, probed: Floats, point: Floats, dlam: Floats, dmu: Floats, reach: Floats, course: Floats, damped: bool
 ) -> None:
-    point[0], point[1], point[2], reach[:], course[:] = _advanced(
-        rows, seen, point, dlam, dmu, reach, course, damped, _ALL
+    point[0], point[1], point[2], reach[:], course[:] = _advance_pair(
+        rows, probed, point, dlam, dmu, reach, course, damped, _ALL
     )
 
 
 def _probe_each(rows: Floats, w_t: float, point: Floats, lam: Floats, mu: Floats) -> Floats:
-    seen = np.empty((ROWS, point.shape[1]))
+    probed = np.empty((ROWS, point.shape[1]))
     for i in range(point.shape[1]):
-        found = _probed(rows, w_t, point, lam[i], mu[i], i)
+        column = _probe_pair(rows, w_t, point, lam[i], mu[i], i)
         for row in range(ROWS):
-            seen[row, i] = found[row]
-    return seen
+            probed[row, i] = column[row]
+    return probed
 
 
-def _balance_each(seen: Floats, start: Ints, budgets: Floats, slack: Bools, prices: Floats) -> Floats:
-    moved, sums = np.empty((3, len(start))), np.empty(7)
+def _balance_each(probed: Floats, start: Ints, budgets: Floats, slack: Bools, prices: Floats) -> Floats:
+    balanced, sums = np.empty((3, len(start))), np.empty(7)
     for k in range(len(start)):
-        sums[:], off = 0.0, 0.0
-        for i in range(start[k], start[k + 1] if k + 1 < len(start) else seen.shape[1]):
-            off = np.maximum(off, seen[OFF, i])
+        sums[:], residual = 0.0, 0.0
+        for i in range(start[k], start[k + 1] if k + 1 < len(start) else probed.shape[1]):
+            residual = np.maximum(residual, probed[OFF, i])
             for row in range(7):
-                sums[row] += seen[row, i]
-        moved[0, k], moved[1, k], moved[2, k] = _balanced(sums, off, budgets[:, k], slack[k], prices[:, k])
-    return moved
+                sums[row] += probed[row, i]
+        balanced[0, k], balanced[1, k], balanced[2, k] = _balance_group(
+            sums, residual, budgets[:, k], slack[k], prices[:, k]
+        )
+    return balanced
 
 
 def _advance_each(
-    rows: Floats, seen: Floats, point: Floats, dlam: Floats, dmu: Floats, reach: Floats, course: Floats, damped: bool
+    rows: Floats, probed: Floats, point: Floats, dlam: Floats, dmu: Floats, reach: Floats, course: Floats, damped: bool
 ) -> None:
     for i in range(point.shape[1]):
-        point[0, i], point[1, i], point[2, i], reach[i], course[i] = _advanced(
-            rows, seen, point, dlam[i], dmu[i], reach[i], course[i], damped, i
+        point[0, i], point[1, i], point[2, i], reach[i], course[i] = _advance_pair(
+            rows, probed, point, dlam[i], dmu[i], reach[i], course[i], damped, i
         )
 
 
@@ -223,10 +225,10 @@ def loops() -> Kernels:
     # Numba calls the outer functions with types, and compiles the inner ones.
     overload(some)(lambda condition: lambda condition: condition)  # noqa: ARG005
     overload(choose)(lambda condition, one, other: lambda condition, one, other: one if condition else other)  # noqa: ARG005
-    for formula in (pairs.parts, air, _probed, _balanced, _advanced):
+    for formula in (pairs.parts, air, _probe_pair, _balance_group, _advance_pair):
         register_jitable(error_model="numpy")(formula)  # no check for division by zero
     return Kernels(compiled(_probe_each), compiled(_balance_each), compiled(_advance_each))
 
 
-def kernels(of: Pairs) -> Kernels:
-    return loops() if of.compiled else ARRAYS
+def kernels(all_pairs: Pairs) -> Kernels:
+    return loops() if all_pairs.compiled else ARRAYS

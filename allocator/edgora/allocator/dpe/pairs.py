@@ -67,11 +67,11 @@ _HUGE = 1e300
 """A substitute for an infinite CPU frequency that keeps products finite."""
 _MIN_PREFERENCE = 1e-14
 """The minimum preference, as a fraction of the largest. A pair with zero preference would have no unique optimum."""
-_LEAST_B = 1e-13
+_MIN_BANDWIDTH = 1e-13
 """The minimum bandwidth of a pair, as a fraction of its server's."""
-_MOST_B = 4.0
+_MAX_BANDWIDTH = 4.0
 """The maximum bandwidth of a pair, as a multiple of its server's."""
-_LEAST_F = 1e-25
+_MIN_CLOCK = 1e-25
 """The minimum CPU frequency of a pair, as a fraction of its server's. Even at minimum bandwidth, pairs want more."""
 
 # The rows of `Pairs.rows`:
@@ -126,16 +126,23 @@ class Pairs:
 
     @classmethod
     def of(cls, model: Model, *, compiled: bool = False) -> "Pairs":
-        e = model.instance
-        snr_hz, power, shape = model.snr_hz, e.p_max[:, None], (e.N, e.M)
+        inst = model.instance
+        snr_hz, power, shape = model.snr_hz, inst.p_max[:, None], (inst.N, inst.M)
         g_star = np.minimum(model.g_star, _HUGE)
-        if e.w_e > 0.0:
-            free_b, free_a, l_cap = e.w_t / e.w_e * snr_hz, e.w_e * _LN2 / snr_hz, _cap(e.w_t / (e.w_e * e.p_max))
+        if inst.w_e > 0.0:
+            free_b, free_a, l_cap = (
+                inst.w_t / inst.w_e * snr_hz,
+                inst.w_e * _LN2 / snr_hz,
+                _log_snr_cap(inst.w_t / (inst.w_e * inst.p_max)),
+            )
         else:  # energy is free: the power is always at its cap
-            free_b, free_a, l_cap = np.zeros(shape), np.zeros(shape), np.full(e.N, np.inf)
-        preferred = np.maximum(e.c_s, max(_MIN_PREFERENCE * float(e.c_s.max()), 1e-30))
-        tau = e.w_t * e.t_chain / (e.phi_max * e.d)[:, None]
-        cap_a, work = (e.w_t + e.w_e * power) * _LN2, (e.eta_s, e.omega_b * e.eta_b, e.w_e * e.kappa_s)
+            free_b, free_a, l_cap = np.zeros(shape), np.zeros(shape), np.full(inst.N, np.inf)
+        preference = np.maximum(inst.c_s, max(_MIN_PREFERENCE * float(inst.c_s.max()), 1e-30))
+        tau = inst.w_t * inst.t_chain / (inst.phi_max * inst.d)[:, None]
+        cap_a, work = (
+            (inst.w_t + inst.w_e * power) * _LN2,
+            (inst.eta_s, inst.omega_b * inst.eta_b, inst.w_e * inst.kappa_s),
+        )
         rows = (
             snr_hz * power,
             free_b,
@@ -143,18 +150,18 @@ class Pairs:
             free_a,
             l_cap[:, None],
             tau,
-            preferred,
+            preference,
             *work,
             g_star,
-            e.fs_max * _LEAST_F,
+            inst.fs_max * _MIN_CLOCK,
         )
-        table = np.zeros((len(rows) + 2, e.N * e.M))
+        table = np.zeros((len(rows) + 2, inst.N * inst.M))
         for row, values in enumerate(rows):
             table[row] = np.broadcast_to(values, shape).ravel()
-        table[L_LEAST] = log_snr_at(np.tile(e.B * _MOST_B, e.N), table)
-        table[L_MOST] = log_snr_at(np.tile(e.B * _LEAST_B, e.N), table)
-        wanted = (e.c_s / preferred).ravel()
-        return cls(e.N, e.M, table, e.w_t, np.array([e.B, e.fs_max]), g_star, wanted, compiled)
+        table[L_LEAST] = log_snr_at(np.tile(inst.B * _MAX_BANDWIDTH, inst.N), table)
+        table[L_MOST] = log_snr_at(np.tile(inst.B * _MIN_BANDWIDTH, inst.N), table)
+        wanted = (inst.c_s / preference).ravel()
+        return cls(inst.N, inst.M, table, inst.w_t, np.array([inst.B, inst.fs_max]), g_star, wanted, compiled)
 
 
 def some(condition: Any) -> bool:
@@ -211,12 +218,12 @@ def log_snr_at(b: Floats, rows: Floats) -> Floats:
     return log_snr
 
 
-def _cap(ratio: Floats) -> Floats:
+def _log_snr_cap(ratio: Floats) -> Floats:
     """Return l_cap, the positive root of l = (1 - exp(-l))(1 + ratio). Newton's method converges to it from above."""
     log_snr: Floats = 1.0 + ratio
     for _ in range(100):
-        rest = np.exp(-log_snr)
-        step = (log_snr - (1.0 + ratio) * (1.0 - rest)) / (1.0 - (1.0 + ratio) * rest)
+        decay = np.exp(-log_snr)
+        step = (log_snr - (1.0 + ratio) * (1.0 - decay)) / (1.0 - (1.0 + ratio) * decay)
         log_snr = log_snr - np.maximum(step, 0.0)
         if (step <= 1e-15 * log_snr).all():
             break

@@ -47,9 +47,9 @@ class DpePlans:
         """Return each UE's resources. The model has no downlink, so a server's UEs share its power equally."""
         assoc = np.asarray(solution.assoc, dtype=np.int64)
         power = np.array([server.power_w for server in request.servers])
-        there = np.bincount(assoc, minlength=len(power))[assoc]
-        given = {name: np.asarray(getattr(solution, name)) for name in ("phi", "gamma", "b", "fu", "fs")}
-        return Resources(assoc=assoc, pu=np.asarray(solution.p), ps=power[assoc] / there, **given)
+        sharers = np.bincount(assoc, minlength=len(power))[assoc]
+        arrays = {name: np.asarray(getattr(solution, name)) for name in ("phi", "gamma", "b", "fu", "fs")}
+        return Resources(assoc=assoc, pu=np.asarray(solution.p), ps=power[assoc] / sharers, **arrays)
 
     def reached(self, request: PlanRequest, ran: Sequence[TaskMeans]) -> float:
         """Return the DPE that a run achieved: the sum of the local and the offloaded ratio of every UE.
@@ -57,15 +57,15 @@ class DpePlans:
         The blockchain delay is the planned one, because a task's wait for its block is not measured separately.
         """
         costs, eta, total = request.costs, PlanArrays(request).eta, 0.0
-        for one in ran:
-            share, data = one.share, one.user.fuel / eta
-            delay = one.seconds("upload") + one.seconds("run") + share.chain_us / 1e6
-            total += one.phi * data / (costs.w_t * delay + costs.w_e * one.joules("upload", "run"))
-            if "local" in one.ms and one.phi < 1.0:
-                spent = costs.w_t * one.seconds("local") + costs.w_e * one.joules("local")
-                total += (1.0 - one.phi) * data / spent
+        for means in ran:
+            share, data = means.share, means.user.fuel / eta
+            delay = means.seconds("upload") + means.seconds("run") + share.chain_us / 1e6
+            total += means.phi * data / (costs.w_t * delay + costs.w_e * means.joules("upload", "run"))
+            if "local" in means.ms and means.phi < 1.0:
+                local_cost = costs.w_t * means.seconds("local") + costs.w_e * means.joules("local")
+                total += (1.0 - means.phi) * data / local_cost
             else:  # nothing ran locally: use the ratio's limit, which depends only on the UE's CPU
-                watts = one.user.compute_w * (share.local_speed / one.user.clock) ** 3
+                watts = means.user.compute_w * (share.local_speed / means.user.clock) ** 3
                 total += share.local_speed / eta / (costs.w_t + costs.w_e * watts)
         return costs.c * total
 

@@ -30,13 +30,13 @@ from edgora.allocator.solvers import Found, Options, Search, Status
 
 __all__ = ["Book", "Listing", "Priced", "Valued"]
 
-_FAST = 256
+_FAST_ASSOCIATIONS = 256
 """The number of associations after which the fast mode stops."""
 _FIRST_BATCH = 8
 """The number of associations in the first batch."""
 _BATCH = 256
 """The number of associations in each later batch. A Newton step costs hardly more for many than for few."""
-_PROOF = 1e-9
+_PROOF_GAP = 1e-9
 """Relative gap at which a value counts as proven."""
 _ROUNDING = 1e-12
 """The relative rounding error of a sum of surpluses. The threshold on the loss is widened by this much."""
@@ -79,24 +79,24 @@ class Listing:
 
     def next(self, most: int, below: float) -> list[tuple[float, Ints]]:
         """Return up to `most` further (loss, association) pairs with a loss under `below`; empty if none is left."""
-        found: list[tuple[float, Ints]] = []
+        batch: list[tuple[float, Ints]] = []
         heap, users, loss = self._heap, self._users, self._loss
-        while heap and len(found) < most and heap[0][0] < below:
-            lost, chosen = heapq.heappop(heap)
+        while heap and len(batch) < most and heap[0][0] < below:
+            total_loss, moves = heapq.heappop(heap)
             assoc = self.base.copy()
-            for at, rank in chosen:
-                assoc[users[at]] = self._servers[users[at]][rank]
-            found.append((lost, assoc))
-            at, rank = chosen[-1] if chosen else (-1, 0)
-            if chosen and rank + 1 < len(loss[users[at]]):
-                more = loss[users[at]][rank + 1] - loss[users[at]][rank]
-                heapq.heappush(heap, (lost + more, (*chosen[:-1], (at, rank + 1))))
-            if at + 1 < len(users):
-                first = loss[users[at + 1]][1]
-                heapq.heappush(heap, (lost + first, (*chosen, (at + 1, 1))))
+            for index, rank in moves:
+                assoc[users[index]] = self._servers[users[index]][rank]
+            batch.append((total_loss, assoc))
+            index, rank = moves[-1] if moves else (-1, 0)
+            if moves and rank + 1 < len(loss[users[index]]):
+                extra = loss[users[index]][rank + 1] - loss[users[index]][rank]
+                heapq.heappush(heap, (total_loss + extra, (*moves[:-1], (index, rank + 1))))
+            if index + 1 < len(users):
+                first = loss[users[index + 1]][1]
+                heapq.heappush(heap, (total_loss + first, (*moves, (index + 1, 1))))
                 if rank == 1:
-                    heapq.heappush(heap, (lost + first - loss[users[at]][1], (*chosen[:-1], (at + 1, 1))))
-        return found
+                    heapq.heappush(heap, (total_loss + first - loss[users[index]][1], (*moves[:-1], (index + 1, 1))))
+        return batch
 
 
 class _Group(NamedTuple):
@@ -116,27 +116,27 @@ class Book:
     def __init__(self, pairs: Pairs, points: Floats) -> None:
         """`points` (3, N M) holds the start of Newton's method for every pair."""
         self.pairs, self._points = pairs, points
-        self._known: dict[tuple[int, bytes], _Group] = {}
+        self._optima: dict[tuple[int, bytes], _Group] = {}
         """The key is the server and the bytes of the array of its users."""
 
     @property
     def groups(self) -> int:
         """How many groups were solved so far."""
-        return len(self._known)
+        return len(self._optima)
 
     def value(self, asked: Sequence[Ints]) -> list[Valued]:
         """The optimum of each of these associations; new groups are solved together."""
         keys = [self._keys(assoc) for assoc in asked]
         self._solve([key for row in keys for key in row])
-        valued = []
+        optima = []
         for assoc, row in zip(asked, keys, strict=True):
-            groups = [self._known[key] for key in row]
-            valued.append(Valued(assoc, sum(g.worth for g in groups), sum(g.bound for g in groups)))
-        return valued
+            groups = [self._optima[key] for key in row]
+            optima.append(Valued(assoc, sum(g.worth for g in groups), sum(g.bound for g in groups)))
+        return optima
 
     def decision(self, model: Model, assoc: Ints) -> tuple[Decision, float]:
         """Return the decision and the largest KKT residual of an association that `value` has solved."""
-        groups = [self._known[key] for key in self._keys(assoc)]
+        groups = [self._optima[key] for key in self._keys(assoc)]
         columns, b = np.concatenate([g.columns for g in groups]), np.concatenate([g.b for g in groups])
         point = np.concatenate([g.point for g in groups], axis=1)
         return decision(model, columns, b, point), max(g.residual for g in groups)
@@ -146,17 +146,17 @@ class Book:
         return [(m, np.flatnonzero(assoc == m).tobytes()) for m in np.unique(assoc).tolist()]
 
     def _solve(self, keys: Sequence[tuple[int, bytes]]) -> None:
-        new = [key for key in dict.fromkeys(keys) if key not in self._known]
+        new = [key for key in dict.fromkeys(keys) if key not in self._optima]
         if not new:
             return
         members = [np.frombuffer(users, dtype=np.int64) * self.pairs.M + server for server, users in new]
         ends = np.cumsum([len(group) for group in members])
         columns, start = np.concatenate(members), np.concatenate(([0], ends[:-1]))
         groups = Groups(columns, start, np.array([server for server, _ in new]))
-        found = solve_groups(self.pairs, groups, self._points.take(columns, axis=1))
-        optima = zip(found.worth.tolist(), found.bound.tolist(), found.residual.tolist(), strict=True)
+        solved = solve_groups(self.pairs, groups, self._points.take(columns, axis=1))
+        optima = zip(solved.worth.tolist(), solved.bound.tolist(), solved.residual.tolist(), strict=True)
         for key, group, optimum, first, last in zip(new, members, optima, start, ends, strict=True):
-            self._known[key] = _Group(*optimum, group, found.b[first:last], found.point[:, first:last])
+            self._optima[key] = _Group(*optimum, group, solved.b[first:last], solved.point[:, first:last])
 
 
 @dataclass(slots=True)
@@ -174,15 +174,15 @@ class _Run:
     curve: list[list[float]] = field(default_factory=list)
     """One entry per batch: the number of associations so far, the objective and the bound."""
 
-    def look(self, listing: Listing, total: float, most: int) -> Status:
-        """Solve associations by increasing loss until none is left, `most` are done, or time runs out.
+    def look(self, listing: Listing, dual_bound: float, limit: int) -> Status:
+        """Solve associations by increasing loss until none is left, `limit` are done, or time runs out.
 
-        `total` is the dual bound D.
+        `dual_bound` is the dual bound D.
         """
         certified, size = -np.inf, _FIRST_BATCH
         while True:
-            below = total - self.worth + _ROUNDING * abs(total)
-            batch = listing.next(min(size, most - self.listed), below)
+            max_loss = dual_bound - self.worth + _ROUNDING * abs(dual_bound)
+            batch = listing.next(min(size, limit - self.listed), max_loss)
             if not batch:
                 self.bound = min(self.bound, max(certified, self.worth))
                 return "optimal"
@@ -192,13 +192,13 @@ class _Run:
                 if worth > self.worth:
                     self.best, self.worth = assoc, worth
             self.listed += len(batch)
-            self.bound = min(self.bound, max(certified, total - batch[-1][0]))
+            self.bound = min(self.bound, max(certified, dual_bound - batch[-1][0]))
             self.curve.append([self.listed, self.model.user_part + self.worth, self.model.user_part + self.bound])
             if self.worth > before:
                 self.search.keep(self.found("interrupted"), self.model.user_part + self.worth)
             if self.search.over():
                 return self.search.status()
-            if self.listed >= most:
+            if self.listed >= limit:
                 return "done"
             size = _BATCH
 
@@ -221,19 +221,19 @@ class Priced(Options, frozen=True):
         pairs = Pairs.of(model, compiled=bool(self.compiled))
         market = Market(pairs)
         descent = descend(market, search.over)
-        priced = market.look()
+        evaluation = market.look()
         book = Book(pairs, market.points)
-        ((first, worth, _),) = book.value([priced.surplus.argmax(axis=1)])
+        ((first, worth, _),) = book.value([evaluation.surplus.argmax(axis=1)])
         run = _Run(model, search, book, first, worth)
         search.keep(run.found("interrupted"), model.user_part + run.worth)
-        upper, total = market.certified(priced.bound - worth)
+        upper, dual_bound = market.certified(evaluation.bound - worth)
         listing = Listing(upper)
-        run.bound = total
-        status = run.look(listing, total, self.associations if self.proof else _FAST)
-        proven = run.bound - run.worth <= _PROOF * (model.user_part + run.worth)
+        run.bound = dual_bound
+        status = run.look(listing, dual_bound, self.associations if self.proof else _FAST_ASSOCIATIONS)
+        proven = run.bound - run.worth <= _PROOF_GAP * (model.user_part + run.worth)
         info: dict[str, object] = {
-            "dual_bound": model.user_part + total,
-            "looks": [model.user_part + d for d in descent],
+            "dual_bound": model.user_part + dual_bound,
+            "looks": [model.user_part + estimate for estimate in descent],
             "associations": run.listed,
             "groups": run.book.groups,
             "curve": run.curve,

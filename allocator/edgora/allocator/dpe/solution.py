@@ -23,9 +23,9 @@ __all__ = ["ARRAYS", "Score", "Solution", "build", "decision", "dump", "load", "
 ARRAYS = ("phi", "gamma", "b", "p", "fu", "fs")
 """The decision's arrays other than `assoc`. `Decision` explains them."""
 
-_CLAIM = 1e-6
+_CLAIM_TOLERANCE = 1e-6
 """Relative tolerance between a claimed and the recomputed number."""
-_PROOF = 1e-9
+_BOUND_TOLERANCE = 1e-9
 """The relative rounding error that is allowed when a bound is compared with an objective value."""
 
 
@@ -58,7 +58,7 @@ def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: floa
     """Audit and evaluate a solver's decision, and return it as a solution."""
     plan: Decision = found.plan
     objective = instance.model.dpe(plan) if instance.model.audit(plan).feasible else None
-    bound, info = checked_bound(found, objective, _PROOF)
+    bound, info = checked_bound(found, objective, _BOUND_TOLERANCE)
     return Solution(
         problem="dpe",
         version=1,
@@ -90,16 +90,16 @@ def score(instance: Instance, solution: Solution) -> Score:
     model, plan = instance.model, decision(solution)
     audit, terms = model.audit(plan), model.terms(plan)
     objective = terms.dpe if audit.feasible else None
-    problems = [*audit.violations, *check_claim("objective", solution.objective, objective, _CLAIM)]
+    problems = [*audit.violations, *check_claim("objective", solution.objective, objective, _CLAIM_TOLERANCE)]
     bound, gap = solution.bound, None
     if bound is not None:
-        known = _quick_objective(instance)
-        reached = known if objective is None else max(known, objective)
-        if bound < reached - _PROOF * abs(reached):
+        quick = _quick_objective(instance)
+        reached = quick if objective is None else max(quick, objective)
+        if bound < reached - _BOUND_TOLERANCE * abs(reached):
             problems.append(f"bound is claimed {format_value(bound)}, but a decision is worth {format_value(reached)}")
         if objective is not None:
-            room = bound - model.user_part
-            gap = (bound - objective) / room if room > 0.0 else 0.0
+            server_bound = bound - model.user_part
+            gap = (bound - objective) / server_bound if server_bound > 0.0 else 0.0
     return Score(
         problem="dpe",
         solver=solution.solver,

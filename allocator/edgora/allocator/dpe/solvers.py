@@ -34,16 +34,16 @@ class Rucaa(Options, frozen=True):
     """
 
     def solve(self, model: Model, search: Search) -> Found:
-        e = model.instance
-        drawn = np.random.default_rng([e.seed or 0, search.seed]).integers(0, e.M, e.N)
-        return Found(_average(model, drawn))
+        inst = model.instance
+        assoc = np.random.default_rng([inst.seed or 0, search.seed]).integers(0, inst.M, inst.N)
+        return Found(_equal_shares(model, assoc))
 
 
 class Gucaa(Options, frozen=True):
     """Assign each user in turn to the server with the fewest users so far. Resources are as in RUCAA."""
 
     def solve(self, model: Model, search: Search) -> Found:  # noqa: ARG002 - needs no seed and no deadline
-        return Found(_average(model, model.gucaa()))
+        return Found(_equal_shares(model, model.gucaa()))
 
 
 class Gucro(Strict, frozen=True):
@@ -78,72 +78,72 @@ class Gucro(Strict, frozen=True):
         return Found(step.decision, status=search.status(), info=info)
 
 
-def _average(model: Model, assoc: Ints) -> Decision:
+def _equal_shares(model: Model, assoc: Ints) -> Decision:
     """Return a decision with equal resource shares and an offloaded share of 1/2, clipped to its range."""
-    e = model.instance
-    return model.average(assoc, float(np.clip(0.5, e.phi_min, e.phi_max)), 0.5)
+    inst = model.instance
+    return model.average(assoc, float(np.clip(0.5, inst.phi_min, inst.phi_max)), 0.5)
 
 
 MOST_USERS = 12
-_CHUNK = 2048
+_CHUNK_GROUPS = 2048
 """The number of groups that are solved between two checks of the deadline."""
 
 
 class Exact(Options, frozen=True):
     def solve(self, model: Model, search: Search) -> Found:
-        e = model.instance
-        if e.N > MOST_USERS:
-            raise Refused(f"N is {e.N}: exact takes at most {MOST_USERS} users; use priced", field="N")
+        inst = model.instance
+        if inst.N > MOST_USERS:
+            raise Refused(f"N is {inst.N}: exact takes at most {MOST_USERS} users; use priced", field="N")
         pairs = Pairs.of(model)
-        first = continuous(model, model.gucaa(), pairs)
-        start = Found(first.decision, status="interrupted")
-        search.keep(start, model.dpe(first.decision))
-        sets = np.arange(1, 1 << e.N)
-        member = (sets[:, None] >> np.arange(e.N)) & 1 == 1
-        worth, loosest = np.zeros((e.M, 1 << e.N)), 0.0
-        for m in range(e.M):
-            for at in range(0, len(sets), _CHUNK):
+        greedy = continuous(model, model.gucaa(), pairs)
+        start = Found(greedy.decision, status="interrupted")
+        search.keep(start, model.dpe(greedy.decision))
+        sets = np.arange(1, 1 << inst.N)
+        member = (sets[:, None] >> np.arange(inst.N)) & 1 == 1
+        values, max_gap = np.zeros((inst.M, 1 << inst.N)), 0.0
+        for m in range(inst.M):
+            for offset in range(0, len(sets), _CHUNK_GROUPS):
                 if search.over():
-                    return Found(first.decision, status=search.status())
-                part, users = np.nonzero(member[at : at + _CHUNK])
-                begin = np.searchsorted(part, np.arange(len(member[at : at + _CHUNK])))
-                solved = solve_groups(pairs, Groups(users * e.M + m, begin, np.full(len(begin), m)))
-                worth[m, at + 1 : at + 1 + len(begin)] = solved.worth
-                loosest = max(loosest, float((solved.bound - solved.worth).max()))
-        best = continuous(model, _partition(worth, e.N), pairs)
-        bound = model.user_part + max(best.bound, best.worth + min(e.M, e.N) * loosest)
-        info = {"groups": int(e.M * len(sets)), "certificate": loosest, "residual": best.residual}
+                    return Found(greedy.decision, status=search.status())
+                group_of, users = np.nonzero(member[offset : offset + _CHUNK_GROUPS])
+                starts = np.searchsorted(group_of, np.arange(len(member[offset : offset + _CHUNK_GROUPS])))
+                solved = solve_groups(pairs, Groups(users * inst.M + m, starts, np.full(len(starts), m)))
+                values[m, offset + 1 : offset + 1 + len(starts)] = solved.worth
+                max_gap = max(max_gap, float((solved.bound - solved.worth).max()))
+        best = continuous(model, _best_partition(values, inst.N), pairs)
+        bound = model.user_part + max(best.bound, best.worth + min(inst.M, inst.N) * max_gap)
+        info = {"groups": int(inst.M * len(sets)), "certificate": max_gap, "residual": best.residual}
         search.keep(Found(best.decision, bound, "optimal", info), model.dpe(best.decision))
         return Found(best.decision, bound, "optimal", info)
 
 
-def _partition(worth: Floats, users: int) -> Ints:
+def _best_partition(set_values: Floats, users: int) -> Ints:
     """Return the best association. worth[m, T] is the value on server m of the set of users with bit mask T."""
-    servers, everyone = len(worth), (1 << users) - 1
-    best, taken = worth[0].copy(), [np.arange(everyone + 1)]
+    servers, everyone = len(set_values), (1 << users) - 1
+    best, choices = set_values[0].copy(), [np.arange(everyone + 1)]
     for m in range(1, servers):
         value, choice = best.copy(), np.zeros(everyone + 1, dtype=np.int64)
-        for here in range(1, everyone + 1):
-            rest = _subsets(everyone & ~here)
-            both = rest | here
-            offered = worth[m, here] + best[rest]
-            better = offered > value[both]
-            value[both[better]], choice[both[better]] = offered[better], here
+        for group in range(1, everyone + 1):
+            rest = _subsets(everyone & ~group)
+            union = rest | group
+            candidate = set_values[m, group] + best[rest]
+            better = candidate > value[union]
+            value[union[better]], choice[union[better]] = candidate[better], group
         best = value
-        taken.append(choice)
-    assoc, left = np.zeros(users, dtype=np.int64), everyone
+        choices.append(choice)
+    assoc, unassigned = np.zeros(users, dtype=np.int64), everyone
     for m in range(servers - 1, -1, -1):
-        here = int(taken[m][left])
-        assoc[(here >> np.arange(users)) & 1 == 1] = m
-        left &= ~here
+        group = int(choices[m][unassigned])
+        assoc[(group >> np.arange(users)) & 1 == 1] = m
+        unassigned &= ~group
     return assoc
 
 
-def _subsets(of: int) -> Ints:
-    """Return all subsets of the bit mask `of`, starting with the empty set."""
-    found = np.zeros(1, dtype=np.int64)
-    while of:
-        lowest = of & -of
-        found = np.concatenate((found, found | lowest))
-        of ^= lowest
-    return found
+def _subsets(mask: int) -> Ints:
+    """Return all subsets of the bit mask `mask`, starting with the empty set."""
+    subsets = np.zeros(1, dtype=np.int64)
+    while mask:
+        lowest_bit = mask & -mask
+        subsets = np.concatenate((subsets, subsets | lowest_bit))
+        mask ^= lowest_bit
+    return subsets

@@ -83,8 +83,8 @@ def ready() -> None:
     if not COMPILED:
         return
     value, ones = np.array([[2.0, 1.0, 1.0], [2.0, 1.0, 0.0]]), np.ones(3, dtype=np.int64)
-    found = priced(Table(value, ones, ones[:2], value > 0.0))
-    core, nu, plan = found.core, found.nu, np.array([0, REJECTED, REJECTED])
+    pricing = priced(Table(value, ones, ones[:2], value > 0.0))
+    core, nu, plan = pricing.core, pricing.nu, np.array([0, REJECTED, REJECTED])
     build(core, nu, np.arange(2))
     RuinRecreate(core, nu, plan, candidates(core, nu, plan, 1.0, 1), 0).run(1, 1.0, _PRICE_NOISE)
     exchanged(core, nu, plan)
@@ -108,11 +108,11 @@ class Anytime:
         self.rounds = self.evaluations = 0
         self._build_s: float | None = None
         """Duration of the last plan construction, in seconds."""
-        self._built: Ints = table.rejected()
+        self._last_built: Ints = table.rejected()
         """The plan that was constructed last, indexed by the tasks of its core problem."""
-        self._priced: Priced | None = None
+        self._pricing: Priced | None = None
         self._improvement: RuinRecreate | None = None
-        self._tight: tuple[Lagrangian, CoreProblem] | None = None
+        self._relaxation: tuple[Lagrangian, CoreProblem] | None = None
         """The Lagrangian relaxation, and its core problem before any pair was eliminated."""
 
     # ---- progress --------------------------------------------------------------------------------------------------
@@ -120,7 +120,7 @@ class Anytime:
     def over(self) -> bool:
         return self.proven or self.budget.over()
 
-    def _plan_s(self) -> float:
+    def _build_reserve_s(self) -> float:
         """Return the seconds that pricing must leave for constructing a plan and running exchanges on it."""
         return (
             _FIRST_BUILD_RESERVE * self.budget.horizon_s
@@ -128,7 +128,7 @@ class Anytime:
             else _NEXT_BUILD_RESERVE * self._build_s
         )
 
-    def _time_to_build(self) -> bool:
+    def _has_time_to_build(self) -> bool:
         """Whether enough time is left to construct another plan."""
         return not self.over() and self.budget.covers(self._build_s or 0.0)
 
@@ -141,8 +141,8 @@ class Anytime:
     @property
     def pairs(self) -> int:
         """The number of pairs that have not been eliminated."""
-        assert self._priced is not None
-        core = self._priced.core if self._tight is None else self._tight[0].core
+        assert self._pricing is not None
+        core = self._pricing.core if self._relaxation is None else self._relaxation[0].core
         return int((core.value > 0.0).sum())
 
     @property
@@ -160,10 +160,10 @@ class Anytime:
 
     def first(self) -> None:
         """Compute dual prices and their bound, and construct the first plan from them."""
-        found = self._price(
-            priced(self.table, self.budget.without(self._plan_s()), _SCARCE_COLD if self.scarce else COLD)
+        pricing = self._adopt_prices(
+            priced(self.table, self.budget.without(self._build_reserve_s()), _SCARCE_COLD if self.scarce else COLD)
         )
-        self._build(found)
+        self._build(pricing)
 
     def cool(self, until: float) -> None:
         """Repeatedly refine the prices at a lower temperature, construct a plan, and improve it by cyclic exchanges.
@@ -171,43 +171,45 @@ class Anytime:
         Does nothing unless exchanges are `worthwhile`. Exchanges hardly change how many tasks of each weight a server
         holds, so each pass constructs a new plan from the better prices.
         """
-        found, took = self._priced, 0.0
-        assert found is not None
-        hot, cold = TEPID if found.sampled else COLD, _COOLING * COLD
-        while worthwhile(found.core) and cold > _COLDEST and self._time_to_build():
+        pricing, last_pass = self._pricing, 0.0
+        assert pricing is not None
+        hot, cold = TEPID if pricing.sampled else COLD, _COOLING * COLD
+        while worthwhile(pricing.core) and cold > _COLDEST and self._has_time_to_build():
             began = self.budget.share()
-            if began + took >= until:
+            if began + last_pass >= until:
                 return
-            found = self._price(colder(self.table, found, hot, cold, self.budget.without(self._plan_s())))
-            if self._time_to_build():
-                self._build(found)
+            pricing = self._adopt_prices(
+                colder(self.table, pricing, hot, cold, self.budget.without(self._build_reserve_s()))
+            )
+            if self._has_time_to_build():
+                self._build(pricing)
             if not self.over():
-                self._offer(found.core, exchanged(found.core, found.nu, self._built, self.budget.cut))
-            hot, cold, took = cold, _COOLING * cold, self.budget.share() - began
+                self._offer_core(pricing.core, exchanged(pricing.core, pricing.nu, self._last_built, self.budget.cut))
+            hot, cold, last_pass = cold, _COOLING * cold, self.budget.share() - began
 
-    def _price(self, found: Priced) -> Priced:
+    def _adopt_prices(self, pricing: Priced) -> Priced:
         """Adopt the prices, and their bound if it is tighter."""
-        self._priced, self.bound = found, min(self.bound, found.bound)
-        return found
+        self._pricing, self.bound = pricing, min(self.bound, pricing.bound)
+        return pricing
 
-    def _build(self, found: Priced) -> None:
+    def _build(self, pricing: Priced) -> None:
         """Construct a plan from the prices and offer it as the incumbent."""
         began = self._search.clock()
-        self._built = build(found.core, found.nu, np.argsort(-found.nu, kind="stable"), self.budget.cut)
-        self._offer(found.core, self._built)
+        self._last_built = build(pricing.core, pricing.nu, np.argsort(-pricing.nu, kind="stable"), self.budget.cut)
+        self._offer_core(pricing.core, self._last_built)
         self._build_s = self._search.clock() - began
 
     def improve(self, until: float) -> None:
         """Run ruin and recreate. The annealing temperature falls geometrically to its final value at `until`."""
-        assert self._priced is not None
-        core = self._priced.core
+        assert self._pricing is not None
+        core = self._pricing.core
         if not len(core.tasks) or self.over():
             return
         if self._improvement is None:
-            plan = self._in_core(core)
+            plan = self._incumbent_in(core)
             cap = core.value.size if core.value.size <= _UNCAPPED_PAIRS else _CANDIDATES_PER_SERVER
-            pairs = candidates(core, self._priced.nu, plan, self._priced.bound - self.worth, cap)
-            self._improvement = RuinRecreate(core, self._priced.nu, plan, pairs, self._search.seed)
+            pairs = candidates(core, self._pricing.nu, plan, self._pricing.bound - self.worth, cap)
+            self._improvement = RuinRecreate(core, self._pricing.nu, plan, pairs, self._search.seed)
         improvement = self._improvement
         scale = self.worth / max(1, int((self.plan != REJECTED).sum()))
         hot, cold = _SMALL_CORE_TEMPERATURES if core.value.size <= _SMALL_CORE_PAIRS else _TEMPERATURES
@@ -215,8 +217,8 @@ class Anytime:
 
         def work(rounds: int) -> bool:
             nonlocal slices
-            cooled = min(1.0, (self.budget.share() - begin) / max(until - begin, 1e-9))
-            improvement.run(rounds, scale * hot * (cold / hot) ** cooled, _PRICE_NOISE)
+            progress = min(1.0, (self.budget.share() - begin) / max(until - begin, 1e-9))
+            improvement.run(rounds, scale * hot * (cold / hot) ** progress, _PRICE_NOISE)
             self.rounds += rounds
             slices += 1
             if slices % _SLICES_PER_OFFER == 0 or improvement.best_worth >= self.bound:
@@ -225,7 +227,7 @@ class Anytime:
 
         def offer() -> None:
             if improvement.best_worth > self.worth * (1.0 + PROOF):
-                self._offer(core, improvement.best)
+                self._offer_core(core, improvement.best)
 
         self.budget.in_slices(until, 1, work)
         offer()
@@ -234,21 +236,21 @@ class Anytime:
         """Minimize the Lagrangian bound, then eliminate the pairs that cannot be in a better plan."""
         if self.over():
             return
-        if self._tight is None:
-            assert self._priced is not None
+        if self._relaxation is None:
+            assert self._pricing is not None
             core = self._whole_core()
             if core is None:
                 return
-            self._tight = Lagrangian(core, self._priced.nu, self.worth, self._priced.bound), core
-        lagrangian, core = self._tight
+            self._relaxation = Lagrangian(core, self._pricing.nu, self.worth, self._pricing.bound), core
+        lagrangian, core = self._relaxation
 
         def work(evaluations: int) -> bool:
             before = lagrangian.evaluations
-            settled = lagrangian.run(evaluations, self.worth)
+            converged = lagrangian.run(evaluations, self.worth)
             self.evaluations += lagrangian.evaluations - before
             self.bounded(lagrangian.bound)
-            trifle = min(_GAP_TOLERANCE * (self.bound - self.worth), _BOUND_TOLERANCE * self.bound)
-            return settled or self.proven or lagrangian.bundle.settled(trifle)
+            tolerance = min(_GAP_TOLERANCE * (self.bound - self.worth), _BOUND_TOLERANCE * self.bound)
+            return converged or self.proven or lagrangian.bundle.settled(tolerance)
 
         self.budget.in_slices(until, _EVALUATION_COST, work)
         if not self.over() and lagrangian.evaluations >= lagrangian.probing:
@@ -258,9 +260,9 @@ class Anytime:
 
     def dive(self) -> None:
         """Round the fractional Lagrangian solution to a plan, and offer that plan as the incumbent."""
-        if self._tight is not None and not self.over():
-            lagrangian, core = self._tight
-            self._offer(core, dive(lagrangian, self.budget.cut))
+        if self._relaxation is not None and not self.over():
+            lagrangian, core = self._relaxation
+            self._offer_core(core, dive(lagrangian, self.budget.cut))
 
     @property
     def selects(self) -> bool:
@@ -270,60 +272,62 @@ class Anytime:
         because enumerating task sets in plain Python is too slow.
         """
         return (
-            self._tight is not None and len(self._tight[1].tasks) <= MOST_TASKS and (COMPILED or not self.budget.timed)
+            self._relaxation is not None
+            and len(self._relaxation[1].tasks) <= MOST_TASKS
+            and (COMPILED or not self.budget.timed)
         )
 
     def select(self, until: float) -> None:
         """Search the plans near the Lagrangian bound, allowing a larger distance from the bound in each pass."""
-        assert self._tight is not None
-        lagrangian, core = self._tight
-        top = lagrangian.at(lagrangian.best_u)[0]
+        assert self._relaxation is not None
+        lagrangian, core = self._relaxation
+        dual_value = lagrangian.at(lagrangian.best_u)[0]
         while not self.over() and self.budget.share() < until:
-            gap = top - self.worth
-            most = min(gap, max(_FIRST_LOSS_LIMIT * gap, _LOSS_LIMIT_GROWTH * (top - self.bound)))
+            gap = dual_value - self.worth
+            max_loss = min(gap, max(_FIRST_LOSS_LIMIT * gap, _LOSS_LIMIT_GROWTH * (dual_value - self.bound)))
             sets = []
-            for tasks, loss in lagrangian.sets(most, _MAX_SETS):
+            for tasks, loss in lagrangian.sets(max_loss, _MAX_SETS):
                 if not len(tasks) or self.budget.cut():
                     return
                 sets.append((tasks, loss))
-            selection = Selection(sets, lagrangian.best_u, most)
+            selection = Selection(sets, lagrangian.best_u, max_loss)
             self.budget.in_slices(until, 1, selection.run)
             plan = selection.plan()
             if plan is not None:
-                self._offer(core, plan)
+                self._offer_core(core, plan)
             if selection.ended:
-                self.bounded(top - selection.least)
+                self.bounded(dual_value - selection.least)
             if not selection.ended or plan is not None:
                 return
 
     def _restrict_improvement(self) -> None:
         """Restrict ruin and recreate to the remaining pairs and those of the incumbent, and restart it from there."""
-        assert self._priced is not None
-        assert self._tight is not None
-        lagrangian, core = self._tight
-        if self._improvement is not None and core is self._priced.core:
-            plan = self._in_core(core)
+        assert self._pricing is not None
+        assert self._relaxation is not None
+        lagrangian, core = self._relaxation
+        if self._improvement is not None and core is self._pricing.core:
+            plan = self._incumbent_in(core)
             self._improvement.restrict(Candidates.of(lagrangian.core.value > 0.0, plan))
             self._improvement.restart(plan)
 
     def reduced(self) -> Table:
         """Return the table with all eliminated pairs marked infeasible."""
-        if self._tight is None:
+        if self._relaxation is None:
             return self.table
-        lagrangian, core = self._tight
+        lagrangian, core = self._relaxation
         feasible = np.zeros_like(self.table.feasible)
         feasible[:, core.tasks] = lagrangian.core.value > 0.0
         return Table(self.table.value, self.table.weight, self.table.room, feasible)
 
     # ---- between core and table ------------------------------------------------------------------------------------
 
-    def _offer(self, core: CoreProblem, plan: Ints) -> None:
+    def _offer_core(self, core: CoreProblem, plan: Ints) -> None:
         """Extend a plan of the core problem to the whole table, fill it up greedily, and offer it as the incumbent."""
-        whole = self.table.rejected()
-        whole[core.tasks] = plan
-        if not self.table.allows(whole):  # real weights can exceed a capacity when summed in another order
-            whole = self.table.without_overload(whole)
-        self.offer(self.table.fill(whole))
+        full_plan = self.table.rejected()
+        full_plan[core.tasks] = plan
+        if not self.table.allows(full_plan):  # real weights can exceed a capacity when summed in another order
+            full_plan = self.table.without_overload(full_plan)
+        self.offer(self.table.fill(full_plan))
 
     def offer(self, plan: Plan) -> None:
         """Make a feasible plan of the whole table the incumbent, if it is better."""
@@ -340,7 +344,7 @@ class Anytime:
         """
         self.bound = max(self.worth, min(self.bound, bound))
 
-    def _in_core(self, core: CoreProblem) -> Ints:
+    def _incumbent_in(self, core: CoreProblem) -> Ints:
         """Return the incumbent restricted to the core's tasks, without pairs that have no positive value there."""
         plan = self.plan[core.tasks].copy()
         tasks = np.flatnonzero(plan != REJECTED)
@@ -349,9 +353,9 @@ class Anytime:
 
     def _whole_core(self) -> CoreProblem | None:
         """Return the core problem plus every other task that a better plan may contain; None if that is too large."""
-        assert self._priced is not None
-        core, outside = self._priced.core, self._priced.outside
-        joining = np.flatnonzero(outside > -(self._priced.bound - self.worth))
+        assert self._pricing is not None
+        core, outside = self._pricing.core, self._pricing.outside
+        joining = np.flatnonzero(outside > -(self._pricing.bound - self.worth))
         if (len(core.tasks) + len(joining)) * self.table.n > _MAX_LAGRANGIAN_PAIRS:
             return None
         if not len(joining):

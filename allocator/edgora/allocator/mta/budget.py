@@ -26,7 +26,7 @@ class Budget:
 
     def __init__(self, search: Search, rounds: int | None) -> None:
         self._search, self._rounds, self._spent = search, rounds, 0
-        self._begun = search.clock()
+        self._began = search.clock()
         self.horizon_s = min(search.left_s(), _HORIZON_S) if search.deadline is None else search.left_s()
         """The whole time budget, in seconds."""
 
@@ -38,7 +38,7 @@ class Budget:
         """Return the fraction of the budget that is spent."""
         if self._rounds is not None:
             return self._spent / self._rounds
-        return min(1.0, (self._search.clock() - self._begun) / max(self.horizon_s, 1e-9))
+        return min(1.0, (self._search.clock() - self._began) / max(self.horizon_s, 1e-9))
 
     def after(self, share: float) -> float:
         """Return the fraction of the whole budget that will be spent after using `share` of what remains."""
@@ -81,9 +81,9 @@ class Budget:
         while self.share() < until and not self.over():
             before = clock()
             done = work(size)
-            took = clock() - before
+            elapsed = clock() - before
             self.spend(size * cost)
             if self.timed:
-                size = max(1, min(2 * size, int(size * slice_s / max(took, 1e-7))))
+                size = max(1, min(2 * size, int(size * slice_s / max(elapsed, 1e-7))))
             if done:
                 return

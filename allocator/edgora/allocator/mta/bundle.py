@@ -156,62 +156,62 @@ def learn(models: Models, total: float, taken: Bools, worth: Floats, u: Floats) 
     """
     state = models.state
     state[_EVALUATIONS] += 1.0
-    fresh = _remember(models, taken, worth)
+    any_new = _add_sets(models, taken, worth)
     if state[_BOUND] == np.inf:
         state[_BOUND] = total
         return False
-    fall, promised = state[_BOUND] - total, state[_BOUND] - state[_MODEL]
-    state[_PREDICTED] = max(0.0, promised)
-    if fall > 0.0:
+    decrease, predicted = state[_BOUND] - total, state[_BOUND] - state[_MODEL]
+    state[_PREDICTED] = max(0.0, predicted)
+    if decrease > 0.0:
         state[_BOUND] = total
         models.centre[:] = u
-    state[_GROWING] = fall > _GOOD_STEP * promised
+    state[_GROWING] = decrease > _GOOD_STEP * predicted
     if state[_GROWING]:
         state[_REACH] *= _STEP_GROWTH
-    elif -fall > promised or not fresh:  # no new set means an inexact step; shorter steps are more accurate
+    elif -decrease > predicted or not any_new:  # no new set means an inexact step; shorter steps are more accurate
         state[_REACH] *= _STEP_SHRINK
-    return promised <= _CONVERGED * state[_BOUND]
+    return predicted <= _CONVERGED * state[_BOUND]
 
 
 @compiled
-def _remember(models: Models, taken: Bools, worth: Floats) -> Any:
+def _add_sets(models: Models, taken: Bools, worth: Floats) -> Any:
     """Add the chosen sets to their groups' models. Return whether any set was new."""
     now, share = int(models.state[_EVALUATIONS]), models.share
-    held, fresh = np.empty(models.sets.shape[2], np.int64), False
+    tasks, any_new = np.empty(models.sets.shape[2], np.int64), False
     for g in range(len(models.known)):
-        found = 0
+        count = 0
         for j in range(taken.shape[1]):
             if taken[g, j]:
-                held[found] = j
-                found += 1
-        place = _find_set(models, g, held[:found])
-        if place >= 0:
-            models.seen[g, place] = now
+                tasks[count] = j
+                count += 1
+        index = _find_set(models, g, tasks[:count])
+        if index >= 0:
+            models.seen[g, index] = now
             continue
-        fresh = True
-        place = models.known[g]
-        if place < share.shape[1]:
+        any_new = True
+        index = models.known[g]
+        if index < share.shape[1]:
             models.known[g] += 1
         else:  # the model is full: evict the least recently chosen set with zero share
-            place = -1
+            index = -1
             for k in range(1, share.shape[1]):
-                if share[g, k] == 0.0 and (place < 0 or models.seen[g, k] < models.seen[g, place]):
-                    place = k
-        if place >= 0:
-            models.sets[g, place, :found] = held[:found]
-            models.size[g, place], models.worth[g, place] = found, worth[g]
-            share[g, place], models.seen[g, place] = 0.0, now
-    return fresh
+                if share[g, k] == 0.0 and (index < 0 or models.seen[g, k] < models.seen[g, index]):
+                    index = k
+        if index >= 0:
+            models.sets[g, index, :count] = tasks[:count]
+            models.size[g, index], models.worth[g, index] = count, worth[g]
+            share[g, index], models.seen[g, index] = 0.0, now
+    return any_new
 
 
 @compiled
-def _find_set(models: Models, g: int, held: Ints) -> Any:
-    """Return the index of the set `held` in the model of group g, or -1."""
+def _find_set(models: Models, g: int, tasks: Ints) -> Any:
+    """Return the index of the set `tasks` in the model of group g, or -1."""
     for k in range(models.known[g]):
-        if models.size[g, k] == len(held):
+        if models.size[g, k] == len(tasks):
             same = True
-            for t in range(len(held)):
-                if models.sets[g, k, t] != held[t]:
+            for t in range(len(tasks)):
+                if models.sets[g, k, t] != tasks[t]:
                     same = False
                     break
             if same:
@@ -220,27 +220,27 @@ def _find_set(models: Models, g: int, held: Ints) -> Any:
 
 
 @compiled
-def _forget(models: Models, out: Bools) -> None:
+def _forget(models: Models, eliminated: Bools) -> None:
     sets, size, worth, share, seen = models.sets, models.size, models.worth, models.share, models.seen
     for g in range(len(models.known)):
-        kept, left = 1, share[g, 0]
+        kept, total_share = 1, share[g, 0]
         for k in range(1, models.known[g]):
-            whole = True
+            intact = True
             for t in range(size[g, k]):
-                if out[g, sets[g, k, t]]:
-                    whole = False
-            if not whole:
+                if eliminated[g, sets[g, k, t]]:
+                    intact = False
+            if not intact:
                 continue
             sets[g, kept] = sets[g, k]
             size[g, kept], worth[g, kept] = size[g, k], worth[g, k]
             share[g, kept], seen[g, kept] = share[g, k], seen[g, k]
-            left += share[g, kept]
+            total_share += share[g, kept]
             kept += 1
         share[g, kept : models.known[g]] = 0.0
         models.known[g] = kept
-        if left > 0.0:
+        if total_share > 0.0:
             for k in range(kept):
-                share[g, k] /= left
+                share[g, k] /= total_share
         else:
             share[g, 0] = 1.0
 
@@ -264,8 +264,8 @@ def propose(models: Models, u: Floats) -> None:
     if state[_BOUND] == np.inf:
         u[:] = models.centre
         return
-    near = _STEP_TOLERANCE * min(state[_PREDICTED], _PREDICTION_CAP * state[_BOUND]) / max(1, len(count))
-    held, differ = np.zeros(len(u)), np.zeros(len(u), np.int64)
+    tolerance = _STEP_TOLERANCE * min(state[_PREDICTED], _PREDICTION_CAP * state[_BOUND]) / max(1, len(count))
+    held, delta = np.zeros(len(u)), np.zeros(len(u), np.int64)
     for g in range(len(count)):
         for k in range(count[g]):
             if share[g, k] > 0.0:
@@ -274,23 +274,23 @@ def propose(models: Models, u: Floats) -> None:
     for j in range(len(u)):
         u[j] = max(0.0, models.centre[j] - state[_REACH] * (1.0 - held[j]))
     for _ in range(_MAX_PASSES):
-        farthest = 0.0
+        max_spread = 0.0
         for g in range(len(count)):
             for _move in range(_MAX_MOVES):
-                best, most, worst, least = 0, -np.inf, 0, np.inf
+                best, best_profit, worst, worst_profit = 0, -np.inf, 0, np.inf
                 for k in range(count[g]):
                     profit = worth[g, k]
                     for t in range(size[g, k]):
                         profit -= u[sets[g, k, t]]
-                    if profit > most:
-                        best, most = k, profit
-                    if share[g, k] > 0.0 and profit < least:
-                        worst, least = k, profit
-                farthest = max(farthest, most - least)
-                if most - least <= near:
+                    if profit > best_profit:
+                        best, best_profit = k, profit
+                    if share[g, k] > 0.0 and profit < worst_profit:
+                        worst, worst_profit = k, profit
+                max_spread = max(max_spread, best_profit - worst_profit)
+                if best_profit - worst_profit <= tolerance:
                     break
-                _move_share(models, g, best, worst, most - least, u, held, differ)
-        if farthest <= near:
+                _move_share(models, g, best, worst, best_profit - worst_profit, u, held, delta)
+        if max_spread <= tolerance:
             break
     # Predict L from the shares. Inexact shares underestimate the models, so they overstate the predicted decrease.
     state[_MODEL] = 0.0
@@ -303,36 +303,36 @@ def propose(models: Models, u: Floats) -> None:
 
 @compiled
 def _move_share(
-    models: Models, g: int, best: int, worst: int, gain: float, u: Floats, held: Floats, differ: Ints
+    models: Models, g: int, best: int, worst: int, gain: float, u: Floats, held: Floats, delta: Ints
 ) -> None:
     """Move share from set `worst` to set `best` of group g, by a line search, and update `u` and `held`.
 
-    `gain` is the profit difference of the two sets. `differ` is scratch space that is all zero before and after.
+    `gain` is the profit difference of the two sets. `delta` is scratch space that is all zero before and after.
     """
     sets, size, share, reach = models.sets[g], models.size[g], models.share[g], models.state[_REACH]
-    apart = 0
+    distance = 0
     for t in range(size[best]):
-        differ[sets[best, t]] = 1
+        delta[sets[best, t]] = 1
     for t in range(size[worst]):
         j = sets[worst, t]
-        differ[j] -= 1
-        apart += differ[j] != 0
+        delta[j] -= 1
+        distance += delta[j] != 0
     for t in range(size[best]):
-        apart += differ[sets[best, t]] != 0
+        distance += delta[sets[best, t]] != 0
     moved = share[worst]
-    if gain < reach * apart * moved:
-        moved = gain / (reach * apart)
+    if gain < reach * distance * moved:
+        moved = gain / (reach * distance)
         share[worst] -= moved
     else:
         share[worst] = 0.0
     share[best] += moved
-    for part in (best, worst):
-        for t in range(size[part]):
-            j = sets[part, t]
-            if differ[j] != 0:
-                held[j] += moved * differ[j]
+    for k in (best, worst):
+        for t in range(size[k]):
+            j = sets[k, t]
+            if delta[j] != 0:
+                held[j] += moved * delta[j]
                 u[j] = max(0.0, models.centre[j] - reach * (1.0 - held[j]))
-                differ[j] = 0
+                delta[j] = 0
 
 
 @compiled

@@ -18,23 +18,23 @@ from edgora.allocator.table import Plan, Table
 __all__ = ["MtaEnv"]
 
 
-class _Tasks(Episode):
+class _TaskEpisode(Episode):
     def __init__(self, table: Table) -> None:
         self._table, self.servers = table, table.n
         self._value = np.where(table.feasible & (table.value > 0.0), table.value, 0.0)
         self._weight, self._left, self._plan = table.weights(), table.room.copy(), table.rejected()
         best = self._value.max(axis=0, initial=0.0)
         self._order = np.argsort(-best, kind="stable")
-        self._best = best[self._order]
-        self._at = 0
+        self._best_value = best[self._order]
+        self._step = 0
 
     @property
     def over(self) -> bool:
-        return self._at >= self._table.m
+        return self._step >= self._table.m
 
     @property
     def _task(self) -> int:
-        return int(self._order[self._at])
+        return int(self._order[self._step])
 
     def figures(self) -> tuple[Floats, Floats]:
         """Return the observation for the current task: features per server, and global features.
@@ -44,18 +44,18 @@ class _Tasks(Episode):
         come, and their demand relative to the free capacity, mapped into 0..1.
         """
         task, fits, room = self._task, self.allowed(), np.maximum(self._table.room, 1e-9)
-        value, weight = self._value[:, task] / (self._best[0] or 1.0), self._weight[:, task] / room
-        each = np.stack((value * fits, weight * fits, self._left / room, fits), axis=1)
-        to_come = self._order[self._at :]
-        demand = self._weight[:, to_come].mean(axis=0).sum() / max(float(self._left.sum()), 1e-9)
-        return each, np.array((len(to_come) / self._table.m, demand / (1.0 + demand)))
+        value, weight = self._value[:, task] / (self._best_value[0] or 1.0), self._weight[:, task] / room
+        per_server = np.stack((value * fits, weight * fits, self._left / room, fits), axis=1)
+        remaining = self._order[self._step :]
+        demand = self._weight[:, remaining].mean(axis=0).sum() / max(float(self._left.sum()), 1e-9)
+        return per_server, np.array((len(remaining) / self._table.m, demand / (1.0 + demand)))
 
     def allowed(self) -> Bools:
         return (self._value[:, self._task] > 0.0) & (self._weight[:, self._task] <= self._left)
 
     def give(self, server: int | None) -> float:
         task = self._task
-        self._at += 1
+        self._step += 1
         if server is None:
             return 0.0
         self._plan[task] = server
@@ -74,5 +74,5 @@ class MtaEnv(AllocationEnv):
     def draw(self, seed: int, settings: dict[str, object]) -> Instance:
         return draw(seed, settings)
 
-    def begin(self, instance: Any) -> _Tasks:
-        return _Tasks(table_of(instance))
+    def begin(self, instance: Any) -> _TaskEpisode:
+        return _TaskEpisode(table_of(instance))

@@ -45,18 +45,18 @@ def exchanged(core: CoreProblem, nu: Floats, plan: Ints, over: Callable[[], bool
 
     `over` is checked before each weight and stops the work early.
     """
-    better, weight = plan.copy(), core.weight[0]
-    left = core.room - np.bincount(better[better >= 0], weights=weight[better >= 0], minlength=len(core.room))
-    shortest = _MIN_GAIN * float(core.value.max(axis=0, initial=0.0).mean())
+    improved, weight = plan.copy(), core.weight[0]
+    left = core.room - np.bincount(improved[improved >= 0], weights=weight[improved >= 0], minlength=len(core.room))
+    min_gain = _MIN_GAIN * float(core.value.max(axis=0, initial=0.0).mean())
     for size in np.unique(weight).tolist():
         if over():
             break
-        _cancel_cycles(core.value, np.flatnonzero(weight == size), size, nu, shortest, better, left)
-    return better
+        _cancel_cycles(core.value, np.flatnonzero(weight == size), size, nu, min_gain, improved, left)
+    return improved
 
 
 @compiled
-def _edges(
+def _update_edges(
     value: Floats, tasks: Ints, size: float, plan: Ints, left: Floats, t: int, cost: Floats, mover: Ints
 ) -> None:
     """Compute the cost of each edge out of node t, and the task that moves along it (-1 for none)."""
@@ -66,76 +66,76 @@ def _edges(
         cost[t, :n] = 0.0  # no task enters: the chain starts at a server that only gives up a task
     elif left[t] >= size:
         cost[t, n] = 0.0
-    here = t if t < n else -1
+    holder = t if t < n else -1
     for k in range(len(tasks)):
         j = tasks[k]
-        if plan[j] != here:
+        if plan[j] != holder:
             continue
-        own = value[t, j] if t < n else 0.0
-        if t < n and own < cost[t, n]:
-            cost[t, n], mover[t, n] = own, j
+        current = value[t, j] if t < n else 0.0
+        if t < n and current < cost[t, n]:
+            cost[t, n], mover[t, n] = current, j
         for u in range(n):
-            if u != t and own - value[u, j] < cost[t, u]:
-                cost[t, u], mover[t, u] = own - value[u, j], j
+            if u != t and current - value[u, j] < cost[t, u]:
+                cost[t, u], mover[t, u] = current - value[u, j], j
 
 
 @compiled
-def _cycle(cost: Floats, dist: Floats, parent: Ints, shortest: float) -> Any:
+def _find_cycle(cost: Floats, dist: Floats, parent: Ints, min_gain: float) -> Any:
     """Run Bellman-Ford from the potentials `dist`. Return a node on a negative cycle in `parent`, or -1.
 
     Each pass relaxes only the edges out of nodes that changed in the previous pass.
     """
     nodes = len(dist)
     parent[:] = -1
-    fresh, after = np.ones(nodes, np.bool_), np.zeros(nodes, np.bool_)
-    seen = np.empty(nodes, np.int64)
+    active, next_active = np.ones(nodes, np.bool_), np.zeros(nodes, np.bool_)
+    visited_from = np.empty(nodes, np.int64)
     for _ in range(nodes + 1):
-        after[:] = False
+        next_active[:] = False
         changed = False
         for t in range(nodes):
-            if fresh[t]:
+            if active[t]:
                 for u in range(nodes):
-                    if dist[t] + cost[t, u] < dist[u] - shortest:
+                    if dist[t] + cost[t, u] < dist[u] - min_gain:
                         dist[u] = dist[t] + cost[t, u]
-                        parent[u], after[u], changed = t, True, True
+                        parent[u], next_active[u], changed = t, True, True
         if not changed:
             return -1
-        fresh[:] = after
-        seen[:] = -1
+        active[:] = next_active
+        visited_from[:] = -1
         for first in range(nodes):
             u = first
-            while u >= 0 and seen[u] < 0:
-                seen[u] = first
+            while u >= 0 and visited_from[u] < 0:
+                visited_from[u] = first
                 u = parent[u]
-            if u >= 0 and seen[u] == first:
+            if u >= 0 and visited_from[u] == first:
                 return u
     return -1
 
 
 @compiled
 def _cancel_cycles(
-    value: Floats, tasks: Ints, size: float, nu: Floats, shortest: float, plan: Ints, left: Floats
+    value: Floats, tasks: Ints, size: float, nu: Floats, min_gain: float, plan: Ints, left: Floats
 ) -> None:
     """Apply negative cycles among `tasks`, which all weigh `size`, until none is left. Updates `plan` and `left`."""
     n = len(left)
     cost, mover = np.empty((n + 1, n + 1)), np.empty((n + 1, n + 1), np.int64)
     for t in range(n + 1):
-        _edges(value, tasks, size, plan, left, t, cost, mover)
-    dist, parent, touched = np.empty(n + 1), np.empty(n + 1, np.int64), np.empty(n + 1, np.int64)
+        _update_edges(value, tasks, size, plan, left, t, cost, mover)
+    dist, parent, cycle = np.empty(n + 1), np.empty(n + 1, np.int64), np.empty(n + 1, np.int64)
     while True:
         dist[:n], dist[n] = -size * nu, 0.0
-        begin = _cycle(cost, dist, parent, shortest)
+        begin = _find_cycle(cost, dist, parent, min_gain)
         if begin < 0:
             return
         count, length, u = 0, 0.0, begin
         while count == 0 or u != begin:
             length += cost[parent[u], u]
-            touched[count] = u
+            cycle[count] = u
             count, u = count + 1, parent[u]
         if length >= 0.0:  # the cycle was only a rounding error
             return
         for k in range(count):
-            u = touched[k]
+            u = cycle[k]
             t = parent[u]
             j = mover[t, u]
             if j >= 0:
@@ -145,4 +145,4 @@ def _cancel_cycles(
                 if u < n:
                     left[u] -= size
         for k in range(count):
-            _edges(value, tasks, size, plan, left, touched[k], cost, mover)
+            _update_edges(value, tasks, size, plan, left, cycle[k], cost, mover)

@@ -28,7 +28,7 @@ from edgora.wire.market import LiveServer, OpenTask, RoundInstance
 
 __all__ = ["live_round", "measure"]
 
-_figure, _least = partial(figure, "mta"), partial(figure, "mta", least=True)
+_at_most, _at_least = partial(figure, "mta"), partial(figure, "mta", least=True)
 
 _DEFAULT_SEEDS = range(24)
 """Seeds of the 20 x 50 instances."""
@@ -39,7 +39,7 @@ _LIMIT_S = 60.0
 
 
 @dataclass
-class _Timed:
+class _TimedRun:
     """The final result and the first plan of one run, each with its CPU seconds, which include building the table."""
 
     table: Table
@@ -59,28 +59,30 @@ class _Timed:
         return 100.0 * (limit - self.table.worth(found.plan)) / limit
 
 
-def _run(solver: Priced | Exact, seed: int, budget_s: float, settings: Settings, table: Table | None = None) -> _Timed:
+def _run(
+    solver: Priced | Exact, seed: int, budget_s: float, settings: Settings, table: Table | None = None
+) -> _TimedRun:
     instance = draw(seed, settings)
     clock = time.process_time
     began = clock()
     search = Search(seed, began + budget_s, clock=clock)
     firsts: list[tuple[Found, float]] = []
 
-    def heard(_worth: float, _bound: float | None) -> None:
+    def on_report(_worth: float, _bound: float | None) -> None:
         if not firsts and search.best is not None:
             firsts.append((search.best, clock() - began))
 
-    search.report = heard
+    search.report = on_report
     table = instance.table if table is None else table
     found = solver.on_table(table, search)
-    return _Timed(table, found, clock() - began, *firsts[0])
+    return _TimedRun(table, found, clock() - began, *firsts[0])
 
 
-def _runs(solver: Priced | Exact, seeds: Iterable[int], budget_s: float, **settings: object) -> list[_Timed]:
+def _runs(solver: Priced | Exact, seeds: Iterable[int], budget_s: float, **settings: object) -> list[_TimedRun]:
     return [_run(solver, seed, budget_s, settings) for seed in seeds]
 
 
-def _mean_gap(runs: Iterable[_Timed]) -> float:
+def _mean_gap(runs: Iterable[_TimedRun]) -> float:
     """Return the mean gap of the runs to their own bounds, in percent."""
     return fmean(run.gap() for run in runs)
 
@@ -92,67 +94,67 @@ def measure(note: Note) -> Iterator[Measured]:
     proofs = _runs(Exact(), _DEFAULT_SEEDS, _LIMIT_S)
     optimum = [run.worth if run.found.status == "optimal" else float(run.found.bound or 0.0) for run in proofs]
     proven = sum(run.found.status == "optimal" for run in proofs)
-    yield _least("15 exact 20x50", "proven, of 24", proven, "instances", 24)
-    yield _figure("15 exact 20x50", "longest CPU time", max(run.cpu_s for run in proofs), "s", 5.0)
-    yield _figure("15 exact 20x50", "median CPU time", median(run.cpu_s for run in proofs), "s", 2.5)
+    yield _at_least("15 exact 20x50", "proven, of 24", proven, "instances", 24)
+    yield _at_most("15 exact 20x50", "longest CPU time", max(run.cpu_s for run in proofs), "s", 5.0)
+    yield _at_most("15 exact 20x50", "median CPU time", median(run.cpu_s for run in proofs), "s", 2.5)
 
     for budget_s, mean, worst in ((0.03, 0.08, 0.30), (0.1, 0.04, 0.25), (1.0, 0.010, 0.10)):
         goal = f"15 priced 20x50, {budget_s * 1000:g} ms"
         note(f"{goal}, 24 instances")
         runs = _runs(Priced(), _DEFAULT_SEEDS, budget_s)
         gaps = [run.gap(best) for best, run in zip(optimum, runs, strict=True)]
-        yield _figure(goal, "mean gap to the optimum", fmean(gaps), "%", mean)
-        yield _figure(goal, "worst gap to the optimum", max(gaps), "%", worst)
+        yield _at_most(goal, "mean gap to the optimum", fmean(gaps), "%", mean)
+        yield _at_most(goal, "worst gap to the optimum", max(gaps), "%", worst)
         if budget_s == 1.0:
-            yield _least(goal, "optimal, of 24", sum(gap < 1e-7 for gap in gaps), "instances", 18)
+            yield _at_least(goal, "optimal, of 24", sum(gap < 1e-7 for gap in gaps), "instances", 18)
         if budget_s == 0.03:
             first = [run.gap(best, first=True) for best, run in zip(optimum, runs, strict=True)]
             goal = "15 priced 20x50, first plan"
-            yield _figure(goal, "median CPU time", median(1000.0 * run.first_s for run in runs), "ms", 4.0)
-            yield _figure(goal, "mean gap to the optimum", fmean(first), "%", 0.45)
+            yield _at_most(goal, "median CPU time", median(1000.0 * run.first_s for run in runs), "ms", 4.0)
+            yield _at_most(goal, "mean gap to the optimum", fmean(first), "%", 0.45)
             learned = sum(solve("mta", "qlearning", draw(seed), seed=seed).objective for seed in _DEFAULT_SEEDS)
             reached, goal = sum(run.worth for run in runs), "15 against the learner"
-            yield _least(goal, "priced at 30 ms over qlearning, mean utilities", reached / learned, "", 1.43)
+            yield _at_least(goal, "priced at 30 ms over qlearning, mean utilities", reached / learned, "", 1.43)
             # The proven optima reach 1.427, so 1.43 is out of reach. The next goal compares with the optima instead.
-            yield _least(goal, "that as a share of what the optima reach", reached / sum(optimum), "", 0.9958)
+            yield _at_least(goal, "that as a share of what the optima reach", reached / sum(optimum), "", 0.9958)
 
     for n, m, budget_s, limit in ((50, 500, 0.1, 0.05), (50, 500, 3.0, 0.015), (200, 2_000, 2.0, 0.08)):
         goal = f"15 priced {n}x{m}, {budget_s:g} s"
         note(f"{goal}, {len(_SEEDS)} instances")
         gap = _mean_gap(_runs(Priced(), _SEEDS, budget_s, n=n, m=m))
-        yield _figure(goal, "mean gap to its own bound", gap, "%", limit)
+        yield _at_most(goal, "mean gap to its own bound", gap, "%", limit)
 
     note("priced 200 x 20,000")
     large = _runs(Priced(), _SEEDS, 1.0, n=200, m=20_000)
-    goal, moment = "15 priced 200x20000", median(run.first_s for run in large)
-    yield _figure(goal, "first plan with a proven bound, median CPU time", moment, "s", 0.3)
+    goal, median_s = "15 priced 200x20000", median(run.first_s for run in large)
+    yield _at_most(goal, "first plan with a proven bound, median CPU time", median_s, "s", 0.3)
     gap = fmean(run.gap(first=True) for run in large)
-    yield _figure(goal, "gap of the first plan to its own bound, mean", gap, "%", 0.05)
+    yield _at_most(goal, "gap of the first plan to its own bound, mean", gap, "%", 0.05)
     roomy = _runs(Priced(), _SEEDS, 6.0, n=200, m=20_000, cap_scale=40.0)
-    goal, moment = "15 priced 200x20000, cap_scale 40", median(run.first_s for run in roomy)
-    yield _figure(f"{goal}, 6 s", "mean gap to its own bound", _mean_gap(roomy), "%", 0.012)
-    yield _figure(goal, "first plan, median CPU time", moment, "s", 2.0)
+    goal, median_s = "15 priced 200x20000, cap_scale 40", median(run.first_s for run in roomy)
+    yield _at_most(f"{goal}, 6 s", "mean gap to its own bound", _mean_gap(roomy), "%", 0.012)
+    yield _at_most(goal, "first plan, median CPU time", median_s, "s", 2.0)
 
     for n, m in ((50, 500), (20, 200)):
         goal = f"15 exact {n}x{m}, 60 s"
         note(f"{goal}, {len(_SEEDS)} instances")
-        yield _figure(goal, "mean gap", _mean_gap(_runs(Exact(), _SEEDS, _LIMIT_S, n=n, m=m)), "%", 0.02)
+        yield _at_most(goal, "mean gap", _mean_gap(_runs(Exact(), _SEEDS, _LIMIT_S, n=n, m=m)), "%", 0.02)
 
     note("qlearning 20 x 50, K = 500")
     goal = "15 qlearning 20x50, K = 500"
-    moment = median(solve("mta", "qlearning", draw(seed), seed=seed).cpu_s for seed in _SEEDS)
-    yield _figure(goal, "median CPU time, compiled", moment, "s", 0.05)
-    yield _figure(goal, "median CPU time, without numba", _printed(_WITHOUT_NUMBA), "s", 0.15)
+    median_s = median(solve("mta", "qlearning", draw(seed), seed=seed).cpu_s for seed in _SEEDS)
+    yield _at_most(goal, "median CPU time, compiled", median_s, "s", 0.05)
+    yield _at_most(goal, "median CPU time, without numba", _run_program(_WITHOUT_NUMBA), "s", 0.15)
 
     note("priced, real draws and live tables, 100 ms")
     gap = _mean_gap(_runs(Priced(), _DEFAULT_SEEDS, 0.1, draw="real"))
-    yield _figure("15 priced real 20x50, 100 ms", "mean gap to its own bound", gap, "%", 0.1)
+    yield _at_most("15 priced real 20x50, 100 ms", "mean gap to its own bound", gap, "%", 0.1)
     gap = _mean_gap(_run(Priced(), seed, 0.1, {}, LiveRound(live_round(seed)).table) for seed in _SEEDS)
-    yield _figure("15 priced live 64x256, 100 ms", "mean gap to its own bound", gap, "%", 0.1)
+    yield _at_most("15 priced live 64x256, 100 ms", "mean gap to its own bound", gap, "%", 0.1)
 
     note("memory at 200 x 20,000")
     what = "greatest resident size of a solving process"
-    yield _figure("15 memory 200x20000", what, _printed(_PEAK_MEMORY), "MiB", 600)
+    yield _at_most("15 memory 200x20000", what, _run_program(_PEAK_MEMORY), "MiB", 600)
 
 
 def live_round(seed: int, servers: int = 64, tasks: int = 256) -> RoundInstance:
@@ -172,7 +174,7 @@ def live_round(seed: int, servers: int = 64, tasks: int = 256) -> RoundInstance:
         )
         for i in range(servers)
     )
-    opened = tuple(
+    open_tasks = tuple(
         OpenTask(
             offer_id=j.to_bytes(32, "big"),
             ue=bytes(20),
@@ -187,7 +189,7 @@ def live_round(seed: int, servers: int = 64, tasks: int = 256) -> RoundInstance:
         )
         for j in range(tasks)
     )
-    return RoundInstance(seed, now, 500, opened, live)
+    return RoundInstance(seed, now, 500, open_tasks, live)
 
 
 _WITHOUT_NUMBA = """
@@ -220,7 +222,7 @@ where the unit is bytes.
 """
 
 
-def _printed(program: str) -> float:
+def _run_program(program: str) -> float:
     """Run `program` in a new Python process and return the number that it prints."""
-    done = subprocess.run([sys.executable, "-c", program], check=True, capture_output=True, text=True)
-    return float(done.stdout)
+    process = subprocess.run([sys.executable, "-c", program], check=True, capture_output=True, text=True)
+    return float(process.stdout)

@@ -54,13 +54,13 @@ _FORMAT = Format("mta", Params, _FIELDS, n="capacity", m="price")
 def make(seed: int | None, params: Params, values: Mapping[str, Any]) -> Instance:
     """Validate `values`, which holds every field by name, and build the instance. Raises Refused naming the field."""
     n, m = params.n, params.m
-    _expect_size(n, m)
-    taken: dict[str, Any] = {
+    _check_size(n, m)
+    fields: dict[str, Any] = {
         name: checked(name, values[name], rule, {"n": n, "m": m}) for name, rule in _FIELDS.items()
     }
-    taken["origin"] = indices("origin", values["origin"], m, 0, n - 1)
-    taken |= {name: float(taken[name]) for name in ("fee", "noise")}
-    return Instance(seed=seed, params=params, **taken)
+    fields["origin"] = indices("origin", values["origin"], m, 0, n - 1)
+    fields |= {name: float(fields[name]) for name in ("fee", "noise")}
+    return Instance(seed=seed, params=params, **fields)
 
 
 def load(data: bytes) -> Instance:
@@ -73,21 +73,21 @@ dump = _FORMAT.write
 
 def draw(seed: int, settings: Settings | None = None) -> Instance:
     """Draw the reference instance of a seed (mta.md 2). Raises Refused for an unknown or out-of-range setting."""
-    chosen = read_settings(settings or {}, DrawSettings, "mta draw")
+    params = read_settings(settings or {}, DrawSettings, "mta draw")
     number("seed", seed, 0, 2**63 - 1)
-    _expect_size(chosen.n, chosen.m)
+    _check_size(params.n, params.m)
     rng = np.random.default_rng(seed)
-    values: dict[str, Any] = {"fee": chosen.fee, "noise": chosen.noise, "arch": np.full(chosen.n, chosen.arch)}
+    values: dict[str, Any] = {"fee": params.fee, "noise": params.noise, "arch": np.full(params.n, params.arch)}
     for name, (low, high) in _RANGES.items():
-        count = chosen.m if _FIELDS[name].shape == "m" else chosen.n
-        integers = chosen.draw == "integer"
+        count = params.m if _FIELDS[name].shape == "m" else params.n
+        integers = params.draw == "integer"
         values[name] = 1.0 * rng.integers(low, high + 1, count) if integers else rng.uniform(low, high, count)
     with np.errstate(over="ignore"):  # an absurd scale becomes inf here and is refused with the field's name below
-        values["capacity"] *= chosen.cap_scale
-        values["price"] *= chosen.price_scale
-        values["size"] *= chosen.size_scale
-    values["origin"] = _deal(rng.permutation(chosen.m), chosen.n)
-    return make(seed, Params(**{name: getattr(chosen, name) for name in Params.__struct_fields__}), values)
+        values["capacity"] *= params.cap_scale
+        values["price"] *= params.price_scale
+        values["size"] *= params.size_scale
+    values["origin"] = _deal_origins(rng.permutation(params.m), params.n)
+    return make(seed, Params(**{name: getattr(params, name) for name in Params.__struct_fields__}), values)
 
 
 def nested(largest: Instance, n: int, m: int) -> Instance:
@@ -98,13 +98,13 @@ def nested(largest: Instance, n: int, m: int) -> Instance:
     number("n", n, 1, largest.n)
     number("m", m, 0, largest.m)
     rng = np.random.default_rng([largest.seed or 0, n, m])
-    first: dict[str, Any] = {"m": slice(m), "n": slice(n), "": ...}
-    values = {name: np.asarray(getattr(largest, name))[first[rule.shape]] for name, rule in _FIELDS.items()}
-    values["origin"] = _deal(rng.permutation(m), n)
+    slices: dict[str, Any] = {"m": slice(m), "n": slice(n), "": ...}
+    values = {name: np.asarray(getattr(largest, name))[slices[rule.shape]] for name, rule in _FIELDS.items()}
+    values["origin"] = _deal_origins(rng.permutation(m), n)
     return make(largest.seed, msgspec.structs.replace(largest.params, n=n, m=m), values)
 
 
-def _deal(order: Ints, n: int) -> Ints:
+def _deal_origins(order: Ints, n: int) -> Ints:
     """Return each task's origin: split `order` into n groups as numpy.array_split does; group i goes to server i."""
     origin = np.empty(len(order), dtype=np.int64)
     sizes = np.full(n, len(order) // n)
@@ -113,6 +113,6 @@ def _deal(order: Ints, n: int) -> Ints:
     return origin
 
 
-def _expect_size(n: int, m: int) -> None:
+def _check_size(n: int, m: int) -> None:
     if n > MAX_PAIRS or m > MAX_PAIRS or n * m > MAX_PAIRS:
         raise Refused(f"params.n is {n} and params.m is {m}: n * m must be at most {MAX_PAIRS}", field="params.m")

@@ -84,7 +84,7 @@ def pack(count: int, room: float, whole: bool, quick: bool, work: Workspace) -> 
 
     order = _by_efficiency(np.flatnonzero(w[:count] <= room), p, w)
     take[:count] = False
-    used, value, edge, bound, at_break = 0.0, 0.0, 0.0, 0.0, -1
+    used, value, break_ratio, bound, at_break = 0.0, 0.0, 0.0, 0.0, -1
     for at in range(len(order)):
         t = order[at]
         if used + w[t] <= room:
@@ -92,138 +92,140 @@ def pack(count: int, room: float, whole: bool, quick: bool, work: Workspace) -> 
             value += p[t]
             take[t] = True
         elif at_break < 0:
-            at_break, edge = at, p[t] / w[t]
-            bound = value + (room - used) * edge
+            at_break, break_ratio = at, p[t] / w[t]
+            bound = value + (room - used) * break_ratio
     if bound <= value * (1.0 + _TOLERANCE):
         return value, max(value, bound)
 
     # Fix the items whose reduced cost exceeds the gap. The free items stay sorted by efficiency.
     item, fixed, profit, weight = work.whole[0], work.whole[1], work.real[0], work.real[1]
-    left, free, certain, decided = room, 0, 0.0, 0
+    left, free_count, fixed_profit, fixed_count = room, 0, 0.0, 0
     for at in range(len(order)):
         t = order[at]
-        loss = p[t] - edge * w[t]
+        loss = p[t] - break_ratio * w[t]
         if at < at_break and loss >= bound - value:
-            fixed[decided] = t
-            decided += 1
+            fixed[fixed_count] = t
+            fixed_count += 1
             left -= w[t]
-            certain += p[t]
+            fixed_profit += p[t]
         elif at < at_break or loss > value - bound:
-            item[free], profit[free], weight[free] = t, p[t], w[t]
-            free += 1
+            item[free_count], profit[free_count], weight[free_count] = t, p[t], w[t]
+            free_count += 1
 
     cells = math.floor(left) + 1.0 if whole else math.inf
-    on_cells = cells * free <= len(work.kept) and cells <= work.real.shape[1]
-    found, done = -1, False
-    more = value - certain  # the profit of the free items in the greedy solution
-    if not (quick and on_cells):
-        more, found, done = _branch_and_bound(free, left, more, _MAX_QUICK_VISITS if quick else _MAX_VISITS, work)
+    table_fits = cells * free_count <= len(work.kept) and cells <= work.real.shape[1]
+    packed, done = -1, False
+    free_profit = value - fixed_profit  # the profit of the free items in the greedy solution
+    if not (quick and table_fits):
+        free_profit, packed, done = _branch_and_bound(
+            free_count, left, free_profit, _MAX_QUICK_VISITS if quick else _MAX_VISITS, work
+        )
     if not done:
-        if on_cells:
-            more, better = _dynamic_program(free, int(cells), 1.0, more, work)
+        if table_fits:
+            free_profit, dp_packed = _dynamic_program(free_count, int(cells), 1.0, free_profit, work)
             done = True
-        elif quick and left > 0.0 and (_GRID + 1) * free <= len(work.kept):
-            more, better = _dynamic_program(free, _GRID + 1, left / _GRID, more, work)
+        elif quick and left > 0.0 and (_GRID + 1) * free_count <= len(work.kept):
+            free_profit, dp_packed = _dynamic_program(free_count, _GRID + 1, left / _GRID, free_profit, work)
         else:
-            better = -1
-        found = better if better >= 0 else found
-    if found >= 0:
+            dp_packed = -1
+        packed = dp_packed if dp_packed >= 0 else packed
+    if packed >= 0:
         take[:count] = False
-        for k in range(decided):
+        for k in range(fixed_count):
             take[fixed[k]] = True
-        for k in range(found):
+        for k in range(packed):
             take[item[work.whole[2, k]]] = True
-        value = certain + more
+        value = fixed_profit + free_profit
     return value, min(bound, value * (1.0 + _TOLERANCE)) if done else max(value, bound)
 
 
 @compiled
 def _by_efficiency(order: Ints, p: Floats, w: Floats) -> Ints:
     """Sort the item indices `order` by decreasing profit per weight."""
-    falling = np.empty(len(order))
+    sort_key = np.empty(len(order))
     for at in range(len(order)):
         t = order[at]
-        falling[at] = -p[t] / w[t] if w[t] > 0.0 else -math.inf
-    return order[np.argsort(falling, kind="mergesort")]
+        sort_key[at] = -p[t] / w[t] if w[t] > 0.0 else -math.inf
+    return order[np.argsort(sort_key, kind="mergesort")]
 
 
 @compiled
-def _branch_and_bound(count: int, room: float, least: float, most_looks: int, work: Workspace) -> Any:
-    """Search the free items by branch and bound for a solution with a profit above `least`.
+def _branch_and_bound(count: int, room: float, to_beat: float, max_visits: int, work: Workspace) -> Any:
+    """Search the free items by branch and bound for a solution with a profit above `to_beat`.
 
-    Return the best profit, the number of items in that solution (-1 if nothing beats `least`), and whether the search
+    Return the best profit, the number of items in that solution (-1 if nothing beats `to_beat`), and whether the search
     completed. The solution's items are written to `work.whole[2]`.
     """
-    profit, weight, lightest, brought, left = work.real[0], work.real[1], work.real[2], work.real[3], work.real[4]
-    best, held = work.whole[2], work.whole[3]
+    profit, weight, lightest, gained, left = work.real[0], work.real[1], work.real[2], work.real[3], work.real[4]
+    best, path = work.whole[2], work.whole[3]
     lightest[count] = math.inf
     for at in range(count - 1, -1, -1):
         lightest[at] = min(lightest[at + 1], weight[at])
-    most, margin, found = least, _TOLERANCE * abs(least), -1
-    brought[0], left[0] = 0.0, room
-    depth, following, looks = 0, 0, 0
-    while looks <= most_looks:
-        while following < count and lightest[following] <= left[depth]:
-            reach, free, at = brought[depth], left[depth], following
+    best_profit, margin, packed = to_beat, _TOLERANCE * abs(to_beat), -1
+    gained[0], left[0] = 0.0, room
+    depth, next_item, visits = 0, 0, 0
+    while visits <= max_visits:
+        while next_item < count and lightest[next_item] <= left[depth]:
+            reach, free, at = gained[depth], left[depth], next_item
             while at < count and weight[at] <= free:
                 reach += profit[at]
                 free -= weight[at]
                 at += 1
-            looks += at - following + 1
-            if (reach if at == count else reach + free * profit[at] / weight[at]) <= most + margin:
+            visits += at - next_item + 1
+            if (reach if at == count else reach + free * profit[at] / weight[at]) <= best_profit + margin:
                 break
-            if left[depth] < 2.0 * lightest[following]:  # only one more item fits, so take the best
-                looks += count - following
-                for t in range(following, count):
-                    if weight[t] <= left[depth] and brought[depth] + profit[t] > most:
-                        held[depth], most, found = t, brought[depth] + profit[t], depth + 1
-                        best[:found] = held[:found]
+            if left[depth] < 2.0 * lightest[next_item]:  # only one more item fits, so take the best
+                visits += count - next_item
+                for t in range(next_item, count):
+                    if weight[t] <= left[depth] and gained[depth] + profit[t] > best_profit:
+                        path[depth], best_profit, packed = t, gained[depth] + profit[t], depth + 1
+                        best[:packed] = path[:packed]
                 break
-            for t in range(following, at):
-                held[depth] = t
-                brought[depth + 1], left[depth + 1] = brought[depth] + profit[t], left[depth] - weight[t]
+            for t in range(next_item, at):
+                path[depth] = t
+                gained[depth + 1], left[depth + 1] = gained[depth] + profit[t], left[depth] - weight[t]
                 depth += 1
-            following = at + 1
-            if reach > most:
-                most, found = reach, depth
-                best[:depth] = held[:depth]
+            next_item = at + 1
+            if reach > best_profit:
+                best_profit, packed = reach, depth
+                best[:depth] = path[:depth]
         if depth == 0:
             break
         depth -= 1
-        following = held[depth] + 1
-    return most, found, looks <= most_looks
+        next_item = path[depth] + 1
+    return best_profit, packed, visits <= max_visits
 
 
 @compiled
-def _dynamic_program(count: int, cells: int, cell: float, least: float, work: Workspace) -> Any:
+def _dynamic_program(count: int, cells: int, cell: float, to_beat: float, work: Workspace) -> Any:
     """Pack the free items by dynamic programming, with weights rounded up to multiples of `cell`.
 
-    Return the best profit and the number of items in that solution (-1 if nothing beats `least`). The solution's items
+    Return the best profit and the number of items in that solution (-1 if nothing beats `to_beat`). The solution's items
     are written to `work.whole[2]`.
     """
     profit, weight, best = work.real[0], work.real[1], work.whole[2]
-    now, then = work.real[5], work.real[6]
-    now[:cells] = 0.0
+    current, updated = work.real[5], work.real[6]
+    current[:cells] = 0.0
     for at in range(count):
         need, gain = math.ceil(weight[at] / cell), profit[at]
         row = work.kept[at * cells : (at + 1) * cells]
-        then[: min(need, cells)] = now[: min(need, cells)]
+        updated[: min(need, cells)] = current[: min(need, cells)]
         row[: min(need, cells)] = False
-        taken, before, after = row[need:], now[need:], then[need:]  # zero-based slices let the loop vectorize
+        taken, before, after = row[need:], current[need:], updated[need:]  # zero-based slices let the loop vectorize
         for c in range(len(taken)):
-            grown = now[c] + gain
-            taken[c], after[c] = grown > before[c], max(grown, before[c])
-        now, then = then, now
-    most = now[cells - 1]
-    if most <= least:
-        return least, -1
-    found, c = 0, cells - 1
+            with_item = current[c] + gain
+            taken[c], after[c] = with_item > before[c], max(with_item, before[c])
+        current, updated = updated, current
+    best_profit = current[cells - 1]
+    if best_profit <= to_beat:
+        return to_beat, -1
+    packed, c = 0, cells - 1
     for at in range(count - 1, -1, -1):
         if work.kept[at * cells + c]:
-            best[found] = at
-            found += 1
+            best[packed] = at
+            packed += 1
             c -= math.ceil(weight[at] / cell)
-    return most, found
+    return best_profit, packed
 
 
 Work = Workspace  # released name

@@ -51,14 +51,14 @@ class Lagrangian:
 
         `lp_bound` must be the dual bound of exactly these prices. `least_worth` is the value of the incumbent.
         """
-        earns = core.value - nu[:, None] * core.weight
-        u = earns.max(axis=0, initial=0.0)
-        value = np.where(u - earns > lp_bound - least_worth * (1.0 - 1e-9), -np.inf, core.value)
+        reduced_profit = core.value - nu[:, None] * core.weight
+        u = reduced_profit.max(axis=0, initial=0.0)
+        value = np.where(u - reduced_profit > lp_bound - least_worth * (1.0 - 1e-9), -np.inf, core.value)
         self.core = core._replace(value=value, room=core.room if core.whole else core.room * (1.0 + _ROUNDING))
         n, count = value.shape
         self.work = workspace(count, float(core.room.max(initial=0.0)) if core.whole else 0.0)
-        usual = float(core.value.max(axis=0, initial=0.0).mean()) if count else 0.0
-        self.bundle = Bundle(n, _most_held(self.core), u, _INITIAL_STEP * usual)
+        mean_best = float(core.value.max(axis=0, initial=0.0).mean()) if count else 0.0
+        self.bundle = Bundle(n, _max_held(self.core), u, _INITIAL_STEP * mean_best)
         self._servers, self._taken = np.zeros(n), np.zeros((n, count), dtype=np.bool_)
         self._nu = nu
 
@@ -103,9 +103,9 @@ class Lagrangian:
 
     def give(self, plan: Ints) -> None:
         """Remove the tasks assigned in this partial plan (c,), and their servers, from the problem. Reset the bound."""
-        given = plan != REJECTED
-        self.core.value[plan[given]], self.core.value[:, given] = -np.inf, -np.inf
-        self.best_u[given] = 0.0
+        assigned = plan != REJECTED
+        self.core.value[plan[assigned]], self.core.value[:, assigned] = -np.inf, -np.inf
+        self.best_u[assigned] = 0.0
         self.bundle.forget(self.core.value == -np.inf)
         self.bundle.bound = math.inf
 
@@ -119,13 +119,15 @@ class Lagrangian:
         Nothing is eliminated if `over` interrupts the probing.
         """
         u = self.best_u
-        most = self.at(u)[0] - worth * (1.0 - 1e-9)
-        loss, out = np.empty(self.core.value.shape), np.zeros(len(u))
+        gap = self.at(u)[0] - worth * (1.0 - 1e-9)
+        loss, removal_loss = np.empty(self.core.value.shape), np.zeros(len(u))
         for i in range(len(loss)):
             if over():
                 return
-            _losses(i, most, self.core, u, self._nu[i], self._servers[i], self._taken[i], loss[i], out, self.work)
-        self.leave_out(loss + out > most)
+            _probe_server(
+                i, gap, self.core, u, self._nu[i], self._servers[i], self._taken[i], loss[i], removal_loss, self.work
+            )
+        self.leave_out(loss + removal_loss > gap)
 
     def sets(self, loss: float, most: int) -> Iterator[tuple[Ints, Floats]]:
         """Yield, server by server, the task sets (bit masks) whose loss is at most `loss`, and the loss of each set.
@@ -134,67 +136,74 @@ class Lagrangian:
         value is at most L(u) minus the losses of its sets, so a set that loses more than the gap is in no better plan.
         A server with more than `most` such sets yields empty arrays.
         """
-        u, parts = self.best_u, self.at(self.best_u)[1].tolist()
-        for i, part in enumerate(parts):
+        u, knapsacks = self.best_u, self.at(self.best_u)[1].tolist()
+        for i, optimum in enumerate(knapsacks):
             weight = self.core.weight[i % len(self.core.weight)]
-            sets, brought = _sets(self.core.value[i] - u, weight, self.core.room[i], part - loss, most)
-            yield sets, part - brought
+            sets, profits = _enumerate_sets(self.core.value[i] - u, weight, self.core.room[i], optimum - loss, most)
+            yield sets, optimum - profits
 
 
-def _most_held(core: CoreProblem) -> int:
+def _max_held(core: CoreProblem) -> int:
     """Return the largest number of tasks that fit on any one server."""
-    most = 0
+    max_tasks = 0
     for i, row in enumerate(core.value):
         load = np.sort(core.weight[i % len(core.weight)][row > 0.0])
-        most = max(most, int(np.searchsorted(np.cumsum(load), core.room[i] * (1.0 + _ROUNDING), side="right")))
-    return most
+        max_tasks = max(
+            max_tasks, int(np.searchsorted(np.cumsum(load), core.room[i] * (1.0 + _ROUNDING), side="right"))
+        )
+    return max_tasks
 
 
 @compiled
-def _sets(profit: Floats, weight: Floats, room: float, need: float, most: int) -> Any:
-    """Enumerate the item sets that fit and have a profit of at least `need`. Return their bit masks and profits.
+def _enumerate_sets(profit: Floats, weight: Floats, room: float, min_profit: float, max_sets: int) -> Any:
+    """Enumerate the item sets that fit and have a profit of at least `min_profit`. Return their bit masks and profits.
 
     Items are added in order of decreasing profit per weight. After each item, partial sets whose Dantzig bound is below
-    `need` are pruned. If more than `most` sets remain at any point, the result is empty.
+    `min_profit` are pruned. If more than `max_sets` sets remain at any point, the result is empty.
     """
-    sets, brought, left, count = np.zeros(2 * most, np.int64), np.zeros(2 * most), np.full(2 * most, room), 1
+    sets, profits, left, count = (
+        np.zeros(2 * max_sets, np.int64),
+        np.zeros(2 * max_sets),
+        np.full(2 * max_sets, room),
+        1,
+    )
     items = np.flatnonzero(profit > -np.inf)
     items = items[np.argsort(-profit[items] / np.maximum(weight[items], 1e-300), kind="mergesort")]
     for at in range(len(items)):
         item, before, kept = items[at], count, 0
         for k in range(before):
             if weight[item] <= left[k]:
-                sets[count], brought[count] = sets[k] | 1 << item, brought[k] + profit[item]
+                sets[count], profits[count] = sets[k] | 1 << item, profits[k] + profit[item]
                 left[count] = left[k] - weight[item]
                 count += 1
         for k in range(count):
-            reach, free = brought[k], left[k]
+            bound, free = profits[k], left[k]
             for later in items[at + 1 :]:
                 if profit[later] <= 0.0:
                     break
                 if weight[later] > free:
-                    reach += profit[later] * free / weight[later]
+                    bound += profit[later] * free / weight[later]
                     break
-                reach += profit[later]
+                bound += profit[later]
                 free -= weight[later]
-            if reach >= need:
-                sets[kept], brought[kept], left[kept] = sets[k], brought[k], left[k]
+            if bound >= min_profit:
+                sets[kept], profits[kept], left[kept] = sets[k], profits[k], left[k]
                 kept += 1
         count = kept
-        if count > most:
-            return sets[:0], brought[:0]
-    return sets[:count], brought[:count]
+        if count > max_sets:
+            return sets[:0], profits[:0]
+    return sets[:count], profits[:count]
 
 
 @compiled
-def _items(core: CoreProblem, i: int, u: Floats, work: Workspace) -> Any:
+def _load_items(core: CoreProblem, i: int, u: Floats, work: Workspace) -> Any:
     """Write the knapsack items of server i into `work`: the tasks that fit and have W_ij > u_j. Return their number."""
-    value, weight, found = core.value[i], core.weight[i % len(core.weight)], 0
+    value, weight, count = core.value[i], core.weight[i % len(core.weight)], 0
     for j in range(len(u)):
         if value[j] > u[j] and weight[j] <= core.room[i]:
-            work.item[found], work.profit[found], work.weight[found] = j, value[j] - u[j], weight[j]
-            found += 1
-    return found
+            work.item[count], work.profit[count], work.weight[count] = j, value[j] - u[j], weight[j]
+            count += 1
+    return count
 
 
 @compiled
@@ -203,10 +212,10 @@ def evaluate(core: CoreProblem, u: Floats, servers: Floats, taken: Bools, work: 
     total = 0.0
     taken[:] = False
     for i in range(len(servers)):
-        found = _items(core, i, u, work)
-        _, servers[i] = pack(found, core.room[i], core.whole, False, work)
+        count = _load_items(core, i, u, work)
+        _, servers[i] = pack(count, core.room[i], core.whole, False, work)
         total += servers[i]
-        for t in range(found):
+        for t in range(count):
             if work.take[t]:
                 taken[i, work.item[t]] = True
     for j in range(len(u)):
@@ -235,53 +244,53 @@ def _descend(
 
 
 @compiled
-def _losses(
+def _probe_server(
     i: int,
-    most: float,
+    gap: float,
     core: CoreProblem,
     u: Floats,
     price: float,
     best: float,
     taken: Bools,
     loss: Floats,
-    spare: Floats,
+    removal_loss: Floats,
     work: Workspace,
 ) -> None:
     """Probe server i, whose knapsack has the value `best`, and write the result for each task into `loss` (c,).
 
     For a task outside the knapsack, loss[j] is the profit lost by forcing the task in. The exact computation is skipped
-    if a cheap estimate from the dual price `price` already exceeds `most`.
+    if a cheap estimate from the dual price `price` already exceeds `gap`.
 
     For a task in the knapsack, the profit lost by forcing the task out is added to spare[j], and loss[j] is its
     negative. Once all servers are probed, assigning task j to server i therefore lowers L(u) by loss[j] + spare[j].
     """
     value, weight, room = core.value[i], core.weight[i % len(core.weight)], core.room[i]
-    found = _items(core, i, u, work)
-    p, w, by_price = work.profit, work.weight, price * room
-    for t in range(found):
-        by_price += max(0.0, p[t] - price * w[t])
-    at, last_p, last_w = 0, 0.0, 0.0
+    count = _load_items(core, i, u, work)
+    p, w, dual_bound = work.profit, work.weight, price * room
+    for t in range(count):
+        dual_bound += max(0.0, p[t] - price * w[t])
+    next_item, last_p, last_w = 0, 0.0, 0.0
     for j in range(len(u)):
         loss[j] = math.inf
         if value[j] == -math.inf or weight[j] > room:
             continue
         profit = value[j] - u[j]
-        inside, k = profit > 0.0, at
-        at += inside
+        is_item, k = profit > 0.0, next_item
+        next_item += is_item
         if not taken[j]:
-            loss[j] = best - by_price + price * weight[j] - profit
-            if loss[j] > most:
+            loss[j] = best - dual_bound + price * weight[j] - profit
+            if loss[j] > gap:
                 continue
-        if inside:  # temporarily remove task j from the items
-            last_p, last_w = p[found - 1], w[found - 1]
+        if is_item:  # temporarily remove task j from the items
+            last_p, last_w = p[count - 1], w[count - 1]
             p[k], w[k] = last_p, last_w
-        _, others = pack(found - inside, room if taken[j] else room - weight[j], core.whole, False, work)
-        if inside:
+        _, others = pack(count - is_item, room if taken[j] else room - weight[j], core.whole, False, work)
+        if is_item:
             p[k], w[k] = profit, weight[j]
-            p[found - 1], w[found - 1] = last_p, last_w
+            p[count - 1], w[count - 1] = last_p, last_w
         if taken[j]:
             loss[j] = min(0.0, others - best)
-            spare[j] -= loss[j]
+            removal_loss[j] -= loss[j]
         else:
             loss[j] = max(0.0, best - profit - others)
 
@@ -300,32 +309,32 @@ def dive(lagrangian: Lagrangian, over: Callable[[], bool]) -> Ints:
     Once `over` returns True, one last pass gives each remaining server its set with the largest coefficient, unless a
     task in that set is already taken.
     """
-    path = lagrangian.copy()
-    plan = np.full(path.core.value.shape[1], REJECTED, dtype=np.int64)
-    left = np.arange(len(path.core.value))
+    remaining = lagrangian.copy()
+    plan = np.full(remaining.core.value.shape[1], REJECTED, dtype=np.int64)
+    open_servers = np.arange(len(remaining.core.value))
     last = False
-    while len(left) and not last:
-        last, models = over(), path.bundle.models
-        greatest = models.share[left].max(axis=1)
-        order = np.argsort(-greatest, kind="stable")
+    while len(open_servers) and not last:
+        last, models = over(), remaining.bundle.models
+        top_share = models.share[open_servers].max(axis=1)
+        order = np.argsort(-top_share, kind="stable")
         wanted = (
-            len(left)
+            len(open_servers)
             if last
-            else max(int((greatest >= _FIX_THRESHOLD).sum()), math.ceil(_MIN_FIXED_FRACTION * len(left)))
+            else max(int((top_share >= _FIX_THRESHOLD).sum()), math.ceil(_MIN_FIXED_FRACTION * len(open_servers)))
         )
-        given = np.full_like(plan, REJECTED)
-        done: list[int] = []
-        for server in left[order].tolist():
-            if len(done) >= wanted:
+        fixed = np.full_like(plan, REJECTED)
+        fixed_servers: list[int] = []
+        for server in open_servers[order].tolist():
+            if len(fixed_servers) >= wanted:
                 break
             row = int(models.share[server].argmax())
             tasks = models.sets[server, row, : models.size[server, row]]
-            if (given[tasks] == REJECTED).all():
-                given[tasks] = server
-                done.append(server)
-        plan = np.where(given == REJECTED, plan, given)
-        left = np.setdiff1d(left, done)
+            if (fixed[tasks] == REJECTED).all():
+                fixed[tasks] = server
+                fixed_servers.append(server)
+        plan = np.where(fixed == REJECTED, plan, fixed)
+        open_servers = np.setdiff1d(open_servers, fixed_servers)
         if not last:
-            path.give(given)
-            path.run(_DIVE_EVALUATIONS)
+            remaining.give(fixed)
+            remaining.run(_DIVE_EVALUATIONS)
     return plan

@@ -44,9 +44,9 @@ class Panel(NamedTuple):
     def of(self, method: str, measure: str = "settled utility") -> list[Spread]:
         return self.curves[method, measure]
 
-    def above(self, one: tuple[str, str], other: tuple[str, str]) -> int:
-        """Count the points at which the mean of curve `one` is above that of curve `other`."""
-        return sum(a.mean > b.mean for a, b in zip(self.curves[one], self.curves[other], strict=True))
+    def above(self, first: tuple[str, str], second: tuple[str, str]) -> int:
+        """Count the points at which the mean of curve `first` is above that of curve `second`."""
+        return sum(a.mean > b.mean for a, b in zip(self.curves[first], self.curves[second], strict=True))
 
 
 def fig2(setting: Setting, note: Note) -> Reproduction:
@@ -56,8 +56,8 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
     tasks = (50, 100) if setting.quick else (50, 60, 70, 80, 90, 100, 200, 500)
     by_n = [draw(seed, {"n": servers[-1], "m": 50}) for seed in seeds]
     by_m = [draw(seed, {"n": 20, "m": tasks[-1]}) for seed in seeds]
-    a = _sweep("a", "servers n, m = 50", servers, lambda n: [nested(e, n, 50) for e in by_n], note)
-    b = _sweep("b", "tasks m, n = 20", tasks, lambda m: [nested(e, 20, m) for e in by_m], note)
+    a = _sweep("a", "servers n, m = 50", servers, lambda n: [nested(inst, n, 50) for inst in by_n], note)
+    b = _sweep("b", "tasks m, n = 20", tasks, lambda m: [nested(inst, 20, m) for inst in by_m], note)
     best_a, best_b = _format_means(a.of("priced")), _format_means(b.of("priced"))
     printed = []
     for name, paper_a, paper_b, method in (
@@ -69,22 +69,22 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
         printed.append(Printed(f"(b) {name}, reward sum", paper_b, _format_means(b.of(method, "reward sum"))))
     printed.append(Printed("(a) optimum, settled utility (ours, within its bound)", "-", best_a))
     printed.append(Printed("(b) optimum, settled utility (ours, within its bound)", "-", best_b))
-    learner = [c.above(("qlearning", "settled utility"), ("greedy", "settled utility")) for c in (a, b)]
-    printed_one = [c.above(("qlearning-paper", "reward sum"), ("greedy-naive", "reward sum")) for c in (a, b)]
+    repaired_wins = [panel.above(("qlearning", "settled utility"), ("greedy", "settled utility")) for panel in (a, b)]
+    printed_wins = [panel.above(("qlearning-paper", "reward sum"), ("greedy-naive", "reward sum")) for panel in (a, b)]
     paragraph = (
         "The curves are not flat. With one nested draw for all points the utility of a good plan rises with the number "
-        f"of servers and saturates ({best_a} at n = {_listed(servers)}), and rises with the number of tasks until the "
-        f"capacity is full ({best_b} at m = {_listed(tasks)}). The paper's flat curves, for which it gives three "
+        f"of servers and saturates ({best_a} at n = {_format_points(servers)}), and rises with the number of tasks until the "
+        f"capacity is full ({best_b} at m = {_format_points(tasks)}). The paper's flat curves, for which it gives three "
         "explanations, come from a program that cuts arrays which are already cut (R5): all its points have the same "
         "size. Nor is learning > greedy > random a rule: with the printed parameters the repaired learner is above "
-        f"feasible greedy at {learner[0]} of {len(servers)} points of (a) and {learner[1]} of {len(tasks)} of (b), and "
-        f"the printed learner's reward sum is above naive greedy's at {printed_one[0]} and {printed_one[1]}; naive "
+        f"feasible greedy at {repaired_wins[0]} of {len(servers)} points of (a) and {repaired_wins[1]} of {len(tasks)} of (b), and "
+        f"the printed learner's reward sum is above naive greedy's at {printed_wins[0]} and {printed_wins[1]}; naive "
         "greedy's plans in turn break C1 and settle for little. Totals near 35,000 at 20 servers are beyond what is "
         "feasible at m = 50: the program counts D_j where it should count D_j theta_i (R3). `priced` is at most "
-        f"{_widest([a, b]):.2f} % below its own proven bound at every point."
+        f"{_max_gap([a, b]):.2f} % below its own proven bound at every point."
     )
     how = f"nested instances; `priced` with {_ROUNDS} rounds; K = 500; 95 % intervals"
-    return _swept("Total reward over servers and over tasks", _how(seeds, how), (a, b), paragraph, printed)
+    return _sweep_report("Total reward over servers and over tasks", _how(seeds, how), (a, b), paragraph, printed)
 
 
 def fig3(setting: Setting, note: Note) -> Reproduction:
@@ -95,12 +95,12 @@ def fig3(setting: Setting, note: Note) -> Reproduction:
     b = _sweep("b", "data size scale", scales, lambda x: [draw(seed, {"size_scale": x}) for seed in seeds], note)
     price, size = a.of("priced"), b.of("priced")
     by_price, by_size = price[-1].mean / price[0].mean, size[-1].mean / size[0].mean
-    learned = [_ends(c.of("qlearning-paper", "reward sum")) for c in (a, b)]
+    learned = [_format_ends(panel.of("qlearning-paper", "reward sum")) for panel in (a, b)]
     printed = [
         Printed("(a) learning, first to last point", "17,900 to 33,400, noisy", learned[0]),
         Printed("(b) learning, first to last point", "7,500 to 14,500", learned[1]),
-        Printed("(a) optimum, settled utility (ours)", "-", _ends(price)),
-        Printed("(b) optimum, settled utility (ours)", "-", _ends(size)),
+        Printed("(a) optimum, settled utility (ours)", "-", _format_ends(price)),
+        Printed("(b) optimum, settled utility (ours)", "-", _format_ends(size)),
     ]
     paragraph = (
         "That both curves rise holds. (a) is almost exactly linear, since payments are linear in the price and energy "
@@ -108,10 +108,10 @@ def fig3(setting: Setting, note: Note) -> Reproduction:
         "noise comes from one episode per point on a fresh instance (R6, R9). (b) does not double: cycles grow with "
         f"the data, but capacity does not, and deadlines bite, so the curve is concave and ends at {by_size:.3f} times "
         "its start. The paper's (b) nearly doubles because its program scales the price list and stores it as size "
-        f"(R6): it never varies D_j. `priced` is at most {_widest([a, b]):.2f} % below its own proven bound throughout."
+        f"(R6): it never varies D_j. `priced` is at most {_max_gap([a, b]):.2f} % below its own proven bound throughout."
     )
     how = f"20 x 50, one instance set for all points; `priced` with {_ROUNDS} rounds; K = 500"
-    return _swept("Total reward over prices and over data sizes", _how(seeds, how), (a, b), paragraph, printed)
+    return _sweep_report("Total reward over prices and over data sizes", _how(seeds, how), (a, b), paragraph, printed)
 
 
 def fig4(setting: Setting, note: Note) -> Reproduction:
@@ -131,18 +131,18 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
         for key, values in sweeps.items():
             for value in values:
                 note(f"fig4: {size}, {key} {value:g}")
-                curves = _learned(instances, {key: value, "episodes": episodes})
+                curves = _learning_curves(instances, {key: value, "episodes": episodes})
                 means = [spread(of_episode) for of_episode in zip(*curves, strict=True)]
                 rows += [(size, key, value, k + 1, means[k].mean, means[k].half) for k in range(0, episodes, 5)]
                 tail = means[-episodes // 5 :]
                 late[size, key, value] = (means[0].mean, statistics.fmean(m.mean for m in tail))
 
-    def told(size: str, key: str) -> str:
+    def late_means(size: str, key: str) -> str:
         return ", ".join(f"{late[size, key, v][1]:,.0f} at {v:g}" for v in sweeps[key])
 
     printed = [
-        Printed(what, theirs, f"20x20 late mean: {told('20x20', key)}")
-        for what, theirs, key in (
+        Printed(what, paper, f"20x20 late mean: {late_means('20x20', key)}")
+        for what, paper, key in (
             ("(a) alpha = 0.1, 0.5, 0.9", "quick rise; 0.9 slower and lower", "rate"),
             ("(b) gamma = 0.1, 0.5, 0.9", "larger gamma is better", "discount"),
             ("(b) as its program swept it: epsilon", "larger is better", "epsilon"),
@@ -152,23 +152,23 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
     better = [f"{v:g}" for v in sweeps["rate"] if late["20x50", "rate", v][1] > 1.02 * last]
     paragraph = (
         f"Raw means over {len(instances)} seeds, not the polynomial fits of degree 20 and 10 that the paper draws "
-        f"(R10). The mean of the last fifth of the episodes at 20 x 50: by learning rate {told('20x50', 'rate')}; by "
-        f"discount, with the printed rate 0.01, {told('20x50', 'discount')}; by exploit probability "
-        f"{told('20x50', 'epsilon')}. At the printed rate of 0.01 the learner hardly learns (first episode "
+        f"(R10). The mean of the last fifth of the episodes at 20 x 50: by learning rate {late_means('20x50', 'rate')}; by "
+        f"discount, with the printed rate 0.01, {late_means('20x50', 'discount')}; by exploit probability "
+        f"{late_means('20x50', 'epsilon')}. At the printed rate of 0.01 the learner hardly learns (first episode "
         f"{first:,.0f}, late {last:,.0f}): rewards are positive and Q starts at 0, so the first action tried in a "
         f"state wins every later argmax. Rates that end more than 2 % above it: {', '.join(better) or 'none'}. In the "
         "paper's (a) the largest value is the worst: its program passes its arguments shifted by one (R4) and in truth "
         "sweeps the discount there. The discount itself matters little at that rate; what the paper's (b) shows is the "
         "effect of the exploit probability."
     )
-    learned = ((f"{size}, {key}", f"{key} {value}", (k, mean)) for size, key, value, k, mean, _ in rows)
+    points = ((f"{size}, {key}", f"{key} {value}", (k, mean)) for size, key, value, k, mean, _ in rows)
     return Reproduction(
         title="Reward of each episode over the learner's parameters",
         how=_how(seeds, f"mode `paper`, K = {episodes}, other parameters as printed; every fifth episode is shown"),
         columns=("size", "parameter", "value", "episode", "mean", "interval"),
         rows=rows,
         paragraph=paragraph,
-        figure=lines(learned, "episode", "reward sum of the episode, money"),
+        figure=lines(points, "episode", "reward sum of the episode, money"),
         printed=printed,
     )
 
@@ -180,29 +180,33 @@ def _sweep(name: str, label: str, points: Sequence[float], instances: Any, note:
     """Run every method on `instances(point)` for each point."""
     panel = Panel(name, label, points, {})
     for point in points:
-        chosen: list[Instance] = instances(point)
+        at_point: list[Instance] = instances(point)
         for method in _METHODS:
             note(f"{label} {point:g}: {method}")
             settings = {"rounds": _ROUNDS} if method == "priced" else {}
-            found = [solve("mta", method, e, seed=seed, settings=settings) for seed, e in enumerate(chosen)]
-            figures = {
-                (method, "settled utility"): [s.settlement if s.objective is None else s.objective for s in found],
-                (method, "reward sum"): [s.reward_sum for s in found],
+            solutions = [solve("mta", method, inst, seed=seed, settings=settings) for seed, inst in enumerate(at_point)]
+            metrics = {
+                (method, "settled utility"): [s.settlement if s.objective is None else s.objective for s in solutions],
+                (method, "reward sum"): [s.reward_sum for s in solutions],
             }
             if method == "priced":
-                figures["bound", "settled utility"] = [s.bound for s in found]
-            for key, values in figures.items():
+                metrics["bound", "settled utility"] = [s.bound for s in solutions]
+            for key, values in metrics.items():
                 panel.curves.setdefault(key, []).append(spread(values))
     return panel
 
 
-def _learned(instances: Sequence[Instance], settings: Settings) -> list[list[float]]:
+def _learning_curves(instances: Sequence[Instance], settings: Settings) -> list[list[float]]:
     """Run `qlearning-paper` on each instance, and return the reward sum of every episode."""
-    found = [solve("mta", "qlearning-paper", e, seed=seed, settings=settings) for seed, e in enumerate(instances)]
-    return [list(s.info["curve"]) for s in found]
+    solutions = [
+        solve("mta", "qlearning-paper", inst, seed=seed, settings=settings) for seed, inst in enumerate(instances)
+    ]
+    return [list(s.info["curve"]) for s in solutions]
 
 
-def _swept(title: str, how: str, panels: Sequence[Panel], paragraph: str, printed: Sequence[Printed]) -> Reproduction:
+def _sweep_report(
+    title: str, how: str, panels: Sequence[Panel], paragraph: str, printed: Sequence[Printed]
+) -> Reproduction:
     """Build the report of a figure, with the settled utility and the paper's reward sum for each panel."""
     rows = [
         (panel.name, point, method, measure, mean.mean, mean.half)
@@ -227,15 +231,15 @@ def _format_means(means: Sequence[Spread]) -> str:
     return ", ".join(f"{mean.mean:,.0f}" for mean in means)
 
 
-def _ends(means: Sequence[Spread]) -> str:
+def _format_ends(means: Sequence[Spread]) -> str:
     return f"{means[0].mean:,.0f} to {means[-1].mean:,.0f}"
 
 
-def _listed(points: Sequence[float]) -> str:
+def _format_points(points: Sequence[float]) -> str:
     return ", ".join(f"{point:g}" for point in points)
 
 
-def _widest(sweeps: Sequence[Panel]) -> float:
+def _max_gap(sweeps: Sequence[Panel]) -> float:
     """Return the largest gap, over all points, between the mean value and the mean bound of `priced`, in percent."""
     return max(
         100.0 * (bound.mean - plan.mean) / bound.mean
@@ -244,5 +248,5 @@ def _widest(sweeps: Sequence[Panel]) -> float:
     )
 
 
-def _how(seeds: range, rest: str) -> str:
-    return f"Seeds {seeds[0]}..{seeds[-1]}, solver seed = instance seed; {rest}."
+def _how(seeds: range, details: str) -> str:
+    return f"Seeds {seeds[0]}..{seeds[-1]}, solver seed = instance seed; {details}."

@@ -47,17 +47,17 @@ def candidates(core: CoreProblem, nu: Floats, plan: Ints, most_regret: float, ca
 
     Each server keeps only its best candidates: `cap` of them, plus three for each task that it holds in `plan`.
     """
-    earns = core.value - nu[:, None] * core.weight
-    regret = np.where(core.value > 0.0, earns.max(axis=0, initial=0.0) - earns, np.inf)
-    near = regret <= most_regret
+    reduced_profit = core.value - nu[:, None] * core.weight
+    reduced_cost = np.where(core.value > 0.0, reduced_profit.max(axis=0, initial=0.0) - reduced_profit, np.inf)
+    selected = reduced_cost <= most_regret
     held = np.bincount(plan[plan >= 0], minlength=len(nu))
-    for i in np.flatnonzero(near.sum(axis=1) > cap + 3 * held).tolist():
-        most = cap + 3 * int(held[i])
-        near[i, np.argpartition(regret[i], most)[most:]] = False
-    return Candidates.of(near, plan)
+    for i in np.flatnonzero(selected.sum(axis=1) > cap + 3 * held).tolist():
+        limit = cap + 3 * int(held[i])
+        selected[i, np.argpartition(reduced_cost[i], limit)[limit:]] = False
+    return Candidates.of(selected, plan)
 
 
-def _room(core: CoreProblem) -> Floats:
+def _safe_room(core: CoreProblem) -> Floats:
     """Return the capacities, less a margin for rounding errors if weights are real."""
     return core.room if core.whole else core.room * (1.0 - _ROUNDING)
 
@@ -70,37 +70,37 @@ def build(core: CoreProblem, nu: Floats, order: Ints, over: Callable[[], bool] =
     count = len(core.tasks)
     plan = np.full(count, REJECTED, dtype=np.int64)
     if count:
-        core = core._replace(room=_room(core))
+        core = core._replace(room=_safe_room(core))
         work = workspace(count, float(core.room.max()) if core.whole else 0.0)
-        elsewhere = np.zeros((len(order), count))
-        _opportunity(core, nu, order, elsewhere)
+        opportunity = np.zeros((len(order), count))
+        _opportunity_costs(core, nu, order, opportunity)
         for k, i in enumerate(order.tolist()):
             if over():
                 break
-            _fill(i, core, elsewhere[k], plan, work)
+            _fill_server(i, core, opportunity[k], plan, work)
     return plan
 
 
 @compiled
-def _opportunity(core: CoreProblem, nu: Floats, order: Ints, elsewhere: Floats) -> None:
+def _opportunity_costs(core: CoreProblem, nu: Floats, order: Ints, opportunity: Floats) -> None:
     """Set elsewhere[k, j] to the best reduced profit of task j on any server after order[k], or 0 if that is higher."""
     for k in range(len(order) - 2, -1, -1):
         i = order[k + 1]
         value, weight = core.value[i], core.weight[i % len(core.weight)]
         for j in range(len(value)):
-            elsewhere[k, j] = max(elsewhere[k + 1, j], value[j] - nu[i] * weight[j])
+            opportunity[k, j] = max(opportunity[k + 1, j], value[j] - nu[i] * weight[j])
 
 
 @compiled
-def _fill(i: int, core: CoreProblem, elsewhere: Floats, plan: Ints, work: Workspace) -> None:
-    """Fill server i with unassigned tasks, by a knapsack whose profits are the values minus `elsewhere`."""
-    value, weight, found = core.value[i], core.weight[i % len(core.weight)], 0
+def _fill_server(i: int, core: CoreProblem, opportunity: Floats, plan: Ints, work: Workspace) -> None:
+    """Fill server i with unassigned tasks, by a knapsack whose profits are the values minus `opportunity`."""
+    value, weight, count = core.value[i], core.weight[i % len(core.weight)], 0
     for j in range(len(value)):
-        if plan[j] < 0 and value[j] > elsewhere[j]:
-            work.item[found], work.profit[found], work.weight[found] = j, value[j] - elsewhere[j], weight[j]
-            found += 1
-    pack(found, core.room[i], core.whole, True, work)
-    for t in range(found):
+        if plan[j] < 0 and value[j] > opportunity[j]:
+            work.item[count], work.profit[count], work.weight[count] = j, value[j] - opportunity[j], weight[j]
+            count += 1
+    pack(count, core.room[i], core.whole, True, work)
+    for t in range(count):
         if work.take[t]:
             plan[work.item[t]] = i
 
@@ -109,11 +109,11 @@ class RuinRecreate:
     """The state of one local search: its current plan and its best plan so far."""
 
     def __init__(self, core: CoreProblem, nu: Floats, plan: Ints, pairs: Candidates, seed: int) -> None:
-        self._core, self._nu = core._replace(room=_room(core)), nu
+        self._core, self._nu = core._replace(room=_safe_room(core)), nu
         self.plan, self.best = plan.copy(), plan.copy()
         self._worth = np.zeros(2)
         """The values of the current plan and of the best plan."""
-        self._random = np.random.default_rng(seed)
+        self._rng = np.random.default_rng(seed)
         self.restrict(pairs)
         self.restart(plan)
 
@@ -137,7 +137,7 @@ class RuinRecreate:
 
     def run(self, rounds: int, temperature: float, shake: float) -> None:
         """Run `rounds` iterations at one temperature. `shake` is the maximum relative perturbation of a price."""
-        _rounds(
+        _iterate(
             rounds,
             temperature,
             shake,
@@ -147,7 +147,7 @@ class RuinRecreate:
             self.plan,
             self.best,
             self._worth,
-            self._random,
+            self._rng,
             self._work,
         )
 
@@ -156,15 +156,15 @@ Rebuilder = RuinRecreate  # released name
 
 
 @compiled
-def _choose(freed: Ints, pairs: Candidates, plan: Ints, random: np.random.Generator) -> Any:
+def _choose_servers(freed: Ints, pairs: Candidates, plan: Ints, rng: np.random.Generator) -> Any:
     """Choose the servers to empty, write them into `freed`, and return their number.
 
     The first server is random. The others hold tasks that are candidates of the first; where the drawn task is
     unassigned, a random server is used instead.
     """
     n = len(pairs.start) - 1
-    wanted = min(n, 2 + int(random.random() * (_MAX_FREED - 1)))
-    freed[0] = int(random.random() * n)
+    wanted = min(n, 2 + int(rng.random() * (_MAX_FREED - 1)))
+    freed[0] = int(rng.random() * n)
     low, high = pairs.start[freed[0]], pairs.start[freed[0] + 1]
     count = 1
     for _ in range(4 * _MAX_FREED):
@@ -172,9 +172,9 @@ def _choose(freed: Ints, pairs: Candidates, plan: Ints, random: np.random.Genera
             break
         i = -1
         if high > low:
-            i = plan[pairs.tasks[low + int(random.random() * (high - low))]]
+            i = plan[pairs.tasks[low + int(rng.random() * (high - low))]]
         if i < 0:
-            i = int(random.random() * n)
+            i = int(rng.random() * n)
         if i not in freed[:count]:
             freed[count] = i
             count += 1
@@ -182,27 +182,27 @@ def _choose(freed: Ints, pairs: Candidates, plan: Ints, random: np.random.Genera
 
 
 @compiled
-def _rounds(
+def _iterate(
     rounds: int,
     temperature: float,
-    shake: float,
+    noise: float,
     core: CoreProblem,
     nu: Floats,
     pairs: Candidates,
     plan: Ints,
     best: Ints,
     worth: Floats,
-    random: np.random.Generator,
+    rng: np.random.Generator,
     work: Workspace,
 ) -> None:
     value, weights, start, tasks = core.value, core.weight, pairs.start, pairs.tasks
     freed, price = np.empty(_MAX_FREED, np.int64), np.empty(_MAX_FREED)
     held, bounds = np.empty(_MAX_FREED * len(work.item), np.int64), np.zeros(_MAX_FREED + 1, np.int64)
     for _ in range(rounds):
-        count = _choose(freed, pairs, plan, random)
+        count = _choose_servers(freed, pairs, plan, rng)
         for k in range(count):
-            price[k] = nu[freed[k]] * (1.0 + shake * (2.0 * random.random() - 1.0))
-        if random.random() < 0.5:  # half of the time, refill in order of decreasing price
+            price[k] = nu[freed[k]] * (1.0 + noise * (2.0 * rng.random() - 1.0))
+        if rng.random() < 0.5:  # half of the time, refill in order of decreasing price
             for k in range(1, count):
                 at = k
                 while at > 0 and price[at - 1] < price[at]:
@@ -210,22 +210,22 @@ def _rounds(
                     freed[at - 1], freed[at] = freed[at], freed[at - 1]
                     at -= 1
         # Ruin. The tasks of server freed[k] are saved in held[bounds[k] : bounds[k + 1]], for undoing the move.
-        taken, before = 0, 0.0
+        saved, before = 0, 0.0
         for k in range(count):
             i = freed[k]
             for at in range(start[i], start[i + 1]):
                 j = tasks[at]
                 if plan[j] == i:
-                    held[taken] = j
+                    held[saved] = j
                     before += value[i, j]
-                    taken += 1
-            bounds[k + 1] = taken
-        plan[held[:taken]] = -1
+                    saved += 1
+            bounds[k + 1] = saved
+        plan[held[:saved]] = -1
         # Recreate.
         after = 0.0
         for k in range(count):
             i = freed[k]
-            weight, found = weights[i % len(weights)], 0
+            weight, items = weights[i % len(weights)], 0
             for at in range(start[i], start[i + 1]):
                 j = tasks[at]
                 if plan[j] >= 0:
@@ -233,18 +233,18 @@ def _rounds(
                 profit = value[i, j]
                 for later in range(k + 1, count):
                     other = freed[later]
-                    earns = value[other, j] - price[later] * weights[other % len(weights), j]
-                    profit = min(profit, value[i, j] - earns)
+                    opportunity = value[other, j] - price[later] * weights[other % len(weights), j]
+                    profit = min(profit, value[i, j] - opportunity)
                 if profit > 0.0:
-                    work.item[found], work.profit[found], work.weight[found] = j, profit, weight[j]
-                    found += 1
-            pack(found, core.room[i], core.whole, True, work)
-            for t in range(found):
+                    work.item[items], work.profit[items], work.weight[items] = j, profit, weight[j]
+                    items += 1
+            pack(items, core.room[i], core.whole, True, work)
+            for t in range(items):
                 if work.take[t]:
                     plan[work.item[t]] = i
                     after += value[i, work.item[t]]
         gain = after - before
-        if gain >= 0.0 or (temperature > 0.0 and random.random() < np.exp(gain / temperature)):
+        if gain >= 0.0 or (temperature > 0.0 and rng.random() < np.exp(gain / temperature)):
             worth[0] += gain
             if worth[0] > worth[1] * (1.0 + 1e-13):
                 worth[1] = worth[0]

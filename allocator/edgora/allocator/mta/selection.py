@@ -60,8 +60,8 @@ class _Path(NamedTuple):
 class Selection:
     """A branch-and-bound search that can be paused and resumed."""
 
-    def __init__(self, sets: Sequence[tuple[Ints, Floats]], u: Floats, most: float) -> None:
-        """Prepare a search for plans whose total loss is below `most`.
+    def __init__(self, sets: Sequence[tuple[Ints, Floats]], u: Floats, max_loss: float) -> None:
+        """Prepare a search for plans whose total loss is below `max_loss`.
 
         `sets` holds, for each server, its candidate task sets (at least one) and their losses.
         """
@@ -77,8 +77,8 @@ class Selection:
         self._path = _Path(server, row, held, np.zeros(n + 1), np.zeros(n + 1), free, given)
         self._path.free[0] = self._sets.start[:n]
         self._u, self._depth, self._rows = u, -1, np.full(n, -1)
-        self.least = most
-        """The loss of the best plan found, or `most` if there is none. After a complete search, no plan loses less."""
+        self.least = max_loss
+        """The loss of the best plan found, or `max_loss` if there is none. After a complete search, no plan loses less."""
         self.ended = False
 
     def run(self, rounds: int) -> bool:
@@ -100,7 +100,7 @@ class Selection:
 
 
 @compiled
-def _search(sets: _Sets, u: Floats, path: _Path, depth: int, least: float, best: Ints, nodes: int) -> Any:
+def _search(sets: _Sets, u: Floats, path: _Path, depth: int, best_loss: float, best: Ints, nodes: int) -> Any:
     """Visit up to `nodes` nodes. Return the depth to resume at (-1 if the search is done) and the lowest loss found."""
     tasks, loss, start, union = sets
     server, row, held, lost, others, free, given = path
@@ -113,7 +113,7 @@ def _search(sets: _Sets, u: Floats, path: _Path, depth: int, least: float, best:
         while k < start[i + 1] and tasks[k] & held[depth]:
             k += 1
         row[depth] = k
-        given[i] = k < start[i + 1] and lost[depth] + loss[k] + others[depth] < least
+        given[i] = k < start[i + 1] and lost[depth] + loss[k] + others[depth] < best_loss
         if given[i]:
             depth += 1
             held[depth], lost[depth] = held[depth - 1] | tasks[k], lost[depth - 1] + loss[k]
@@ -121,14 +121,14 @@ def _search(sets: _Sets, u: Floats, path: _Path, depth: int, least: float, best:
             _choose_branch(sets, u, path, depth)
             if depth < n:
                 continue
-            if lost[n] + others[n] < least:
-                least = lost[n] + others[n]
+            if lost[n] + others[n] < best_loss:
+                best_loss = lost[n] + others[n]
                 for d in range(n):
                     best[server[d]] = row[d]
         depth -= 1
         if depth < 0:
             break
-    return depth, least
+    return depth, best_loss
 
 
 @compiled
@@ -139,21 +139,21 @@ def _choose_branch(sets: _Sets, u: Floats, path: _Path, depth: int) -> None:
     """
     tasks, loss, start, union = sets
     held, free = path.held[depth], path.free[depth]
-    last, greatest, total, reach = 0, 0.0, 0.0, held
+    branch, branch_loss, total, coverable = 0, 0.0, 0.0, held
     for i in range(len(union)):
         if path.given[i]:
             continue
         while free[i] < start[i + 1] and tasks[free[i]] & held:
             free[i] += 1
         if free[i] == start[i + 1]:
-            last, greatest, total = i, 0.0, np.inf
+            branch, branch_loss, total = i, 0.0, np.inf
             break
-        lost = loss[free[i]]
-        total += lost
-        reach |= union[i]
-        if lost >= greatest:
-            last, greatest = i, lost
+        min_loss = loss[free[i]]
+        total += min_loss
+        coverable |= union[i]
+        if min_loss >= branch_loss:
+            branch, branch_loss = i, min_loss
     for j in range(len(u)):
-        if not reach >> j & 1:
+        if not coverable >> j & 1:
             total += u[j]
-    path.server[depth], path.row[depth], path.others[depth] = last, free[last] - 1, total - greatest
+    path.server[depth], path.row[depth], path.others[depth] = branch, free[branch] - 1, total - branch_loss

@@ -109,11 +109,11 @@ def score(instance: Instance, solution: Solution) -> Score:
     claims = _claims(instance, plan, audit)
     objective, settlement = claims["objective"], claims.pop("settlement")
     gap = _gap(objective, solution.bound)
-    true = {**claims, "settlement": settlement, "gap": gap}
+    recomputed = {**claims, "settlement": settlement, "gap": gap}
     problems = [
         *audit.violations,
-        *differences(msgspec.to_builtins(solution), true, _CLAIM_TOLERANCE),
-        *_bound(instance, solution, objective),
+        *differences(msgspec.to_builtins(solution), recomputed, _CLAIM_TOLERANCE),
+        *_check_bound(instance, solution, objective),
     ]
     return Score(
         problem="mta",
@@ -142,7 +142,7 @@ def _gap(objective: float | None, bound: float | None) -> float | None:
     return (bound - objective) / bound if bound else 0.0
 
 
-def _bound(instance: Instance, solution: Solution, objective: float | None) -> list[str]:
+def _check_bound(instance: Instance, solution: Solution, objective: float | None) -> list[str]:
     """Return the problems with the claimed bound and proof.
 
     The bound must not be below the value of the solution's own plan, or of the global greedy plan.

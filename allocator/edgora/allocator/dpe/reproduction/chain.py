@@ -69,15 +69,15 @@ def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - the di
     axis = drawing.subplots()
     axis.set(xlim=(-0.06, 1.0), ylim=(0.08, 1.0))
     axis.set_axis_off()
-    place, boxes = {stage.name: stage for stage in STAGES}, {}
+    by_name, boxes = {stage.name: stage for stage in STAGES}, {}
     for stage in STAGES:
-        look = {"boxstyle": "round,pad=0.45", "facecolor": "#e3f2fd", "edgecolor": "#1565c0"}
+        box_style = {"boxstyle": "round,pad=0.45", "facecolor": "#e3f2fd", "edgecolor": "#1565c0"}
         text = f"{stage.name}: {stage.says}\n" + "\n".join(stage.names)
         boxes[stage.name] = axis.text(
-            stage.x, stage.y, text, ha="center", va="center", fontsize=8, bbox=look, family="monospace", zorder=2
+            stage.x, stage.y, text, ha="center", va="center", fontsize=8, bbox=box_style, family="monospace", zorder=2
         )
     for start, end, label in ARROWS:
-        a, b = place[start], place[end]
+        a, b = by_name[start], by_name[end]
         ends = {"patchA": boxes[start].get_bbox_patch(), "patchB": boxes[end].get_bbox_patch()}
         arrow = {"arrowstyle": "<->" if label else "->", "color": "#37474f", **ends}
         axis.annotate("", xy=(b.x, b.y), xytext=(a.x, a.y), arrowprops=arrow, zorder=1)

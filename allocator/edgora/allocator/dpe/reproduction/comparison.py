@@ -40,20 +40,20 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
         for k, step in enumerate(steps):
             table.append((f"fig5{part}", k, name, 0, step.primal, None, None))
             if k > 1:  # the first iterates are far from the optimum and would distort the axis
-                points += [(f"objective of {name}", way, (k, getattr(step, way))) for way in ("primal", "dual")]
+                points += [(f"objective of {name}", side, (k, getattr(step, side))) for side in ("primal", "dual")]
     runs = []
     for seed in setting.seeds(20):
         note(f"dpe.fig5 (c): network {seed}")
         runs.append(compare(draw(seed).model))
         table += rows("fig5c", "10x2", seed, runs[-1])
 
-    after = [convergence_index([s.primal for s in steps]) for steps in (qcqp, resources)]
-    means = {name: spread([made[name].dpe for made in runs]) for name in METHODS}
+    converged = [convergence_index([s.primal for s in steps]) for steps in (qcqp, resources)]
+    means = {name: spread([by_method[name].dpe for by_method in runs]) for name in METHODS}
     for name, mean in means.items():
         points.append(("DPE, Mbit per unit cost", "here", (name, mean.mean, mean.half)))
     points += [("DPE, Mbit per unit cost", "printed, one network", (name, value, 0.0)) for name, value in PAPER.items()]
     inside = sum(means[m].low <= PAPER[m] <= means[m].high for m in PAPER)
-    gap = float(np.mean([made["daur"].below(made["optimum"]) for made in runs]))
+    gap = float(np.mean([by_method["daur"].below(by_method["optimum"]) for by_method in runs]))
     return Reproduction(
         title="Convergence, and the methods compared",
         how=f"(a)(b) Clarabel's log on network 0: the first relaxation, the first resource program; (c) {len(runs)} "
@@ -61,7 +61,7 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
         columns=COLUMNS,
         rows=table,
         paragraph=(
-            f"(a)(b) hold: both programs are within 1 % of their end after {after[0]} and {after[1]} interior-point "
+            f"(a)(b) hold: both programs are within 1 % of their end after {converged[0]} and {converged[1]} interior-point "
             f"iterations (the paper: flat after 8), and close to full accuracy after {len(qcqp) - 1} and "
             f"{len(resources) - 1}. (c) holds in part. RUCAA and GUCAA are last and DAUR is first, but here AAUCO "
             f"({means['aauco'].mean:.2f}) is above GUCRO ({means['gucro'].mean:.2f}), the paper has it below: with "
@@ -78,47 +78,53 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
 
 def traces(model: Model) -> tuple[Sequence[Step], Sequence[Step]]:
     """Return the solver's iterations for DAUR's first relaxation and for its first resource program."""
-    e = model.instance
+    inst = model.instance
     run("aauco", model, rank="drop")
-    lifted = relaxation(e.N, e.M, e.phi_min, e.phi_max, "blocks", False)
+    lifted = relaxation(inst.N, inst.M, inst.phi_min, inst.phi_max, "blocks", False)
     qcqp = lifted.program.steps()  # the cached program still holds the parameters of that run
     run("daur", model, outer=1, fp_iters=1)
-    return qcqp, fp.program(e.N, e.M).steps()
+    return qcqp, fp.program(inst.N, inst.M).steps()
 
 
 def fig6(setting: Setting, note: Note) -> Reproduction:
     warm(10, 2)
     run("gucro", draw(0).model, resources="fp")
     curves: dict[str, list[Floats]] = {name: [] for name in ("daur", "gucro", "rucaa", "gucaa", "aauco")}
-    best: list[float] = []
+    optima: list[float] = []
     table: Rows = []
     for seed in setting.seeds(20):
         note(f"dpe.fig6: network {seed}")
         model = draw(seed).model
         runs = compare(model)
-        best.append(runs["optimum"].dpe)
+        optima.append(runs["optimum"].dpe)
         association, resources = runs["daur"].steps[:2]
         curves["daur"].append(by_solve(model, resources, association["cpu_s"], association["dpe"]))
         curves["gucro"].append(by_solve(model, run("gucro", model, resources="fp").found.info))
         for name in ("rucaa", "gucaa", "aauco"):  # these methods yield a single point
             curves[name].append(np.array([[runs[name].cpu_s, runs[name].dpe]]))
-        for name, made in curves.items():
-            for k, (cpu_s, dpe) in enumerate(made[-1].tolist(), 1):
+        for name, series in curves.items():
+            for k, (cpu_s, dpe) in enumerate(series[-1].tolist(), 1):
                 table.append(("fig6", k, name, seed, dpe, dpe - model.user_part, cpu_s))
 
-    means = {name: mean_curve(made) for name, made in curves.items()}
+    means = {name: mean_curve(series) for name, series in curves.items()}
     daur, gucro = means["daur"], means["gucro"]
-    (aauco_s, aauco), spans = means["aauco"][0], spread([made[0, 1] for made in curves["aauco"]])
+    (aauco_s, aauco), spans = means["aauco"][0], spread([series[0, 1] for series in curves["aauco"]])
     baseline_s = max(means["rucaa"][0, 0], means["gucaa"][0, 0])
-    solves = {name: np.mean([len(made) for made in curves[name]]) for name in ("daur", "gucro")}
-    shown = {"network 0": {name: made[0] for name, made in curves.items()}, f"mean of {len(best)} networks": means}
-    shown[f"mean of {len(best)} networks"]["optimum"] = np.array([(s, np.mean(best)) for s in (0.0, daur[-1, 0])])
+    solves = {name: np.mean([len(series) for series in curves[name]]) for name in ("daur", "gucro")}
+    shown = {
+        "network 0": {name: series[0] for name, series in curves.items()},
+        f"mean of {len(optima)} networks": means,
+    }
+    shown[f"mean of {len(optima)} networks"]["optimum"] = np.array([(s, np.mean(optima)) for s in (0.0, daur[-1, 0])])
     points = (
-        (title, name, (1e3 * cpu_s, dpe)) for title, by in shown.items() for name, at in by.items() for cpu_s, dpe in at
+        (title, name, (1e3 * cpu_s, dpe))
+        for title, by_method in shown.items()
+        for name, curve in by_method.items()
+        for cpu_s, dpe in curve
     )
     return Reproduction(
         title="DPE against time, convex program by convex program",
-        how=f"{len(best)} networks 10 x 2; first outer round of DAUR; a point is one association step or one resource "
+        how=f"{len(optima)} networks 10 x 2; first outer round of DAUR; a point is one association step or one resource "
         "solve; CPU time, programs compiled before.",
         columns=COLUMNS,
         rows=table,
@@ -212,22 +218,22 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
     printed: list[Printed] = []
     points: list[tuple[str, str, tuple[object, ...]]] = []
     means: dict[tuple[str, str], dict[str, Spread]] = {}
-    for part, label, changes, theirs in SWEEPS:
+    for part, label, changes, paper in SWEEPS:
         panel = f"({part}) {label}"
         for tick in changes:
             if setting.quick and tick not in QUICK:
                 continue
             note(f"dpe.fig7 {panel} {tick}")
-            made = []
+            networks = []
             for seed in setting.seeds(20):
-                made.append(compare(draw(seed, changes[tick]).model))
-                table += rows(f"fig7{part}", tick, seed, made[-1])
-            found = means[part, tick] = {name: spread([runs[name].dpe for runs in made]) for name in METHODS}
-            points += [(panel, name, (tick, one.mean, one.half)) for name, one in found.items()]
-            if tick in theirs:
-                points.append((panel, "printed", (tick, float(theirs[tick].split()[0]), 0.0)))
-                both = f"DAUR {found['daur'].text}, optimum {found['optimum'].ranged}"
-                printed.append(Printed(f"({part}) {tick}", theirs[tick], both))
+                networks.append(compare(draw(seed, changes[tick]).model))
+                table += rows(f"fig7{part}", tick, seed, networks[-1])
+            spreads = means[part, tick] = {name: spread([runs[name].dpe for runs in networks]) for name in METHODS}
+            points += [(panel, name, (tick, dpe.mean, dpe.half)) for name, dpe in spreads.items()]
+            if tick in paper:
+                points.append((panel, "printed", (tick, float(paper[tick].split()[0]), 0.0)))
+                measured = f"DAUR {spreads['daur'].text}, optimum {spreads['optimum'].ranged}"
+                printed.append(Printed(f"({part}) {tick}", paper[tick], measured))
     return Reproduction(
         title="DPE against the resources, the weights and the preference",
         how=f"{len(setting.seeds(20))} networks 10 x 2 a point, 95 % intervals, range of the optimum in brackets; "
@@ -241,20 +247,20 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
 
 
 def _paragraph(means: Mapping[tuple[str, str], Mapping[str, Spread]]) -> str:
-    order = sum(
+    ordered = sum(
         point["rucaa"].mean <= point["aauco"].mean <= point["daur"].mean <= point["optimum"].mean + 1e-9
         for point in means.values()
     )
-    outside, fits = [], 0
+    outside, compared = [], 0
     for sweep in SWEEPS:
         for tick, printed in sweep.printed.items():
             point = means.get((sweep.part, tick))
             if point is not None and (sweep.part, tick) != ("e", "0.6"):
-                fits += 1
+                compared += 1
                 low, high = point["daur"].low, point["optimum"].high
                 if not low <= float(printed) <= high:
                     outside.append(f"({sweep.part}) {tick}: {float(printed):g} against {low:.1f} to {high:.1f}")
-    named = f", and these do not: {'; '.join(outside)}" if outside else ""
+    exceptions = f", and these do not: {'; '.join(outside)}" if outside else ""
 
     def optimum(part: str, tick: str) -> str:
         return f"{means[part, tick]['optimum'].mean:.2f}"
@@ -262,10 +268,10 @@ def _paragraph(means: Mapping[tuple[str, str], Mapping[str, Spread]]) -> str:
     return (
         "The shapes hold in every panel: DPE rises with bandwidth, server clock, user clock and power, falls with the "
         "weight of delay, and is proportional to the preference. RUCAA, AAUCO, DAUR and the optimum stand in this "
-        f"order at {order} of {len(means)} points. The user clock moves DPE most (optimum {optimum('c', '0.1')} at 0.1 "
+        f"order at {ordered} of {len(means)} points. The user clock moves DPE most (optimum {optimum('c', '0.1')} at 0.1 "
         "GHz) for a reason the paper does not give: it alone decides the constant user part, four fifths of DPE. The "
-        f"paper's figures are one unnamed network's; {fits - len(outside)} of its {fits} lie within what our networks "
-        f"span{named}. Whether its network or a constant that its text has lost makes the difference cannot be told. "
+        f"paper's figures are one unnamed network's; {compared - len(outside)} of its {compared} lie within what our networks "
+        f"span{exceptions}. Whether its network or a constant that its text has lost makes the difference cannot be told. "
         f"In (e) the weights themselves are lost: 203.99 fits w_t = 0.2 (here {optimum('e', '0.2')}), and 81.38 lies "
         "between our values at 0.5 and 0.6 and at no point of a sweep."
     )

@@ -78,10 +78,10 @@ def warm(users: int, servers: int, **settings: object) -> None:
 
 def compare(model: Model) -> dict[str, Run]:
     """Run every method on one network. The optimum comes from `exact` up to 12 users, and from `priced` above that."""
-    found = {name: ours(model) if name == "optimum" else run(name, model) for name in METHODS if name != "aauco"}
-    first = found["daur"].steps[0]
-    aauco = Run(first["dpe"], first["dpe"] - model.user_part, first["cpu_s"], found["daur"].found)
-    return {name: found.get(name, aauco) for name in METHODS}
+    runs = {name: ours(model) if name == "optimum" else run(name, model) for name in METHODS if name != "aauco"}
+    first = runs["daur"].steps[0]
+    aauco = Run(first["dpe"], first["dpe"] - model.user_part, first["cpu_s"], runs["daur"].found)
+    return {name: runs.get(name, aauco) for name in METHODS}
 
 
 def ours(model: Model) -> Run:
@@ -90,5 +90,5 @@ def ours(model: Model) -> Run:
 
 def rows(item: str, x: Cell, seed: int, runs: Mapping[str, Run]) -> Iterator[tuple[Cell, ...]]:
     """Yield one CSV row per method."""
-    for method, made in runs.items():
-        yield item, x, method, seed, made.dpe, made.server_part, made.cpu_s
+    for method, result in runs.items():
+        yield item, x, method, seed, result.dpe, result.server_part, result.cpu_s

@@ -28,48 +28,48 @@ STARTS = 25
 def fig2(setting: Setting, note: Note) -> Reproduction:
     warm(10, 2)
     networks, starts = setting.seeds(20), 5 if setting.quick else STARTS
-    worth: dict[tuple[Rank, Rounding], list[float]] = {key: [] for key in product(RANKS, ROUNDINGS)}
-    cpu_ms: dict[Rounding, list[float]] = {how: [] for how in ROUNDINGS}
-    closed: list[bool] = []
+    dpes: dict[tuple[Rank, Rounding], list[float]] = {key: [] for key in product(RANKS, ROUNDINGS)}
+    cpu_ms: dict[Rounding, list[float]] = {method: [] for method in ROUNDINGS}
+    is_rank_one: list[bool] = []
     table: Rows = []
     for seed in networks:
         note(f"dpe.fig2: network {seed}")
         model, rng = draw(seed).model, np.random.default_rng([seed, 1])
         assoc, half = model.gucaa(), np.full(model.instance.N, 0.5)
         for start in range(starts):
-            begin = random_start(model, assoc, rng)
-            shares = nominal(model, begin.p, model.gamma0)
+            initial = random_start(model, assoc, rng)
+            shares = nominal(model, initial.p, model.gamma0)
             for rank in RANKS:
                 options = StepOptions(rank=rank, rounding="hungarian")
-                step = associate(model, assoc, half, shares, options, rng=rng, at=begin)
+                step = associate(model, assoc, half, shares, options, rng=rng, at=initial)
                 if rank == "keep":
-                    closed.append(step.rounds.ended == "rank one")
-                for how in ROUNDINGS:
-                    placed, cpu_s = timed(rounded, step.lifted, how, rng)
-                    even = model.average(placed, 0.0, model.gamma0)
-                    value = model.dpe(dataclasses.replace(even, phi=step.phi, p=begin.p, fu=model.best_fu))
-                    worth[rank, how].append(value)
-                    cpu_ms[how].append(1e3 * cpu_s)
-                    table.append((f"fig2 {rank}", start, how, seed, value, value - model.user_part, cpu_s))
+                    is_rank_one.append(step.rounds.ended == "rank one")
+                for method in ROUNDINGS:
+                    chosen, cpu_s = timed(rounded, step.lifted, method, rng)
+                    equal = model.average(chosen, 0.0, model.gamma0)
+                    value = model.dpe(dataclasses.replace(equal, phi=step.phi, p=initial.p, fu=model.best_fu))
+                    dpes[rank, method].append(value)
+                    cpu_ms[method].append(1e3 * cpu_s)
+                    table.append((f"fig2 {rank}", start, method, seed, value, value - model.user_part, cpu_s))
 
-    means = {key: spread(values) for key, values in worth.items()}
-    slow = {how: float(np.mean(each)) for how, each in cpu_ms.items()}
-    drop = {how: means["drop", how].mean for how in ROUNDINGS}
-    best, runs, ones = max(drop, key=drop.__getitem__), len(closed), sum(closed)
-    spans = [max(values) - min(values) for values in zip(*(worth["keep", how] for how in ROUNDINGS), strict=True)]
-    same = sum(one and span < 1e-9 for one, span in zip(closed, spans, strict=True))
+    means = {key: spread(values) for key, values in dpes.items()}
+    mean_ms = {method: float(np.mean(times)) for method, times in cpu_ms.items()}
+    drop = {method: means["drop", method].mean for method in ROUNDINGS}
+    best, runs, rank_ones = max(drop, key=drop.__getitem__), len(is_rank_one), sum(is_rank_one)
+    spans = [max(values) - min(values) for values in zip(*(dpes["keep", method] for method in ROUNDINGS), strict=True)]
+    agreeing = sum(rank_one and span < 1e-9 for rank_one, span in zip(is_rank_one, spans, strict=True))
     averages = f"Hungarian {means['keep', 'hungarian'].mean:.2f}, rank-1 {means['keep', 'rank1'].mean:.2f}"
     paragraph = (
         f"The paper finds its rank-1 rounding best. With the rank dropped it is not: over {runs} runs the Hungarian "
         f"method reaches {drop['hungarian']:.2f}, greedy {drop['greedy']:.2f}, rank-1 {drop['rank1']:.2f}, random "
         f"{drop['random']:.2f}, because the leading eigenvector of a block of higher rank forgets that servers fill "
-        f"up. With the penalty the question is void wherever the rounds reach rank one: {ones} of {runs} runs do, and "
-        f"in {same} of them all five roundings agree to the last "
-        f"digit{f' (on average over all runs, {averages})' if ones < runs else ''}. The secondary optimisation has the "
+        f"up. With the penalty the question is void wherever the rounds reach rank one: {rank_ones} of {runs} runs do, and "
+        f"in {agreeing} of them all five roundings agree to the last "
+        f"digit{f' (on average over all runs, {averages})' if rank_ones < runs else ''}. The secondary optimisation has the "
         "Hungarian method's optimum by construction (x^2 = x makes it the same linear program), and that it is slow "
-        f"does hold: {slow['secondary']:.2f} ms against {slow['hungarian']:.2f} ms."
+        f"does hold: {mean_ms['secondary']:.2f} ms against {mean_ms['hungarian']:.2f} ms."
     )
-    points = [("DPE, Mbit per unit cost", RANKS[rank], (how, m.mean, m.half)) for (rank, how), m in means.items()]
+    points = [("DPE, Mbit per unit cost", RANKS[rank], (method, m.mean, m.half)) for (rank, method), m in means.items()]
     return Reproduction(
         title="Five roundings of the relaxation",
         how=f"{runs} runs on 10 x 2: {starts} random starts of b, p, f for each of {len(networks)} networks, one "
@@ -77,18 +77,18 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
         columns=COLUMNS,
         rows=table,
         paragraph=paragraph,
-        figure=lines([*points, *(("CPU time, ms", "rounding", at) for at in slow.items())], "", ""),
+        figure=lines([*points, *(("CPU time, ms", "rounding", at) for at in mean_ms.items())], "", ""),
         printed=(
             Printed("best rounding, rank dropped", "rank-1", f"{best}: {drop[best]:.2f}, rank-1 {drop['rank1']:.2f}"),
             Printed(
                 "best rounding, rank penalty",
                 "rank-1",
-                f"all five agree in {same} of the {ones} runs of {runs} that reach rank one",
+                f"all five agree in {agreeing} of the {rank_ones} runs of {runs} that reach rank one",
             ),
             Printed(
                 "slowest",
                 "secondary optimisation",
-                f"secondary: {slow['secondary'] / slow['hungarian']:.0f} times Hungarian",
+                f"secondary: {mean_ms['secondary'] / mean_ms['hungarian']:.0f} times Hungarian",
             ),
         ),
     )
@@ -99,14 +99,14 @@ def random_start(model: Model, assoc: Ints, rng: np.random.Generator) -> Shares:
 
     Bandwidths and CPU frequencies are then scaled so that the users of each server use its whole budgets.
     """
-    e = model.instance
+    inst = model.instance
 
-    def shared(budget: Floats) -> Floats:
-        drawn = 1.0 - rng.random(e.N)  # never 0
-        taken: Floats = budget[assoc] * drawn / np.bincount(assoc, weights=drawn, minlength=e.M)[assoc]
-        return np.broadcast_to(taken[:, None], (e.N, e.M))
+    def split_randomly(budget: Floats) -> Floats:
+        fractions = 1.0 - rng.random(inst.N)  # never 0
+        amounts: Floats = budget[assoc] * fractions / np.bincount(assoc, weights=fractions, minlength=inst.M)[assoc]
+        return np.broadcast_to(amounts[:, None], (inst.N, inst.M))
 
-    b, p, fs = shared(e.B), e.p_max * (1.0 - rng.random(e.N)), shared(e.fs_max)
+    b, p, fs = split_randomly(inst.B), inst.p_max * (1.0 - rng.random(inst.N)), split_randomly(inst.fs_max)
     return Shares(b, fs, p, model.gamma0)
 
 
@@ -123,9 +123,9 @@ def fig3(setting: Setting, note: Note) -> Reproduction:
     gaps: dict[float, list[float]] = {tau: [] for tau in WEIGHTS}
     for seed in setting.seeds(5):
         for tau in WEIGHTS:
-            made = run("aauco", draw(seed).model, tau_w=tau)
-            gaps[tau].append(made.steps[0]["rank_gaps"][-1])
-            table.append(("fig3a", tau, "rank_gap", seed, gaps[tau][-1], None, made.cpu_s))
+            result = run("aauco", draw(seed).model, tau_w=tau)
+            gaps[tau].append(result.steps[0]["rank_gaps"][-1])
+            table.append(("fig3a", tau, "rank_gap", seed, gaps[tau][-1], None, result.cpu_s))
     losses: dict[str, dict[str, list[float]]] = {}
     for users, servers in SIZES[: 2 if setting.quick else 3]:
         size = f"{users} x {servers}"
@@ -137,12 +137,12 @@ def fig3(setting: Setting, note: Note) -> Reproduction:
             runs: dict[str, Run] = {rank: run("daur", model, rank=rank, gamma="half") for rank in RANKS}
             best = ours(model)
             table += rows("fig3b", f"{users}x{servers}", seed, {**runs, "optimum": best})
-            for rank, made in runs.items():
-                losses[size][rank].append(made.below(best))
+            for rank, result in runs.items():
+                losses[size][rank].append(result.below(best))
 
     means = [float(np.mean(gaps[tau])) for tau in WEIGHTS]
     gains = ", ".join(f"{np.mean(loss['drop']) - np.mean(loss['keep']):.1f}" for loss in losses.values())
-    open_ = sum(gap > 1e-3 for gap in gaps[175.0])
+    higher_rank = sum(gap > 1e-3 for gap in gaps[175.0])
     points: list[tuple[str, str, tuple[object, ...]]] = [
         ("rank gap over the penalty's weight tau_w", "mean", at) for at in zip(WEIGHTS, means, strict=True)
     ]
@@ -160,7 +160,7 @@ def fig3(setting: Setting, note: Note) -> Reproduction:
             f"(a) holds in its shape: a weight of 1 leaves a mean rank gap of {means[0]:.2f}, 5 leaves {means[1]:.2f}, "
             f"and from 25 on nothing changes ({means[2]:.3f}, at 250 {means[-1]:.3f}); the paper's curve is flat "
             "beyond 175, but so is ours seven times earlier. It is not flat at zero: the rounds stop at critical "
-            f"points of higher rank on {open_} of {len(gaps[175.0])} networks, whatever the weight. (b) does not hold "
+            f"points of higher rank on {higher_rank} of {len(gaps[175.0])} networks, whatever the weight. (b) does not hold "
             f"as written: the paper calls the gain of keeping rank one slight, and it is {gains} points of the server "
             "part, growing with the size (gamma = 1/2, rank-1 rounding). It looks slight only in DPE, where a constant "
             "user part of four fifths hides it."

@@ -27,20 +27,20 @@ SCS_S = 120.0
 """The time limit in seconds for the largest full lift, which is given only to the first-order solver SCS."""
 
 
-def cost(made: Run) -> dict[str, float]:
+def cost(result: Run) -> dict[str, float]:
     """Summarise a run of DAUR: outer iterations, solves of each kind, mean iterations per relaxation, CPU seconds."""
     sdps, fps = (
-        [solve for step in made.steps if step["step"] == kind for solve in step["solves"]]
+        [solve for step in result.steps if step["step"] == kind for solve in step["solves"]]
         for kind in ("association", "resources")
     )
     return {
-        "outer": sum(step["step"] == "association" for step in made.steps),
+        "outer": sum(step["step"] == "association" for step in result.steps),
         "sdps": len(sdps),
         "fps": len(fps),
         "iterations": float(np.mean([solve["iterations"] for solve in sdps])),
         "sdp_s": sum(solve["cpu_s"] for solve in sdps),
         "fp_s": sum(solve["cpu_s"] for solve in fps),
-        "cpu_s": made.cpu_s,
+        "cpu_s": result.cpu_s,
     }
 
 
@@ -53,13 +53,13 @@ def table2(setting: Setting, note: Note) -> Reproduction:
         size = f"{users} x {servers}"
         note(f"dpe.table2: blocks at {size}")
         warm(users, servers)
-        costs, lost = [], []
+        costs, losses = [], []
         for seed in setting.seeds(20 if users == 10 else 10):
             model = draw(seed, {"N": users, "M": servers}).model
-            made, best = run("daur", model), ours(model)
-            table += rows("table2", f"{users}x{servers}", seed, {"daur": made, "optimum": best})
-            costs.append(cost(made))
-            lost.append(made.below(best))
+            daur, best = run("daur", model), ours(model)
+            table += rows("table2", f"{users}x{servers}", seed, {"daur": daur, "optimum": best})
+            costs.append(cost(daur))
+            losses.append(daur.below(best))
         full, full_s = "not run: quick", None
         if not setting.quick or users == 10:
             note(f"dpe.table2: full lift at {size}")
@@ -67,7 +67,7 @@ def table2(setting: Setting, note: Note) -> Reproduction:
             table.append(("table2 full", f"{users}x{servers}", "full", 0, None, None, full_s))
 
         fps, iterations, sdp_s, fp_s, total = PAPER[users, servers]
-        mean = {field: float(np.mean([each[field] for each in costs])) for field in costs[0]}
+        mean = {field: float(np.mean([summary[field] for summary in costs])) for field in costs[0]}
         outer = mean["outer"]
         printed += [
             Printed(
@@ -93,7 +93,7 @@ def table2(setting: Setting, note: Note) -> Reproduction:
         points += [("", name, (size, took)) for name, took in seconds.items() if took is not None]
         networks.append(str(len(costs)))
         times.append(f"{mean['cpu_s']:.2f}")
-        gaps.append(f"{np.mean(lost):.2f}")
+        gaps.append(f"{np.mean(losses):.2f}")
     return Reproduction(
         title="Iterations and times by size",
         how=f"Blocks: {', '.join(networks)} networks by size, CPU time, programs compiled before, Clarabel. "
@@ -119,9 +119,9 @@ def full_lift(users: int, servers: int) -> tuple[str, float | None]:
     model = draw(0, {"N": users, "M": servers}).model
     if users == 10:
         run("aauco", model, lift="full", rank="drop")  # compile
-        made = run("daur", model, lift="full")
-        relaxations = cost(made)["sdps"]
-        return f"whole run {made.cpu_s:.2f} s, {relaxations} relaxations; DPE {made.dpe:.2f}", made.cpu_s
+        daur = run("daur", model, lift="full")
+        relaxations = cost(daur)["sdps"]
+        return f"whole run {daur.cpu_s:.2f} s, {relaxations} relaxations; DPE {daur.dpe:.2f}", daur.cpu_s
     solver = "clarabel" if users == 20 else "scs"
     try:
         value, cpu_s = one_relaxation(model, solver)
@@ -133,10 +133,10 @@ def full_lift(users: int, servers: int) -> tuple[str, float | None]:
 
 def one_relaxation(model: Model, solver: Any, *, full: bool = True) -> tuple[float, float]:
     """Return the value and the CPU seconds of DAUR's first relaxation. SCS runs with a tolerance of 1e-4."""
-    e = model.instance
-    program = relaxation(e.N, e.M, e.phi_min, e.phi_max, "full" if full else "blocks", False)
-    shares = nominal(model, e.p_max, model.gamma0)
-    value = gains(model, model.gucaa(), np.full(e.N, 0.5), shares, "user")
+    inst = model.instance
+    program = relaxation(inst.N, inst.M, inst.phi_min, inst.phi_max, "full" if full else "blocks", False)
+    shares = nominal(model, inst.p_max, model.gamma0)
+    pair_gains = gains(model, model.gucaa(), np.full(inst.N, 0.5), shares, "user")
     limits = (1e-4, SCS_S) if solver == "scs" else ()
-    solved, _, worth = program.solve(value, shares, model, None, solver, *limits)
-    return worth, solved.cpu_s
+    solved, _, value = program.solve(pair_gains, shares, model, None, solver, *limits)
+    return value, solved.cpu_s

@@ -38,7 +38,7 @@ class RandomFeasible(Options, frozen=True):
 
     def on_table(self, table: Table, search: Search) -> Found:
         rng = np.random.default_rng(search.seed)
-        return Found(in_order(table, table.feasible, lambda _task, able: able[rng.integers(len(able))]))
+        return Found(in_order(table, table.feasible, lambda _task, servers: servers[rng.integers(len(servers))]))
 
 
 class Greedy(Options, frozen=True):
@@ -46,4 +46,4 @@ class Greedy(Options, frozen=True):
 
     def on_table(self, table: Table, search: Search) -> Found:  # noqa: ARG002 - draws nothing and ends by its own rule
         useful = table.feasible & (table.value > 0.0)
-        return Found(in_order(table, useful, lambda task, able: able[table.value[able, task].argmax()]))
+        return Found(in_order(table, useful, lambda task, servers: servers[table.value[servers, task].argmax()]))

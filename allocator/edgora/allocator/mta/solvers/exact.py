@@ -80,20 +80,20 @@ class _Program:
         self.servers, self.tasks = np.nonzero(table.feasible & (table.value > 0.0))
         value, weights = table.value[self.servers, self.tasks], table.weights()
         self.scale = _OBJECTIVE_SCALE / 2.0 ** math.frexp(float(value.max(initial=1.0)))[1]
-        self._sums, most = _sums(table, self.servers, self.tasks, value)
+        self._sums, sum_bounds = _sums(table, self.servers, self.tasks, value)
         served, row = np.unique(self.tasks, return_inverse=True)
         rows, room = [sp.eye_array(len(served), format="csr")[:, row]], []
         for i in np.unique(self.servers).tolist():
-            mine = np.flatnonzero(self.servers == i)
-            weight, limit = _capacity_row(weights[i, self.tasks[mine]], table.room[i])
-            rows.append(sp.csr_array((weight, (np.zeros_like(mine), mine)), (1, len(value))))
+            columns = np.flatnonzero(self.servers == i)
+            weight, limit = _capacity_row(weights[i, self.tasks[columns]], table.room[i])
+            rows.append(sp.csr_array((weight, (np.zeros_like(columns), columns)), (1, len(value))))
             room.append(limit)
-        limited, equal = sp.vstack(rows), np.zeros(len(most))
-        self.rows = sp.block_array([[limited, None], [self._sums, -sp.eye_array(len(most))]], format="csc")
-        self.upper = np.concatenate((np.ones(limited.shape[0] - len(room)), room, equal))
-        self.lower = np.append(np.full(limited.shape[0], -np.inf), equal)
-        self.cost = np.append(value * self.scale, equal)
-        self.greatest = np.append(np.ones(len(value)), most)
+        inequalities, zeros = sp.vstack(rows), np.zeros(len(sum_bounds))
+        self.rows = sp.block_array([[inequalities, None], [self._sums, -sp.eye_array(len(sum_bounds))]], format="csc")
+        self.upper = np.concatenate((np.ones(inequalities.shape[0] - len(room)), room, zeros))
+        self.lower = np.append(np.full(inequalities.shape[0], -np.inf), zeros)
+        self.cost = np.append(value * self.scale, zeros)
+        self.greatest = np.append(np.ones(len(value)), sum_bounds)
 
     def start(self, plan: Plan) -> Floats:
         """Convert a plan to column values, for the warm start."""
@@ -126,24 +126,24 @@ def _sums(table: Table, servers: Ints, tasks: Ints, value: Floats) -> tuple[Any,
     one of its best servers. HiGHS can branch on them. Branching on a single pair achieves little, because another pair
     of nearly the same value takes its place.
     """
-    pairs, most = [np.zeros(0, dtype=np.int64)], []
+    pairs, bounds = [np.zeros(0, dtype=np.int64)], []
     if len(value) <= _MAX_PAIRS_WITH_SUMS:
-        weights, held = table.weights(), np.zeros(table.n)
+        weights, max_held = table.weights(), np.zeros(table.n)
         for i in range(table.n):
             load = np.cumsum(np.sort(weights[i, tasks[servers == i]]))
-            held[i] = np.searchsorted(load, table.room[i] * (1.0 + _ROUNDING), side="right")
+            max_held[i] = np.searchsorted(load, table.room[i] * (1.0 + _ROUNDING), side="right")
         groups = [np.array([i]) for i in range(table.n)] + _top_groups(table.value.sum(axis=1))
         for group in groups:
             pairs.append(np.flatnonzero(np.isin(servers, group)))
-            most.append(held[group].sum())
+            bounds.append(max_held[group].sum())
         for task in np.unique(tasks):
-            its = np.flatnonzero(tasks == task)
-            best = _top_groups(value[its])
-            pairs += [its[places] for places in best]
-            most += [1.0] * len(best)
-    ends = np.cumsum([len(some) for some in pairs])
+            columns = np.flatnonzero(tasks == task)
+            best = _top_groups(value[columns])
+            pairs += [columns[indices] for indices in best]
+            bounds += [1.0] * len(best)
+    ends = np.cumsum([len(members) for members in pairs])
     chosen = np.concatenate(pairs)
-    return sp.csr_array((np.ones(len(chosen)), chosen, ends), (len(most), len(value))), np.array(most)
+    return sp.csr_array((np.ones(len(chosen)), chosen, ends), (len(bounds), len(value))), np.array(bounds)
 
 
 def _top_groups(value: Floats) -> list[Ints]:
@@ -163,8 +163,8 @@ def _capacity_row(weight: Ints | Floats, room: float) -> tuple[Floats, float]:
         weight, room = weight // divisor, int(room) // divisor
         if int(weight.max()) <= _MAX_INTEGER_WEIGHT:
             return weight.astype(np.float64), float(room)
-    greatest = float(weight.max())
-    return weight / greatest, float(room) / greatest
+    heaviest = float(weight.max())
+    return weight / heaviest, float(room) / heaviest
 
 
 class _Run:
@@ -216,7 +216,7 @@ class _Run:
                 self.best, self.worth = plan, worth
                 self._search.keep(Found(plan, max(self.bound, worth), "interrupted"), worth)
 
-        def bounded(bound: float) -> None:
+        def adopt_bound(bound: float) -> None:
             if math.isfinite(bound):
                 self.bound = min(self.bound, bound / program.scale)
 
@@ -224,8 +224,8 @@ class _Run:
             if self._abandoned or self._search.stopped():
                 event.interrupt()
 
-        def look(event: Any) -> None:
-            bounded(event.data_out.mip_dual_bound)
+        def on_progress(event: Any) -> None:
+            adopt_bound(event.data_out.mip_dual_bound)
             interrupt(event)
 
         highs = highspy.Highs()
@@ -237,7 +237,7 @@ class _Run:
         warm.col_value = program.start(self.best).tolist()
         highs.setSolution(warm)
         highs.cbMipImprovingSolution += lambda event: offer(event.data_out.mip_solution)
-        highs.cbMipInterrupt += look
+        highs.cbMipInterrupt += on_progress
         highs.cbSimplexInterrupt += interrupt
         highs.run()
         if self._abandoned:
@@ -250,7 +250,7 @@ class _Run:
         }
         self.status = statuses.get(highs.getModelStatus(), "numerical")
         if self.status != "numerical":
-            bounded(info.mip_dual_bound)
+            adopt_bound(info.mip_dual_bound)
             if info.primal_solution_status == highspy.SolutionStatus.kSolutionStatusFeasible:
                 offer(highs.getSolution().col_value)
 
@@ -284,9 +284,9 @@ class Exact(Options, frozen=True):
         if anytime.scarce:
             anytime.tighten(_FIRST_PLAN_UNTIL)
             anytime.dive()
-        spell = min(_MAX_TURN_FRACTION, _TURN_S * anytime.pairs / 1_000.0 / max(budget.horizon_s, 1e-9))
+        turn = min(_MAX_TURN_FRACTION, _TURN_S * anytime.pairs / 1_000.0 / max(budget.horizon_s, 1e-9))
         for _ in range(_TURNS):
-            anytime.improve(budget.share() + spell)
-            anytime.tighten(budget.share() + 4.0 * spell)
+            anytime.improve(budget.share() + turn)
+            anytime.tighten(budget.share() + 4.0 * turn)
         if anytime.pairs > _MAX_MIP_PAIRS:
             anytime.improve(1.0)

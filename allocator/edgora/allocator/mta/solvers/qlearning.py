@@ -95,15 +95,17 @@ class Learner:
 
     def feasible(self, episodes: int, candidates: Bools, weight: Floats, room: Floats) -> None:
         """Run episodes of `qlearning`: a task may choose any of its `candidates` (n,m) on which it still fits."""
-        self._run(_feasible, episodes, self._worth, _rows(candidates), _rows(weight), _container(room))
+        self._run(_feasible_episodes, episodes, self._worth, _rows(candidates), _rows(weight), _container(room))
 
     def paper(self, episodes: int, cycles: Floats, capacity: Floats, freq: Floats, deadline: Floats) -> None:
         """Run episodes of `qlearning-paper`, the algorithm as printed."""
-        self._run(_paper, episodes, _rows(cycles), _container(capacity), _container(freq), _container(deadline))
+        self._run(
+            _paper_episodes, episodes, _rows(cycles), _container(capacity), _container(freq), _container(deadline)
+        )
 
-    def _run(self, kernel: Callable[..., None], episodes: int, *given: Any) -> None:
+    def _run(self, kernel: Callable[..., None], episodes: int, *arrays: Any) -> None:
         curve = _container(np.empty(episodes))
-        kernel(self._rng, self._state, curve, *given)
+        kernel(self._rng, self._state, curve, *arrays)
         self.curve += [float(total) for total in curve]
 
 
@@ -137,10 +139,10 @@ def _choose(rng: np.random.Generator, state: _State, j: int) -> int:
     """
     open_, q = state.open, state.q[j]
     if rng.random() < state.epsilon:
-        best, most = -1, -math.inf
+        best, best_q = -1, -math.inf
         for i in range(len(q)):
-            if open_[i] and q[i] > most:
-                best, most = i, q[i]
+            if open_[i] and q[i] > best_q:
+                best, best_q = i, q[i]
         return best
     count = 0
     for i in range(len(q)):
@@ -162,15 +164,15 @@ def _learn(state: _State, j: int, i: int) -> None:
     new = old + state.rate * (state.reward[j][i] + state.discount * ahead[j + 1] - old)
     q[i] = new
     if base[i]:
-        most = ahead[j]
-        if new >= most:
+        best_q = ahead[j]
+        if new >= best_q:
             ahead[j] = new
-        elif old == most:
-            most = -math.inf
+        elif old == best_q:
+            best_q = -math.inf
             for k in range(len(q)):
-                if base[k] and q[k] > most:
-                    most = q[k]
-            ahead[j] = most
+                if base[k] and q[k] > best_q:
+                    best_q = q[k]
+            ahead[j] = best_q
 
 
 @compiled
@@ -182,21 +184,21 @@ def _end_episode(state: _State, total: float) -> None:
 
 
 @compiled
-def _feasible(
+def _feasible_episodes(
     rng: np.random.Generator, state: _State, curve: Any, worth: Any, candidates: Any, weight: Any, room: Any
 ) -> None:
     plan, open_ = state.plan, state.open
     for k in range(len(curve)):
         left, total = room.copy(), 0.0
         for j in range(len(plan)):
-            load, able = weight[j], candidates[j]
-            some = False
+            load, allowed = weight[j], candidates[j]
+            any_open = False
             for i in range(len(room)):
-                fits = able[i] and load[i] <= left[i]
+                fits = allowed[i] and load[i] <= left[i]
                 open_[i] = fits
                 if fits:
-                    some = True
-            if not some:
+                    any_open = True
+            if not any_open:
                 plan[j] = -1
                 continue
             i = _choose(rng, state, j)
@@ -209,7 +211,7 @@ def _feasible(
 
 
 @compiled
-def _paper(
+def _paper_episodes(
     rng: np.random.Generator, state: _State, curve: Any, cycles: Any, capacity: Any, freq: Any, deadline: Any
 ) -> None:
     plan, open_, base = state.plan, state.open, state.base
@@ -264,10 +266,10 @@ class QLearningPaper(Learning, frozen=True):
     """Q-learning exactly as printed in the paper. Its plan may break C1."""
 
     def on_paper(self, model: Model, search: Search) -> Found:
-        e, learner = model.instance, self.learner(model.reward, model.reward, search)
+        inst, learner = model.instance, self.learner(model.reward, model.reward, search)
 
         def work(episodes: int) -> None:
-            learner.paper(episodes, model.cycles, e.capacity, e.freq, e.deadline)
+            learner.paper(episodes, model.cycles, inst.capacity, inst.freq, inst.deadline)
 
         return learned(learner, self.episodes, search, work, model.reward_sum)
 
