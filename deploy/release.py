@@ -29,12 +29,12 @@ IMAGES = {"genesis": "edgora-node", "allocator": "edgora-allocator", "fleet": "e
 
 
 def run(*command: str | Path, cwd: Path, **environment: str) -> str:
-    done = subprocess.run(
+    result = subprocess.run(
         command, cwd=cwd, env={**os.environ, **environment}, stdout=subprocess.PIPE, text=True, check=False
     )
-    if done.returncode:
-        sys.exit(f"{done.stdout}\n{' '.join(map(str, command))} ended with {done.returncode}")
-    return done.stdout
+    if result.returncode:
+        sys.exit(f"{result.stdout}\n{' '.join(map(str, command))} ended with {result.returncode}")
+    return result.stdout
 
 
 def last_commit(folder: Path) -> int:
@@ -55,35 +55,35 @@ def bill_of_materials(source: Path, wheel: Path, version: str) -> dict[str, Any]
     install = (*UV, "pip", "install", "--quiet", "--python", "installed", "--constraints", "constraints.txt")
     run(*install, f"edgora[{extras}] @ {wheel.as_uri()}", cwd=source)
     tool = (*UV, "tool", "run", "--quiet", "--from", BILL_TOOL, "cyclonedx-py", "environment", "--no-validate")
-    python = run(*tool, "--output-reproducible", "--pyproject", "pyproject.toml", "installed", cwd=source)
+    python_json = run(*tool, "--output-reproducible", "--pyproject", "pyproject.toml", "installed", cwd=source)
     run("npm", "version", version, "--no-git-tag-version", "--allow-same-version", cwd=source)
-    npm = run("npm", "sbom", "--sbom-format=cyclonedx", "--package-lock-only", "--omit=dev", cwd=source)
+    npm_json = run("npm", "sbom", "--sbom-format=cyclonedx", "--package-lock-only", "--omit=dev", cwd=source)
 
-    bill: dict[str, Any] = json.loads(python)
-    copied = json.loads(npm)
+    bill: dict[str, Any] = json.loads(python_json)
+    npm_bill = json.loads(npm_json)
     root = bill["metadata"]["component"]
     root["version"] = version
-    bill["components"] += copied["components"]
-    copies = [part["bom-ref"] for part in copied["components"]]
-    bill["dependencies"] += [part for part in copied["dependencies"] if part["ref"] in copies]
-    next(part for part in bill["dependencies"] if part["ref"] == root["bom-ref"])["dependsOn"] += copies
+    bill["components"] += npm_bill["components"]
+    npm_refs = [part["bom-ref"] for part in npm_bill["components"]]
+    bill["dependencies"] += [part for part in npm_bill["dependencies"] if part["ref"] in npm_refs]
+    next(part for part in bill["dependencies"] if part["ref"] == root["bom-ref"])["dependsOn"] += npm_refs
     return bill
 
 
-def pack(folder: Path, top: str, archive: Path, date: int) -> None:
-    """Pack `folder` as `top` into a reproducible .tar.gz that depends only on names, contents and `date`."""
+def pack(folder: Path, root_name: str, archive: Path, timestamp: int) -> None:
+    """Pack `folder` as `root_name` into a reproducible .tar.gz that depends only on names, contents and `timestamp`."""
 
-    def plain(entry: tarfile.TarInfo) -> tarfile.TarInfo:
-        entry.mtime, entry.uid, entry.gid, entry.uname, entry.gname = date, 0, 0, "", ""
+    def normalise(entry: tarfile.TarInfo) -> tarfile.TarInfo:
+        entry.mtime, entry.uid, entry.gid, entry.uname, entry.gname = timestamp, 0, 0, "", ""
         entry.mode = 0o755 if entry.isdir() else 0o644
         return entry
 
     with (
         archive.open("wb") as file,
-        gzip.GzipFile("", "wb", fileobj=file, mtime=date) as packed,
-        tarfile.open(fileobj=packed, mode="w", dereference=True) as entries,
+        gzip.GzipFile("", "wb", fileobj=file, mtime=timestamp) as compressed,
+        tarfile.open(fileobj=compressed, mode="w", dereference=True) as entries,
     ):
-        entries.add(folder, top, filter=plain)
+        entries.add(folder, root_name, filter=normalise)
 
 
 def save_images(source: Path, out: Path, version: str) -> None:
@@ -93,13 +93,15 @@ def save_images(source: Path, out: Path, version: str) -> None:
         run("docker", "compose", "build", "--quiet", service, cwd=source)
         run("docker", "tag", image, f"{image}:{version}", cwd=source)
     digests = run("docker", "image", "inspect", "--format", "{{.Id}}", *names, cwd=source).split()
-    (out / "images.txt").write_text("".join(f"{n} {d}\n" for n, d in zip(names, digests, strict=True)))
-    with gzip.open(out / f"edgora-{version}-images.tar.gz", "wb", compresslevel=1) as packed:
-        saving = subprocess.Popen(("docker", "save", *names), stdout=subprocess.PIPE)
-        assert saving.stdout is not None
-        shutil.copyfileobj(saving.stdout, packed)
-    if saving.wait():
-        sys.exit(f"docker save ended with {saving.returncode}")
+    (out / "images.txt").write_text(
+        "".join(f"{name} {image_id}\n" for name, image_id in zip(names, digests, strict=True))
+    )
+    with gzip.open(out / f"edgora-{version}-images.tar.gz", "wb", compresslevel=1) as compressed:
+        process = subprocess.Popen(("docker", "save", *names), stdout=subprocess.PIPE)
+        assert process.stdout is not None
+        shutil.copyfileobj(process.stdout, compressed)
+    if process.wait():
+        sys.exit(f"docker save ended with {process.returncode}")
 
 
 def digest(path: Path) -> str:
@@ -118,16 +120,16 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--out", type=Path, default=ROOT / "dist", help="output folder; must be new or empty")
     parser.add_argument("--no-images", action="store_true", help="leave the container images out")
-    given = parser.parse_args()
-    out: Path = given.out.resolve()
+    options = parser.parse_args()
+    out: Path = options.out.resolve()
     out.mkdir(parents=True, exist_ok=True)
     if any(out.iterdir()):
         parser.error(f"--out {out}: is not empty; name a new folder, or empty this one")
 
     with tempfile.TemporaryDirectory() as folder:
         source = Path(folder) / "edgora"
-        date = last_commit(source.parent)
-        os.environ["SOURCE_DATE_EPOCH"] = str(date)
+        timestamp = last_commit(source.parent)
+        os.environ["SOURCE_DATE_EPOCH"] = str(timestamp)
         print("wheel and source archive", flush=True)
         pins = source / "constraints.txt"
         run(*UV, "build", "--quiet", "--no-create-gitignore", "--build-constraints", pins, "--out-dir", out, cwd=source)
@@ -137,10 +139,12 @@ def main() -> None:
         print("manual", flush=True)
         site = ("--from", "zensical", "--with", "latex2mathml", "--constraints", pins, "python", "docs/site.py")
         run(*UV, "tool", "run", "--quiet", *site, cwd=source)
-        pack(source / "run/manual/site", f"edgora-{version}-manual", out / f"edgora-{version}-manual.tar.gz", date)
-        pack(source / "deploy/helm/edgora", "edgora", out / f"edgora-chart-{version}.tgz", date)
-        if given.no_images or not engine_answers():
-            print("no images: " + ("not asked for" if given.no_images else "no container engine answers `docker info`"))
+        pack(source / "run/manual/site", f"edgora-{version}-manual", out / f"edgora-{version}-manual.tar.gz", timestamp)
+        pack(source / "deploy/helm/edgora", "edgora", out / f"edgora-chart-{version}.tgz", timestamp)
+        if options.no_images or not engine_answers():
+            print(
+                "no images: " + ("not asked for" if options.no_images else "no container engine answers `docker info`")
+            )
         else:
             print("images", flush=True)
             save_images(source, out, version)

@@ -52,14 +52,14 @@ def layers(rooms: Imports) -> list[list[str]]:
 def direct(rooms: Imports) -> list[tuple[str, str]]:
     """The imports that do not follow from others."""
 
-    def below(room: str) -> set[str]:
-        return rooms[room].union(*(below(name) for name in rooms[room]))
+    def reachable(room: str) -> set[str]:
+        return rooms[room].union(*(reachable(name) for name in rooms[room]))
 
     return [
-        (room, to)
+        (room, imported)
         for room in sorted(rooms)
-        for to in sorted(rooms[room])
-        if not any(to in below(via) for via in rooms[room])
+        for imported in sorted(rooms[room])
+        if not any(imported in reachable(via) for via in rooms[room])
     ]
 
 
@@ -70,14 +70,14 @@ def folder_of(room: str) -> str:
 def draw(rooms: Imports) -> str:
     rows = layers(rooms)
     arrows = direct(rooms)
-    place: dict[str, tuple[float, int]] = {}
+    positions: dict[str, tuple[float, int]] = {}
     for level, row in enumerate(rows):
         # Each room as near below its importers as the row allows, so that arrows cross seldom.
-        above = {room: [place[a][0] for a, b in arrows if b == room] for room in row}
-        row.sort(key=lambda room: (sum(above[room]) / max(1, len(above[room])), room))
+        importer_xs = {room: [positions[source][0] for source, target in arrows if target == room] for room in row}
+        row.sort(key=lambda room: (sum(importer_xs[room]) / max(1, len(importer_xs[room])), room))
         shift = 0 if len(row) > 1 else (level % 3 - 1) * WIDTH / 8
         for column, room in enumerate(row):
-            place[room] = (column + 0.5) * WIDTH / len(row) + shift, 30 + level * (HIGH + GAP)
+            positions[room] = (column + 0.5) * WIDTH / len(row) + shift, 30 + level * (HIGH + GAP)
     height = 60 + len(rows) * (HIGH + GAP)
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" font-family="sans-serif" font-size="14">',
@@ -89,14 +89,14 @@ def draw(rooms: Imports) -> str:
         f'<rect width="{WIDTH}" height="{height}" fill="#fff"/>',
     ]
     for importer, imported in arrows:
-        (x1, y1), (x2, y2) = place[importer], place[imported]
+        (x1, y1), (x2, y2) = positions[importer], positions[imported]
         y1, y2 = y1 + HIGH, y2 - 2
         bend = (y2 - y1) / 2
         parts.append(
             f'<path d="M{x1:.0f} {y1} C{x1:.0f} {y1 + bend:.0f} {x2:.0f} {y2 - bend:.0f} {x2:.0f} {y2}" '
             'fill="none" stroke="#999" marker-end="url(#tip)"/>'
         )
-    for room, (x, y) in sorted(place.items()):
+    for room, (x, y) in sorted(positions.items()):
         colour = FOLDERS[folder_of(room)]
         parts.append(
             f'<rect x="{x - BOX / 2:.0f}" y="{y}" width="{BOX}" height="{HIGH}" rx="6" fill="{colour}" stroke="#666"/>'
@@ -113,13 +113,13 @@ def draw(rooms: Imports) -> str:
 
 def main(arguments: list[str]) -> int:
     try:
-        drawn = draw(read_imports())
+        svg = draw(read_imports())
     except CycleError as error:
         print(f"rooms import each other in a circle: {' -> '.join(error.args[1])}", file=sys.stderr)
         return 1
     if "--check" not in arguments:
-        PICTURE.write_text(drawn, encoding="utf-8")
-    elif not PICTURE.exists() or PICTURE.read_text(encoding="utf-8") != drawn:
+        PICTURE.write_text(svg, encoding="utf-8")
+    elif not PICTURE.exists() or PICTURE.read_text(encoding="utf-8") != svg:
         print(f"{PICTURE.relative_to(ROOT)} is not what the imports say: run make house", file=sys.stderr)
         return 1
     return 0

@@ -13,11 +13,11 @@ def main(folder: Path) -> None:
     folder.mkdir(parents=True, exist_ok=True)
     os.chdir(folder)
     for notebook in NOTEBOOKS:
-        begun, names = time.monotonic(), dict[str, object]()
+        started, namespace = time.monotonic(), dict[str, object]()
         for cell in json.loads(notebook.read_text())["cells"]:
             if cell["cell_type"] == "code":
-                exec("".join(cell["source"]), names)  # noqa: S102  # our own notebooks
-        print(f"{notebook.name}: {time.monotonic() - begun:.0f} s")
+                exec("".join(cell["source"]), namespace)  # noqa: S102  # our own notebooks
+        print(f"{notebook.name}: {time.monotonic() - started:.0f} s")
 
 
 if __name__ == "__main__":

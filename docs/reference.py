@@ -129,26 +129,26 @@ def listed(text: str | None) -> str:
 
 def notes(kind: type) -> dict[str, str]:
     """The docstring below each field of a class."""
-    body, found = written(kind), {}
+    body, docstrings = written(kind), {}
     for field, text in zip(body.body, body.body[1:], strict=False):
         if isinstance(field, ast.AnnAssign) and isinstance(text, ast.Expr) and isinstance(text.value, ast.Constant):
-            found[ast.unparse(field.target)] = inspect.cleandoc(str(text.value.value))
-    return found
+            docstrings[ast.unparse(field.target)] = inspect.cleandoc(str(text.value.value))
+    return docstrings
 
 
 def fields(kind: type[msgspec.Struct], skip: Iterable[str] = ()) -> str:
     """A table of the struct's fields; those that are tables themselves have their own."""
-    said: dict[str, str] = {}
+    docs: dict[str, str] = {}
     rows = []
     for base in reversed(kind.__mro__):
-        said |= notes(base) if base.__module__.startswith("edgora.") else {}
+        docs |= notes(base) if base.__module__.startswith("edgora.") else {}
     for field in msgspec.structs.fields(kind):
         default = field.default if field.default is not msgspec.NODEFAULT else None
         if field.default_factory is not msgspec.NODEFAULT:
             default = field.default_factory()
         if field.name not in skip and not isinstance(default, msgspec.Struct):
-            words = said.get(field.name) or MEANT.get(f"{kind.__name__}.{field.name}", "")
-            rows.append((f"`{field.name}`", value(default), words))
+            text = docs.get(field.name) or MEANT.get(f"{kind.__name__}.{field.name}", "")
+            rows.append((f"`{field.name}`", value(default), text))
     return table(("key", "default", "what"), rows)
 
 
@@ -175,9 +175,9 @@ def configuration() -> Iterator[str]:
         "[chaos]": (scenario.Chaos, ""),
         "[[chaos.faults]]": (scenario.PlannedFault, ""),
     }
-    for name, (kind, words) in tables.items():
+    for name, (kind, text) in tables.items():
         yield f"### {name}"
-        yield words or about(kind)
+        yield text or about(kind)
         yield fields(kind)
     yield "## Parameters of the consortium"
     yield "They are fixed in the genesis document, so a run folder or volume keeps those that it was made with."
@@ -201,29 +201,29 @@ def configuration() -> Iterator[str]:
     yield table(("variable", "default", "what"), node_settings(settings.NodeSettings, "EDGORA_"))
     yield "## Environment of other commands"
     yield "Options that can be set by the environment name their variable in the [command line](cli.md)."
-    yield table(("variable", "default", "what"), ((f"`{n}`", value(d), words) for n, (d, words) in ELSEWHERE.items()))
+    yield table(("variable", "default", "what"), ((f"`{n}`", value(d), text) for n, (d, text) in ELSEWHERE.items()))
     yield "## Environment of docker compose"
     yield table(("variable", "default", "what"), compose())
 
 
 def node_settings(kind: Any, prefix: str) -> Iterator[tuple[str, str, str]]:
-    said = notes(kind)
+    docs = notes(kind)
     for name, field in kind.model_fields.items():
         if isinstance(field.default, BaseModel):
             yield from node_settings(type(field.default), f"{prefix}{name.upper()}__")
         else:
-            words = said.get(name) or MEANT.get(f"{kind.__name__}.{name}", "")
-            yield f"`{prefix}{name.upper()}`", value(field.default), words
+            text = docs.get(name) or MEANT.get(f"{kind.__name__}.{name}", "")
+            yield f"`{prefix}{name.upper()}`", value(field.default), text
 
 
 def compose() -> Iterator[tuple[str, str, str]]:
     text = (ROOT / "docker-compose.yml").read_text()
-    found: dict[str, str] = {}
+    defaults: dict[str, str] = {}
     for name, default in re.findall(r"\$\{(EDGORA_\w+):?-?([^}]*)\}", text):
         general = re.sub(r"NODE\d", "NODE<i>", name)
-        found[general] = default if general == name else "81<i>0" if name.endswith("PORT") else "<i>"
-    for name in sorted(found):
-        yield f"`{name}`", value(found[name]), COMPOSE[name]
+        defaults[general] = default if general == name else "81<i>0" if name.endswith("PORT") else "<i>"
+    for name in sorted(defaults):
+        yield f"`{name}`", value(defaults[name]), COMPOSE[name]
 
 
 def verbs(command: Any, context: typer.Context) -> Iterator[tuple[str, Any]]:
@@ -232,8 +232,8 @@ def verbs(command: Any, context: typer.Context) -> Iterator[tuple[str, Any]]:
         yield context.command_path, command
         return
     for name in command.list_commands(context):
-        below = command.get_command(context, name)
-        yield from verbs(below, typer.Context(below, info_name=name, parent=context))
+        child = command.get_command(context, name)
+        yield from verbs(child, typer.Context(child, info_name=name, parent=context))
 
 
 def all_verbs() -> dict[str, Any]:
@@ -252,26 +252,26 @@ def command_line() -> Iterator[str]:
         yield f"## {name}"
         yield inspect.cleandoc(command.help or "")
         arguments, options = [], []
-        for given in command.params:
-            words = re.sub(r"\s+", " ", getattr(given, "help", None) or "")
-            if given.param_type_name == "argument":
-                word = given.metavar or str(given.name).upper()
-                arguments.append(word if given.required else f"[{word}]")
-                if words:
-                    options.append((f"`{given.name.upper()}`", "-", words))
-            elif "--help" not in given.opts:
-                named = ", ".join([*given.opts, *given.secondary_opts])
-                if given.envvar:
-                    words += f" ({given.envvar})"
-                options.append((f"`{named}`", option_default(given), words))
+        for param in command.params:
+            text = re.sub(r"\s+", " ", getattr(param, "help", None) or "")
+            if param.param_type_name == "argument":
+                metavar = param.metavar or str(param.name).upper()
+                arguments.append(metavar if param.required else f"[{metavar}]")
+                if text:
+                    options.append((f"`{param.name.upper()}`", "-", text))
+            elif "--help" not in param.opts:
+                flags = ", ".join([*param.opts, *param.secondary_opts])
+                if param.envvar:
+                    text += f" ({param.envvar})"
+                options.append((f"`{flags}`", option_default(param), text))
         yield f"```text\n{' '.join([name, *arguments, '[OPTIONS]'])}\n```"
         if options:
             yield table(("option", "default", "what"), options)
 
 
-def option_default(given: Any) -> str:
-    default = given.default
-    if given.required:
+def option_default(param: Any) -> str:
+    default = param.default
+    if param.required:
         return "needed"
     if callable(default) or not default:
         return "-"
@@ -301,11 +301,11 @@ def sdk() -> Iterator[str]:
     for kind in (client.Order, client.Quote, client.Ticket, client.Delivery, client.Done, client.Trust, client.Wallet):
         yield f"## {kind.__name__}"
         yield about(kind)
-        said = notes(kind)
+        docs = notes(kind)
         names = [name for name in getattr(kind, "__annotations__", {}) if not name.startswith("_")]
         if names:
             hints = kind.__annotations__
-            yield table(("field", "type", "what"), ((f"`{n}`", f"`{typed(hints[n])}`", said.get(n, "")) for n in names))
+            yield table(("field", "type", "what"), ((f"`{n}`", f"`{typed(hints[n])}`", docs.get(n, "")) for n in names))
 
 
 def typed(hint: object) -> str:
@@ -314,9 +314,9 @@ def typed(hint: object) -> str:
 
 
 def signature(method: Any) -> str:
-    found = inspect.signature(method)
-    kept = [p for name, p in found.parameters.items() if name not in {"self", "session"}]
-    return typed(str(found.replace(parameters=kept)))
+    original = inspect.signature(method)
+    parameters = [p for name, p in original.parameters.items() if name not in {"self", "session"}]
+    return typed(str(original.replace(parameters=parameters)))
 
 
 def rest() -> Iterator[str]:
@@ -331,9 +331,9 @@ def rest() -> Iterator[str]:
     rows = []
     for path, methods in document["paths"].items():
         for verb, route in methods.items():
-            given = ", ".join(f"`{p['name']}`" for p in route.get("parameters", ()) if p["in"] == "query")
-            words = route.get("description") or route["summary"]
-            rows.append((f"`{verb.upper()} {path}`", words, given))
+            query = ", ".join(f"`{p['name']}`" for p in route.get("parameters", ()) if p["in"] == "query")
+            text = route.get("description") or route["summary"]
+            rows.append((f"`{verb.upper()} {path}`", text, query))
     yield table(("route", "what", "query"), rows)
 
 
@@ -357,7 +357,7 @@ def all_reasons() -> Iterator[str]:
 
 
 def worded(sentences: Mapping[str, str]) -> str:
-    return table(("code", "it says"), ((f"`{code}`", blank(words)) for code, words in sentences.items()))
+    return table(("code", "it says"), ((f"`{code}`", blank(text)) for code, text in sentences.items()))
 
 
 def blank(template: str) -> str:
@@ -381,20 +381,20 @@ def link(citation: re.Match[str]) -> str:
 
 
 def pages() -> dict[Path, str]:
-    found = {}
+    texts = {}
     for name, make in PAGES.items():
         text = "\n\n".join([MADE, *filter(None, make())]) + "\n"
-        found[FOLDER / f"{name}.md"] = re.sub(r"(?<!\]\()(?<![\w/.`])(?:docs/)?(\w+)\.md(?: (\d+))?", link, text)
-    return found
+        texts[FOLDER / f"{name}.md"] = re.sub(r"(?<!\]\()(?<![\w/.`])(?:docs/)?(\w+)\.md(?: (\d+))?", link, text)
+    return texts
 
 
 def main() -> int:
-    old = [path for path, text in pages().items() if not path.exists() or path.read_text() != text]
+    stale = [path for path, text in pages().items() if not path.exists() or path.read_text() != text]
     if "--check" in sys.argv:
-        print("\n".join(f"{path.relative_to(ROOT)} is old: run python docs/reference.py" for path in old), end="")
-        return bool(old)
+        print("\n".join(f"{path.relative_to(ROOT)} is old: run python docs/reference.py" for path in stale), end="")
+        return bool(stale)
     FOLDER.mkdir(exist_ok=True)
-    for path in old:
+    for path in stale:
         path.write_text(pages()[path])
     return 0
 

@@ -19,11 +19,11 @@ BUILD = ROOT / "run/manual"
 CODE_OR_FORMULA = re.compile(r"```.*?```|`[^`\n]+`|\$\$(.+?)\$\$|\$([^$\n]+)\$", re.DOTALL)
 
 
-def drawn(found: re.Match[str]) -> str:
-    block, inline = found.groups()
+def drawn(match: re.Match[str]) -> str:
+    block, inline = match.groups()
     if block:
         return str(convert(block, display="block"))
-    return str(convert(inline)) if inline else found[0]
+    return str(convert(inline)) if inline else match[0]
 
 
 def main() -> int:
@@ -37,8 +37,8 @@ def main() -> int:
         text = page.read_text().replace("](../README.md", "](index.md")
         text = text.replace("](../allocator/experiments/results/", "](results/")
         page.write_text(CODE_OR_FORMULA.sub(drawn, text))
-    built = subprocess.run([Path(sys.executable).with_name("zensical"), "build", "--strict"], cwd=BUILD, check=False)
-    return built.returncode
+    result = subprocess.run([Path(sys.executable).with_name("zensical"), "build", "--strict"], cwd=BUILD, check=False)
+    return result.returncode
 
 
 if __name__ == "__main__":

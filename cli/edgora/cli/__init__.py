@@ -63,11 +63,11 @@ VERBS = {
 """Maps each command name to the module that defines it, in the order of `edgora --help`."""
 
 
-class _Commands(Mapping[str, Any]):
+class _LazyCommands(Mapping[str, Any]):
     """A lazy mapping of the commands in VERBS: looking up a command imports its module."""
 
     def __getitem__(self, verb: str) -> Any:
-        return _commands_of(VERBS[verb])[verb]
+        return _load_commands(VERBS[verb])[verb]
 
     def __iter__(self) -> Iterator[str]:
         return iter(VERBS)
@@ -77,20 +77,20 @@ class _Commands(Mapping[str, Any]):
 
 
 @cache
-def _commands_of(module: str) -> Mapping[str, Any]:
+def _load_commands(module: str) -> Mapping[str, Any]:
     group = typer.Typer()
     importlib.import_module(f"edgora.cli.{module}").app_commands(group)
     return typer.main.get_group(group).commands
 
 
-class _Verbs(TyperGroup):
+class _LazyGroup(TyperGroup):
     def __init__(self, **settings: Any) -> None:
-        super().__init__(**{**settings, "commands": _Commands()})
+        super().__init__(**{**settings, "commands": _LazyCommands()})
 
 
 app = typer.Typer(
     name="edgora",
-    cls=_Verbs,
+    cls=_LazyGroup,
     callback=lambda: None,
     help="Run computations on edge servers, or operate such servers, without having to trust anyone.",
     no_args_is_help=True,

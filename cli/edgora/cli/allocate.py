@@ -79,18 +79,18 @@ def draw(problem: ProblemName, out: OutFile, seed: Seed = 0, settings: Settings 
     from edgora.allocator.traces import read_trace
 
     files.check_writable(out, "--out")
-    asked = registry.problem(problem)
-    chosen = settings_of(settings)
+    definition = registry.problem(problem)
+    overrides = settings_of(settings)
     places = places_of([read_trace(file) for file in data]) if data else None
-    document = asked.dump_instance(registry.draw(asked, seed, chosen, places))
+    document = definition.dump_instance(registry.draw(definition, seed, overrides, places))
     if out.suffix.lower() == ".csv":
         from edgora.allocator.tables import write_table
 
         document = write_table(msgspec.json.decode(document)).encode()
     files.write_whole(out, document)
-    told = {"problem": problem, "seed": seed, "settings": chosen, "out": str(out)}
-    told |= {"data": places.sources} if places else {}
-    return Answer(told, f"{problem} instance of seed {seed} written to {out}")
+    summary = {"problem": problem, "seed": seed, "settings": overrides, "out": str(out)}
+    summary |= {"data": places.sources} if places else {}
+    return Answer(summary, f"{problem} instance of seed {seed} written to {out}")
 
 
 @verb("solve")
@@ -120,14 +120,14 @@ def solve(
     from edgora.allocator import files, registry
 
     papers.add_cwd_to_path()
-    asked = registry.problem(problem)
+    definition = registry.problem(problem)
     if time_limit is not None and not (math.isfinite(time_limit) and time_limit > 0.0):
         raise Refused(f"--time-limit is {time_limit}: must be above 0 seconds", field="--time-limit")
-    chosen = settings_of(settings)
+    overrides = settings_of(settings)
     if trace is not None:
-        chosen["trace"] = str(trace)
-    policy = registry.policy(problem, solver, seed=seed, settings=chosen)  # a wrong name fails before a file is read
-    parsed = asked.load_instance(_read(instance, "--instance"))
+        overrides["trace"] = str(trace)
+    policy = registry.policy(problem, solver, seed=seed, settings=overrides)  # a wrong name fails before a file is read
+    parsed = definition.load_instance(_read_file(instance, "--instance"))
     with (
         interruptible(stoppable=policy.stoppable) as stop,
         files.atomic_file(files.check_writable(out, "--out")) as file,
@@ -138,17 +138,17 @@ def solve(
             parsed,
             seed=seed,
             time_limit_s=time_limit,
-            settings=chosen,
+            settings=overrides,
             stopped=stop.is_set,
-            report=_reporter(),
+            report=_progress_reporter(),
         )
-        file.write(asked.dump_solution(solution))
-    told = {key: value for key, value in msgspec.to_builtins(solution).items() if not isinstance(value, list)}
-    worth = "breaks a constraint" if told["objective"] is None else f"objective {told['objective']:.6f}"
-    bound = "" if told["bound"] is None else f", bound {told['bound']:.6f}"
-    bound += "" if told.get("gap") is None else f", gap {100.0 * told['gap']:.4f} %"
-    said = f"{solver}: {worth}{bound}, {told['wall_s']:.2f} s; written to {out}"
-    return Answer({**told, "out": str(out)}, said)
+        file.write(definition.dump_solution(solution))
+    summary = {key: value for key, value in msgspec.to_builtins(solution).items() if not isinstance(value, list)}
+    objective = "breaks a constraint" if summary["objective"] is None else f"objective {summary['objective']:.6f}"
+    bound = "" if summary["bound"] is None else f", bound {summary['bound']:.6f}"
+    bound += "" if summary.get("gap") is None else f", gap {100.0 * summary['gap']:.4f} %"
+    line = f"{solver}: {objective}{bound}, {summary['wall_s']:.2f} s; written to {out}"
+    return Answer({**summary, "out": str(out)}, line)
 
 
 @verb("solve")
@@ -162,15 +162,15 @@ def score(
     """
     from edgora.allocator import registry
 
-    asked = registry.problem(problem)
-    parsed = asked.load_instance(_read(instance, "--instance"))
-    judged = asked.score(parsed, asked.load_solution(_read(solution, "--solution"), parsed))
-    worth = "not feasible" if judged.objective is None else f"feasible, objective {judged.objective:.6f}"
-    said = [f"{judged.solver}: {worth}"]
-    for constraint, slacks in judged.slack.items():
+    definition = registry.problem(problem)
+    parsed = definition.load_instance(_read_file(instance, "--instance"))
+    report = definition.score(parsed, definition.load_solution(_read_file(solution, "--solution"), parsed))
+    verdict = "not feasible" if report.objective is None else f"feasible, objective {report.objective:.6f}"
+    lines = [f"{report.solver}: {verdict}"]
+    for constraint, slacks in report.slack.items():
         used = [slack for slack in slacks if slack is not None]
-        said.append(f"  least slack of {constraint}: {min(used):.6g}" if used else f"  no {constraint} is used")
-    return Answer(judged, *said, *(f"  {sentence}" for sentence in judged.problems), good=judged.holds)
+        lines.append(f"  least slack of {constraint}: {min(used):.6g}" if used else f"  no {constraint} is used")
+    return Answer(report, *lines, *(f"  {sentence}" for sentence in report.problems), good=report.holds)
 
 
 def settings_of(given: list[str] | None) -> dict[str, object]:
@@ -186,7 +186,7 @@ def value_of(text: str) -> object:
         return text
 
 
-def _read(path: Path, option: str) -> bytes:
+def _read_file(path: Path, option: str) -> bytes:
     try:
         return path.read_bytes()
     except (OSError, ValueError) as error:
@@ -206,11 +206,11 @@ def interruptible(*, stoppable: bool) -> Iterator[threading.Event]:
             raise KeyboardInterrupt
         stop.set()
 
-    before = signal.signal(signal.SIGINT, interrupt)
+    previous_handler = signal.signal(signal.SIGINT, interrupt)
     try:
         yield stop
     finally:
-        signal.signal(signal.SIGINT, before)
+        signal.signal(signal.SIGINT, previous_handler)
 
 
 def seldom() -> Callable[..., bool]:
@@ -219,24 +219,24 @@ def seldom() -> Callable[..., bool]:
     The limiter returns True at most every half second, or immediately with `at_once`. It always returns False if stderr
     is not a terminal.
     """
-    said = -math.inf
+    last_printed = -math.inf
 
-    def due(*, at_once: bool = False) -> bool:
-        nonlocal said
-        if not progress.is_terminal or not (at_once or time.monotonic() - said >= 0.5):
+    def is_due(*, at_once: bool = False) -> bool:
+        nonlocal last_printed
+        if not progress.is_terminal or not (at_once or time.monotonic() - last_printed >= 0.5):
             return False
-        said = time.monotonic()
+        last_printed = time.monotonic()
         return True
 
-    return due
+    return is_due
 
 
-def _reporter() -> Callable[[float, float | None], None]:
-    due, began = seldom(), time.monotonic()
+def _progress_reporter() -> Callable[[float, float | None], None]:
+    is_due, started = seldom(), time.monotonic()
 
-    def report(worth: float, bound: float | None) -> None:
-        if due():
-            limit = "" if bound is None else f"  bound {bound:,.3f}"
-            progress.print(f"{time.monotonic() - began:6.1f} s  objective {worth:,.3f}{limit}")
+    def report(objective: float, bound: float | None) -> None:
+        if is_due():
+            bound_text = "" if bound is None else f"  bound {bound:,.3f}"
+            progress.print(f"{time.monotonic() - started:6.1f} s  objective {objective:,.3f}{bound_text}")
 
     return report

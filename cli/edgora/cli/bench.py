@@ -18,7 +18,7 @@ __all__ = ["app_commands"]
 
 bench_app = typer.Typer(help="Measure speed and quality.", no_args_is_help=True)
 
-_CAUSES = "Also profile where the CPU time goes, in a separate run (needs py-spy)."
+_CAUSES_HELP = "Also profile where the CPU time goes, in a separate run (needs py-spy)."
 
 
 class Rival(StrEnum):
@@ -50,18 +50,18 @@ def gas(
             fix="ask for one at a time",
         )
     if least_task:
-        return _least()
-    spent: dict[str, dict[str, int]] | None = {} if profile else None
+        return _least_task_answer()
+    gas_by_cause: dict[str, dict[str, int]] | None = {} if profile else None
     with progress.status("measuring on anvil"):
-        found = measure_on_fresh_anvil(spent)
+        gas_used = measure_on_fresh_anvil(gas_by_cause)
         if compare:
-            return _trades(found)
-    if spent is not None:
-        return _spent(spent)
-    return Answer(found, grid("gas", "what | gas", [(name, f"{value:,}") for name, value in found.items()]))
+            return _comparison_answer(gas_used)
+    if gas_by_cause is not None:
+        return _profile_answer(gas_by_cause)
+    return Answer(gas_used, grid("gas", "what | gas", [(name, f"{value:,}") for name, value in gas_used.items()]))
 
 
-def _trades(table: Mapping[str, int]) -> Answer:
+def _comparison_answer(table: Mapping[str, int]) -> Answer:
     from edgora.gas.compare import compare
     from edgora.gas.paper_trading import measure_paper_trading
 
@@ -72,11 +72,11 @@ def _trades(table: Mapping[str, int]) -> Answer:
     )
 
 
-def _least() -> Answer:
+def _least_task_answer() -> Answer:
     from edgora.gas.least_task import COINS, least_tasks
 
-    found = list(least_tasks())
-    head = ("gas costs", "a task pays at least", *(f"coin at ${coin:,}" for coin in COINS), "and for gas, alone")
+    minimums = list(least_tasks())
+    columns = ("gas costs", "a task pays at least", *(f"coin at ${coin:,}" for coin in COINS), "and for gas, alone")
     rows = [
         (
             f"{row.gas_gwei:g} gwei",
@@ -84,12 +84,12 @@ def _least() -> Answer:
             *(f"${dollars:.6f}".rstrip("0") for dollars in row.dollars),
             f"{row.alone_gwei:,} gwei",
         )
-        for row in found
+        for row in minimums
     ]
-    return Answer([row._asdict() for row in found], grid("least task", head, rows))
+    return Answer([row._asdict() for row in minimums], grid("least task", columns, rows))
 
 
-def _spent(profile: Mapping[str, Mapping[str, int]]) -> Answer:
+def _profile_answer(profile: Mapping[str, Mapping[str, int]]) -> Answer:
     from edgora.gas.profile import CAUSES
 
     rows = [
@@ -117,7 +117,7 @@ def bench_spine(
             help="With --clients: complete this many tasks first, then compare the platform with a fresh one."
         ),
     ] = 0,
-    causes: Annotated[bool, typer.Option("--causes", help="With --clients: " + _CAUSES.lower())] = False,
+    causes: Annotated[bool, typer.Option("--causes", help="With --clients: " + _CAUSES_HELP.lower())] = False,
     overload: Annotated[
         bool,
         typer.Option(
@@ -140,55 +140,55 @@ def bench_spine(
         return _bench_load(clients, seconds, Wanted(history, causes, overload))
     from edgora.deploy.benchmarks.spine import bench_spine as measure
 
-    found = measure(tasks, mode or ["embedded", "processes"], progress)
+    result = measure(tasks, mode or ["embedded", "processes"], progress)
     stages = [
         grid(
             f"{run.mode}: {run.tasks_per_s:.2f} tasks/s",
             "stage | tasks | p50 ms | p99 ms | from .. to",
-            [(x.stage, x.tasks, x.p50, x.p99, x.what) for x in run.latency_ms],
+            [(stage.stage, stage.tasks, stage.p50, stage.p99, stage.what) for stage in run.latency_ms],
         )
-        for run in found.modes
+        for run in result.modes
     ]
-    direct = [(d.kernel, d.direct_ms, d.platform_ms, d.ratio) for d in found.direct]
+    direct = [(call.kernel, call.direct_ms, call.platform_ms, call.ratio) for call in result.direct]
     columns = "kernel | direct ms | through the platform ms | times"
-    return Answer(found, *stages, grid("the same kernels called directly", columns, direct))
+    return Answer(result, *stages, grid("the same kernels called directly", columns, direct))
 
 
 def _bench_load(clients: int, seconds: float, wanted: "Wanted") -> Answer:
     from edgora.deploy.benchmarks.load import bench_load
 
-    found = bench_load(clients, seconds, progress, wanted)
-    nodes = sum(ms for part, ms in found.cpu_ms.items() if part != "client")
+    result = bench_load(clients, seconds, progress, wanted)
+    nodes_cpu_ms = sum(ms for part, ms in result.cpu_ms.items() if part != "client")
     rows = [
-        ("delivered a second", f"{found.delivered_per_s:.2f}", ""),
-        ("settled a second", f"{found.settled_per_s:.2f}", "100 with 64 clients"),
-        ("failed", f"{found.failed} of {found.delivered + found.failed}", "0"),
-        ("picture to opened result, median", f"{found.p50_ms:,.0f} ms", "150 ms with 1 client"),
-        ("the same, 99th percentile", f"{found.p99_ms:,.0f} ms", "300 ms with 1 client"),
-        ("processor time a task, all nodes", f"{nodes:,.1f} ms", "15 ms"),
-        ("the same in checks of a signature", f"{found.checks:,.0f}", ""),
-        *((f"of it {part}", f"{ms:,.1f} ms", "") for part, ms in found.cpu_ms.items() if part != "client"),
-        ("processor time a task, client", f"{found.cpu_ms['client']:,.1f} ms", "4 ms"),
+        ("delivered a second", f"{result.delivered_per_s:.2f}", ""),
+        ("settled a second", f"{result.settled_per_s:.2f}", "100 with 64 clients"),
+        ("failed", f"{result.failed} of {result.delivered + result.failed}", "0"),
+        ("picture to opened result, median", f"{result.p50_ms:,.0f} ms", "150 ms with 1 client"),
+        ("the same, 99th percentile", f"{result.p99_ms:,.0f} ms", "300 ms with 1 client"),
+        ("processor time a task, all nodes", f"{nodes_cpu_ms:,.1f} ms", "15 ms"),
+        ("the same in checks of a signature", f"{result.checks:,.0f}", ""),
+        *((f"of it {part}", f"{ms:,.1f} ms", "") for part, ms in result.cpu_ms.items() if part != "client"),
+        ("processor time a task, client", f"{result.cpu_ms['client']:,.1f} ms", "4 ms"),
     ]
-    if found.aged is not None:
-        aged = found.aged
+    if result.aged is not None:
+        aged = result.aged
         rows += [
             (f"after {aged.tasks:,} tasks: rate, beside a new platform", f"{aged.rate:.2f}", "0.9"),
             ("the nodes' processor time a task, beside it", f"{aged.cost:.2f}", "1.1"),
         ]
-    if found.overload is not None:
-        more = found.overload
+    if result.overload is not None:
+        overload = result.overload
         rows += [
-            (f"delivered of {more.tasks_per_s:.1f} tasks a second", f"{more.delivered_per_s:.2f}", ""),
-            ("the same, of the rate before", f"{more.share:.2f}", "0.8"),
-            ("given up by their clients", str(more.given_up), ""),
-            ("memory of the largest process", "{} MiB, then {} MiB".format(*more.memory_mib), ""),
+            (f"delivered of {overload.tasks_per_s:.1f} tasks a second", f"{overload.delivered_per_s:.2f}", ""),
+            ("the same, of the rate before", f"{overload.share:.2f}", "0.8"),
+            ("given up by their clients", str(overload.given_up), ""),
+            ("memory of the largest process", "{} MiB, then {} MiB".format(*overload.memory_mib), ""),
         ]
-    measured = grid(f"{found.clients} clients for {found.seconds:.0f} s", "what | measured | goal", rows)
-    return Answer(found, measured, *_causes(found.causes))
+    measured = grid(f"{result.clients} clients for {result.seconds:.0f} s", "what | measured | goal", rows)
+    return Answer(result, measured, *_cause_tables(result.causes))
 
 
-def _causes(causes: Mapping[str, Mapping[str, float]] | None) -> Iterable[Table]:
+def _cause_tables(causes: Mapping[str, Mapping[str, float]] | None) -> Iterable[Table]:
     if causes is None:
         return []
     parts = sorted({part for split in causes.values() for part in split})
@@ -204,8 +204,8 @@ def bench_history(
     """Measure how the costs of a node's ledger and archive grow with history."""
     from edgora.deploy.benchmarks.history import bench_history as measure
 
-    found = measure(tasks, progress)
-    words = {
+    result = measure(tasks, progress)
+    labels = {
         "execute_ms": "to execute a task, processor ms",
         "store_ms": "to store it",
         "follow_ms": "to follow it in the API half",
@@ -216,8 +216,8 @@ def bench_history(
         "memory_mib": "memory of both halves, MiB",
         "disk_mib": "disk, MiB",
     }
-    rows = [(what, *(getattr(at, name) for at in found.costs)) for name, what in words.items()]
-    return Answer(found, grid("one node", ["after", *(f"{at.tasks:,} tasks" for at in found.costs)], rows))
+    rows = [(label, *(getattr(costs, name) for costs in result.costs)) for name, label in labels.items()]
+    return Answer(result, grid("one node", ["after", *(f"{costs.tasks:,} tasks" for costs in result.costs)], rows))
 
 
 @bench_app.command("ledger")
@@ -229,7 +229,7 @@ def bench_ledger(
     seconds: Annotated[float, typer.Option(help="Duration of each run, in seconds.")] = 5.0,
     runs: Annotated[int, typer.Option(help="Number of runs of each kind; the medians are reported.")] = 3,
     against: Annotated[Rival | None, typer.Option(help="Also measure a three-member cluster of this system.")] = None,
-    causes: Annotated[bool, typer.Option("--causes", help=_CAUSES)] = False,
+    causes: Annotated[bool, typer.Option("--causes", help=_CAUSES_HELP)] = False,
     quick: Annotated[bool, typer.Option("--quick", help="Do one run of one second with 40 connections.")] = False,
 ) -> Answer:
     """Measure the ledger's throughput and CPU time per transaction.
@@ -240,22 +240,29 @@ def bench_ledger(
 
     if quick:
         connections, seconds, runs = 40, 1.0, 1
-    found = measure(connections, seconds, runs, progress, against_etcd=against is not None, causes=causes)
+    result = measure(connections, seconds, runs, progress, against_etcd=against is not None, causes=causes)
     rates = [
-        (r.what, f"{r.per_s:,.0f}", _goal(r.goal_per_s), r.half_p50_ms, r.half_p99_ms, _goal(r.goal_p99_ms))
-        for r in found.rates
+        (
+            rate.what,
+            f"{rate.per_s:,.0f}",
+            _format_goal(rate.goal_per_s),
+            rate.half_p50_ms,
+            rate.half_p99_ms,
+            _format_goal(rate.goal_p99_ms),
+        )
+        for rate in result.rates
     ]
-    parts = list(dict.fromkeys(part for r in found.rates for part in r.cpu_ms))
-    costs = [(r.what, *(r.cpu_ms.get(part, "") for part in parts), r.checks) for r in found.rates]
+    parts = list(dict.fromkeys(part for rate in result.rates for part in rate.cpu_ms))
+    costs = [(rate.what, *(rate.cpu_ms.get(part, "") for part in parts), rate.checks) for rate in result.rates]
     return Answer(
-        found,
+        result,
         grid(
-            f"{found.runs} runs of {found.seconds:g} s",
+            f"{result.runs} runs of {result.seconds:g} s",
             "what | a second | goal | at half of it, median ms | 99th percentile | goal ",
             rates,
         ),
         grid("processor ms each", ["what", *parts, "as checks of a signature"], costs),
-        *_causes(found.causes),
+        *_cause_tables(result.causes),
     )
 
 
@@ -275,15 +282,15 @@ def bench_recovery(
     """
     from edgora.deploy.benchmarks.recovery import bench_recovery as measure
 
-    found = measure(kills, log_mib, missed, progress, against_etcd=against is not None)
-    rows = [(f"{gap.what}: no commit, median", f"{gap.median_ms:,.0f} ms", "") for gap in found.gaps]
-    if found.ratio is not None:
-        rows.append(("the first to the second", f"{found.ratio:.2f}", "1.5"))
-    if found.start_s is not None:
-        rows.append((f"start with {found.log_mib:,} MiB of blocks", f"{found.start_s:.1f} s", "15 s"))
-    if found.caught_up_s is not None:
-        rows.append((f"start after {found.missed:,} missed transactions", f"{found.caught_up_s:.1f} s", "10 s"))
-    return Answer(found, grid(f"{kills} kills", "what | measured | goal", rows))
+    result = measure(kills, log_mib, missed, progress, against_etcd=against is not None)
+    rows = [(f"{gap.what}: no commit, median", f"{gap.median_ms:,.0f} ms", "") for gap in result.gaps]
+    if result.ratio is not None:
+        rows.append(("the first to the second", f"{result.ratio:.2f}", "1.5"))
+    if result.start_s is not None:
+        rows.append((f"start with {result.log_mib:,} MiB of blocks", f"{result.start_s:.1f} s", "15 s"))
+    if result.caught_up_s is not None:
+        rows.append((f"start after {result.missed:,} missed transactions", f"{result.caught_up_s:.1f} s", "10 s"))
+    return Answer(result, grid(f"{kills} kills", "what | measured | goal", rows))
 
 
 @bench_app.command("growth")
@@ -302,13 +309,13 @@ def bench_growth(
     from edgora.deploy.benchmarks.growth import Wanted
     from edgora.deploy.benchmarks.growth import bench_growth as measure
 
-    found = measure(Wanted(min(phones, 50) if quick else phones, quick), progress)
-    runs = [*found.steady, found.crowd]
+    result = measure(Wanted(min(phones, 50) if quick else phones, quick), progress)
+    runs = [*result.steady, result.crowd]
     columns = (
         "servers | phones | tasks/s | simulated | ratio | median ms | simulated | ratio | messages a block | simulated"
     )
     columns += " | processor ms a task | simulated"
-    beside = [
+    comparison = [
         (
             *(run.live.servers, run.live.phones),
             *(run.live.delivered_per_s, run.simulated.delivered_per_s, run.rate or ""),
@@ -319,20 +326,20 @@ def bench_growth(
     ]
     hosts = [
         (
-            *(many.consortia, many.one.servers, f"{many.phones:,}", f"{many.delivered_per_s:,.0f}"),
-            *(many.one.p50_ms or "", many.one.block_ms, many.one.messages, many.one.kib, f"{many.busy:.0%}"),
+            *(scale.consortia, scale.one.servers, f"{scale.phones:,}", f"{scale.delivered_per_s:,.0f}"),
+            *(scale.one.p50_ms or "", scale.one.block_ms, scale.one.messages, scale.one.kib, f"{scale.busy:.0%}"),
         )
-        for many in [*found.hosts, *found.many]
+        for scale in [*result.hosts, *result.many]
     ]
     parts = [
         (part.what, part.against, " ".join(f"{size:,}: {value:,g}" for size, value in part.points), part.exponent or "")
-        for part in found.growth
+        for part in result.growth
     ]
-    crowd = found.crowd.live
+    crowd = result.crowd.live
     return Answer(
-        found,
-        grid("live, and the same simulated", columns, beside),
-        f"no more than {found.steady[-1].live.servers} servers live: {found.live_end}",
+        result,
+        grid("live, and the same simulated", columns, comparison),
+        f"no more than {result.steady[-1].live.servers} servers live: {result.live_end}",
         f"{crowd.delivered:,} of {crowd.phones:,} phones that came at once were served within {crowd.seconds:g} s",
         grid(
             "simulated, a host for each server",
@@ -340,11 +347,11 @@ def bench_growth(
             hosts,
         ),
         grid("growth", "what | against | measured | exponent", parts),
-        *(f"{part.what}, by {part.against}: {part.gives_out}" for part in found.growth),
+        *(f"{part.what}, by {part.against}: {part.gives_out}" for part in result.growth),
     )
 
 
-def _goal(value: float | None) -> str:
+def _format_goal(value: float | None) -> str:
     return "" if value is None else f"{value:,.0f}"
 
 

@@ -42,28 +42,28 @@ def chaos(
     from edgora.deploy.chaos.run import CHAOS_SETTINGS, run_chaos
     from edgora.deploy.scenario import load
 
-    changes = [] if scenario is not None else [*CHAOS_SETTINGS]
-    changes += settings or []
+    overrides = [] if scenario is not None else [*CHAOS_SETTINGS]
+    overrides += settings or []
     if minutes is not None:
         seconds = 60 * minutes
     for name, value in (("chaos.seconds", seconds), ("seed", seed)):
         if value is not None:
-            changes.append(f"{name}={value}")
-    found = run_chaos(load(scenario, changes), folder, progress)
-    proof = found.proof
+            overrides.append(f"{name}={value}")
+    result = run_chaos(load(scenario, overrides), folder, progress)
+    proof = result.proof
     rows = [
-        ("faults", len(found.faults)),
-        ("tasks that clients wanted to send", found.tasks),
+        ("faults", len(result.faults)),
+        ("tasks that clients wanted to send", result.tasks),
         ("of these accepted", proof.accepted),
         ("settled", proof.settled),
         ("refunded", proof.refunded),
         ("blocks on which all nodes agree", f"{proof.blocks:,}"),
         ("sums that are equal by ledger and chain", f"{sum(a == b for a, b in proof.money.checks.values())}"),
-        ("seconds after healing until all was caught up", found.caught_up_s),
-        ("losses", len(found.losses)),
+        ("seconds after healing until all was caught up", result.caught_up_s),
+        ("losses", len(result.losses)),
     ]
-    said = [*found.losses, f"ledgers, logs and schedule: {found.folder}"] if found.folder else found.losses
-    return Answer(found, grid("chaos", "what | result", rows), *said, good=not found.losses)
+    lines = [*result.losses, f"ledgers, logs and schedule: {result.folder}"] if result.folder else result.losses
+    return Answer(result, grid("chaos", "what | result", rows), *lines, good=not result.losses)
 
 
 def app_commands(app: typer.Typer) -> None:

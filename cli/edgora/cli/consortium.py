@@ -36,14 +36,14 @@ def consortium_upgrade(
     """
     from edgora.deploy.upgrade import approve, rules_status
 
-    found = rules_status(node) if home is None else approve(home, from_height)
-    said = [f"version {found.version} of the rules holds"]
-    if found.upcoming is not None:
-        said.append(f"version {found.upcoming.version} holds from block {found.upcoming.height:,} on")
-    elif found.version < found.newest:
-        said.append(f"version {found.newest} needs approval by {found.quorum} validators. {found.changes}")
-    rows = [(n.server, n.release or "no answer", n.knows or "-", n.approved or "-") for n in found.nodes]
-    return Answer(found, *said, grid("nodes", "server | release | knows version | has approved", rows))
+    status = rules_status(node) if home is None else approve(home, from_height)
+    lines = [f"version {status.version} of the rules holds"]
+    if status.upcoming is not None:
+        lines.append(f"version {status.upcoming.version} holds from block {status.upcoming.height:,} on")
+    elif status.version < status.newest:
+        lines.append(f"version {status.newest} needs approval by {status.quorum} validators. {status.changes}")
+    rows = [(n.server, n.release or "no answer", n.knows or "-", n.approved or "-") for n in status.nodes]
+    return Answer(status, *lines, grid("nodes", "server | release | knows version | has approved", rows))
 
 
 @consortium_app.command("members")
@@ -54,13 +54,13 @@ def consortium_members(
     """Show the validators, and any decided or proposed changes to them."""
     from edgora.deploy.membership import validators
 
-    return _members(validators(node))
+    return _members_answer(validators(node))
 
 
 _Home = Annotated[
     Path, typer.Option("--home", help="Folder of your own node, which must be a validator. It signs the approval.")
 ]
-_Document = typer.Argument(
+_MEMBER_ARGUMENT = typer.Argument(
     metavar="MEMBER.json",
     help="The member.json from `edgora keys new`; - for stdin. Its node must be running and registered.",
 )
@@ -68,12 +68,12 @@ _Document = typer.Argument(
 
 @consortium_app.command("add")
 @verb("node")
-def consortium_add(member: Annotated[list[Path], _Document], home: _Home) -> Answer:
+def consortium_add(member: Annotated[list[Path], _MEMBER_ARGUMENT], home: _Home) -> Answer:
     """Approve adding validators.
 
     They join once a quorum has approved the same change.
     """
-    return _approved(home, member, [])
+    return _approve_change(home, member, [])
 
 
 @consortium_app.command("remove")
@@ -86,18 +86,18 @@ def consortium_remove(
 
     They leave once a quorum has approved the same change.
     """
-    return _approved(home, [], server)
+    return _approve_change(home, [], server)
 
 
 @consortium_app.command("rotate")
 @verb("node")
 def consortium_rotate(
     old: Annotated[int, typer.Argument(metavar="OLD", min=0, help="Number of the server that leaves.")],
-    member: Annotated[Path, _Document],
+    member: Annotated[Path, _MEMBER_ARGUMENT],
     home: _Home,
 ) -> Answer:
     """Approve replacing a validator, for a new machine or new keys."""
-    return _approved(home, [member], [old])
+    return _approve_change(home, [member], [old])
 
 
 @consortium_app.command("reward")
@@ -125,28 +125,32 @@ def consortium_reward(
     return Answer({"cap": str(wei)}, f"rewards may take {ether(wei)} in all")
 
 
-def _approved(home: Path, joining: Iterable[Path], leaving: Sequence[int]) -> Answer:
+def _approve_change(home: Path, joining: Iterable[Path], leaving: Sequence[int]) -> Answer:
     from edgora.deploy.members import read_member
     from edgora.deploy.membership import approve
 
     documents = [read_member(path) for path in joining]
     with progress.status("approving, once the contract and a quorum know the new server"):
-        return _members(approve(home, documents, leaving))
+        return _members_answer(approve(home, documents, leaving))
 
 
-def _members(found: "Validators") -> Answer:
-    def named(servers: Iterable[int]) -> str:
+def _members_answer(membership: "Validators") -> Answer:
+    def join_numbers(servers: Iterable[int]) -> str:
         return ", ".join(map(str, servers))
 
-    said = [f"epoch {found.epoch}: {len(found.validators)} validators, {found.quorum} of them decide"]
-    if found.upcoming is not None:
-        then = named(validator.server for validator in found.upcoming.validators)
-        said.append(f"epoch {found.upcoming.epoch} begins with block {found.upcoming.first_height:,}: servers {then}")
-    for proposal in found.proposed:
-        then = named(validator.server for validator in proposal.validators)
-        said.append(f"servers {then}: approved by {named(proposal.approved_by)}; {found.quorum} approvals are needed")
-    rows = [(member.server, member.address, member.endpoint or "as at the start") for member in found.validators]
-    return Answer(found, *said, grid("validators", "server | signer | links", rows))
+    lines = [f"epoch {membership.epoch}: {len(membership.validators)} validators, {membership.quorum} of them decide"]
+    if membership.upcoming is not None:
+        next_servers = join_numbers(validator.server for validator in membership.upcoming.validators)
+        lines.append(
+            f"epoch {membership.upcoming.epoch} begins with block {membership.upcoming.first_height:,}: servers {next_servers}"
+        )
+    for proposal in membership.proposed:
+        next_servers = join_numbers(validator.server for validator in proposal.validators)
+        lines.append(
+            f"servers {next_servers}: approved by {join_numbers(proposal.approved_by)}; {membership.quorum} approvals are needed"
+        )
+    rows = [(member.server, member.address, member.endpoint or "as at the start") for member in membership.validators]
+    return Answer(membership, *lines, grid("validators", "server | signer | links", rows))
 
 
 def app_commands(app: typer.Typer) -> None:

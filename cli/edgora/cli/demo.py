@@ -40,7 +40,7 @@ def demo(
     from edgora.deploy.demo import SERVED_PER_MINUTE, run_demo, run_serving
 
     papers.add_cwd_to_path()
-    phones = lan_address(lan, address)
+    lan_host = lan_address(lan, address)
     if lan and not serve:
         raise Refused("--lan needs --serve", field="lan")
     if not serve:
@@ -48,12 +48,12 @@ def demo(
 
         report = run_demo(scenario, settings or [], keep, progress)
         return Answer({**msgspec.structs.asdict(report), "good": report.good}, *shown(report), good=report.good)
-    run = run_serving(scenario, settings or [], keep, progress, SERVED_PER_MINUTE if rate is None else rate, phones)
-    ends, tasks = Counter(record.state for record in run.records), len(run.records)
-    ended = ends["SETTLED"] + ends["REFUNDED"]
-    document = {"tasks": tasks, "settled": ends["SETTLED"], "refunded": ends["REFUNDED"], "wall_ms": run.wall_ms}
-    said = f"{ended} of {tasks} tasks settled or refunded in {run.wall_ms / 1000:.0f} s"
-    return Answer(document, said, good=ended == tasks)
+    run = run_serving(scenario, settings or [], keep, progress, SERVED_PER_MINUTE if rate is None else rate, lan_host)
+    states, tasks = Counter(record.state for record in run.records), len(run.records)
+    ended = states["SETTLED"] + states["REFUNDED"]
+    document = {"tasks": tasks, "settled": states["SETTLED"], "refunded": states["REFUNDED"], "wall_ms": run.wall_ms}
+    summary = f"{ended} of {tasks} tasks settled or refunded in {run.wall_ms / 1000:.0f} s"
+    return Answer(document, summary, good=ended == tasks)
 
 
 def app_commands(app: typer.Typer) -> None:

@@ -88,15 +88,15 @@ def experiment(
     traces = [read_trace(file) for file in data or []]
     fixed = settings_of(settings)
     if traces and name not in papers.names():
-        fixed |= {"fleet.arrivals": _arrivals(traces)}
-    plan = Plan(fixed, _swept(sweep), seed_range(seeds))
-    work = _work(name, plan, out, traces)
-    with workers(on) as found, progress.status(f"0 of {len(plan):,} pieces") as status:
-        outcome = run(work, plan, out, _reporter(status), found)
+        fixed |= {"fleet.arrivals": _arrivals_file(traces)}
+    plan = Plan(fixed, _parse_sweep(sweep), seed_range(seeds))
+    work = _select_work(name, plan, out, traces)
+    with workers(on) as pool, progress.status(f"0 of {len(plan):,} pieces") as status:
+        outcome = run(work, plan, out, _progress_reporter(status), pool)
     results = Results(plan, outcome.pieces)
-    told = {
+    metadata = {
         "name": name,
-        "command": _command(name, out, seeds, settings, sweep, show, data, on),
+        "command": _command_line(name, out, seeds, settings, sweep, show, data, on),
         "data": [trace.source for trace in traces],
         "set": plan.fixed,
         "sweep": plan.swept,
@@ -107,24 +107,36 @@ def experiment(
         "pieces": len(outcome.pieces),
         "of": len(plan),
     }
-    files = [results.write(out, told)]
+    files = [results.write(out, metadata)]
     lines = results.lines(show or [figure for figure in work.shown if figure in results.figures()])
     files += results.draw(out, name, lines)
     reused = len(outcome.pieces) - outcome.new
-    said = f"{len(outcome.pieces)} of {len(plan)} pieces" + (f", {reused} of them from earlier" if reused else "")
+    summary = f"{len(outcome.pieces)} of {len(plan)} pieces" + (f", {reused} of them from earlier" if reused else "")
     if not outcome.finished:
-        said += "; the same command goes on from here"
+        summary += "; the same command goes on from here"
     failed = [{"settings": point, "seed": seed, "why": why} for point, seed, why in outcome.failed]
     problems = [f"failed: {_as_json(point)} seed={seed}: {why}" for point, seed, why in outcome.failed[:10]]
     if len(failed) > len(problems):
         problems.append(f"and {len(failed) - len(problems)} more")
-    document = {**told, "finished": outcome.finished, "failed": failed, "lines": lines, "out": str(out), "files": files}
+    document = {
+        **metadata,
+        "finished": outcome.finished,
+        "failed": failed,
+        "lines": lines,
+        "out": str(out),
+        "files": files,
+    }
     return Answer(
-        document, said, *_tables(name, lines), *problems, f"{', '.join(files)} written to {out}", good=not failed
+        document,
+        summary,
+        *_result_tables(name, lines),
+        *problems,
+        f"{', '.join(files)} written to {out}",
+        good=not failed,
     )
 
 
-def _tables(name: str, lines: "Sequence[Line]") -> list[Table]:
+def _result_tables(name: str, lines: "Sequence[Line]") -> list[Table]:
     """Return a list with the results table, or an empty list if there are no results.
 
     The table has a row per combination of settings and a column per metric. Each cell shows the mean and the half-width
@@ -135,21 +147,21 @@ def _tables(name: str, lines: "Sequence[Line]") -> list[Table]:
     rows: dict[str, list[Line]] = {}
     for line in lines:
         rows.setdefault(_as_json(line.settings), []).append(line)
-    figures = list(dict.fromkeys(line.figure for line in lines))
-    columns = [*lines[0].settings, *figures, "seeds"]
-    filled = []
+    metrics = list(dict.fromkeys(line.figure for line in lines))
+    columns = [*lines[0].settings, *metrics, "seeds"]
+    cells = []
     for row in rows.values():
-        told = {line.figure: _interval(line.value) for line in row}
+        intervals = {line.figure: _format_interval(line.value) for line in row}
         seeds = " or ".join(sorted({str(line.seeds) for line in row}, key=int))
-        filled.append([*row[0].settings.values(), *(told.get(figure, "-") for figure in figures), seeds])
-    return [grid(name, columns, filled)]
+        cells.append([*row[0].settings.values(), *(intervals.get(figure, "-") for figure in metrics), seeds])
+    return [grid(name, columns, cells)]
 
 
-def _interval(value: "Statistic") -> str:
+def _format_interval(value: "Statistic") -> str:
     return f"{value.mean:.5g}" + ("" if value.high is None else f" ± {value.high - value.mean:.2g}")
 
 
-def _arrivals(traces: "Sequence[Trace]") -> str:
+def _arrivals_file(traces: "Sequence[Trace]") -> str:
     """Return the file name of the trace. Raises Refused unless there is just one trace and it holds arrivals."""
     for source, _ in traces:
         if source.kind != "arrivals" or len(traces) > 1:
@@ -158,7 +170,7 @@ def _arrivals(traces: "Sequence[Trace]") -> str:
     return traces[0].source.file
 
 
-def _work(name: str, plan: "Plan", out: Path, traces: "Sequence[Trace]") -> "Work":
+def _select_work(name: str, plan: "Plan", out: Path, traces: "Sequence[Trace]") -> "Work":
     """Return the work that `name` stands for.
 
     A problem's name means solving that problem, or training its learners if the plan sets `algo`. Any other name is a
@@ -184,15 +196,15 @@ def _work(name: str, plan: "Plan", out: Path, traces: "Sequence[Trace]") -> "Wor
         raise
 
 
-def _swept(given: list[str] | None) -> dict[str, list[object]]:
+def _parse_sweep(options: list[str] | None) -> dict[str, list[object]]:
     swept: dict[str, list[object]] = {}
-    for name, text in pairs(given, "sweep", field="--sweep").items():
+    for name, text in pairs(options, "sweep", field="--sweep").items():
         value = value_of(text)
         swept[name] = value if isinstance(value, list) else [value_of(part) for part in text.split(",") if part]
     return swept
 
 
-def _command(
+def _command_line(
     name: str,
     out: Path,
     seeds: str,
@@ -209,30 +221,30 @@ def _command(
         ("--data", [str(file) for file in data or []]),
         ("--on", [on] if on != "here" else None),
     )
-    more = [word for option, values in repeated for value in values or [] for word in (option, value)]
-    return shlex.join(["edgora", "experiment", name, *more, "--seeds", seeds, "--out", str(out)])
+    arguments = [word for option, values in repeated for value in values or [] for word in (option, value)]
+    return shlex.join(["edgora", "experiment", name, *arguments, "--seeds", seeds, "--out", str(out)])
 
 
 def _as_json(settings: object) -> str:
     return msgspec.json.encode(settings).decode()
 
 
-def _reporter(status: Status) -> "Callable[[SweepProgress], None]":
+def _progress_reporter(status: Status) -> "Callable[[SweepProgress], None]":
     """Return a progress callback that updates the status line or, without a terminal, prints a line periodically."""
-    said = -math.inf
+    last_printed = -math.inf
 
-    def report(moment: "SweepProgress") -> None:
-        nonlocal said
-        line = f"{moment.done:,} of {moment.total:,} pieces, {_duration(moment.left_s)} left"
+    def report(update: "SweepProgress") -> None:
+        nonlocal last_printed
+        line = f"{update.done:,} of {update.total:,} pieces, {_format_duration(update.left_s)} left"
         status.update(line)
-        if not progress.is_terminal and time.monotonic() - said >= _LOG_INTERVAL_S:
-            said = time.monotonic()
+        if not progress.is_terminal and time.monotonic() - last_printed >= _LOG_INTERVAL_S:
+            last_printed = time.monotonic()
             progress.print(line, highlight=False)
 
     return report
 
 
-def _duration(seconds: float) -> str:
-    minutes, rest = divmod(round(seconds), 60)
+def _format_duration(seconds: float) -> str:
+    minutes, remainder_s = divmod(round(seconds), 60)
     hours, minutes = divmod(minutes, 60)
-    return f"{hours} h {minutes} min" if hours else f"{minutes} min {rest} s" if minutes else f"{rest} s"
+    return f"{hours} h {minutes} min" if hours else f"{minutes} min {remainder_s} s" if minutes else f"{remainder_s} s"

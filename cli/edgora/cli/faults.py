@@ -17,10 +17,10 @@ if TYPE_CHECKING:
 __all__ = ["app_commands", "node_commands"]
 
 
-def _must_allow(plan: "Scenario") -> None:
-    if not plan.faults.allowed:
+def _require_faults_allowed(scenario: "Scenario") -> None:
+    if not scenario.faults.allowed:
         raise Refused(
-            f"the scenario {plan.name!r} does not allow faults",
+            f"the scenario {scenario.name!r} does not allow faults",
             field="faults.allowed",
             fix="set `allowed = true` under [faults] in the scenario; never where money is real",
         )
@@ -46,9 +46,9 @@ def break_(
     from edgora.adapters.http_faults import HttpFaults
     from edgora.ports.faults import FaultOrder
 
-    through = HttpFaults(board)
+    client = HttpFaults(board)
     if node is None:
-        found = asyncio.run(through.nodes())
+        states = asyncio.run(client.nodes())
     else:
         try:
             order = msgspec.convert({"node": node, "act": act, "lie": lie}, FaultOrder)
@@ -56,9 +56,9 @@ def break_(
             sentence, _, path = str(error).partition(" - at ")
             field = path.strip("`$.") or None
             raise Refused(f"{field}: {sentence}", field=field, fix="see `edgora break --help`") from None
-        found = (asyncio.run(through.act(order)),)
-    rows = [(f.index, f.state, f.lie or "none") for f in found]
-    return Answer({"nodes": found}, grid("faults", "node | state | lie", rows))
+        states = (asyncio.run(client.act(order)),)
+    rows = [(fault.index, fault.state, fault.lie or "none") for fault in states]
+    return Answer({"nodes": states}, grid("faults", "node | state | lie", rows))
 
 
 @verb("node")
@@ -88,13 +88,13 @@ def faults(
     from edgora.board.faults import fault_service
     from edgora.deploy.scenario import load
 
-    _must_allow(load(scenario))
+    _require_faults_allowed(load(scenario))
     host, port = listen_at(listen)
 
     async def serve() -> None:
-        carried = DockerFaults(socket, project, SystemClock())
+        injector = DockerFaults(socket, project, SystemClock())
         config = uvicorn.Config(
-            fault_service(carried, name or ["127.0.0.1", "localhost"]),
+            fault_service(injector, name or ["127.0.0.1", "localhost"]),
             host=host,
             port=port,
             log_level="warning",
@@ -106,10 +106,10 @@ def faults(
         try:
             await uvicorn.Server(config).serve()
         finally:
-            await carried.close()
+            await injector.close()
 
-    said = f"faults: nodes of project {project} can be broken through {host}:{port}"
-    serving(said, {"faults": f"http://{host}:{port}", "project": project}, as_json=as_json)
+    message = f"faults: nodes of project {project} can be broken through {host}:{port}"
+    serving(message, {"faults": f"http://{host}:{port}", "project": project}, as_json=as_json)
     asyncio.run(serve())
 
 
@@ -132,14 +132,14 @@ def node_lie(
     from edgora.node.lies import LieFile, chosen_lie
 
     read_genesis(folder)  # raises Refused if this is not a run folder
-    _must_allow(read_scenario(folder))
+    _require_faults_allowed(read_scenario(folder))
     if not (home / "signer.key").exists():
         raise Refused(f"{home} is not a node's folder", field="home", fix="give --home run/node0")
     switch = LieFile(lie_file(home))
     if word is not None:
         switch.choose(chosen_lie(word))
-    now = switch()
-    return Answer({"lie": now}, now or "none")
+    current_lie = switch()
+    return Answer({"lie": current_lie}, current_lie or "none")
 
 
 def app_commands(app: typer.Typer) -> None:

@@ -57,35 +57,38 @@ def fleet(
     from edgora.ue.records import FleetRun, TaskRecord
     from edgora.ue.waves import PlanService
 
-    def told(record: TaskRecord) -> None:
+    def print_record(record: TaskRecord) -> None:
         if record.done:
             task = f"task {record.number:3d}  UE {record.ue}  {record.kernel:<10} {record.state:<9}"
             progress.print(f"{task} {record.error or record.reason}", highlight=False)
 
-    async def places(visitor: AsyncClient) -> dict[int, tuple[float, float]]:
-        listed = await visitor.servers()
-        if not all(s.live and s.keys is not None for s in listed):
+    async def fetch_positions(client: AsyncClient) -> dict[int, tuple[float, float]]:
+        servers = await client.servers()
+        if not all(server.live and server.keys is not None for server in servers):
             raise Unavailable("not every server is live yet")
-        return {s.id: (s.position_m[0], s.position_m[1]) if s.position_m else (0.0, 0.0) for s in listed}
+        return {
+            server.id: (server.position_m[0], server.position_m[1]) if server.position_m else (0.0, 0.0)
+            for server in servers
+        }
 
     async def run() -> FleetRun:
-        plan = load(scenario, settings or [])
-        ues = plan.fleet
+        config = load(scenario, settings or [])
+        ues = config.fleet
         if rate is not None or minutes is not None:
             ues = lasting(ues, 60 * ues.rate_per_s if rate is None else rate, minutes)
         urls = dict(enumerate(on_localhost(node)))
-        async with AsyncClient(list(urls.values()), genesis_id=genesis_id, inside=inside) as visitor:
-            found = await until_available(partial(places, visitor))
+        async with AsyncClient(list(urls.values()), genesis_id=genesis_id, inside=inside) as client:
+            positions = await until_available(partial(fetch_positions, client))
         with contextlib.closing(open_tracing("client", "fleet", from_environment(os.environ))) as spans:
             return await run_fleet(
                 ues,
-                draw_arrivals(ues, plan.plan, plan.seed),
-                plan.seed,
+                draw_arrivals(ues, config.plan, config.seed),
+                config.seed,
                 urls,
-                found,
+                positions,
                 genesis_id=genesis_id,
                 inside=inside,
-                on_change=told,
+                on_change=print_record,
                 planner=PlanService(allocator),
                 enough=None if minutes is None else until_interrupted(progress.print),
                 on_done=partial(client_span, spans),
@@ -94,8 +97,8 @@ def fleet(
     outcome = asyncio.run(run())
     ended = sum(r.state in {"SETTLED", "REFUNDED"} for r in outcome.records)
     count, seconds = len(outcome.records), outcome.wall_ms / 1000
-    said = f"{ended} of {count} tasks settled or refunded in {seconds:.1f} s"
-    return Answer(outcome, said, good=ended == count)
+    summary = f"{ended} of {count} tasks settled or refunded in {seconds:.1f} s"
+    return Answer(outcome, summary, good=ended == count)
 
 
 def app_commands(app: typer.Typer) -> None:

@@ -11,7 +11,7 @@ from edgora.cli.output import Answer, grid, progress, verb
 
 __all__ = ["app_commands"]
 
-_PORTS = (8080, 8100, 8110, 8120, 8130, 8545)
+_LOCAL_PORTS = (8080, 8100, 8110, 8120, 8130, 8545)
 
 
 @verb("node")
@@ -41,14 +41,14 @@ def doctor(
     from edgora.deploy.members import founders
     from edgora.deploy.run_folder import read_genesis, read_scenario
 
-    known = (folder / "genesis.bin").exists()
-    engine = read_genesis(folder).engine if known else None
-    members = founders(folder) if known and not node else []
+    has_genesis = (folder / "genesis.bin").exists()
+    engine = read_genesis(folder).engine if has_genesis else None
+    members = founders(folder) if has_genesis and not node else []
     scenario = read_scenario(folder) if (folder / "scenario.json").exists() else None
     with progress.status("examining"):
-        found = asyncio.run(
+        findings = asyncio.run(
             examine(
-                ports=port if port is not None else [] if node or rpc or members else _PORTS,
+                ports=port if port is not None else [] if node or rpc or members else _LOCAL_PORTS,
                 folder=folder,
                 nodes=node or [member.public_url for member in members],
                 links=[member.links for member in members],
@@ -58,9 +58,9 @@ def doctor(
                 advertised=max(scenario.server(i).speed for i in range(scenario.consortium.nodes)) if scenario else 0,
             )
         )
-    good = all(f.verdict != "bad" for f in found)
-    rows = [(f.name, f.verdict, f.sentence, f.fix or "") for f in found]
-    return Answer({"ok": good, "findings": found}, grid("doctor", "what | verdict | finding | fix", rows), good=good)
+    good = all(finding.verdict != "bad" for finding in findings)
+    rows = [(finding.name, finding.verdict, finding.sentence, finding.fix or "") for finding in findings]
+    return Answer({"ok": good, "findings": findings}, grid("doctor", "what | verdict | finding | fix", rows), good=good)
 
 
 @verb()
@@ -73,18 +73,25 @@ def status(node: Nodes = None, timeout: Timeout = TIMEOUT_S) -> Answer:
 
     from edgora.cli.top_source import NodeView, Watch
 
-    async def ask() -> list[NodeView]:
+    async def fetch_views() -> list[NodeView]:
         async with httpx2.AsyncClient() as http:
             return await Watch(http, on_localhost(node), timeout).views()
 
-    views = asyncio.run(ask())
-    told, rows = [], []
+    views = asyncio.run(fetch_views())
+    entries, rows = [], []
     for view in views:
-        found, why = view.status, view.problem if view.status is None else view.status.sentence
-        told.append({"url": view.url, "status": found, "sentence": why})
-        rows.append((view.url, found.committed_height if found else "-", found.view if found else "-", why))
+        node_status, why = view.status, view.problem if view.status is None else view.status.sentence
+        entries.append({"url": view.url, "status": node_status, "sentence": why})
+        rows.append(
+            (
+                view.url,
+                node_status.committed_height if node_status else "-",
+                node_status.view if node_status else "-",
+                why,
+            )
+        )
     good = any(view.status is not None for view in views)
-    return Answer({"nodes": told}, grid("consensus", "node | height | view | why", rows), good=good)
+    return Answer({"nodes": entries}, grid("consensus", "node | height | view | why", rows), good=good)
 
 
 def app_commands(app: typer.Typer) -> None:

@@ -34,7 +34,7 @@ _STREAM_TIMEOUT_S = 60.0
 """The read timeout of an event stream. The allocator sends a heartbeat every 15 s."""
 _PAUSE_S = 1.0
 """The delay before `_watch` reconnects."""
-_ENDED = frozenset({"finished", "failed", "cancelled", "interrupted"})
+_FINAL_STATES = frozenset({"finished", "failed", "cancelled", "interrupted"})
 
 Allocator = Annotated[
     str,
@@ -71,7 +71,7 @@ def train(
     Download the trained policy with `edgora jobs fetch`.
     """
     request = {"kind": "train", "problem": problem, "algo": algo, "seed": seed, "settings": settings_of(settings)}
-    return _queued(_request(allocator, "POST", "/jobs", request), allocator, watch=watch)
+    return _queued_answer(_request(allocator, "POST", "/jobs", request), allocator, watch=watch)
 
 
 @submit.command()
@@ -89,16 +89,16 @@ def evaluate(
     allocator: Allocator = _LOCAL_ALLOCATOR,
 ) -> Answer:
     """Queue a job that evaluates a policy, like `edgora evaluate`."""
-    played = seed_range(seeds)
+    seed_numbers = seed_range(seeds)
     request = {
         "kind": "evaluate",
         "problem": problem,
         "policy": policy,
-        "seeds": [played[0], played[-1]],
+        "seeds": [seed_numbers[0], seed_numbers[-1]],
         "trace": trace,
         "settings": settings_of(settings),
     }
-    return _queued(_request(allocator, "POST", "/jobs", request), allocator, watch=watch)
+    return _queued_answer(_request(allocator, "POST", "/jobs", request), allocator, watch=watch)
 
 
 @submit.command()
@@ -141,7 +141,7 @@ def solve(
             request["instance"] = msgspec.json.decode(text, type=Document)
         except (OSError, msgspec.DecodeError, UnicodeDecodeError) as error:
             raise Refused(f"--instance {instance} cannot be read: {error}", field="--instance") from None
-    return _queued(_request(allocator, "POST", "/jobs", request), allocator, watch=watch)
+    return _queued_answer(_request(allocator, "POST", "/jobs", request), allocator, watch=watch)
 
 
 @jobs.command("list")
@@ -153,12 +153,19 @@ def listing(
     allocator: Allocator = _LOCAL_ALLOCATOR,
 ) -> Answer:
     """List jobs, newest first."""
-    found = _request(allocator, "GET", "/jobs" if state is None else f"/jobs?state={state}")
+    page = _request(allocator, "GET", "/jobs" if state is None else f"/jobs?state={state}")
     rows = [
-        (j["id"], j["request"]["kind"], j["request"]["problem"], j["state"], _done(j["progress"]).strip(), j["why"])
-        for j in found["items"]
+        (
+            job["id"],
+            job["request"]["kind"],
+            job["request"]["problem"],
+            job["state"],
+            _format_progress(job["progress"]).strip(),
+            job["why"],
+        )
+        for job in page["items"]
     ]
-    return Answer(found, grid(f"jobs at {allocator}", "id | kind | problem | state | done | why", rows))
+    return Answer(page, grid(f"jobs at {allocator}", "id | kind | problem | state | done | why", rows))
 
 
 @jobs.command("show")
@@ -192,7 +199,7 @@ def resume(job: JobId, watch: Watch = False, allocator: Allocator = _LOCAL_ALLOC
 
     A training job continues from its checkpoint.
     """
-    return _queued(_request(allocator, "POST", f"/jobs/{job}/resume"), allocator, watch=watch)
+    return _queued_answer(_request(allocator, "POST", f"/jobs/{job}/resume"), allocator, watch=watch)
 
 
 @jobs.command()
@@ -206,11 +213,11 @@ def fetch(
     allocator: Allocator = _LOCAL_ALLOCATOR,
 ) -> Answer:
     """Download a job's files."""
-    found = _request(allocator, "GET", f"/jobs/{job}")
+    record = _request(allocator, "GET", f"/jobs/{job}")
     try:
         out.mkdir(parents=True, exist_ok=True)
-        wanted = names or [file["name"] for file in found["files"]]
-        written = [str(_download(allocator, job, name, out)) for name in wanted]
+        file_names = names or [file["name"] for file in record["files"]]
+        written = [str(_download(allocator, job, name, out)) for name in file_names]
     except OSError as error:
         raise Refused(f"--out {out} cannot be written: {error}", field="--out") from None
     return Answer({"id": job, "files": written}, *(written or ["the job has left no file yet"]))
@@ -241,16 +248,16 @@ def serve(
 
     url = f"http://{host}:{port}"
     serving(f"jobs: {url}/jobs", {"allocator": url}, as_json=as_json)
-    asked = ["--jobs", str(folder), "--host", host, "--port", str(port), "--jobs-running", str(running)]
-    raise typer.Exit(main([*asked, "--jobs-memory-mb", str(memory_mb)]))
+    arguments = ["--jobs", str(folder), "--host", host, "--port", str(port), "--jobs-running", str(running)]
+    raise typer.Exit(main([*arguments, "--jobs-memory-mb", str(memory_mb)]))
 
 
 # ---- requests to the allocator ---------------------------------------------------------------------------------------
 
 
 @contextmanager
-def _reply(
-    allocator: str, method: str, path: str, *, timeout_s: float = _TIMEOUT_S, **more: Any
+def _stream_request(
+    allocator: str, method: str, path: str, *, timeout_s: float = _TIMEOUT_S, **options: Any
 ) -> Iterator["httpx2.Response"]:
     """Send a request and yield the streaming response.
 
@@ -261,10 +268,10 @@ def _reply(
     try:
         with (
             httpx2.Client(base_url=allocator.rstrip("/"), timeout=timeout_s) as http,
-            http.stream(method, path, **more) as reply,
+            http.stream(method, path, **options) as reply,
         ):
             if reply.status_code >= 400:
-                raise _error(allocator, reply.status_code, reply.read())
+                raise _response_error(allocator, reply.status_code, reply.read())
             yield reply
     except (httpx2.HTTPError, httpx2.InvalidURL, msgspec.DecodeError, UnicodeDecodeError) as error:
         detail = f"the allocator at {allocator} does not answer: {type(error).__name__}: {error}"
@@ -273,12 +280,12 @@ def _reply(
 
 
 def _request(allocator: str, method: str, path: str, body: Document | None = None) -> Document:
-    with _reply(allocator, method, path, json=body) as reply:
+    with _stream_request(allocator, method, path, json=body) as reply:
         content = reply.read()
         return msgspec.json.decode(content, type=Document) if content else {}
 
 
-def _error(allocator: str, status: int, content: bytes) -> EdgoraError:
+def _response_error(allocator: str, status: int, content: bytes) -> EdgoraError:
     """Convert an error response to an exception."""
     error = error_in(status, content, allocator)
     if status == 404 and error.field is None:
@@ -292,7 +299,7 @@ def _download(allocator: str, job: str, name: str, out: Path) -> Path:
     path = out / Path(name).name
     temporary = path.with_name(f".{path.name}.part")
     try:
-        with _reply(allocator, "GET", f"/jobs/{job}/files/{name}") as reply, temporary.open("wb") as file:
+        with _stream_request(allocator, "GET", f"/jobs/{job}/files/{name}") as reply, temporary.open("wb") as file:
             for chunk in reply.iter_bytes():
                 file.write(chunk)
         temporary.replace(path)
@@ -306,7 +313,7 @@ def _download(allocator: str, job: str, name: str, out: Path) -> Path:
 # ---- output ----------------------------------------------------------------------------------------------------------
 
 
-def _queued(job: Document, allocator: str, *, watch: bool) -> Answer:
+def _queued_answer(job: Document, allocator: str, *, watch: bool) -> Answer:
     if not watch:
         return _job_answer(job)
     progress.print(f"job {job['id']}", highlight=False)
@@ -315,38 +322,44 @@ def _queued(job: Document, allocator: str, *, watch: bool) -> Answer:
 
 def _watch(allocator: str, job: str) -> Answer:
     """Print a job's progress to stderr until it ends, and return its final state. Reconnects after a failure."""
-    after, failures = 0, 0
+    last_event_id, failures = 0, 0
     while True:
         try:
-            for event in _events(allocator, job, after):
-                after, failures = event["id"], 0
+            for event in _stream_events(allocator, job, last_event_id):
+                last_event_id, failures = event["id"], 0
                 step = event.get("progress")
-                line = f"{event['state']}: {event['why']}" if step is None else _done(step) + _figures(step)
+                line = (
+                    f"{event['state']}: {event['why']}"
+                    if step is None
+                    else _format_progress(step) + _format_metrics(step)
+                )
                 progress.print(line, highlight=False, soft_wrap=True)
-            found = _request(allocator, "GET", f"/jobs/{job}")
+            record = _request(allocator, "GET", f"/jobs/{job}")
         except Unavailable:
             if failures >= 5:
                 raise
             failures += 1
             time.sleep(_PAUSE_S)
             continue
-        if found["state"] in _ENDED:
-            return _job_answer(found, good=found["state"] == "finished")
+        if record["state"] in _FINAL_STATES:
+            return _job_answer(record, good=record["state"] == "finished")
 
 
-def _events(allocator: str, job: str, after: int) -> Iterator[Document]:
-    headers = {"Accept": "text/event-stream", "Last-Event-ID": str(after)}
-    with _reply(allocator, "GET", f"/jobs/{job}/events", timeout_s=_STREAM_TIMEOUT_S, headers=headers) as reply:
+def _stream_events(allocator: str, job: str, last_event_id: int) -> Iterator[Document]:
+    headers = {"Accept": "text/event-stream", "Last-Event-ID": str(last_event_id)}
+    with _stream_request(
+        allocator, "GET", f"/jobs/{job}/events", timeout_s=_STREAM_TIMEOUT_S, headers=headers
+    ) as reply:
         for line in reply.iter_lines():
             if line.startswith("data:"):
                 yield msgspec.json.decode(line[5:], type=Document)
 
 
-def _figures(step: Document) -> str:
+def _format_metrics(step: Document) -> str:
     return "".join(f"  {name} {value:.4g}" for name, value in step["figures"].items())
 
 
-def _done(step: Document | None) -> str:
+def _format_progress(step: Document | None) -> str:
     if not step:
         return ""
     return f"{100.0 * step['done'] / step['total']:5.1f} %" if step["total"] else f"{step['done']}"

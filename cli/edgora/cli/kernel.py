@@ -53,48 +53,48 @@ def kernel_check(
     sandbox = Sandbox()
     sandbox.prepare(order.module)
     limits = Limits(Fuel(MAX_FUEL), order.memory_pages, Octets(MAX_OUTPUT), Millis(1000 * seconds))
-    ended = sandbox.run(order.module, order.plaintext, limits, digest=info.digest)
+    result = sandbox.run(order.module, order.plaintext, limits, digest=info.digest)
     if as_json:
-        show(_document(info, ended))
+        show(_result_document(info, result))
     else:
-        _print_result(file, data, info, ended)
-    if ended.code:
+        _print_result(file, data, info, result)
+    if result.code:
         raise typer.Exit(1)
 
 
-def _document(info: ModuleInfo, ended: "RunResult") -> dict[str, Any]:
+def _result_document(info: ModuleInfo, result: "RunResult") -> dict[str, Any]:
     return {
         "module": f"0x{info.digest.hex()}",
         "form": info.form.value,
         "octets": info.octets,
         "imports": info.imports,
         "starts_with_pages": info.memory_pages,
-        "code": ended.code.name,
-        "fuel_used": ended.fuel_used,
-        "memory_pages": ended.memory_pages,
-        "output_octets": len(ended.output),
-        "wall_ms": ended.wall_ms,
-        "reason": ended.reason,
-        "exit_status": ended.log.exit_status,
-        "stderr": ended.log.stderr.decode(errors="replace"),
+        "code": result.code.name,
+        "fuel_used": result.fuel_used,
+        "memory_pages": result.memory_pages,
+        "output_octets": len(result.output),
+        "wall_ms": result.wall_ms,
+        "reason": result.reason,
+        "exit_status": result.log.exit_status,
+        "stderr": result.log.stderr.decode(errors="replace"),
     }
 
 
-def _print_result(file: Path, data: Path | None, info: ModuleInfo, ended: "RunResult") -> None:
+def _print_result(file: Path, data: Path | None, info: ModuleInfo, result: "RunResult") -> None:
     rows = [
         ("form", "WASI command" if info.form.value == "wasi" else "library with alloc and run"),
         ("size", f"{info.octets:,} bytes"),
-        ("memory", f"{info.memory_pages} pages of 64 KiB at the start, {ended.memory_pages} at the end"),
-        ("trial run", f"{ended.code.name} after {ended.wall_ms / 1000:.2f} s"),
-        ("fuel", f"{ended.fuel_used:,}"),
-        ("output", f"{len(ended.output):,} bytes"),
+        ("memory", f"{info.memory_pages} pages of 64 KiB at the start, {result.memory_pages} at the end"),
+        ("trial run", f"{result.code.name} after {result.wall_ms / 1000:.2f} s"),
+        ("fuel", f"{result.fuel_used:,}"),
+        ("output", f"{len(result.output):,} bytes"),
     ]
     table(f"module {file}", "what | value", rows)
-    tell_log(ended.reason, ended.log.stderr.decode(errors="replace"))
-    if not ended.code:
-        fuel = -(-ended.fuel_used * 5 // 4_000_000) * 1_000_000
-        given = "" if data is None else f" {data}"
-        console.print(f"have it run: edgora submit{given} --module {file} --fuel-limit {fuel}", soft_wrap=True)
+    tell_log(result.reason, result.log.stderr.decode(errors="replace"))
+    if not result.code:
+        fuel = -(-result.fuel_used * 5 // 4_000_000) * 1_000_000
+        input_argument = "" if data is None else f" {data}"
+        console.print(f"have it run: edgora submit{input_argument} --module {file} --fuel-limit {fuel}", soft_wrap=True)
 
 
 def app_commands(app: typer.Typer) -> None:

@@ -76,16 +76,16 @@ def keys_sign(
     from edgora.deploy.members import read_signatures, sign
 
     index = None if home is None else sign(home, folder)
-    found = read_signatures(folder)
+    signatures = read_signatures(folder)
     rows = [
         (i, "0x" + address.hex(), "yes" if agreed else "no")
-        for i, (address, agreed) in enumerate(zip(found.genesis.addresses, found.agreed, strict=True))
+        for i, (address, agreed) in enumerate(zip(signatures.genesis.addresses, signatures.agreed, strict=True))
     ]
-    said = [f"consortium 0x{found.genesis.id.hex()}"]
+    lines = [f"consortium 0x{signatures.genesis.id.hex()}"]
     if index is not None:
-        said.append(f"signed for member {index}: hand out {folder / 'agreed' / f'{index}.txt'}")
-    document = {"genesis_id": "0x" + found.genesis.id.hex(), "member": index, "agreed": found.agreed}
-    return Answer(document, *said, grid("members", "number | signer | has signed", rows))
+        lines.append(f"signed for member {index}: hand out {folder / 'agreed' / f'{index}.txt'}")
+    document = {"genesis_id": "0x" + signatures.genesis.id.hex(), "member": index, "agreed": signatures.agreed}
+    return Answer(document, *lines, grid("members", "number | signer | has signed", rows))
 
 
 def app_commands(app: typer.Typer) -> None:

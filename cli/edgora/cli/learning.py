@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 __all__ = ["LearnedName", "app_commands", "seed_range"]
 
-_MOST_SEEDS = 100_000
+_MAX_SEEDS = 100_000
 
 LearnedName = Annotated[str, typer.Argument(metavar="PROBLEM", help="A problem that has learning algorithms.")]
 
@@ -57,17 +57,17 @@ def train(
     from edgora.allocator import registry
     from edgora.allocator.learn import card as carded
 
-    learning, chosen = registry.learning(problem), settings_of(settings)
+    learning, overrides = registry.learning(problem), settings_of(settings)
     with interruptible(stoppable=True) as stop:
-        trained, card = carded.train(learning, algo, out, seed, chosen, _reporter(), stop.is_set)
-    figures = ", ".join(f"{name} {value:.4g}" for name, value in trained.figures.items())
+        trained, card = carded.train(learning, algo, out, seed, overrides, _progress_reporter(), stop.is_set)
+    metrics = ", ".join(f"{name} {value:.4g}" for name, value in trained.figures.items())
     if not trained.finished:
-        stopped = f"{algo}: stopped after {trained.slots} slots ({figures}); the same command goes on from here"
+        stopped = f"{algo}: stopped after {trained.slots} slots ({metrics}); the same command goes on from here"
         return Answer(trained, stopped)
-    done = f"{algo}: {trained.slots} slots, {trained.updates} updates, {trained.cpu_s:.1f} s CPU; {figures}"
-    scores = [] if card is None else [f"score of {_score(result)}" for result in card.results]
-    told = {**msgspec.to_builtins(trained), "card": card}
-    return Answer(told, done, *scores, f"policy written to {trained.policy}")
+    summary = f"{algo}: {trained.slots} slots, {trained.updates} updates, {trained.cpu_s:.1f} s CPU; {metrics}"
+    scores = [] if card is None else [f"score of {_format_score(result)}" for result in card.results]
+    document = {**msgspec.to_builtins(trained), "card": card}
+    return Answer(document, summary, *scores, f"policy written to {trained.policy}")
 
 
 @verb("solve")
@@ -90,21 +90,23 @@ def evaluate(
     from edgora.allocator import papers, registry
 
     papers.add_cwd_to_path()
-    played, chosen = seed_range(seeds), settings_of(settings)
-    found = registry.evaluate(problem, policy, played, settings=chosen, trace=trace, note=_reporter())
-    measured = dict(found.metrics) if found.score is None else {**found.metrics, "score": found.score}
+    seed_numbers, overrides = seed_range(seeds), settings_of(settings)
+    result = registry.evaluate(
+        problem, policy, seed_numbers, settings=overrides, trace=trace, note=_progress_reporter()
+    )
+    statistics = dict(result.metrics) if result.score is None else {**result.metrics, "score": result.score}
     rows = [
         (name, f"{value.mean:.4f}", "" if value.low is None else f"{value.low:.4f} .. {value.high:.4f}")
-        for name, value in measured.items()
+        for name, value in statistics.items()
     ]
-    rows += [(name, f"{value:.4f}", "") for name, value in found.scale.items()]
-    first, last = found.seeds
-    played_by = grid(
-        f"{problem} {found.policy}, seeds {first}..{last}, {found.slots} slots each, {found.decision_ms:.3f} ms CPU a decision",
+    rows += [(name, f"{value:.4f}", "") for name, value in result.scale.items()]
+    first, last = result.seeds
+    table = grid(
+        f"{problem} {result.policy}, seeds {first}..{last}, {result.slots} slots each, {result.decision_ms:.3f} ms CPU a decision",
         " | mean | 95 % interval",
         rows,
     )
-    return Answer(found, played_by, *([] if found.trace is None else [f"trace written to {found.trace}"]))
+    return Answer(result, table, *([] if result.trace is None else [f"trace written to {result.trace}"]))
 
 
 @verb("solve")
@@ -128,7 +130,7 @@ def policies(
     if policy is None:
         cards = {name: card_of(file) for name, file in shipped_policies().items()}
         rows = [
-            (name, card.data, f"{card.slots:,}", *(_score(result) for result in card.results))
+            (name, card.data, f"{card.slots:,}", *(_format_score(result) for result in card.results))
             for name, card in cards.items()
         ]
         return Answer(cards, grid("trained policies", "policy | learnt from | slots | score | baseline", rows))
@@ -137,7 +139,7 @@ def policies(
         card,
         f"{card.problem} {card.algo}, seed {card.seed}, {card.slots:,} slots of {card.data}",
         f"  made by: {card.command}",
-        *(f"  score of {_score(result)}: {result.command}" for result in card.results),
+        *(f"  score of {_format_score(result)}: {result.command}" for result in card.results),
         f"  settings: {' '.join(f'{name}={value}' for name, value in card.settings.items())}",
         f"  versions: {', '.join(f'{name} {number}' for name, number in card.versions.items())}",
         f"  licence: {card.license or 'not chosen'}",
@@ -145,7 +147,7 @@ def policies(
     )
 
 
-def _score(result: "Judged") -> str:
+def _format_score(result: "Judged") -> str:
     """Format the policy's name and score. If the problem defines no score, use its first metric."""
     name, value = next(iter(result.metrics.items()))
     return f"{result.policy} {f'{name} {value:.4f}' if result.score is None else result.score}"
@@ -154,18 +156,18 @@ def _score(result: "Judged") -> str:
 def seed_range(text: str) -> range:
     """Parse an inclusive range of seeds `A..B`, or a single seed. Raises Refused."""
     seeds = number_range(text, "seeds")
-    if len(seeds) > _MOST_SEEDS:
-        raise Refused(f"--seeds {text}: must hold 1..{_MOST_SEEDS} seeds", field="--seeds")
+    if len(seeds) > _MAX_SEEDS:
+        raise Refused(f"--seeds {text}: must hold 1..{_MAX_SEEDS} seeds", field="--seeds")
     return seeds
 
 
-def _reporter() -> "Callable[[Progress], None]":
-    due = seldom()
+def _progress_reporter() -> "Callable[[Progress], None]":
+    is_due = seldom()
 
-    def report(moment: "Progress") -> None:
-        if due(at_once=moment.done >= moment.total):
-            figures = "".join(f"  {name} {value:.4g}" for name, value in moment.figures.items())
-            share = 100.0 * moment.done / max(moment.total, 1)
-            progress.print(f"{share:5.1f} %  {moment.done:,} of {moment.total:,} slots{figures}")
+    def report(update: "Progress") -> None:
+        if is_due(at_once=update.done >= update.total):
+            metrics = "".join(f"  {name} {value:.4g}" for name, value in update.figures.items())
+            percent = 100.0 * update.done / max(update.total, 1)
+            progress.print(f"{percent:5.1f} %  {update.done:,} of {update.total:,} slots{metrics}")
 
     return report

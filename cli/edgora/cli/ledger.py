@@ -21,19 +21,21 @@ T = TypeVar("T")
 ledger_app = typer.Typer(help="Inspect the ledger, and find out why it is stalled.", no_args_is_help=True)
 
 
-def _query(node: list[str] | None, timeout_s: float, ask: Callable[[Watch], Awaitable[T]]) -> T:
+def _query(node: list[str] | None, timeout_s: float, fetch: Callable[[Watch], Awaitable[T]]) -> T:
     async def run() -> T:
         async with httpx2.AsyncClient() as http:
-            return await ask(Watch(http, on_localhost(node), timeout_s))
+            return await fetch(Watch(http, on_localhost(node), timeout_s))
 
     return asyncio.run(run())
 
 
-async def _verdict(watch: Watch) -> Verdict:
+async def _fetch_verdict(watch: Watch) -> Verdict:
     views = await watch.views()
     if all(view.status is None for view in views):
-        said = "; ".join(f"{view.url} {view.problem}" for view in views)
-        raise Unavailable(f"no node answers: {said}", field="node", fix="give the URL of a running node with --node")
+        problems = "; ".join(f"{view.url} {view.problem}" for view in views)
+        raise Unavailable(
+            f"no node answers: {problems}", field="node", fix="give the URL of a running node with --node"
+        )
     return judge(views)
 
 
@@ -41,20 +43,20 @@ async def _verdict(watch: Watch) -> Verdict:
 @verb()
 def ledger_status(node: Nodes = None, timeout: Timeout = TIMEOUT_S) -> Answer:
     """Show whether each validator can vote, its height, and what it waits for."""
-    found = _query(node, timeout, _verdict)
+    verdict = _query(node, timeout, _fetch_verdict)
     rows = [
         (
             row.index,
             "yes" if row.votes else "no",
-            "-" if row.links is None else f"{row.links} of {len(found.validators)}",
+            "-" if row.links is None else f"{row.links} of {len(verdict.validators)}",
             f"{row.height:,}",
             "-" if row.view is None else row.view,
             row.says,
         )
-        for row in found.validators
+        for row in verdict.validators
     ]
     columns = "validator | can vote | connected | height | view | says"
-    return Answer(found, found.sentence, grid("ledger", columns, rows), good=found.commits)
+    return Answer(verdict, verdict.sentence, grid("ledger", columns, rows), good=verdict.commits)
 
 
 @ledger_app.command("why")
@@ -65,11 +67,15 @@ def ledger_why(node: Nodes = None, timeout: Timeout = TIMEOUT_S) -> Answer:
     Names the missing validators, suggests a fix, and reports problems with the chain. Exits with 1 if no block can be
     ordered.
     """
-    found = _query(node, timeout, _verdict)
-    said = [found.sentence, *(f"  {cause}" for cause in found.causes), *(f"chain: {line}" for line in found.chain)]
-    if found.fix is not None:
-        said.append(f"fix: {found.fix}")
-    return Answer(found, *said, good=found.commits)
+    verdict = _query(node, timeout, _fetch_verdict)
+    lines = [
+        verdict.sentence,
+        *(f"  {cause}" for cause in verdict.causes),
+        *(f"chain: {line}" for line in verdict.chain),
+    ]
+    if verdict.fix is not None:
+        lines.append(f"fix: {verdict.fix}")
+    return Answer(verdict, *lines, good=verdict.commits)
 
 
 @ledger_app.command("blocks")
@@ -81,11 +87,11 @@ def ledger_blocks(
 ) -> Answer:
     """Show the newest blocks: age, proposer, transactions and signers."""
 
-    async def ask(watch: Watch) -> tuple[rest.BlockPage, rest.Info]:
+    async def fetch(watch: Watch) -> tuple[rest.BlockPage, rest.Info]:
         page = await watch.get(f"/v1/blocks?limit={last}", rest.BlockPage)
         return page, await watch.get("/v1/info", rest.Info)
 
-    page, info = _query(node, timeout, ask)
+    page, info = _query(node, timeout, fetch)
     rows = [
         (
             f"{block.height:,}",
@@ -115,30 +121,30 @@ def ledger_work(
         return Answer(page, "there are no work rounds: this consortium has none, or no batch has frozen yet")
     rows: list[tuple[object, ...]] = [
         (
-            m.server,
-            f"{m.reputation:.2f}",
-            f"{m.power} of {m.limit}",
-            m.wins,
-            m.orphans,
-            m.published,
-            token(m.reward),
-            m.reasons[-1].sentence if m.reasons else "no task yet",
+            miner.server,
+            f"{miner.reputation:.2f}",
+            f"{miner.power} of {miner.limit}",
+            miner.wins,
+            miner.orphans,
+            miner.published,
+            token(miner.reward),
+            miner.reasons[-1].sentence if miner.reasons else "no task yet",
         )
-        for m in page.miners
+        for miner in page.miners
     ]
     columns = "server | reputation | hash power | wins | orphans | published | reward | its last task"
     miners = grid("servers", columns, rows)
     rows = [
         (
-            r.round,
-            ", ".join(f"{grant.server}: {grant.power}" for grant in r.grants),
-            r.policy if r.proposer is None else f"{r.policy}, by {r.proposer}",
-            "open" if r.winner is None else r.winner,
-            "-" if r.took_ms is None else span(r.took_ms),
-            ", ".join(map(str, r.orphans)) or "-",
-            "-" if r.published is None else r.published,
+            work_round.round,
+            ", ".join(f"{grant.server}: {grant.power}" for grant in work_round.grants),
+            work_round.policy if work_round.proposer is None else f"{work_round.policy}, by {work_round.proposer}",
+            "open" if work_round.winner is None else work_round.winner,
+            "-" if work_round.took_ms is None else span(work_round.took_ms),
+            ", ".join(map(str, work_round.orphans)) or "-",
+            "-" if work_round.published is None else work_round.published,
         )
-        for r in page.items
+        for work_round in page.items
     ]
     columns = "round | hash power | granted by | winner | took | orphans | published batch"
     return Answer(page, miners, grid("work rounds", columns, rows))

@@ -46,12 +46,12 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
 def validator_rows(nodes: Iterable[NodeView]) -> list[ValidatorRow]:
     """Return one row per validator, ordered by index. Raises ValueError if no node answers."""
     views = {view.server: view for view in nodes if view.server is not None}
-    answers = [view.status for view in views.values() if view.status is not None]
-    best = max(answers, key=lambda status: status.committed_height)
-    return [_row(voter.index, views.get(voter.index), answers) for voter in best.voters]
+    statuses = [view.status for view in views.values() if view.status is not None]
+    newest = max(statuses, key=lambda status: status.committed_height)
+    return [_validator_row(voter.index, views.get(voter.index), statuses) for voter in newest.voters]
 
 
-def _row(index: int, view: NodeView | None, answers: Sequence[rest.Status]) -> ValidatorRow:
+def _validator_row(index: int, view: NodeView | None, statuses: Sequence[rest.Status]) -> ValidatorRow:
     url = None if view is None else plain(view.url)
     if view is not None and view.status is not None:
         status = view.status
@@ -66,18 +66,18 @@ def _row(index: int, view: NodeView | None, answers: Sequence[rest.Status]) -> V
             heard_ms=None,
             says=plain(status.sentence),
         )
-    seen = [voter for status in answers for voter in status.voters if voter.index == index]
-    connected = any(voter.connected for voter in seen)
-    words = "no address of it is known" if view is None else plain(view.problem or "no answer")
+    sightings = [voter for status in statuses for voter in status.voters if voter.index == index]
+    connected = any(voter.connected for voter in sightings)
+    problem = "no address of it is known" if view is None else plain(view.problem or "no answer")
     return ValidatorRow(
         index=index,
         url=url,
         votes=connected,
         links=None,
-        height=max(voter.committed_height for voter in seen),
+        height=max(voter.committed_height for voter in sightings),
         view=None,
-        heard_ms=min((voter.last_heard_ms for voter in seen if voter.last_heard_ms is not None), default=None),
-        says=f"{words}, but others are connected with it" if connected else words,
+        heard_ms=min((voter.last_heard_ms for voter in sightings if voter.last_heard_ms is not None), default=None),
+        says=f"{problem}, but others are connected with it" if connected else problem,
     )
 
 
@@ -85,52 +85,61 @@ def judge(nodes: Sequence[NodeView]) -> Verdict:
     """Decide whether blocks can be ordered, and explain the verdict. Raises ValueError if no node answers."""
     rows = validator_rows(nodes)
     statuses = [view.status for view in nodes if view.status is not None]
-    best = max(statuses, key=lambda status: status.committed_height)
-    need, voting = best.quorum, [row for row in rows if row.votes]
-    together = max((row.links for row in voting if row.links is not None), default=0)
-    stopped = [status.server for status in statuses if status.alarm is not None]
-    away = [row.index for row in rows if not row.votes and row.links is None]
-    last, nothing = f"Block {best.committed_height:,} is the last one.", "No block can be ordered"
-    if best.pool_txs:
-        nothing += f", and transactions have been waiting for {span(best.waiting_since_ms)}"
-    if len(voting) < need:
-        sentence = f"{nothing}: {len(voting)} of {len(rows)} validators can vote, {need} are needed. {last}"
-        fix = _suggested_fix(away, stopped, need - len(voting))
-    elif together < need:
+    newest = max(statuses, key=lambda status: status.committed_height)
+    quorum, voting = newest.quorum, [row for row in rows if row.votes]
+    max_links = max((row.links for row in voting if row.links is not None), default=0)
+    alarmed = [status.server for status in statuses if status.alarm is not None]
+    unreachable = [row.index for row in rows if not row.votes and row.links is None]
+    last_block, stalled = f"Block {newest.committed_height:,} is the last one.", "No block can be ordered"
+    if newest.pool_txs:
+        stalled += f", and transactions have been waiting for {span(newest.waiting_since_ms)}"
+    if len(voting) < quorum:
+        sentence = f"{stalled}: {len(voting)} of {len(rows)} validators can vote, {quorum} are needed. {last_block}"
+        fix = _suggested_fix(unreachable, alarmed, quorum - len(voting))
+    elif max_links < quorum:
         sentence = (
-            f"{nothing}: {len(voting)} validators run, but none of them is connected with {need}, itself included, as a"
-            f" decision needs. {last}"
+            f"{stalled}: {len(voting)} validators run, but none of them is connected with {quorum}, itself included, as a"
+            f" decision needs. {last_block}"
         )
         fix = "look at the network between the nodes: each must reach the others' links, not only their REST"
-    elif best.waiting == "IDLE":
-        sentence, fix = f"Blocks can be ordered, and nothing waits for it. {last}", None
+    elif newest.waiting == "IDLE":
+        sentence, fix = f"Blocks can be ordered, and nothing waits for it. {last_block}", None
     else:
-        sentence, fix = f"Blocks can be ordered. Now: {plain(best.sentence)}", None
+        sentence, fix = f"Blocks can be ordered. Now: {plain(newest.sentence)}", None
     return Verdict(
-        commits=len(voting) >= need and together >= need,
+        commits=len(voting) >= quorum and max_links >= quorum,
         sentence=sentence,
-        causes=[_cause(row) for row in rows if not row.votes or (len(voting) >= need > together)],
+        causes=[_describe_cause(row) for row in rows if not row.votes or (len(voting) >= quorum > max_links)],
         fix=fix,
-        quorum=need,
+        quorum=quorum,
         validators=rows,
         chain=sorted(
-            {plain(said) for status in statuses for said in (status.chain_trouble, status.chain_missing) if said}
+            {
+                plain(problem)
+                for status in statuses
+                for problem in (status.chain_trouble, status.chain_missing)
+                if problem
+            }
         ),
     )
 
 
-def _cause(row: ValidatorRow) -> str:
+def _describe_cause(row: ValidatorRow) -> str:
     where = f" ({row.url})" if row.url else ""
     heard = "" if row.heard_ms is None else f"; last heard {span(row.heard_ms)} ago"
     return f"validator {row.index}{where}: {row.says}{heard}"
 
 
-def _suggested_fix(away: Sequence[int], stopped: Sequence[int], missing: int) -> str:
-    if len(away) >= missing:
-        which = f"validator {away[0]}" if len(away) == 1 else f"{missing} of the validators {', '.join(map(str, away))}"
+def _suggested_fix(unreachable: Sequence[int], alarmed: Sequence[int], missing: int) -> str:
+    if len(unreachable) >= missing:
+        which = (
+            f"validator {unreachable[0]}"
+            if len(unreachable) == 1
+            else f"{missing} of the validators {', '.join(map(str, unreachable))}"
+        )
         return f"start {which} again, each with its own data; the ledger then goes on by itself"
-    if stopped:
+    if alarmed:
         return (
-            f"validator {stopped[0]} computed a different state than the others: keep its data, and see its alarm.bin"
+            f"validator {alarmed[0]} computed a different state than the others: keep its data, and see its alarm.bin"
         )
     return "validators that observe must be let in again with a new key"

@@ -19,7 +19,7 @@ from edgora.wire.errors import Unavailable
 
 __all__ = ["app_commands"]
 
-_WHERE = "Default: all addresses, at the port in its member document; 127.0.0.1 if it has no such document."
+_BIND_HELP = "Default: all addresses, at the port in its member document; 127.0.0.1 if it has no such document."
 
 node_app = typer.Typer(help="Run, back up and restore one edge server.", no_args_is_help=True)
 
@@ -47,8 +47,8 @@ def node_run(
             "documents."
         ),
     ] = "",
-    link_bind: Annotated[str | None, typer.Option(help=f"host:port to listen on for other nodes. {_WHERE}")] = None,
-    listen: Annotated[str | None, typer.Option(help=f"host:port to serve the REST API on. {_WHERE}")] = None,
+    link_bind: Annotated[str | None, typer.Option(help=f"host:port to listen on for other nodes. {_BIND_HELP}")] = None,
+    listen: Annotated[str | None, typer.Option(help=f"host:port to serve the REST API on. {_BIND_HELP}")] = None,
     rpc: Rpc = RPC,
     redis: Annotated[
         str, typer.Option(help="URL of the Redis server that the allocators use. Default: no allocator.")
@@ -63,20 +63,22 @@ def node_run(
     from edgora.deploy.run_folder import read_endpoint, read_scenario
     from edgora.deploy.supervise import NodePlan, node_children, run_children
 
-    index = _number(home, folder, rpc) if index is None else index
-    scenario, usual = read_scenario(folder), listens_of(home)
-    listen = listen or usual.api
+    index = _find_server_number(home, folder, rpc) if index is None else index
+    scenario, default_binds = read_scenario(folder), listens_of(home)
+    listen = listen or default_binds.api
     plan = NodePlan(
         home=home,
         genesis=folder,
         index=index,
         links=links.split(",") if links else links_of(folder),
-        link_bind=link_bind or usual.links,
+        link_bind=link_bind or default_binds.links,
         listen=listen,
         chain_rpc=rpc,
         redis_url=redis,
         faucet_key=faucet_key,
-        environment={name: os.environ.get(name, sold) for name, sold in scenario.server(index).environment().items()},
+        environment={
+            name: os.environ.get(name, default) for name, default in scenario.server(index).environment().items()
+        },
         faults=scenario.faults.allowed,
     )
     children = node_children(plan)
@@ -85,7 +87,7 @@ def node_run(
     raise typer.Exit(asyncio.run(run_children(children)))
 
 
-def _number(home: Path, folder: Path, rpc: str) -> int:
+def _find_server_number(home: Path, folder: Path, rpc: str) -> int:
     """Return the number of the server whose keys are in `home`.
 
     A founding member's number is in the genesis document. Other servers ask the contract, and wait until it has
@@ -95,22 +97,26 @@ def _number(home: Path, folder: Path, rpc: str) -> int:
     from edgora.deploy.chain import server_number
     from edgora.deploy.run_folder import read_genesis, read_node_keys
 
-    genesis, signer, earlier = read_genesis(folder), read_node_keys(home).signing.address, home / "consensus.toml"
+    genesis, signer, consensus_config = (
+        read_genesis(folder),
+        read_node_keys(home).signing.address,
+        home / "consensus.toml",
+    )
     if signer in genesis.addresses:
         return genesis.addresses.index(signer)
 
-    async def ask() -> int:
+    async def fetch_number() -> int:
         chain = RpcChain(rpc, genesis.market_address)
-        question = partial(server_number, chain, genesis, signer)
+        query = partial(server_number, chain, genesis, signer)
         try:
-            return await until_available(question, 0 if earlier.exists() else math.inf)
+            return await until_available(query, 0 if consensus_config.exists() else math.inf)
         finally:
             await chain.close()
 
     try:
-        return asyncio.run(ask())
+        return asyncio.run(fetch_number())
     except Unavailable:
-        return int(tomllib.loads(earlier.read_text())["index"])
+        return int(tomllib.loads(consensus_config.read_text())["index"])
 
 
 @node_app.command("export")
@@ -128,8 +134,10 @@ def node_export(
     if as_json and not to_stdout:
         show({"archive": str(archive), "files": files})
     else:
-        said = progress if to_stdout else console
-        said.print(f"{files} files of {home} in the archive. It holds the node's keys: keep it secret", highlight=False)
+        output = progress if to_stdout else console
+        output.print(
+            f"{files} files of {home} in the archive. It holds the node's keys: keep it secret", highlight=False
+        )
 
 
 @node_app.command("import")
@@ -149,8 +157,8 @@ def node_import(
     from edgora.node.backup import import_node
 
     files = import_node(sys.stdin.buffer if str(archive) == "-" else archive, home, votes=votes)
-    said = f"{files} files restored into {home}; the node {'votes' if votes else 'observes'}"
-    return Answer({"home": str(home), "files": files, "votes": votes}, said)
+    summary = f"{files} files restored into {home}; the node {'votes' if votes else 'observes'}"
+    return Answer({"home": str(home), "files": files, "votes": votes}, summary)
 
 
 def app_commands(app: typer.Typer) -> None:

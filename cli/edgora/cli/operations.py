@@ -60,49 +60,49 @@ def genesis(
     from edgora.deploy.scenario import load
 
     if members:
-        for option, given in (("network-url", network_url), ("public-url", public_url)):
-            if given:
+        for option, value in (("network-url", network_url), ("public-url", public_url)):
+            if value:
                 raise Refused(f"--{option} is in each member's document already", field=option, fix="leave it out")
-        return _genesis_of(
+        return _genesis_from_members(
             members, folder, homes, load(scenario, [*(settings or []), f"consortium.nodes={len(members)}"])
         )
-    plan = load(scenario, settings or [])
-    urls = zip(_urls("network-url", network_url, plan), _urls("public-url", public_url, plan), strict=True)
-    made = lay_out(plan, [Endpoint(*pair) for pair in urls], folder, time.time_ns() // 1_000_000, homes)
+    config = load(scenario, settings or [])
+    urls = zip(
+        _node_urls("network-url", network_url, config), _node_urls("public-url", public_url, config), strict=True
+    )
+    setup = lay_out(config, [Endpoint(*pair) for pair in urls], folder, time.time_ns() // 1_000_000, homes)
     document = {
-        "genesis_id": "0x" + made.genesis.id.hex(),
-        "market_address": "0x" + made.genesis.market_address.hex(),
-        "validators": ["0x" + v.address.hex() for v in made.genesis.validators],
+        "genesis_id": "0x" + setup.genesis.id.hex(),
+        "market_address": "0x" + setup.genesis.market_address.hex(),
+        "validators": ["0x" + v.address.hex() for v in setup.genesis.validators],
         "folder": str(folder),
     }
-    kept = describe_differences(made, plan)
-    note = f"; it goes on with the scenario that it was made from: {kept}" if kept else ""
-    return Answer(document, f"consortium {document['genesis_id']} of {len(made.nodes)} nodes in {folder}{note}")
+    differences = describe_differences(setup, config)
+    note = f"; it goes on with the scenario that it was made from: {differences}" if differences else ""
+    return Answer(document, f"consortium {document['genesis_id']} of {len(setup.nodes)} nodes in {folder}{note}")
 
 
-def _genesis_of(members: list[Path], folder: Path, homes: Path | None, plan: "Scenario") -> Answer:
+def _genesis_from_members(members: list[Path], folder: Path, homes: Path | None, scenario: "Scenario") -> Answer:
     from edgora.deploy.members import found_consortium
 
     if homes is None:
         raise Refused("the deployer's key needs a folder of its own, since all members get --folder", field="homes")
-    made = found_consortium(plan, members, folder, homes, time.time_ns() // 1_000_000)
-    said = (
-        f"consortium 0x{made.id.hex()} of {len(members)} members in {folder}; each of them signs it: edgora keys sign"
-    )
-    return Answer({"genesis_id": "0x" + made.id.hex(), "folder": str(folder)}, said)
+    document = found_consortium(scenario, members, folder, homes, time.time_ns() // 1_000_000)
+    summary = f"consortium 0x{document.id.hex()} of {len(members)} members in {folder}; each of them signs it: edgora keys sign"
+    return Answer({"genesis_id": "0x" + document.id.hex(), "folder": str(folder)}, summary)
 
 
-def _urls(option: str, given: list[str] | None, plan: "Scenario") -> list[str]:
-    """Return one URL per node. `given` holds either a single pattern or one URL for each node."""
-    patterns = given or ["http://127.0.0.1:{port}"]
-    count = plan.consortium.nodes
+def _node_urls(option: str, values: list[str] | None, scenario: "Scenario") -> list[str]:
+    """Return one URL per node. `values` holds either a single pattern or one URL for each node."""
+    patterns = values or ["http://127.0.0.1:{port}"]
+    count = scenario.consortium.nodes
     if len(patterns) not in {1, count}:
         raise Refused(
             f"--{option} is given {len(patterns)} times; give it once, or once for each of {count} nodes", field=option
         )
     try:
         return [
-            patterns[i if len(patterns) > 1 else 0].format(i=i, port=plan.ports.api + i * plan.ports.api_step)
+            patterns[i if len(patterns) > 1 else 0].format(i=i, port=scenario.ports.api + i * scenario.ports.api_step)
             for i in range(count)
         ]
     except (KeyError, IndexError, ValueError):
@@ -137,10 +137,10 @@ def deploy(folder: Folder = Path("run"), homes: Homes = None, rpc: Rpc = RPC) ->
             await remote.close()
 
     deployment = asyncio.run(run())
-    said = f"Settlement at {deployment.address}, code {deployment.code_hash}"
+    summary = f"Settlement at {deployment.address}, code {deployment.code_hash}"
     if isinstance(document, RegionGenesis):
-        said += f"; it is a region of the shared contract 0x{document.regions.hex()}"
-    return Answer(deployment, said)
+        summary += f"; it is a region of the shared contract 0x{document.regions.hex()}"
+    return Answer(deployment, summary)
 
 
 async def until_available(ask: Callable[[], Coroutine[Any, Any, T]], seconds: float = _WAIT_S) -> T:
@@ -148,16 +148,16 @@ async def until_available(ask: Callable[[], Coroutine[Any, Any, T]], seconds: fl
 
     This lets the services of a deployment start in any order. The reason for waiting is printed whenever it changes.
     """
-    end, told = time.monotonic() + seconds, ""
+    deadline, last_reason = time.monotonic() + seconds, ""
     while True:
         try:
             return await ask()
         except Unavailable as error:
-            if time.monotonic() > end:
+            if time.monotonic() > deadline:
                 raise
-            if error.detail != told:
-                told = error.detail
-                progress.print(f"waiting: {told}", soft_wrap=True)
+            if error.detail != last_reason:
+                last_reason = error.detail
+                progress.print(f"waiting: {last_reason}", soft_wrap=True)
             await asyncio.sleep(1)
 
 
@@ -186,11 +186,11 @@ def allocators(
     from edgora.deploy.scenario import load
     from edgora.deploy.supervise import allocator_children, run_children
 
-    plan = load(scenario, settings or [])
-    ports = [first_port + i for i in range(plan.consortium.nodes)]
+    config = load(scenario, settings or [])
+    ports = [first_port + i for i in range(config.consortium.nodes)]
     urls = [f"http://{host}:{port}" for port in ports]
     serving(f"allocators: {', '.join(urls)}", {"allocators": urls}, as_json=as_json)
-    raise typer.Exit(asyncio.run(run_children(allocator_children(plan, redis, ports, host, jobs))))
+    raise typer.Exit(asyncio.run(run_children(allocator_children(config, redis, ports, host, jobs))))
 
 
 @verb("lab")

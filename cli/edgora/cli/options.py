@@ -100,20 +100,20 @@ def number_range(text: str, option: str) -> range:
     match = re.fullmatch(r"(\d{1,18})(?:\.\.(\d{1,18}))?", text)
     if match is None:
         raise Refused(f"--{option} {text}: must be A..B or one integer", field=f"--{option}")
-    found = range(int(match[1]), int(match[2] or match[1]) + 1)
-    if not found:
+    numbers = range(int(match[1]), int(match[2] or match[1]) + 1)
+    if not numbers:
         raise Refused(f"--{option} {text}: must begin with the smaller number", field=f"--{option}")
-    return found
+    return numbers
 
 
 def pairs(given: list[str] | None, option: str, field: str) -> dict[str, str]:
     """Parse the `key=value` pairs of a repeatable option. Raises Refused."""
-    found: dict[str, str] = {}
+    values: dict[str, str] = {}
     for pair in given or []:
         key, equals, text = pair.partition("=")
         if not equals or not key:
             raise Refused(f"--{option} {pair}: must be key=value", field=field)
-        if key in found:
+        if key in values:
             raise Refused(f"--{option} {key} is given twice", field=key)
-        found[key] = text
-    return found
+        values[key] = text
+    return values

@@ -58,11 +58,11 @@ class Orders:
         """Combine the quotes of all orders into one."""
         return replace(
             quotes[0],
-            fuel_limit=sum(terms.fuel_limit for terms in quotes),
-            price=max(terms.price for terms in quotes),
-            maximum=Wei(sum(terms.maximum for terms in quotes)),
-            settling=sum(terms.settling for terms in quotes),
-            expected_ms=sum(terms.expected_ms for terms in quotes),
+            fuel_limit=sum(quote.fuel_limit for quote in quotes),
+            price=max(quote.price for quote in quotes),
+            maximum=Wei(sum(quote.maximum for quote in quotes)),
+            settling=sum(quote.settling for quote in quotes),
+            expected_ms=sum(quote.expected_ms for quote in quotes),
         )
 
 

@@ -51,7 +51,7 @@ _UNSAFE_IN_JSON = re.compile("[\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]"
 
 def plain(text: str) -> str:
     """Replace every non-printable character, including newlines, with U+FFFD."""
-    return "".join(mark if mark.isprintable() else "\ufffd" for mark in text)
+    return "".join(char if char.isprintable() else "\ufffd" for char in text)
 
 
 class _PlainConsole(Console):
@@ -76,7 +76,7 @@ def say(line: str) -> None:
 def show(document: object) -> None:
     """Print the command's JSON document to stdout."""
     text = msgspec.json.format(msgspec.json.encode(document)).decode()
-    sys.stdout.write(_UNSAFE_IN_JSON.sub(lambda mark: f"\\u{ord(mark[0]):04x}", text) + "\n")
+    sys.stdout.write(_UNSAFE_IN_JSON.sub(lambda match: f"\\u{ord(match[0]):04x}", text) + "\n")
 
 
 def serving(said: str, document: object, *, as_json: bool) -> None:
@@ -94,16 +94,16 @@ def grid(title: str, columns: str | Sequence[str], rows: Iterable[Sequence[objec
     `columns` gives the column names, as a sequence or as one string with " | " between the names.
     """
     columns = columns.split(" | ") if isinstance(columns, str) else columns
-    found = Table(title=title, title_justify="left", header_style="bold")
-    filled = [[str(cell) for cell in row] for row in rows]
-    for place, name in enumerate(columns):
-        numeric = bool(filled) and all(
-            row[place].replace(".", "").replace("-", "").replace(",", "").isdigit() for row in filled
+    result = Table(title=title, title_justify="left", header_style="bold")
+    cells = [[str(cell) for cell in row] for row in rows]
+    for column, name in enumerate(columns):
+        numeric = bool(cells) and all(
+            row[column].replace(".", "").replace("-", "").replace(",", "").isdigit() for row in cells
         )
-        found.add_column(name, justify="right" if numeric else "left", overflow="fold")
-    for row in filled:
-        found.add_row(*row)
-    return found
+        result.add_column(name, justify="right" if numeric else "left", overflow="fold")
+    for row in cells:
+        result.add_row(*row)
+    return result
 
 
 def table(title: str, columns: str | Sequence[str], rows: Iterable[Sequence[object]]) -> None:
@@ -116,13 +116,13 @@ class Answer:
 
     def __init__(self, document: object, *said: str | Table, good: bool = True) -> None:
         """The command exits with 0 if `good` is true, and with 1 otherwise."""
-        self._document, self._said, self._good = document, said, good
+        self._document, self._parts, self._good = document, said, good
 
     def tell(self, *, as_json: bool) -> None:
         if as_json:
             show(self._document)
         else:
-            for part in self._said:
+            for part in self._parts:
                 console.print(part, highlight=False, soft_wrap=isinstance(part, str))
         if not self._good:
             raise typer.Exit(1)
@@ -137,12 +137,12 @@ def verb(extra: str = "") -> Callable[[Callable[P, Answer | None]], Callable[P, 
 
     def decorate(command: Callable[P, Answer | None]) -> Callable[P, None]:
         signature = inspect.signature(command)
-        own = "as_json" in signature.parameters
+        has_json_option = "as_json" in signature.parameters
 
         @functools.wraps(command)
         def run(*args: P.args, **kwargs: P.kwargs) -> None:
             as_json = bool(kwargs.get("as_json"))
-            if not own:
+            if not has_json_option:
                 kwargs.pop("as_json", None)
             try:
                 answer = command(*args, **kwargs)
@@ -155,14 +155,14 @@ def verb(extra: str = "") -> Callable[[Callable[P, Answer | None]], Callable[P, 
             except OSError as error:
                 if error.filename is None and error.errno != errno.ENOSPC:
                     raise
-                which = "" if error.filename is None else f"{error.filename}: "
-                fail(Refused(f"{which}{error.strerror}", fix="name another path, or make room there"), as_json=as_json)
+                prefix = "" if error.filename is None else f"{error.filename}: "
+                fail(Refused(f"{prefix}{error.strerror}", fix="name another path, or make room there"), as_json=as_json)
             if answer is not None:
                 answer.tell(as_json=as_json)
 
-        if not own:
-            asked = inspect.Parameter("as_json", inspect.Parameter.KEYWORD_ONLY, default=False, annotation=Json)
-            vars(run)["__signature__"] = signature.replace(parameters=[*signature.parameters.values(), asked])
+        if not has_json_option:
+            json_option = inspect.Parameter("as_json", inspect.Parameter.KEYWORD_ONLY, default=False, annotation=Json)
+            vars(run)["__signature__"] = signature.replace(parameters=[*signature.parameters.values(), json_option])
         return run
 
     return decorate

@@ -44,36 +44,36 @@ def reproduce(
     from edgora.adapters.workers import workers
     from edgora.allocator.reproduce.item import Setting, items, reproduce_all
 
-    chosen = items(item)
+    names = items(item)
     if live:
         if on != "here":
             raise Refused(f"--on is {on}, and --live runs on this machine", field="on", fix="leave out --on or --live")
-        return _live(chosen, out, Setting(quick))
-    with workers(on) as found:
-        made = reproduce_all(chosen, out, Setting(quick), _note, found)
-    said: list[str | Table] = []
-    for document in made:
-        said += ["", f"{document.item}: {document.title} ({document.cpu_s:g} s CPU)", document.how, document.paragraph]
+        return _reproduce_live(names, out, Setting(quick))
+    with workers(on) as pool:
+        documents = reproduce_all(names, out, Setting(quick), _print_progress, pool)
+    parts: list[str | Table] = []
+    for document in documents:
+        parts += ["", f"{document.item}: {document.title} ({document.cpu_s:g} s CPU)", document.how, document.paragraph]
         if document.printed:
-            figures = [(p.what, p.paper, p.ours) for p in document.printed]
-            said.append(grid("printed figures", " | the paper | here", figures))
-    return Answer({"items": made, "out": str(out)}, *said, f"written to {out}")
+            figures = [(figure.what, figure.paper, figure.ours) for figure in document.printed]
+            parts.append(grid("printed figures", " | the paper | here", figures))
+    return Answer({"items": documents, "out": str(out)}, *parts, f"written to {out}")
 
 
-def _live(items: list[str], out: Path, setting: "Setting") -> Answer:
+def _reproduce_live(items: list[str], out: Path, setting: "Setting") -> Answer:
     from edgora.allocator.reproduce.live import shown
     from edgora.deploy.live_figures import measure
 
-    found = []
+    results = []
     for name in items:
         progress.print(f"{name} ...")
-        found.append(measure(name, out, setting, lambda line: progress.print(f"  {line}", highlight=False)))
-    said: list[str | Table] = []
-    for live in found:
-        said.append(f"{live.item}: {live.summary()}")
+        results.append(measure(name, out, setting, lambda line: progress.print(f"  {line}", highlight=False)))
+    parts: list[str | Table] = []
+    for live in results:
+        parts.append(f"{live.item}: {live.summary()}")
         rows = [(row.at, *("-" if v is None else shown(v.mean) for v in row.values)) for row in live.rows]
-        said += [grid(live.item, [live.across, *live.columns], rows), live.differs, *live.problems] if rows else []
-    return Answer({"items": found, "out": str(out)}, *said, f"written to {out}")
+        parts += [grid(live.item, [live.across, *live.columns], rows), live.differs, *live.problems] if rows else []
+    return Answer({"items": results, "out": str(out)}, *parts, f"written to {out}")
 
 
 @verb("lab")
@@ -97,29 +97,29 @@ def bench_allocator(
     from edgora.allocator.goals import run_goals
     from edgora.allocator.growth import draw_growth, measure_growth
 
-    found = run_goals(only or papers.offering("goals"), _note)
-    curves = measure_growth(only or papers.offering("growth"), _note) if growth else []
+    result = run_goals(only or papers.offering("goals"), _print_progress)
+    curves = measure_growth(only or papers.offering("growth"), _print_progress) if growth else []
     files = draw_growth(curves, out) if out is not None and curves else []
     document = {
-        "machine": found.machine,
-        "cpu_s": found.cpu_s,
-        "reached": found.reached,
-        "figures": [{**msgspec.to_builtins(figure), "holds": figure.holds} for figure in found.figures],
+        "machine": result.machine,
+        "cpu_s": result.cpu_s,
+        "reached": result.reached,
+        "figures": [{**msgspec.to_builtins(figure), "holds": figure.holds} for figure in result.figures],
         "growth": curves,
         "files": files,
     }
     goals = grid(
-        f"{found.reached} of {len(found.figures)} goals reached on {found.machine}",
+        f"{result.reached} of {len(result.figures)} goals reached on {result.machine}",
         "goal | what | measured | goal | ",
         [
             (
-                f"{f.problem} {f.goal}",
-                f.what,
-                f"{f.value:.5g} {f.unit}",
-                f"{f.sense} {f.limit:g} {f.unit}",
-                "" if f.holds else "falls short",
+                f"{goal.problem} {goal.goal}",
+                goal.what,
+                f"{goal.value:.5g} {goal.unit}",
+                f"{goal.sense} {goal.limit:g} {goal.unit}",
+                "" if goal.holds else "falls short",
             )
-            for f in found.figures
+            for goal in result.figures
         ],
     )
     if not curves:
@@ -129,13 +129,13 @@ def bench_allocator(
         "problem | solver | seconds | exponent | ended",
         [
             (
-                c.problem,
-                c.solver,
-                ", ".join(f"{p.users}x{p.servers}: {p.cpu_s:.3g}" for p in c.points),
-                "-" if c.exponent is None else f"{c.exponent:g}",
-                c.ended,
+                curve.problem,
+                curve.solver,
+                ", ".join(f"{p.users}x{p.servers}: {p.cpu_s:.3g}" for p in curve.points),
+                "-" if curve.exponent is None else f"{curve.exponent:g}",
+                curve.ended,
             )
-            for c in curves
+            for curve in curves
         ],
     )
     return Answer(document, goals, sizes)
@@ -150,7 +150,7 @@ def bench_env() -> Answer:
     one_thread()
     from edgora.allocator.learn.bench import measure_environments
 
-    found = list(measure_environments(_note))
+    results = list(measure_environments(_print_progress))
     speeds = grid(
         "slots per CPU second, one thread",
         "environment | settings | batch | slots/s | goal",
@@ -162,13 +162,13 @@ def bench_env() -> Answer:
                 f"{speed.slots_per_s:,.0f}",
                 "" if speed.goal is None else f">= {speed.goal:,.0f}",
             )
-            for speed in found
+            for speed in results
         ],
     )
-    return Answer({"environments": found}, speeds)
+    return Answer({"environments": results}, speeds)
 
 
-def _note(line: str) -> None:
+def _print_progress(line: str) -> None:
     progress.print(line, highlight=False)
 
 

@@ -33,10 +33,10 @@ Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask before sendin
 
 def passphrase(*, new: bool = False) -> str:
     """Read a key file's passphrase from the first line of the file in EDGORA_PASSWORD_FILE, or else prompt for it."""
-    if named := os.environ.get("EDGORA_PASSWORD_FILE"):
-        return read_private(Path(named)).decode().partition("\n")[0]
-    said: str = typer.prompt("passphrase of the key file", hide_input=True, confirmation_prompt=new, err=True)
-    return said
+    if path := os.environ.get("EDGORA_PASSWORD_FILE"):
+        return read_private(Path(path)).decode().partition("\n")[0]
+    entered: str = typer.prompt("passphrase of the key file", hide_input=True, confirmation_prompt=new, err=True)
+    return entered
 
 
 def key_in(path: Path) -> SigningKey:
@@ -48,7 +48,7 @@ def moment(unix_s: int) -> str:
     return time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(unix_s))
 
 
-def _say(sentence: str) -> None:
+def _print_progress(sentence: str) -> None:
     progress.print(sentence, highlight=False, soft_wrap=True)
 
 
@@ -58,7 +58,7 @@ class Teller:
     def __init__(self, runner: asyncio.Runner, chain: "RpcChain", key: SigningKey) -> None:
         from edgora.adapters.purse import Purse
 
-        self._runner, self.chain, self._purse = runner, chain, Purse(chain, key, home() / "sending", _say)
+        self._runner, self.chain, self._purse = runner, chain, Purse(chain, key, home() / "sending", _print_progress)
 
     def ask(self, question: Coroutine[Any, Any, T]) -> T:
         return self._runner.run(question)
@@ -70,34 +70,36 @@ class Teller:
         """
         bill = self.ask(self._purse.bill(function, *arguments, wei=wei))
         if bill.sent is not None:
-            _say(f"resuming transaction 0x{bill.sent.hash.hex()} of an interrupted run")
+            _print_progress(f"resuming transaction 0x{bill.sent.hash.hex()} of an interrupted run")
             if bill.dearer:
-                _say(f"the gas price rose: at most {ether(bill.fee)} for it, instead of {ether(int(bill.sent.fee))}")
+                _print_progress(
+                    f"the gas price rose: at most {ether(bill.fee)} for it, instead of {ether(int(bill.sent.fee))}"
+                )
         else:
-            paid = f"{ether(wei)} ({wei} wei) and " if wei else ""
-            _say(
-                f"{what}: {paid}at most {ether(bill.fee)} for {bill.fields['gas']:,} gas, "
+            amount = f"{ether(wei)} ({wei} wei) and " if wei else ""
+            _print_progress(
+                f"{what}: {amount}at most {ether(bill.fee)} for {bill.fields['gas']:,} gas, "
                 f"from the {ether(bill.before)} of 0x{self._purse.address.hex()}"
             )
         if not yes and (bill.sent is None or bill.dearer) and not typer.confirm("sign and send?", err=True):
             raise typer.Exit(1)
         try:
             with progress.status("waiting for the block"):
-                done = self.ask(self._purse.pay(bill, keep=keep))
+                payment = self.ask(self._purse.pay(bill, keep=keep))
         except KeyboardInterrupt:
             progress.print("run the same command again to go on: nothing is sent twice")
             raise
-        _say(f"{what}: in block {done.block}, transaction 0x{done.tx_hash.hex()}")
-        return done
+        _print_progress(f"{what}: in block {payment.block}, transaction 0x{payment.tx_hash.hex()}")
+        return payment
 
     def forget(self, paid: "Paid") -> None:
         self.ask(self._purse.forget(paid))
 
     def locked(self, what: str, until_s: int, field: str) -> Conflict:
         """Return an error that says that `what` is locked, and for how much longer by the chain's clock."""
-        left = timedelta(seconds=max(1, until_s - self.ask(self.chain.latest()).time_s))
+        remaining = timedelta(seconds=max(1, until_s - self.ask(self.chain.latest()).time_s))
         return Conflict(
-            f"{what} is locked for another {left}, until {moment(until_s)}", field=field, fix="run this again then"
+            f"{what} is locked for another {remaining}, until {moment(until_s)}", field=field, fix="run this again then"
         )
 
     def told(self, done: "Paid", *said: str, **more: object) -> Answer:
@@ -135,10 +137,10 @@ def teller(rpc: str, contract: bytes, chain_id: int, key: SigningKey) -> Iterato
     with asyncio.Runner() as runner:
         chain = RpcChain(rpc, contract)
         try:
-            found = runner.run(chain.chain_id())
-            if found != chain_id or runner.run(chain.code_hash(contract)) is None:
+            actual_id = runner.run(chain.chain_id())
+            if actual_id != chain_id or runner.run(chain.code_hash(contract)) is None:
                 raise Refused(
-                    f"the chain at {rpc} (id {found}) has no contract 0x{contract.hex()}; its chain has id {chain_id}",
+                    f"the chain at {rpc} (id {actual_id}) has no contract 0x{contract.hex()}; its chain has id {chain_id}",
                     field="rpc",
                     fix="give the URL of the chain that the consortium uses: --rpc, or ETH_RPC_URL",
                 )

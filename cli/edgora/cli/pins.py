@@ -61,7 +61,7 @@ class Pins:
 
     def keep_genesis(self, genesis: Genesis) -> None:
         """Save a consortium's genesis document. It names the contract, so users can exit even if no node answers."""
-        path = self._genesis(f"0x{genesis.id.hex()}")
+        path = self._genesis_path(f"0x{genesis.id.hex()}")
         if not path.exists():
             path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
             path.write_bytes(encode(genesis))
@@ -69,18 +69,18 @@ class Pins:
     def genesis_of(self, node: str) -> Genesis | None:
         """Return the saved genesis document of the node's pinned consortium, or None."""
         pin = self.of(node)
-        path = None if pin is None else self._genesis(pin)
+        path = None if pin is None else self._genesis_path(pin)
         return Genesis.read(path.read_bytes()) if path is not None and path.exists() else None
 
-    def _genesis(self, pin: str) -> Path:
+    def _genesis_path(self, pin: str) -> Path:
         return self._path.parent / "consortia" / pin
 
     def write(self) -> None:
         """Replace the file atomically, so that a concurrent reader or a crashed process never sees it half written."""
         self._path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-        fresh = self._path.with_suffix(f".{os.getpid()}")
-        fresh.write_bytes(msgspec.json.format(msgspec.json.encode(self.ids)))
-        fresh.replace(self._path)
+        temporary = self._path.with_suffix(f".{os.getpid()}")
+        temporary.write_bytes(msgspec.json.format(msgspec.json.encode(self.ids)))
+        temporary.replace(self._path)
 
 
 @pins_app.command("list")
@@ -102,12 +102,12 @@ def pins_forget(
     pins = Pins()
     if everything == bool(node):
         raise Refused("name a node or give --all", field="node", fix="`edgora pins list` shows them")
-    gone = [url.rstrip("/") for url in node or pins.ids]
-    for url in gone:
+    forgotten = [url.rstrip("/") for url in node or pins.ids]
+    for url in forgotten:
         if pins.ids.pop(url, None) is None:
             raise NotFound(f"{url} has no pin", field="node", fix="`edgora pins list` shows them")
     pins.write()
-    return Answer({"forgotten": gone}, f"forgotten: {', '.join(gone) or 'nothing'}")
+    return Answer({"forgotten": forgotten}, f"forgotten: {', '.join(forgotten) or 'nothing'}")
 
 
 def app_commands(app: typer.Typer) -> None:

@@ -12,15 +12,15 @@ __all__ = ["shown"]
 
 def shown(report: Report) -> Iterator[str | Table]:
     rows: list[tuple[object, ...]]
-    rows = [(x.stage, x.tasks, x.p50, x.p99, x.what) for x in report.latency_ms]
+    rows = [(stage.stage, stage.tasks, stage.p50, stage.p99, stage.what) for stage in report.latency_ms]
     yield grid("latency, ms", "stage | tasks | p50 | p99 | from .. to", rows)
-    yield from _rounds(report)
+    yield from _round_tables(report)
     if report.waves:
-        yield from _plans(report)
+        yield from _plan_tables(report)
     if report.mined:
-        yield from _mining(report)
+        yield from _mining_tables(report)
     if report.miners:
-        yield from _work(report)
+        yield from _work_tables(report)
     if report.papers:
         yield grid("papers", "paper | its part", list(report.papers.items()))
     rows = [
@@ -38,95 +38,141 @@ def shown(report: Report) -> Iterator[str | Table]:
     yield from (f"PROBLEM: {problem}" for problem in report.problems)
 
 
-def _rounds(report: Report) -> Iterator[Table]:
+def _round_tables(report: Report) -> Iterator[Table]:
     rows: list[tuple[object, ...]] = []
     for r in report.rounds:
         value, greedy, optimum = (f"{wei / 1e9:.0f}" for wei in (r.value, r.greedy, r.optimum))
         proven = optimum if r.proven else f"{optimum} (bound)"
         share = f"{100 * r.value / r.optimum:.2f} %" if r.optimum else "-"
-        answers = f"{r.proposals}, {r.refused}, {r.late}"
-        rows.append((r.round, r.tasks, r.winner, value, greedy, proven, share, answers, r.why))
+        proposals = f"{r.proposals}, {r.refused}, {r.late}"
+        rows.append((r.round, r.tasks, r.winner, value, greedy, proven, share, proposals, r.why))
     columns = "round | tasks | winner | Gwei | greedy | optimum | share | taken, refused, late | why"
     yield grid("rounds", columns, rows)
-    silent = [(r.round, words) for r in report.rounds if not r.proposals for words in r.skipped]
-    if silent:
-        yield grid("rounds without a proposal", "round | why", silent)
+    skipped = [(r.round, reason) for r in report.rounds if not r.proposals for reason in r.skipped]
+    if skipped:
+        yield grid("rounds without a proposal", "round | why", skipped)
 
 
-def _plans(report: Report) -> Iterator[Table]:
+def _plan_tables(report: Report) -> Iterator[Table]:
     """Yield tables of the fleet's allocation plans, with planned and measured values for each UE."""
     rows: list[tuple[object, ...]] = []
-    for w in report.waves:
-        solved = ("-" if x is None else f"{x:.6g}" for x in (w.objective, w.bound, w.planned, w.met))
+    for wave in report.waves:
+        solved = (
+            "-" if value is None else f"{value:.6g}" for value in (wave.objective, wave.bound, wave.planned, wave.met)
+        )
         rows.append(
-            (w.wave, w.at_ms, w.policy, *solved, w.status, w.solver_s, w.ues, w.tasks, w.at_source, w.split, w.why)
+            (
+                wave.wave,
+                wave.at_ms,
+                wave.policy,
+                *solved,
+                wave.status,
+                wave.solver_s,
+                wave.ues,
+                wave.tasks,
+                wave.at_source,
+                wave.split,
+                wave.why,
+            )
         )
     columns = "wave | at ms | policy | objective | bound | of its tasks | as met | status | s | UEs | tasks | at source | split | why"
     yield grid("waves", columns, rows)
     rows = []
-    for p in report.plans:
+    for plan in report.plans:
         times = (
-            _planned_and_measured(p.planned_ms, p.met_ms, part)
+            _planned_and_measured(plan.planned_ms, plan.met_ms, part)
             for part in ("upload", "run", "download", "local", "total")
         )
-        met = "-" if p.speed_met is None else f"{p.speed_met / 1e6:.1f}"
+        measured_speed = "-" if plan.speed_met is None else f"{plan.speed_met / 1e6:.1f}"
         rows.append(
             (
-                p.wave,
-                p.ue,
-                p.server,
-                f"{p.tasks} ({p.at_source} there)",
-                f"{p.phi:.3f} / {'-' if p.phi_met is None else f'{p.phi_met:.3f}'}",
-                f"{p.bandwidth_hz / 1e6:.2f}",
-                f"{p.power_up_uw / 1e3:.1f}, {p.power_down_uw / 1e3:.0f}",
-                f"{p.rate_up / 1e6:.1f}, {p.rate_down / 1e6:.1f}",
-                f"{p.speed / 1e6:.1f} / {met}",
-                f"{p.local_speed / 1e6:.1f}",
+                plan.wave,
+                plan.ue,
+                plan.server,
+                f"{plan.tasks} ({plan.at_source} there)",
+                f"{plan.phi:.3f} / {'-' if plan.phi_met is None else f'{plan.phi_met:.3f}'}",
+                f"{plan.bandwidth_hz / 1e6:.2f}",
+                f"{plan.power_up_uw / 1e3:.1f}, {plan.power_down_uw / 1e3:.0f}",
+                f"{plan.rate_up / 1e6:.1f}, {plan.rate_down / 1e6:.1f}",
+                f"{plan.speed / 1e6:.1f} / {measured_speed}",
+                f"{plan.local_speed / 1e6:.1f}",
                 *times,
             )
         )
     columns = "wave | UE | server | tasks | phi | MHz | up, down mW | up, down Mbit/s | Mfuel/s | own Mfuel/s"
     yield grid("plan (planned / met; ms)", f"{columns} | upload | run | download | local | total", rows)
-    told = sorted({(p.ue, words) for p in report.plans for words in p.reasons})
-    if told:
-        yield grid("not as it was solved", "UE | why", told)
+    deviations = sorted({(plan.ue, reason) for plan in report.plans for reason in plan.reasons})
+    if deviations:
+        yield grid("not as it was solved", "UE | why", deviations)
 
 
-def _planned_and_measured(planned: Mapping[str, float], met: Mapping[str, float], part: str) -> str:
-    return " / ".join("-" if part not in ms else f"{ms[part]:.0f}" for ms in (planned, met))
+def _planned_and_measured(planned: Mapping[str, float], measured: Mapping[str, float], part: str) -> str:
+    return " / ".join("-" if part not in ms else f"{ms[part]:.0f}" for ms in (planned, measured))
 
 
-def _work(report: Report) -> Iterator[Table]:
+def _work_tables(report: Report) -> Iterator[Table]:
     """Yield tables of each server's hash power and rewards, and of live results against the simulation's prediction."""
     rows: list[tuple[object, ...]]
     rows = [
-        (m.server, f"{m.reputation:.2f}", m.granted, m.wins, m.orphans, m.published, f"{m.reward_gwei:,}")
-        for m in report.miners
+        (
+            miner.server,
+            f"{miner.reputation:.2f}",
+            miner.granted,
+            miner.wins,
+            miner.orphans,
+            miner.published,
+            f"{miner.reward_gwei:,}",
+        )
+        for miner in report.miners
     ]
     columns = "server | reputation | mean grant | wins | orphans | batches published | reward, gwei"
     yield grid("work rounds", columns, rows)
     rows = [
-        (c.what, f"{c.live:,}", f"{c.predicted:,}", f"{c.low:,} .. {c.high:,}", "" if c.within else "outside")
-        for c in report.predictions
+        (
+            check.what,
+            f"{check.live:,}",
+            f"{check.predicted:,}",
+            f"{check.low:,} .. {check.high:,}",
+            "" if check.within else "outside",
+        )
+        for check in report.predictions
     ]
     yield grid("work rounds against their simulation", "what | live | predicted | 95 % of simulated runs | ", rows)
 
 
-def _mining(report: Report) -> Iterator[Table]:
+def _mining_tables(report: Report) -> Iterator[Table]:
     """Yield tables of the mining UEs' decisions, and of how other policies would have done on the same data."""
     rows: list[tuple[object, ...]] = []
-    for s in report.mined:
-        channel, decision = "good" if s.good else "bad", "sent" if s.sent else "kept"
-        worth = (f"{s.privacy:.3f}", f"{s.cost:.1f}", f"{s.energy_mj:.1f}", f"{s.latency_ms:.1f}")
-        met = "-" if s.met_ms is None else f"{s.met_ms:.0f}"
-        rows.append((s.ue, s.number, f"{s.new_kb:.0f}", f"{s.waiting_kb:.0f}", channel, s.level, decision, *worth, met))
+    for slot in report.mined:
+        channel, decision = "good" if slot.good else "bad", "sent" if slot.sent else "kept"
+        metrics = (f"{slot.privacy:.3f}", f"{slot.cost:.1f}", f"{slot.energy_mj:.1f}", f"{slot.latency_ms:.1f}")
+        measured_ms = "-" if slot.met_ms is None else f"{slot.met_ms:.0f}"
+        rows.append(
+            (
+                slot.ue,
+                slot.number,
+                f"{slot.new_kb:.0f}",
+                f"{slot.waiting_kb:.0f}",
+                channel,
+                slot.level,
+                decision,
+                *metrics,
+                measured_ms,
+            )
+        )
     columns = (
         "UE | slot | new kb | waiting kb | channel | load | decision | privacy | cost | mJ | ms (model) | ms (met)"
     )
     yield grid("mining: what is sent and what is kept", columns, rows)
     rows = []
-    for m in report.privacy:
-        means = (f"{m.reward:.2f}", f"{m.privacy:.3f}", f"{m.cost:.2f}", f"{m.energy_mj:.1f}", f"{m.latency_ms:.1f}")
-        rows.append((m.policy, m.slots, f"{100 * m.sent:.0f} %", *means))
+    for result in report.privacy:
+        means = (
+            f"{result.reward:.2f}",
+            f"{result.privacy:.3f}",
+            f"{result.cost:.2f}",
+            f"{result.energy_mj:.1f}",
+            f"{result.latency_ms:.1f}",
+        )
+        rows.append((result.policy, result.slots, f"{100 * result.sent:.0f} %", *means))
     columns = "policy | slots | sent | reward | privacy | cost | mJ | ms"
     yield grid("privacy, means a slot, on the same data and channel", columns, rows)

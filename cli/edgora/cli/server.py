@@ -40,7 +40,7 @@ class _RegisteredServer(NamedTuple):
     view: "ServerView"
 
 
-def _genesis(home: Path, folder: Path | None) -> "Genesis":
+def _load_genesis(home: Path, folder: Path | None) -> "Genesis":
     import httpx2
 
     from edgora.deploy.approvals import TIMEOUT_S, request_json
@@ -56,30 +56,30 @@ def _genesis(home: Path, folder: Path | None) -> "Genesis":
 
 
 @contextmanager
-def _server(
+def _open_server(
     home: Path, folder: Path | None, key: Path | None, rpc: str, *, owner: bool = True
 ) -> Iterator[_RegisteredServer]:
     """Look up the server of `home` on the contract. If `owner` is true, raise Refused unless the key is its owner's."""
     from edgora.node.process import read_signing_key
 
-    genesis, signer = _genesis(home, folder), read_signing_key(home / "signer.key", "home")
-    own = signer if key is None else key_in(key)
-    with teller(rpc, genesis.market_address, genesis.chain_id, own) as desk:
-        number = desk.ask(desk.chain.server_of(signer.address))
-        view = None if number is None else desk.ask(desk.chain.server(number))
+    genesis, signer = _load_genesis(home, folder), read_signing_key(home / "signer.key", "home")
+    signing_key = signer if key is None else key_in(key)
+    with teller(rpc, genesis.market_address, genesis.chain_id, signing_key) as contract:
+        number = contract.ask(contract.chain.server_of(signer.address))
+        view = None if number is None else contract.ask(contract.chain.server(number))
         if number is None or view is None:
             raise NotFound(
                 f"the server with signer 0x{signer.address.hex()} is not registered",
                 field="home",
                 fix="run `edgora server register`, or start its node, which does it",
             )
-        if owner and view.owner != own.address:
+        if owner and view.owner != signing_key.address:
             raise Refused(
-                f"server {number} belongs to 0x{view.owner.hex()}, the key is that of 0x{own.address.hex()}",
+                f"server {number} belongs to 0x{view.owner.hex()}, the key is that of 0x{signing_key.address.hex()}",
                 field="key",
                 fix="give the owner's key file: --key",
             )
-        yield _RegisteredServer(desk, number, view)
+        yield _RegisteredServer(contract, number, view)
 
 
 def _key_document_hash(home: Path) -> bytes:
@@ -109,27 +109,32 @@ def server_register(
     """
     from edgora.node.process import read_signing_key
 
-    genesis, signer, document = (
-        _genesis(home, folder),
+    genesis, signer, meta_hash = (
+        _load_genesis(home, folder),
         read_signing_key(home / "signer.key", "home"),
         _key_document_hash(home),
     )
-    to = signer.address if owner is None else parse_address(owner, "owner")
+    owner_address = signer.address if owner is None else parse_address(owner, "owner")
     stake = genesis.min_stake_gwei * 10**9
-    with teller(rpc, genesis.market_address, genesis.chain_id, signer) as desk:
+    with teller(rpc, genesis.market_address, genesis.chain_id, signer) as contract:
         try:
-            done = desk.pay("register with a stake", "register", to, document, wei=stake, yes=yes)
+            payment = contract.pay("register with a stake", "register", owner_address, meta_hash, wei=stake, yes=yes)
         except RuleRefused as refused:
             if refused.rule != "ConsortiumSignerTaken":
                 raise
-            number = desk.ask(desk.chain.server_of(signer.address))
+            number = contract.ask(contract.chain.server_of(signer.address))
             raise Conflict(
                 f"0x{signer.address.hex()} is server {number} already",
                 field="home",
                 fix="`edgora server earnings` shows it",
             ) from None
-        number = desk.ask(desk.chain.server_of(signer.address))
-        return desk.told(done, f"server {number}, owned by 0x{to.hex()}", server=number, owner="0x" + to.hex())
+        number = contract.ask(contract.chain.server_of(signer.address))
+        return contract.told(
+            payment,
+            f"server {number}, owned by 0x{owner_address.hex()}",
+            server=number,
+            owner="0x" + owner_address.hex(),
+        )
 
 
 @server_app.command("meta")
@@ -139,23 +144,23 @@ def server_meta(home: _Home, folder: _Folder = None, key: _Owner = None, rpc: Rp
 
     A node that is its own owner does this itself.
     """
-    document = _key_document_hash(home)
-    with _server(home, folder, key, rpc) as (desk, number, view):
-        if view.meta_hash == document:
+    meta_hash = _key_document_hash(home)
+    with _open_server(home, folder, key, rpc) as (contract, number, view):
+        if view.meta_hash == meta_hash:
             raise Conflict(f"the contract names the keys of server {number} already", field="home")
-        done = desk.pay(f"name the new keys of server {number}", "setMeta", number, document, yes=yes)
-        return desk.told(done, server=number, meta_hash="0x" + document.hex())
+        payment = contract.pay(f"name the new keys of server {number}", "setMeta", number, meta_hash, yes=yes)
+        return contract.told(payment, server=number, meta_hash="0x" + meta_hash.hex())
 
 
 @server_app.command("earnings")
 @verb("node")
 def server_earnings(home: _Home, folder: _Folder = None, rpc: Rpc = RPC) -> Answer:
     """Show a server's earnings, stake, owner, and coins for gas."""
-    with _server(home, folder, None, rpc, owner=False) as (desk, number, view):
-        earned, coins = desk.ask(desk.chain.earned(number)), desk.ask(desk.chain.balance(view.signer))
-        sums = (("earnings", earned.balance), ("stake", view.stake), ("coins of the node's key, for gas", coins))
-        said = f"of {earned.tasks} tasks; owner 0x{view.owner.hex()}"
-        leaving = f"unbonding until {moment(view.unbond_at_s)}" if view.unbond_at_s else "in service"
+    with _open_server(home, folder, None, rpc, owner=False) as (contract, number, view):
+        earned, coins = contract.ask(contract.chain.earned(number)), contract.ask(contract.chain.balance(view.signer))
+        amounts = (("earnings", earned.balance), ("stake", view.stake), ("coins of the node's key, for gas", coins))
+        summary = f"of {earned.tasks} tasks; owner 0x{view.owner.hex()}"
+        standing = f"unbonding until {moment(view.unbond_at_s)}" if view.unbond_at_s else "in service"
         document = {
             "server": number,
             "owner": "0x" + view.owner.hex(),
@@ -165,8 +170,8 @@ def server_earnings(home: _Home, folder: _Folder = None, rpc: Rpc = RPC) -> Answ
             "tasks": earned.tasks,
             "unbond_at_s": view.unbond_at_s or None,
         }
-        rows = [(name, ether(wei), wei) for name, wei in sums]
-        return Answer(document, grid(f"server {number}", "what | amount | wei", rows), said, leaving)
+        rows = [(name, ether(wei), wei) for name, wei in amounts]
+        return Answer(document, grid(f"server {number}", "what | amount | wei", rows), summary, standing)
 
 
 @server_app.command("withdraw")
@@ -180,11 +185,11 @@ def server_withdraw(
     yes: Yes = False,
 ) -> Answer:
     """Withdraw all of a server's earnings."""
-    with _server(home, folder, key, rpc) as (desk, number, view):
+    with _open_server(home, folder, key, rpc) as (contract, number, view):
         payee = view.owner if to is None else parse_address(to, "to")
-        earned = desk.ask(desk.chain.earned(number)).balance
+        earned = contract.ask(contract.chain.earned(number)).balance
         try:
-            done = desk.pay(f"withdraw {ether(earned)} to 0x{payee.hex()}", "withdraw", number, payee, yes=yes)
+            payment = contract.pay(f"withdraw {ether(earned)} to 0x{payee.hex()}", "withdraw", number, payee, yes=yes)
         except RuleRefused as refused:
             if refused.rule != "TaskMarketBadAmount":
                 raise
@@ -193,7 +198,7 @@ def server_withdraw(
                 field="earnings",
                 fix="try again after the next batch: `edgora server earnings` shows them",
             ) from None
-        return desk.told(done, server=number, to="0x" + payee.hex())
+        return contract.told(payment, server=number, to="0x" + payee.hex())
 
 
 @server_app.command("unbond")
@@ -203,9 +208,9 @@ def server_unbond(home: _Home, folder: _Folder = None, key: _Owner = None, rpc: 
 
     The server gets no more tasks. After a delay, withdraw the stake with `edgora server stake`.
     """
-    with _server(home, folder, key, rpc) as (desk, number, view):
+    with _open_server(home, folder, key, rpc) as (contract, number, view):
         try:
-            done = desk.pay(f"unbond server {number}", "unbond", number, yes=yes)
+            payment = contract.pay(f"unbond server {number}", "unbond", number, yes=yes)
         except RuleRefused as refused:
             if refused.rule != "ConsortiumTooEarly":
                 raise
@@ -214,8 +219,10 @@ def server_unbond(home: _Home, folder: _Folder = None, key: _Owner = None, rpc: 
                 field="server",
                 fix="run `edgora server stake` then",
             ) from None
-        until = (desk.ask(desk.chain.server(number)) or view).unbond_at_s
-        return desk.told(done, f"run `edgora server stake` from {moment(until)} on", server=number, unbond_at_s=until)
+        until = (contract.ask(contract.chain.server(number)) or view).unbond_at_s
+        return contract.told(
+            payment, f"run `edgora server stake` from {moment(until)} on", server=number, unbond_at_s=until
+        )
 
 
 @server_app.command("stake")
@@ -225,19 +232,21 @@ def server_stake(home: _Home, folder: _Folder = None, key: _Owner = None, rpc: R
 
     The delay after `edgora server unbond` must be over, and the server must not be a validator.
     """
-    with _server(home, folder, key, rpc) as own:
+    with _open_server(home, folder, key, rpc) as server:
         try:
-            done = own.desk.pay(f"take {ether(own.view.stake)} of stake back", "withdrawStake", own.id, yes=yes)
+            payment = server.desk.pay(
+                f"take {ether(server.view.stake)} of stake back", "withdrawStake", server.id, yes=yes
+            )
         except RuleRefused as refused:
-            _stake_refused(own, refused)
-        return own.desk.told(done, server=own.id)
+            _raise_stake_error(server, refused)
+        return server.desk.told(payment, server=server.id)
 
 
-def _stake_refused(own: _RegisteredServer, refused: RuleRefused) -> NoReturn:
-    number, until = own.id, own.view.unbond_at_s
+def _raise_stake_error(server: _RegisteredServer, refused: RuleRefused) -> NoReturn:
+    number, until = server.id, server.view.unbond_at_s
     match refused.rule:
         case "ConsortiumTooEarly":
-            raise own.desk.locked(f"the stake of server {number}", until, "server") from None
+            raise server.desk.locked(f"the stake of server {number}", until, "server") from None
         case "ConsortiumStakeLocked" if until:
             raise Conflict(
                 f"server {number} is a validator, so its stake is locked",

@@ -22,7 +22,7 @@ __all__ = ["app_commands"]
 _PROGRESS_S = 2.0
 """The minimum time between two progress lines."""
 
-_SHOWN = 5
+_MAX_PRINTED_FAILURES = 5
 """The maximum number of failures that are printed in full."""
 
 
@@ -77,9 +77,9 @@ def sim(
 ) -> Answer:
     """Simulate the PBFT core under seeded faults, and check its guarantees."""
     if strategies:
-        return _strategies(number_range(seeds or "1..1", "seeds"))
+        return _compare_strategies(number_range(seeds or "1..1", "seeds"))
     if reputation:
-        return _reputation(number_range(seeds or "1..1", "seeds"))
+        return _simulate_reputation(number_range(seeds or "1..1", "seeds"))
     from edgora.simulation import campaign as lab
 
     if not seeds and not scenarios and not members:
@@ -91,64 +91,64 @@ def sim(
     if replay_verbose:
         outcomes = [lab.run_job(job, tell=lambda line: progress.print(line, highlight=False)) for job in work]
     else:
-        outcomes = _run(work, jobs or os.cpu_count() or 1)
+        outcomes = _run_parallel(work, jobs or os.cpu_count() or 1)
     seconds = time.monotonic() - started
     failures = [outcome for outcome in outcomes if outcome.rule]
     if shrink and failures and failures[0].job.generator != "scenario":
-        small = lab.shrink(failures[0].job, failures[0].rule, lambda line: progress.print(f"shrunk to {line}"))
-        progress.print(f"smallest options that still break {failures[0].rule}: {lab.described(small)}")
+        minimal = lab.shrink(failures[0].job, failures[0].rule, lambda line: progress.print(f"shrunk to {line}"))
+        progress.print(f"smallest options that still break {failures[0].rule}: {lab.described(minimal)}")
     return _report(outcomes, seconds)
 
 
-def _strategies(seeds: Iterable[int]) -> Answer:
+def _compare_strategies(seeds: Iterable[int]) -> Answer:
     """Simulate the same market once per cheating strategy. Exit with 1 if a strategy earns more than honest work."""
     from edgora.simulation.strategies import compare
 
-    found = [outcome for seed in seeds for outcome in compare(seed)]
+    outcomes = [outcome for seed in seeds for outcome in compare(seed)]
     rows = [
         (o.seed, o.strategy, o.tasks, o.caught, *(f"{gwei:,}" for gwei in (o.paid, o.fined, o.cost, o.gain, o.honest)))
-        for o in found
+        for o in outcomes
     ]
     columns = "seed | server 0 | tasks paid | verdicts against | paid | fined | cost | gain | honest gain"
-    good = all(o.gain <= o.honest for o in found)
-    return Answer({"strategies": found}, grid("what lying earns, in gwei", columns, rows), good=good)
+    good = all(o.gain <= o.honest for o in outcomes)
+    return Answer({"strategies": outcomes}, grid("what lying earns, in gwei", columns, rows), good=good)
 
 
-def _reputation(seeds: Iterable[int]) -> Answer:
+def _simulate_reputation(seeds: Iterable[int]) -> Answer:
     """Simulate 10,000 tasks for each server behaviour.
 
     Exit with 1 if a behaviour earns more rewards than honest work without working proportionally longer.
     """
     from edgora.simulation.reputation import live_through
 
-    found = [standing for seed in seeds for standing in live_through(seed=seed)]
+    standings = [standing for seed in seeds for standing in live_through(seed=seed)]
     rows = [
         (s.conduct, s.tasks, f"{s.least:.2f}", f"{s.last:.2f}", f"{s.reward:.1f}", f"{s.honest:.1f}", f"{s.busy:.1f}")
-        for s in found
+        for s in standings
     ]
     columns = "server 0 | tasks | least reputation | at the end | % of rewards | honest | working time"
-    good = all(s.reward <= s.honest or s.busy > s.reward / s.honest for s in found if s.conduct != "honest")
-    return Answer({"reputation": found}, grid("reputation and rewards", columns, rows), good=good)
+    good = all(s.reward <= s.honest or s.busy > s.reward / s.honest for s in standings if s.conduct != "honest")
+    return Answer({"reputation": standings}, grid("reputation and rewards", columns, rows), good=good)
 
 
-def _run(work: "list[Job]", workers: int) -> "list[SeedResult]":
+def _run_parallel(work: "list[Job]", workers: int) -> "list[SeedResult]":
     from edgora.simulation import campaign as lab
 
     outcomes: list[SeedResult] = []
-    shown, said = 0, time.monotonic()
+    shown, last_printed = 0, time.monotonic()
     for outcome in lab.campaign(work, min(workers, len(work))):
         outcomes.append(outcome)
-        if outcome.rule and shown < _SHOWN:
+        if outcome.rule and shown < _MAX_PRINTED_FAILURES:
             shown += 1
-            _explain(outcome)
-        if time.monotonic() - said > _PROGRESS_S:
-            said = time.monotonic()
+            _print_failure(outcome)
+        if time.monotonic() - last_printed > _PROGRESS_S:
+            last_printed = time.monotonic()
             broken = sum(bool(o.rule) for o in outcomes)
             progress.print(f"{len(outcomes)} of {len(work)} schedules, {broken} with a finding", highlight=False)
     return outcomes
 
 
-def _explain(outcome: "SeedResult") -> None:
+def _print_failure(outcome: "SeedResult") -> None:
     """Print a failure: the violated rule, the replicas' states, the options, and the command that reproduces it."""
     progress.print(f"{outcome.rule}: {outcome.detail}", style="red", highlight=False)
     for state in outcome.states:
@@ -161,17 +161,17 @@ def _report(outcomes: "list[SeedResult]", seconds: float) -> Answer:
     from edgora.simulation import campaign as lab
 
     document: dict[str, object] = {}
-    said = []
+    lines = []
     for kind, name in (("seed", "seeds"), ("scenario", "scenarios"), ("members", "members")):
         part = [outcome for outcome in outcomes if outcome.job.generator == kind]
         if part:
-            share = seconds * sum(o.seconds for o in part) / max(sum(o.seconds for o in outcomes), 1e-9)
-            found = document[name] = lab.summarise(part, share)
-            said.append(
-                f"{found.schedules} {name}: {found.events_median} events in the median (least {found.events_min}), "
-                f"{found.blocks_total} blocks, {found.views_total} view changes, {found.answered_total} answers; "
-                f"{found.forks} forks, {found.lost_commits} lost commits, {found.stuck} stuck, {found.other} other; "
-                f"{found.seconds:.1f} s, {found.rate_per_minute:.0f} a minute"
+            part_s = seconds * sum(o.seconds for o in part) / max(sum(o.seconds for o in outcomes), 1e-9)
+            summary = document[name] = lab.summarise(part, part_s)
+            lines.append(
+                f"{summary.schedules} {name}: {summary.events_median} events in the median (least {summary.events_min}), "
+                f"{summary.blocks_total} blocks, {summary.views_total} view changes, {summary.answered_total} answers; "
+                f"{summary.forks} forks, {summary.lost_commits} lost commits, {summary.stuck} stuck, {summary.other} other; "
+                f"{summary.seconds:.1f} s, {summary.rate_per_minute:.0f} a minute"
             )
     document["failures"] = [
         {"rule": o.rule, "detail": o.detail, "options": o.options, "states": o.states, "repeat": o.job.command()}
@@ -180,4 +180,4 @@ def _report(outcomes: "list[SeedResult]", seconds: float) -> Answer:
     ]
     if len(outcomes) == 1:
         document["trace"] = outcomes[0].trace
-    return Answer(document, *said, good=not document["failures"])
+    return Answer(document, *lines, good=not document["failures"])

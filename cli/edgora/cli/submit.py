@@ -182,24 +182,29 @@ def submit(
             console.print(_quote_table(kernel, orders, terms))
         if not yes and not as_json and not typer.confirm("sign and submit?", err=True):
             raise typer.Exit(1)
-        tickets, limit, picture = [], patience(timeout), token_hex(8)
+        tickets, wait_options, picture_id = [], patience(timeout), token_hex(8)
         for number, order in enumerate(orders):
             # A single task uses the quote that was shown. Tiles may have to wait, so they keep only its price.
-            agreed = quotes[0] if orders.tiles is None else None
-            remark = {} if out is None else {"out": str(out.resolve())}
+            agreed_quote = quotes[0] if orders.tiles is None else None
+            journal_fields = {} if out is None else {"out": str(out.resolve())}
             if orders.tiles is not None:
-                remark["tile"] = msgspec.json.encode(orders.tiles.place(picture, number)).decode()
+                journal_fields["tile"] = msgspec.json.encode(orders.tiles.place(picture_id, number)).decode()
             tickets.append(
-                client.submit(replace(order, max_price=terms.price, lock=pay == "lock"), agreed, remark, **limit)
+                client.submit(
+                    replace(order, max_price=terms.price, lock=pay == "lock"),
+                    agreed_quote,
+                    journal_fields,
+                    **wait_options,
+                )
             )
             progress.print(f"{'task':>12}  ", style="cyan", end="")
             progress.print(hex0x(tickets[-1].task))
-        deliveries = [client.deliver(ticket, **limit) for ticket in tickets]
+        deliveries = [client.deliver(ticket, **wait_options) for ticket in tickets]
         document = keep_results(client, tickets, deliveries, out, proof, raw=raw, tiles=orders.tiles)
         if wait_settled:
-            ended = [client.finish(ticket.task, **limit) for ticket in tickets]
-            paid = {name: str(sum(int(getattr(task, name)) for task in ended)) for name in ("amount", "settling")}
-            document |= {"state": ended[-1].state, **{f"{name}_wei": wei for name, wei in paid.items()}}
+            final_tasks = [client.finish(ticket.task, **wait_options) for ticket in tickets]
+            paid = {name: str(sum(int(getattr(task, name)) for task in final_tasks)) for name in ("amount", "settling")}
+            document |= {"state": final_tasks[-1].state, **{f"{name}_wei": wei for name, wei in paid.items()}}
     tell_result(document, as_json=as_json)
     if any(delivery.code for delivery in deliveries):
         raise typer.Exit(1)
@@ -230,20 +235,20 @@ def keep_results(
     tiles: TileResults | None = None,
 ) -> dict[str, Any]:
     """Write the result and proof files, merging the tiles of a picture. Return a summary for `tell_result`."""
-    parts = [_described(ticket, delivery) for ticket, delivery in zip(tickets, deliveries, strict=True)]
+    parts = [_summarise_delivery(ticket, delivery) for ticket, delivery in zip(tickets, deliveries, strict=True)]
     failed = [part for part in parts if part["code"] != "OK"]
     document = (failed or parts)[0]
     if tiles is not None:
         document = {
             **document,
-            "fuel_used": sum(done.fuel_used for done in deliveries),
-            "cost_wei": str(sum(done.cost for done in deliveries)),
-            "certified_height": max(done.certified.height for done in deliveries),
+            "fuel_used": sum(result.fuel_used for result in deliveries),
+            "cost_wei": str(sum(result.cost for result in deliveries)),
+            "certified_height": max(result.certified.height for result in deliveries),
             "output_octets": 0,
             "tiles": parts,
         }
     if not failed:
-        output = deliveries[0].output if tiles is None else tiles.merge([done.output for done in deliveries])
+        output = deliveries[0].output if tiles is None else tiles.merge([result.output for result in deliveries])
         document["output_octets"] = len(output)
         if out is not None:
             out.write_bytes(output if raw else from_kernel_output(tickets[0].label, output)[0])
@@ -254,18 +259,18 @@ def keep_results(
             document_of(
                 trust,
                 tickets[number],
-                done,
+                result,
                 with_salt=True,
-                strip=None if tiles is None or done.code else tiles.strip(number, done.output),
+                strip=None if tiles is None or result.code else tiles.strip(number, result.output),
             )
-            for number, done in enumerate(deliveries)
+            for number, result in enumerate(deliveries)
         ]
         proof.write_bytes(msgspec.json.format(msgspec.json.encode(proofs if tiles is not None else proofs[0])))
         document["proof"] = str(proof)
     return document
 
 
-def _described(ticket: Ticket, delivery: Delivery) -> dict[str, Any]:
+def _summarise_delivery(ticket: Ticket, delivery: Delivery) -> dict[str, Any]:
     log = delivery.log
     return {
         "task": hex0x(ticket.task),

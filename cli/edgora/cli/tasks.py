@@ -31,12 +31,12 @@ tasks_app = typer.Typer(
 TaskId = Annotated[str, typer.Argument(help="Id of the task, 0x-hex. A prefix is enough for your own tasks.")]
 
 
-def _find(client: Client, text: str) -> bytes:
-    known = [t for t in client.journal.tasks() if hex0x(t).startswith(text.lower())]
-    if len(known) == 1:
-        return known[0]
-    if len(known) > 1:
-        raise Refused(f"{text} matches {len(known)} of your tasks; give a longer prefix", field="task")
+def _resolve_task_id(client: Client, text: str) -> bytes:
+    matches = [t for t in client.journal.tasks() if hex0x(t).startswith(text.lower())]
+    if len(matches) == 1:
+        return matches[0]
+    if len(matches) > 1:
+        raise Refused(f"{text} matches {len(matches)} of your tasks; give a longer prefix", field="task")
     task = unhex(text)
     if len(task) != 32:
         raise Refused(f"{text} is none of your tasks and no whole task id", field="task")
@@ -51,15 +51,15 @@ def tasks_list(node: Nodes = None, key: Key = None, genesis_id: Pin = None) -> A
     with ue_client(node, key, genesis_id) as client:
         trust, _ = client.session.known()
         for task, fields in client.journal.tasks().items():
-            home = fields.get("genesis_id", hex0x(trust.id))
+            task_genesis = fields.get("genesis_id", hex0x(trust.id))
             try:
-                if home != hex0x(trust.id):
-                    raise Refused(f"sent to another consortium, {home}")
-                found = client.task(task)
-                now = {"state": found.state, "amount_wei": found.amount, "why": found.why}
+                if task_genesis != hex0x(trust.id):
+                    raise Refused(f"sent to another consortium, {task_genesis}")
+                record = client.task(task)
+                status = {"state": record.state, "amount_wei": record.amount, "why": record.why}
             except EdgoraError as error:
-                now = {"state": fields["stage"].upper(), "amount_wei": "0", "why": error.detail}
-            rows.append({"task": hex0x(task), "label": fields.get("label", ""), **now})
+                status = {"state": fields["stage"].upper(), "amount_wei": "0", "why": error.detail}
+            rows.append({"task": hex0x(task), "label": fields.get("label", ""), **status})
     lines = [(row["task"][:14], *list(row.values())[1:]) for row in rows]
     return Answer({"tasks": rows}, grid("tasks", "task | what | state | wei | why", lines))
 
@@ -69,8 +69,8 @@ def tasks_list(node: Nodes = None, key: Key = None, genesis_id: Pin = None) -> A
 def tasks_show(task: TaskId, node: Nodes = None, key: Key = None, genesis_id: Pin = None) -> Answer:
     """Show a task's state and cost, what it waits for, and why it got its server."""
     with ue_client(node, key, genesis_id) as client:
-        found = _find(client, task)
-        state, why = client.task(found), client.why(found)
+        task_id = _resolve_task_id(client, task)
+        state, why = client.task(task_id), client.why(task_id)
     rows: list[tuple[str, object]] = [
         ("state", state.state),
         ("why", why.sentence),
@@ -80,7 +80,7 @@ def tasks_show(task: TaskId, node: Nodes = None, key: Key = None, genesis_id: Pi
         *([("for gas", f"{state.settling} wei")] if int(state.settling) else []),
     ]
     if why.choice is not None:
-        rows += [(f"not server {a.server}", a.reason.sentence) for a in why.choice.alternatives]
+        rows += [(f"not server {other.server}", other.reason.sentence) for other in why.choice.alternatives]
     return Answer({"task": state, "why": why}, grid(f"task {state.id}", "what | value", rows))
 
 
@@ -89,7 +89,7 @@ def tasks_show(task: TaskId, node: Nodes = None, key: Key = None, genesis_id: Pi
 def tasks_cancel(task: TaskId, node: Nodes = None, key: Key = None, genesis_id: Pin = None) -> Answer:
     """Cancel a task that is not yet assigned to a server."""
     with ue_client(node, key, genesis_id) as client:
-        state = client.cancel(_find(client, task))
+        state = client.cancel(_resolve_task_id(client, task))
     return Answer(state, f"{state.state}: {state.why}")
 
 
@@ -112,18 +112,18 @@ def tasks_fetch(
     fetched.
     """
     with ue_client(node, key, genesis_id) as client:
-        found = _find(client, task)
-        fields = client.journal.task(found)
+        task_id = _resolve_task_id(client, task)
+        fields = client.journal.task(task_id)
         if fields is None:
             raise Refused(f"{task} is not in this key's journal: its result cannot be opened here", field="task")
         client.resume()
         if fields["stage"] == "refused":
             raise Refused(f"the ledger refused it: {fields['why']}", field="task", fix="submit it again")
-        tickets, tiles = _tickets_and_tiles(client, found, fields)
-        goal = out or (Path(fields["out"]) if "out" in fields else None)
-        can_write(goal, proof)
+        tickets, tiles = _tickets_and_tiles(client, task_id, fields)
+        out_path = out or (Path(fields["out"]) if "out" in fields else None)
+        can_write(out_path, proof)
         deliveries = [client.deliver(ticket, **patience(timeout)) for ticket in tickets]
-        document = keep_results(client, tickets, deliveries, goal, proof, raw=raw, tiles=tiles)
+        document = keep_results(client, tickets, deliveries, out_path, proof, raw=raw, tiles=tiles)
     tell_result(document, as_json=as_json)
 
 
@@ -136,12 +136,12 @@ def _tickets_and_tiles(
     """
     if "tile" not in fields:
         return [ticket_of(task, fields)], None
-    place, tickets = _place(fields), dict[int, Ticket]()
-    for other, noted in client.journal.tasks().items():
-        if "tile" in noted and noted["stage"] != "refused":
-            its = _place(noted)
-            if its.picture == place.picture:
-                tickets[its.number] = ticket_of(other, noted)
+    place, tickets = _tile_place(fields), dict[int, Ticket]()
+    for other, other_fields in client.journal.tasks().items():
+        if "tile" in other_fields and other_fields["stage"] != "refused":
+            other_place = _tile_place(other_fields)
+            if other_place.picture == place.picture:
+                tickets[other_place.number] = ticket_of(other, other_fields)
     tiles = TileResults(place)
     if len(tickets) < len(tiles):
         raise Refused(
@@ -152,7 +152,7 @@ def _tickets_and_tiles(
     return [tickets[number] for number in range(len(tiles))], tiles
 
 
-def _place(fields: dict[str, Any]) -> Place:
+def _tile_place(fields: dict[str, Any]) -> Place:
     return msgspec.json.decode(fields["tile"], type=Place)
 
 
@@ -171,13 +171,14 @@ def verify(
     documents = read_documents(read_input(proof, "proof"))
     anchor = None if genesis_id is None else unhex(genesis_id)
     readings = [[None] * len(documents)] if output is None else _readings(documents, read_input(output, "output"))
-    found = max(
-        (_checks(documents, anchor, outputs) for outputs in readings), key=lambda checks: all(c.ok for c in checks)
+    best_checks = max(
+        (_check_documents(documents, anchor, outputs) for outputs in readings),
+        key=lambda checks: all(c.ok for c in checks),
     )
-    good = all(check.ok for check in found)
-    rows = [(c.name, "yes" if c.ok else "NO", c.sentence) for c in found]
-    told = grid("proof holds" if good else "proof does NOT hold", "check | holds | what", rows)
-    return Answer({"ok": good, "checks": found}, told, good=good)
+    good = all(check.ok for check in best_checks)
+    rows = [(c.name, "yes" if c.ok else "NO", c.sentence) for c in best_checks]
+    table = grid("proof holds" if good else "proof does NOT hold", "check | holds | what", rows)
+    return Answer({"ok": good, "checks": best_checks}, table, good=good)
 
 
 def _readings(documents: Sequence[ProofDocument], content: bytes) -> Sequence[Sequence[bytes | None]]:
@@ -185,19 +186,19 @@ def _readings(documents: Sequence[ProofDocument], content: bytes) -> Sequence[Se
 
     The file holds either the raw output, or the PNG or JSON that `submit` converted a kernel's output to.
     """
-    wholes, module = [content], unhex(documents[0].offer.module_digest)
+    candidates, module = [content], unhex(documents[0].offer.module_digest)
     with suppress(EdgoraError):
-        wholes += [to_kernel_output(name, content) for name in names() if load(name).digest == module]
+        candidates += [to_kernel_output(name, content) for name in names() if load(name).digest == module]
     strips = [document.strip for document in documents if document.strip is not None]
     if len(strips) < len(documents):
-        return [[whole] * len(documents) for whole in wholes]
+        return [[candidate] * len(documents) for candidate in candidates]
     try:
-        return [outputs_of(strips, Raster.from_octets(wholes[-1]))]
+        return [outputs_of(strips, Raster.from_octets(candidates[-1]))]
     except WireError:
         return [[b""] * len(strips)]  # the file is not a picture, so it matches no tile's output
 
 
-def _checks(
+def _check_documents(
     documents: Sequence[ProofDocument], anchor: bytes | None, outputs: Sequence[bytes | None]
 ) -> Sequence[Check]:
     return [

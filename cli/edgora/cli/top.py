@@ -37,9 +37,9 @@ Node = Annotated[
         help="URL of a node; may be repeated. Other nodes are discovered from it and used if it fails.",
     ),
 ]
-_RECENT = 200
+_RECENT_TASKS = 200
 """The number of newest tasks that are searched for a prefix of a task id."""
-_WHOLE_ID = 66
+_TASK_ID_LENGTH = 66
 """The length of a full task id: "0x" and 64 hex digits."""
 
 
@@ -64,7 +64,7 @@ def top(
     terminal = console.is_terminal and not console.is_dumb_terminal
 
     async def run() -> None:
-        shown = _panels(panels)
+        visible = _parse_panels(panels)
         async with httpx2.AsyncClient() as http:
             watch = Watch(http, on_localhost(node), timeout)
             if as_json:
@@ -72,18 +72,18 @@ def top(
             elif once or not terminal:
                 if not once:
                     progress.print("edgora top: output is not a terminal, so the screen is printed once")
-                screen = Screen(shown, whole=True)
+                screen = Screen(visible, whole=True)
                 screen.picture = await watch.look()
                 console.print(screen, end="")
             else:
-                await _live(watch, Screen(shown, whole=False), every)
+                await _run_live(watch, Screen(visible, whole=False), every)
 
     with contextlib.suppress(KeyboardInterrupt) if terminal and not once and not as_json else contextlib.nullcontext():
         asyncio.run(run())
 
 
-def _panels(given: str) -> list[Panel]:
-    names = [name.strip() for name in given.split(",") if name.strip()]
+def _parse_panels(text: str) -> list[Panel]:
+    names = [name.strip() for name in text.split(",") if name.strip()]
     unknown = sorted(set(names) - set(Panel))
     if unknown or not names:
         raise Refused(
@@ -94,11 +94,11 @@ def _panels(given: str) -> list[Panel]:
     return [Panel(name) for name in names]
 
 
-async def _live(watch: Watch, screen: Screen, every_s: float) -> None:
+async def _run_live(watch: Watch, screen: Screen, every_s: float) -> None:
     """Redraw the screen until the user quits. If no node answers, show the error and keep polling."""
     with Live(screen, console=console, screen=True, auto_refresh=False) as live:
 
-        async def look() -> None:
+        async def poll() -> None:
             while True:
                 try:
                     screen.picture = await watch.look()
@@ -108,22 +108,22 @@ async def _live(watch: Watch, screen: Screen, every_s: float) -> None:
                 live.refresh()
                 await asyncio.sleep(every_s)
 
-        looking = asyncio.ensure_future(look())
-        reading = asyncio.ensure_future(_handle_keys(screen, live))
+        poller = asyncio.ensure_future(poll())
+        key_reader = asyncio.ensure_future(_handle_keys(screen, live))
         try:
-            await asyncio.wait((looking, reading), return_when=asyncio.FIRST_COMPLETED)
-            for done in (looking, reading):
-                if done.done():
-                    done.result()
+            await asyncio.wait((poller, key_reader), return_when=asyncio.FIRST_COMPLETED)
+            for future in (poller, key_reader):
+                if future.done():
+                    future.result()
         finally:
-            for task in (looking, reading):
+            for task in (poller, key_reader):
                 task.cancel()
-            await asyncio.gather(looking, reading, return_exceptions=True)
+            await asyncio.gather(poller, key_reader, return_exceptions=True)
 
 
 async def _handle_keys(screen: Screen, live: Live) -> None:
     """Handle key presses until the user presses q."""
-    async for key in _keys():
+    async for key in _read_keys():
         if key in {"q", "Q"}:
             return
         if key in KEYS:
@@ -132,7 +132,7 @@ async def _handle_keys(screen: Screen, live: Live) -> None:
     await asyncio.Event().wait()  # without a keyboard, run until a signal arrives
 
 
-async def _keys() -> AsyncIterator[str]:
+async def _read_keys() -> AsyncIterator[str]:
     """Yield keys as they are pressed. Yield nothing if stdin is not a terminal or termios is unavailable."""
     try:
         import termios
@@ -141,26 +141,26 @@ async def _keys() -> AsyncIterator[str]:
         return
     if not sys.stdin.isatty():
         return
-    handle = sys.stdin.fileno()
+    fd = sys.stdin.fileno()
     loop = asyncio.get_running_loop()
     pressed: asyncio.Queue[str] = asyncio.Queue()
 
     def read() -> None:
-        for key in os.read(handle, 64).decode(errors="replace"):
+        for key in os.read(fd, 64).decode(errors="replace"):
             pressed.put_nowait(key)
 
     @contextlib.contextmanager
-    def one_by_one() -> Iterator[None]:
-        before = termios.tcgetattr(handle)
-        tty.setcbreak(handle)
-        loop.add_reader(handle, read)
+    def cbreak_mode() -> Iterator[None]:
+        saved_mode = termios.tcgetattr(fd)
+        tty.setcbreak(fd)
+        loop.add_reader(fd, read)
         try:
             yield
         finally:
-            loop.remove_reader(handle)
-            termios.tcsetattr(handle, termios.TCSADRAIN, before)
+            loop.remove_reader(fd)
+            termios.tcsetattr(fd, termios.TCSADRAIN, saved_mode)
 
-    with one_by_one():
+    with cbreak_mode():
         while True:
             yield await pressed.get()
 
@@ -182,28 +182,28 @@ def why(
     async def run() -> rest.Why:
         async with httpx2.AsyncClient() as http:
             watch = Watch(http, on_localhost(node), timeout)
-            return await watch.get(f"/v1/tasks/{await _whole_id(watch, task.lower())}/why", rest.Why)
+            return await watch.get(f"/v1/tasks/{await _resolve_task_id(watch, task.lower())}/why", rest.Why)
 
-    found = asyncio.run(run())
-    said = [f"{found.state}: {found.sentence}"]
-    if found.choice is not None and found.choice.server is not None:
-        said.append(f"it went to server {found.choice.server}")
-        said += [f"  not to {other.server}: {other.reason.sentence}" for other in found.choice.alternatives]
-    return Answer(found, *said)
+    explanation = asyncio.run(run())
+    lines = [f"{explanation.state}: {explanation.sentence}"]
+    if explanation.choice is not None and explanation.choice.server is not None:
+        lines.append(f"it went to server {explanation.choice.server}")
+        lines += [f"  not to {other.server}: {other.reason.sentence}" for other in explanation.choice.alternatives]
+    return Answer(explanation, *lines)
 
 
-async def _whole_id(watch: Watch, text: str) -> str:
-    if len(text) == _WHOLE_ID:
+async def _resolve_task_id(watch: Watch, text: str) -> str:
+    if len(text) == _TASK_ID_LENGTH:
         unhex(text)
         return text
-    if not text.startswith("0x") or not all(mark in "0123456789abcdef" for mark in text[2:]):
+    if not text.startswith("0x") or not all(char in "0123456789abcdef" for char in text[2:]):
         raise Refused(f"{text} is not a task id", field="task", fix="give 0x and hexadecimal digits")
-    page = await watch.get(f"/v1/tasks?limit={_RECENT}", rest.TaskPage)
-    found = [known.id for known in page.items if known.id.startswith(text)]
-    if len(found) == 1:
-        return found[0]
-    if found:
-        raise Refused(f"{text} matches {len(found)} of the newest tasks; give a longer prefix", field="task")
+    page = await watch.get(f"/v1/tasks?limit={_RECENT_TASKS}", rest.TaskPage)
+    matches = [task.id for task in page.items if task.id.startswith(text)]
+    if len(matches) == 1:
+        return matches[0]
+    if matches:
+        raise Refused(f"{text} matches {len(matches)} of the newest tasks; give a longer prefix", field="task")
     raise NotFound(
         f"none of the newest {len(page.items)} tasks begins with {text}", field="task", fix="give the whole id"
     )

@@ -118,13 +118,13 @@ def token(wei: str | int) -> str:
 
 
 @cache
-def _kernels() -> Mapping[str, str]:
+def _kernel_names() -> Mapping[str, str]:
     return {"0x" + keccak(load(name).wasm).hex(): name for name in names()}
 
 
 def kernel(module_digest: str) -> str:
     """Return the name of a bundled kernel, or the abbreviated digest of any other module."""
-    return _kernels().get(module_digest, short(module_digest))
+    return _kernel_names().get(module_digest, short(module_digest))
 
 
 # ---- rows ------------------------------------------------------------------------------------------------------------
@@ -192,27 +192,27 @@ class RoundRow(msgspec.Struct, frozen=True, kw_only=True):
 def round_rows(rounds: Iterable[rest.Allocation]) -> list[RoundRow]:
     return [
         RoundRow(
-            round=found.round,
-            opened_ms=found.opened_ms,
-            closed_ms=found.closed_ms,
-            tasks=found.tasks,
-            placed=len(found.pairs),
-            winner=None if found.winner is None else plain(found.winner),
-            winner_validator=found.winner_validator,
-            value_wei=found.value,
-            greedy_wei=found.greedy_value,
-            bound_wei=found.bound,
-            verdict=plain(found.verdict.sentence) if found.verdict is not None else "open",
+            round=allocation.round,
+            opened_ms=allocation.opened_ms,
+            closed_ms=allocation.closed_ms,
+            tasks=allocation.tasks,
+            placed=len(allocation.pairs),
+            winner=None if allocation.winner is None else plain(allocation.winner),
+            winner_validator=allocation.winner_validator,
+            value_wei=allocation.value,
+            greedy_wei=allocation.greedy_value,
+            bound_wei=allocation.bound,
+            verdict=plain(allocation.verdict.sentence) if allocation.verdict is not None else "open",
             refused=[
                 plain(
-                    f"{item.policy} of validator {item.validator}: {item.reason.sentence if item.reason else 'refused'}"
+                    f"{proposal.policy} of validator {proposal.validator}: {proposal.reason.sentence if proposal.reason else 'refused'}"
                 )
-                for item in found.proposals
-                if not item.accepted
+                for proposal in allocation.proposals
+                if not proposal.accepted
             ],
-            skipped=[plain(f"{item.policy}: {item.reason.sentence}") for item in found.skipped],
+            skipped=[plain(f"{proposal.policy}: {proposal.reason.sentence}") for proposal in allocation.skipped],
         )
-        for found in rounds
+        for allocation in rounds
     ]
 
 
@@ -241,9 +241,9 @@ def voter_rows(picture: Picture) -> list[VoterRow]:
     rows = []
     for voter in status.voters:
         view = views.get(voter.index)
-        words = "no URL of its REST is known" if view is None else ""
+        waits_for = "no URL of its REST is known" if view is None else ""
         if view is not None:
-            words = view.status.sentence if view.status is not None else view.problem or ""
+            waits_for = view.status.sentence if view.status is not None else view.problem or ""
         rows.append(
             VoterRow(
                 index=voter.index,
@@ -254,7 +254,7 @@ def voter_rows(picture: Picture) -> list[VoterRow]:
                 height=voter.committed_height,
                 view=voter.view,
                 url=None if view is None else plain(view.url),
-                waits_for=plain(words),
+                waits_for=plain(waits_for),
             )
         )
     return rows
@@ -321,7 +321,7 @@ def document(picture: Picture) -> dict[str, object]:
         "time_ms": now,
         "header_time_ms": picture.info.header_time_ms,
         "height": picture.info.height,
-        "says": [plain(word) for word in picture.says],
+        "says": [plain(message) for message in picture.says],
         "tasks": {
             "under_way": task_rows(picture.under_way, now),
             "ended": task_rows((task for task in picture.lately if task.state in ENDED), now),
@@ -348,8 +348,8 @@ def document(picture: Picture) -> dict[str, object]:
                 for view in picture.nodes
             ],
             "batches": [
-                {"id": b.id, "state": b.state, "lines": b.lines, "why": plain(b.reason.sentence)}
-                for b in picture.batches
+                {"id": batch.id, "state": batch.state, "lines": batch.lines, "why": plain(batch.reason.sentence)}
+                for batch in picture.batches
             ],
         },
         "servers": server_rows(picture.servers.items),

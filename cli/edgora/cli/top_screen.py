@@ -34,7 +34,7 @@ NARROW = 84
 """On a terminal with fewer columns than this, each row takes two lines."""
 LEAST_LINES = 4
 """The minimum height of a truncated panel: title, header, one row, and the count of hidden lines."""
-_STYLES = {"OPEN": "yellow", "ASSIGNED": "cyan", "SETTLED": "green", "CERTIFIED": "green", "FINAL": "green"}
+_STATE_STYLES = {"OPEN": "yellow", "ASSIGNED": "cyan", "SETTLED": "green", "CERTIFIED": "green", "FINAL": "green"}
 
 
 class Screen:
@@ -53,18 +53,18 @@ class Screen:
         self.panels = (self.panels ^ {panel}) or self.panels
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
-        head = console.render_lines(Group(*self._head()), options.update(height=None), pad=False)
-        shown = [panel for panel in Panel if panel in self.panels]
+        head = console.render_lines(Group(*self._header()), options.update(height=None), pad=False)
+        visible = [panel for panel in Panel if panel in self.panels]
         parts: list[list[list[Segment]]] = []
         if self.picture is not None:
             narrow = options.max_width < NARROW
-            drawn = [Group(*_PANELS[panel](self.picture, narrow)) for panel in shown]
-            parts = [console.render_lines(part, options.update(height=None), pad=False) for part in drawn]
-        foot = [] if self.whole else console.render_lines(self._foot(), options.update(height=None), pad=False)[:1]
-        room = None if self.whole else max(0, options.size.height - len(head) - len(foot) - len(parts))
+            groups = [Group(*_PANELS[panel](self.picture, narrow)) for panel in visible]
+            parts = [console.render_lines(part, options.update(height=None), pad=False) for part in groups]
+        foot = [] if self.whole else console.render_lines(self._footer(), options.update(height=None), pad=False)[:1]
+        free_lines = None if self.whole else max(0, options.size.height - len(head) - len(foot) - len(parts))
         lines = list(head)
-        for part, count in zip(parts, _panel_heights([len(part) for part in parts], room), strict=True):
-            lines += [[], *_cut(part, count)]
+        for part, count in zip(parts, _panel_heights([len(part) for part in parts], free_lines), strict=True):
+            lines += [[], *_truncate(part, count)]
         lines += foot
         for number, line in enumerate(lines if self.whole else lines[: options.size.height]):
             if number:
@@ -73,47 +73,47 @@ class Screen:
         if self.whole:
             yield Segment.line()
 
-    def _head(self) -> Iterable[Text]:
+    def _header(self) -> Iterable[Text]:
         picture = self.picture
         if picture is not None:
             answering = sum(view.status is not None for view in picture.nodes)
             title = Text(f"edgora top  server {picture.info.server} at {plain(picture.node)}  ", style="bold")
             title.append(
-                f"height {picture.info.height:,}  ledger {_clock(picture.info.header_time_ms)}  here {_clock(_now_ms())}  "
+                f"height {picture.info.height:,}  ledger {_format_clock(picture.info.header_time_ms)}  here {_format_clock(_now_ms())}  "
                 f"{answering} of {len(picture.nodes)} nodes answer",
                 style="not bold",
             )
             yield title
-            for said in list(picture.says)[-2:]:
-                yield Text(f"! {plain(said)}", style="yellow")
+            for message in list(picture.says)[-2:]:
+                yield Text(f"! {plain(message)}", style="yellow")
         if self.trouble is not None:
             yield Text(f"!! {plain(self.trouble)}", style="bold red")
             if picture is not None:
-                yield Text(f"!! the data below is from {_clock(picture.info.time_ms)}", style="red")
+                yield Text(f"!! the data below is from {_format_clock(picture.info.time_ms)}", style="red")
         elif picture is None:
             yield Text("asking ...")
 
-    def _foot(self) -> Text:
-        words = "  ".join(
+    def _footer(self) -> Text:
+        hints = "  ".join(
             f"[{key}] {'hide' if panel in self.panels else 'show'} {panel}" for key, panel in KEYS.items()
         )
-        return Text(f"{words}  [q] quit", style="dim", no_wrap=True, overflow="ellipsis")
+        return Text(f"{hints}  [q] quit", style="dim", no_wrap=True, overflow="ellipsis")
 
 
-def _panel_heights(wanted: Sequence[int], room: int | None) -> list[int]:
-    """Return the height of each panel, shrinking the longest panels first to fit `room` lines (None: no limit)."""
-    given = list(wanted)
-    if room is None or not given:
-        return given
-    while sum(given) > room:
-        longest = max(range(len(given)), key=given.__getitem__)
-        if given[longest] <= LEAST_LINES:
+def _panel_heights(wanted: Sequence[int], free_lines: int | None) -> list[int]:
+    """Return the height of each panel, shrinking the longest panels first to fit `free_lines` lines (None: no limit)."""
+    heights = list(wanted)
+    if free_lines is None or not heights:
+        return heights
+    while sum(heights) > free_lines:
+        longest = max(range(len(heights)), key=heights.__getitem__)
+        if heights[longest] <= LEAST_LINES:
             break
-        given[longest] -= 1
-    return given
+        heights[longest] -= 1
+    return heights
 
 
-def _cut(part: list[list[Segment]], count: int) -> list[list[Segment]]:
+def _truncate(part: list[list[Segment]], count: int) -> list[list[Segment]]:
     if len(part) <= count:
         return part
     return [*part[: count - 1], [Segment(f"... {len(part) - count + 1} more lines")]]
@@ -123,7 +123,7 @@ def _now_ms() -> int:
     return time.time_ns() // 1_000_000
 
 
-def _clock(ms: int) -> str:
+def _format_clock(ms: int) -> str:
     """Format a Unix time in milliseconds as local time of day."""
     return time.strftime("%H:%M:%S", time.localtime(ms / 1000))
 
@@ -134,7 +134,7 @@ def _clock(ms: int) -> str:
 Cell = str | Text
 
 
-def _rows(columns: str, rows: Iterable[Sequence[Cell]], narrow: bool, right: str = "") -> RenderableType:
+def _render_rows(columns: str, rows: Iterable[Sequence[Cell]], narrow: bool, right: str = "") -> RenderableType:
     """Render rows as a borderless table. If `narrow`, put each row's last column on a second line.
 
     `columns` holds the column names, separated by " | ". `right` names the right-aligned columns, separated by spaces.
@@ -154,11 +154,11 @@ def _rows(columns: str, rows: Iterable[Sequence[Cell]], narrow: bool, right: str
     return grid
 
 
-def _title(panel: Panel, words: str) -> Text:
-    return Text.assemble((panel.upper(), "bold reverse"), "  ", words)
+def _title(panel: Panel, text: str) -> Text:
+    return Text.assemble((panel.upper(), "bold reverse"), "  ", text)
 
 
-def _tasks(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
+def _tasks_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
     now = picture.info.time_ms
     rows = task_rows(picture.under_way, now)
     ended = task_rows((task for task in picture.lately if task.state in ENDED), now)
@@ -170,7 +170,7 @@ def _tasks(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
     cells = [
         (
             short(row.id),
-            Text(row.state, style=_STYLES.get(row.state, "red" if row.state in ENDED else "magenta")),
+            Text(row.state, style=_STATE_STYLES.get(row.state, "red" if row.state in ENDED else "magenta")),
             span(row.age_ms),
             row.kernel,
             f"{row.source}>{'?' if row.executor is None else row.executor}",
@@ -181,10 +181,10 @@ def _tasks(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
         for row in [*rows, *ended[:5]]
     ]
     columns = "task | state | age | kernel | from>to | fuel limit | gwei/Mfuel | why"
-    yield _rows(columns, cells, narrow, right="age gwei/Mfuel")
+    yield _render_rows(columns, cells, narrow, right="age gwei/Mfuel")
 
 
-def _bound(row: RoundRow) -> str:
+def _format_bound(row: RoundRow) -> str:
     if row.value_wei is None or row.bound_wei is None:
         return "no bound"
     bound, value = int(row.bound_wei), int(row.value_wei)
@@ -199,7 +199,7 @@ def _gain_over_greedy(row: RoundRow) -> str:
     return f"{100 * (int(row.value_wei) - greedy) / greedy:+.2f} %" if greedy else "+0.00 %"
 
 
-def _rounds(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
+def _rounds_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
     rows = round_rows(picture.rounds)
     refused = sum(len(row.refused) for row in rows)
     yield _title(Panel.ROUNDS, f"the newest {len(rows)}; {refused} proposals refused" if rows else "none yet")
@@ -216,19 +216,19 @@ def _rounds(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
                 "-" if row.winner is None else proposer,
                 "-" if row.value_wei is None else f"{int(row.value_wei) // 10**9:,} gwei",
                 _gain_over_greedy(row),
-                _bound(row),
+                _format_bound(row),
                 ("; " if narrow else "\n").join((row.verdict, *row.refused, *row.skipped)),
             )
         )
-    yield _rows("round | placed | winner | by | worth | vs greedy | bound | why", cells, narrow, right="round")
+    yield _render_rows("round | placed | winner | by | worth | vs greedy | bound | why", cells, narrow, right="round")
 
 
-def _ledger(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
-    status, where = picture.status, ""
+def _ledger_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
+    status, prefix = picture.status, ""
     if status is not None:
-        where = f"height {status.committed_height:,}, view {status.view}, primary {status.primary}, "
-        where += f"{status.votes} of {status.quorum} votes for {status.next_height:,}: "
-    yield _title(Panel.LEDGER, where + picture.sentence)
+        prefix = f"height {status.committed_height:,}, view {status.view}, primary {status.primary}, "
+        prefix += f"{status.votes} of {status.quorum} votes for {status.next_height:,}: "
+    yield _title(Panel.LEDGER, prefix + picture.sentence)
     if not picture.info.chain_seen:
         yield Text("no quorum of validators sees the chain: tasks that vouchers pay are not admitted", style="yellow")
     for batch in picture.batches[:1]:
@@ -246,10 +246,12 @@ def _ledger(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
         for row in voter_rows(picture)
     ]
     if cells:
-        yield _rows("validator | is | voted | heard | height | view | its own word", cells, narrow, right="height")
+        yield _render_rows(
+            "validator | is | voted | heard | height | view | its own word", cells, narrow, right="height"
+        )
 
 
-def _servers(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
+def _servers_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
     rows = server_rows(picture.servers.items)
     yield _title(Panel.SERVERS, f"{sum(row.live for row in rows)} of {len(rows)} take work")
     cells = [
@@ -266,13 +268,15 @@ def _servers(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
         )
         for row in rows
     ]
-    numbers = "tasks load ask earned score done late failed disputed"
-    yield _rows(" | ".join(["server", "live", *numbers.split(), "speed"]), cells, narrow, right=numbers)
+    numeric_columns = "tasks load ask earned score done late failed disputed"
+    yield _render_rows(
+        " | ".join(["server", "live", *numeric_columns.split(), "speed"]), cells, narrow, right=numeric_columns
+    )
 
 
 _PANELS: Mapping[Panel, Callable[[Picture, bool], Iterable[RenderableType]]] = {
-    Panel.TASKS: _tasks,
-    Panel.ROUNDS: _rounds,
-    Panel.LEDGER: _ledger,
-    Panel.SERVERS: _servers,
+    Panel.TASKS: _tasks_panel,
+    Panel.ROUNDS: _rounds_panel,
+    Panel.LEDGER: _ledger_panel,
+    Panel.SERVERS: _servers_panel,
 }

@@ -44,7 +44,7 @@ class Watch:
         """`nodes` lists base URLs in the order to try them. Raises Refused for a URL that is not http(s)."""
         self._http, self._timeout_s = http, timeout_s
         self._nodes: list[str] = list(dict.fromkeys(node_urls(nodes)))
-        self._servers: dict[str, int] = {}
+        self._server_ids: dict[str, int] = {}
         self._current: str | None = None
         self.says: deque[str] = deque(maxlen=SAID)
 
@@ -55,27 +55,27 @@ class Watch:
 
     async def look(self) -> Picture:
         """Poll the nodes once. Raises Unavailable if none of them answers."""
-        picture = await self._from_some_node(self._picture)
+        picture = await self._with_failover(self._fetch_picture)
         return msgspec.structs.replace(picture, says=tuple(self.says))  # includes a failover during this poll
 
     async def get(self, path: str, kind: type[T]) -> T:
         """Fetch a resource from the first node that answers. Raises that node's error on HTTP 400, 404 or 422."""
 
-        async def ask(url: str) -> T:
-            return await self._ask(url, path, kind)
+        async def request(url: str) -> T:
+            return await self._fetch(url, path, kind)
 
-        return await self._from_some_node(ask)
+        return await self._with_failover(request)
 
     # ---- failover
 
-    async def _from_some_node(self, ask: Callable[[str], Coroutine[Any, Any, T]]) -> T:
-        """Call `ask` with the current node, then with the others until one answers. Record a failover in `says`."""
+    async def _with_failover(self, request: Callable[[str], Coroutine[Any, Any, T]]) -> T:
+        """Call `request` with the current node, then with the others until one answers. Record a failover in `says`."""
         first = self._current or self._nodes[0]
         start = self._nodes.index(first)
         failures: list[str] = []
         for url in [*self._nodes[start:], *self._nodes[:start]]:
             try:
-                answer = await ask(url)
+                answer = await request(url)
             except Unavailable as error:
                 failures.append(f"{url} {error.detail}")
                 continue
@@ -90,47 +90,47 @@ class Watch:
 
     # ---- requests
 
-    async def _ask(self, url: str, path: str, kind: type[T]) -> T:
+    async def _fetch(self, url: str, path: str, kind: type[T]) -> T:
         try:
             reply = await self._http.get(url + path, timeout=self._timeout_s)
         except (httpx2.HTTPError, httpx2.StreamError, OSError) as error:
             raise Unavailable(f"does not answer ({type(error).__name__})") from None
         if reply.status_code != 200:
-            told = error_in(reply.status_code, reply.content, path)
+            refusal = error_in(reply.status_code, reply.content, path)
             if reply.status_code in {400, 404, 422}:  # final; any other status causes a failover
-                raise told
-            raise Unavailable(f"answers HTTP {reply.status_code}: {told.detail}")
+                raise refusal
+            raise Unavailable(f"answers HTTP {reply.status_code}: {refusal.detail}")
         try:
             return msgspec.json.decode(reply.content, type=kind)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             raise Unavailable(f"gives an unexpected response to {path} ({error})") from None
 
-    async def _picture(self, url: str) -> Picture:
-        asked = [
-            asyncio.ensure_future(self._ask(url, f"/v1/tasks?limit={PAGE}&state={state}", rest.TaskPage))
+    async def _fetch_picture(self, url: str) -> Picture:
+        page_requests = [
+            asyncio.ensure_future(self._fetch(url, f"/v1/tasks?limit={PAGE}&state={state}", rest.TaskPage))
             for state in UNDER_WAY
         ]
         try:
-            info, servers, lately, rounds, batches = await asyncio.gather(
-                self._ask(url, "/v1/info", rest.Info),
-                self._ask(url, "/v1/servers", rest.ServerList),
-                self._ask(url, f"/v1/tasks?limit={LATELY}", rest.TaskPage),
-                self._ask(url, f"/v1/allocations?limit={ROUNDS}", rest.AllocationPage),
-                self._ask(url, f"/v1/batches?limit={BATCHES}", rest.BatchPage),
+            info, servers, recent, rounds, batches = await asyncio.gather(
+                self._fetch(url, "/v1/info", rest.Info),
+                self._fetch(url, "/v1/servers", rest.ServerList),
+                self._fetch(url, f"/v1/tasks?limit={LATELY}", rest.TaskPage),
+                self._fetch(url, f"/v1/allocations?limit={ROUNDS}", rest.AllocationPage),
+                self._fetch(url, f"/v1/batches?limit={BATCHES}", rest.BatchPage),
             )
-            pages = await asyncio.gather(*asked)
+            pages = await asyncio.gather(*page_requests)
         finally:
-            for page in asked:
+            for page in page_requests:
                 page.cancel()
-            await asyncio.gather(*asked, return_exceptions=True)
+            await asyncio.gather(*page_requests, return_exceptions=True)
         # A task may change its state between two requests. If it is on two pages, keep the later state.
         under_way = {task.id: task for page in pages for task in page.items}
-        self._servers[url] = info.server
+        self._server_ids[url] = info.server
         return Picture(
             node=url,
             info=info,
             servers=servers,
-            lately=lately.items,
+            lately=recent.items,
             rounds=rounds.items,
             batches=batches.items,
             under_way=sorted(under_way.values(), key=lambda task: (task.opened_ms, task.id)),
@@ -143,38 +143,38 @@ class Watch:
 
         Without `servers`, fetch the list of servers from the first node that answers.
         """
-        views = await asyncio.gather(*map(self._view, self._nodes))
+        views = await asyncio.gather(*map(self._fetch_view, self._nodes))
         answering = next((view.url for view in views if view.status is not None), None)
         if servers is None and answering is not None:
             with suppress(Unavailable):
-                servers = await self._ask(answering, "/v1/servers", rest.ServerList)
-        learnt = [] if servers is None else self._learn(servers)
-        return [*views, *await asyncio.gather(*map(self._view, learnt))]
+                servers = await self._fetch(answering, "/v1/servers", rest.ServerList)
+        new_urls = [] if servers is None else self._discover(servers)
+        return [*views, *await asyncio.gather(*map(self._fetch_view, new_urls))]
 
-    def _learn(self, servers: rest.ServerList) -> list[str]:
+    def _discover(self, servers: rest.ServerList) -> list[str]:
         """Add the servers' public URLs to the known nodes, and return the new ones.
 
         A server that is already known under another URL is skipped.
         """
-        learnt, known = [], set(self._servers.values())
+        new_urls, known_ids = [], set(self._server_ids.values())
         for server in servers.items:
             if server.keys is None or len(self._nodes) >= MOST_NODES:
                 continue
             try:
-                (other,) = node_urls(server.keys.public_url)
+                (url,) = node_urls(server.keys.public_url)
             except Refused:
                 continue
-            if other not in self._nodes and server.id not in known:
-                self._nodes.append(other)
-                learnt.append(other)
-            if other in self._nodes:
-                self._servers[other] = server.id
-        return learnt
+            if url not in self._nodes and server.id not in known_ids:
+                self._nodes.append(url)
+                new_urls.append(url)
+            if url in self._nodes:
+                self._server_ids[url] = server.id
+        return new_urls
 
-    async def _view(self, url: str) -> NodeView:
+    async def _fetch_view(self, url: str) -> NodeView:
         try:
-            status = await self._ask(url, "/v1/status", rest.Status)
+            status = await self._fetch(url, "/v1/status", rest.Status)
         except EdgoraError as error:
-            return NodeView(url=url, server=self._servers.get(url), status=None, problem=error.detail)
-        self._servers[url] = status.server
+            return NodeView(url=url, server=self._server_ids.get(url), status=None, problem=error.detail)
+        self._server_ids[url] = status.server
         return NodeView(url=url, server=status.server, status=status, problem=None)

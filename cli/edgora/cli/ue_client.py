@@ -24,8 +24,8 @@ def open_wallet(key: Path | None) -> tuple[Wallet, Path]:
     path = key or home() / "ue.key"
     if is_keystore(path):
         return import_wallet(path, passphrase, foreign=False), path
-    wallet, fresh = Wallet.open(path)
-    if fresh:
+    wallet, created = Wallet.open(path)
+    if created:
         progress.print(
             f"made a key for 0x{wallet.address.hex()} in {path}: whoever has this file can spend your deposit"
         )
@@ -47,8 +47,8 @@ def ue_client(
 
     def open_lock(step: OpenLock) -> None:
         genesis = client.session.known()[0].genesis
-        with teller(lock_rpc, genesis.market_address, genesis.chain_id, wallet.signing) as desk:
-            desk.pay("lock for this task", "open", step.offer, step.deadline_s, wei=step.wei, yes=True)
+        with teller(lock_rpc, genesis.market_address, genesis.chain_id, wallet.signing) as contract:
+            contract.pay("lock for this task", "open", step.offer, step.deadline_s, wei=step.wei, yes=True)
 
     nodes = on_localhost(node)
     pins = Pins()
@@ -77,8 +77,8 @@ def ue_client(
         yield client
 
 
-def _print_stage(pinned: str | None, tell: Tell) -> None:
+def _print_stage(pinned: str | None, update: Tell) -> None:
     """Print a progress line for one stage of the client. Skip the "trust" line if the consortium is already pinned."""
-    if tell.sentence and not (tell.stage == "trust" and pinned is not None and pinned in tell.sentence):
-        progress.print(f"{tell.stage:>12}  ", style="cyan", end="")
-        progress.print(tell.sentence, highlight=False)
+    if update.sentence and not (update.stage == "trust" and pinned is not None and pinned in update.sentence):
+        progress.print(f"{update.stage:>12}  ", style="cyan", end="")
+        progress.print(update.sentence, highlight=False)

@@ -40,8 +40,8 @@ def _client_and_teller(
 ) -> Iterator[tuple[Client, Teller]]:
     with ue_client(node, key, genesis_id) as client:
         genesis = client.session.known()[0].genesis
-        with teller(rpc, genesis.market_address, genesis.chain_id, client.session.wallet.signing) as desk:
-            yield client, desk
+        with teller(rpc, genesis.market_address, genesis.chain_id, client.session.wallet.signing) as contract:
+            yield client, contract
 
 
 @contextmanager
@@ -57,16 +57,16 @@ def _teller_for_exit(
         with ue_client(node, key, genesis_id) as client:
             genesis, signing = client.session.known()[0].genesis, client.session.wallet.signing
     except Unavailable:
-        known = Pins().genesis_of(on_localhost(node)[0])
-        if known is None or (genesis_id and unhex(genesis_id) != known.id):
+        saved_genesis = Pins().genesis_of(on_localhost(node)[0])
+        if saved_genesis is None or (genesis_id and unhex(genesis_id) != saved_genesis.id):
             raise
-        genesis, signing = known, open_wallet(key)[0].signing
+        genesis, signing = saved_genesis, open_wallet(key)[0].signing
         progress.print("no node answers, and none is needed: the contract is known")
-    with teller(rpc, genesis.market_address, genesis.chain_id, signing) as desk:
-        yield signing.address, genesis, desk
+    with teller(rpc, genesis.market_address, genesis.chain_id, signing) as contract:
+        yield signing.address, genesis, contract
 
 
-def _genesis_at(url: str, key: Path | None) -> Genesis:
+def _fetch_genesis(url: str, key: Path | None) -> Genesis:
     """Fetch the genesis document from the node at `url`."""
     with ue_client([url], key, None) as client:
         return client.session.known()[0].genesis
@@ -98,44 +98,46 @@ def wallet_deposit(
     Waits until the servers have seen the deposit.
     """
     wei = wei_of(amount, "amount")
-    with _client_and_teller(node, key, genesis_id, rpc) as (client, desk):
+    with _client_and_teller(node, key, genesis_id, rpc) as (client, contract):
         ue = client.session.wallet.address if to is None else parse_address(to, "for")
-        done = desk.pay(f"deposit for 0x{ue.hex()}", "depositFor", ue, wei=wei, yes=yes, keep=True)
-        held, lag_s = desk.ask(desk.chain.account(ue)), client.get("/v1/info", rest.Info).chain_lag_s
+        payment = contract.pay(f"deposit for 0x{ue.hex()}", "depositFor", ue, wei=wei, yes=yes, keep=True)
+        account, lag_s = contract.ask(contract.chain.account(ue)), client.get("/v1/info", rest.Info).chain_lag_s
         progress.print(f"it counts once its block is deep enough: on this chain after {span(1000 * lag_s)}")
         try:
             with progress.status("waiting until the servers know of it"):
-                client.attested(held.balance + held.spent, ue, patience_ms=120_000 + 2_000 * lag_s)
+                client.attested(account.balance + account.spent, ue, patience_ms=120_000 + 2_000 * lag_s)
         except KeyboardInterrupt:
             progress.print(f"the deposit is made; {_RESUME_HINT}")
             raise
         except Unavailable as error:
             error.fix = _RESUME_HINT
             raise
-        desk.forget(done)
-        said = f"the deposit of 0x{ue.hex()} is {ether(held.balance)}"
-        return desk.told(done, said, deposit_wei=str(held.balance))
+        contract.forget(payment)
+        summary = f"the deposit of 0x{ue.hex()} is {ether(account.balance)}"
+        return contract.told(payment, summary, deposit_wei=str(account.balance))
 
 
 @wallet_app.command("balance")
 @verb("chain")
 def wallet_balance(rpc: Rpc = RPC, node: Nodes = None, key: Key = None, genesis_id: Pin = None) -> Answer:
     """Show your coins, your deposit, and how much of the deposit is free."""
-    with _client_and_teller(node, key, genesis_id, rpc) as (client, desk):
-        own = client.session.wallet.address
-        coins, held = desk.ask(desk.chain.balance(own)), desk.ask(desk.chain.account(own))
+    with _client_and_teller(node, key, genesis_id, rpc) as (client, contract):
+        address = client.session.wallet.address
+        coins, account = contract.ask(contract.chain.balance(address)), contract.ask(contract.chain.account(address))
         ledger = client.account()
-    reserved, spent = int(ledger.reserved), int(ledger.spent) - held.spent
-    sums = {"coins": coins, "deposit": held.balance, "unpaid": spent, "reserved": reserved}
-    sums["free"] = max(0, held.balance - spent - reserved)
-    names = ("coins of the address", "deposit", "of that, for tasks that are done", "for tasks under way", "free")
-    rows = [(name, ether(wei), wei) for name, wei in zip(names, sums.values(), strict=True)]
-    document = {f"{name}_wei": str(wei) for name, wei in sums.items()}
-    said = f"an exit is under way: withdraw it from {moment(held.exit_at_s)} on" if held.exit_at_s else "no exit"
+    reserved, unpaid = int(ledger.reserved), int(ledger.spent) - account.spent
+    amounts = {"coins": coins, "deposit": account.balance, "unpaid": unpaid, "reserved": reserved}
+    amounts["free"] = max(0, account.balance - unpaid - reserved)
+    labels = ("coins of the address", "deposit", "of that, for tasks that are done", "for tasks under way", "free")
+    rows = [(name, ether(wei), wei) for name, wei in zip(labels, amounts.values(), strict=True)]
+    document = {f"{name}_wei": str(wei) for name, wei in amounts.items()}
+    exit_status = (
+        f"an exit is under way: withdraw it from {moment(account.exit_at_s)} on" if account.exit_at_s else "no exit"
+    )
     return Answer(
-        {"address": f"0x{own.hex()}", **document, "exit_at_s": held.exit_at_s or None},
-        grid(f"money of 0x{own.hex()}", "what | amount | wei", rows),
-        said,
+        {"address": f"0x{address.hex()}", **document, "exit_at_s": account.exit_at_s or None},
+        grid(f"money of 0x{address.hex()}", "what | amount | wei", rows),
+        exit_status,
     )
 
 
@@ -160,28 +162,28 @@ def wallet_exit(
     Servers stop accepting tasks that the deposit would pay for. The deposit stays locked for a delay, during which
     finished tasks are paid. After the delay, run `edgora wallet withdraw`.
     """
-    region = None if into is None else _genesis_at(into, key)
+    region = None if into is None else _fetch_genesis(into, key)
     if by_node:
         with ue_client(node, key, genesis_id) as client:
-            left = client.leave(region=region)
-            return Answer(left, f"run `edgora wallet withdraw` from {moment(left.exit_at_s or 0)} on")
-    with _teller_for_exit(node, key, genesis_id, rpc) as (own, genesis, desk):
-        way = ("requestExit",) if region is None else ("requestMove", neighbour(genesis, region))
-        held = desk.ask(desk.chain.account(own))
-        if not held.balance and not held.exit_at_s:
-            raise Refused(f"0x{own.hex()} has no deposit", field="deposit")
+            reply = client.leave(region=region)
+            return Answer(reply, f"run `edgora wallet withdraw` from {moment(reply.exit_at_s or 0)} on")
+    with _teller_for_exit(node, key, genesis_id, rpc) as (address, genesis, contract):
+        call = ("requestExit",) if region is None else ("requestMove", neighbour(genesis, region))
+        account = contract.ask(contract.chain.account(address))
+        if not account.balance and not account.exit_at_s:
+            raise Refused(f"0x{address.hex()} has no deposit", field="deposit")
         try:
-            done = desk.pay(f"exit with {ether(held.balance)}", *way, yes=yes)
+            payment = contract.pay(f"exit with {ether(account.balance)}", *call, yes=yes)
         except RuleRefused as refused:
             if refused.rule != "TaskMarketExiting":
                 raise
             raise Conflict(
-                f"an exit is under way already, until {moment(held.exit_at_s)}",
+                f"an exit is under way already, until {moment(account.exit_at_s)}",
                 field="exit",
                 fix="run `edgora wallet withdraw` then",
             ) from None
-        until = desk.ask(desk.chain.account(own)).exit_at_s
-        return desk.told(done, f"run `edgora wallet withdraw` from {moment(until)} on", exit_at_s=until)
+        until = contract.ask(contract.chain.account(address)).exit_at_s
+        return contract.told(payment, f"run `edgora wallet withdraw` from {moment(until)} on", exit_at_s=until)
 
 
 @wallet_app.command("withdraw")
@@ -200,20 +202,20 @@ def wallet_withdraw(
     """
     if by_node:
         with ue_client(node, key, genesis_id) as client:
-            paid = client.withdraw()
-            return Answer(paid, f"the deposit of {paid.address} was paid out")
-    with _teller_for_exit(node, key, genesis_id, rpc) as (own, _, desk):
-        held = desk.ask(desk.chain.account(own))
+            reply = client.withdraw()
+            return Answer(reply, f"the deposit of {reply.address} was paid out")
+    with _teller_for_exit(node, key, genesis_id, rpc) as (address, _, contract):
+        account = contract.ask(contract.chain.account(address))
         try:
-            done = desk.pay(f"withdraw {ether(held.balance)}", "finishExit", own, yes=yes)
+            payment = contract.pay(f"withdraw {ether(account.balance)}", "finishExit", address, yes=yes)
         except RuleRefused as refused:
             if refused.rule != "TaskMarketTooEarly":
                 raise
-            if not held.exit_at_s:
+            if not account.exit_at_s:
                 raise Refused("no exit is under way", field="exit", fix="run `edgora wallet exit` first") from None
-            raise desk.locked("the deposit", held.exit_at_s, "exit") from None
-        moved = held.balance and not done.gained
-        return desk.told(done, *(["the deposit is in the other region now"] if moved else []))
+            raise contract.locked("the deposit", account.exit_at_s, "exit") from None
+        moved = account.balance and not payment.gained
+        return contract.told(payment, *(["the deposit is in the other region now"] if moved else []))
 
 
 _File = Annotated[
@@ -230,8 +232,8 @@ def wallet_export(file: _File, key: Key = None) -> Answer:
     """
     wallet, _ = open_wallet(key)
     export_wallet(wallet, file, passphrase(new=True))
-    said = f"the key of 0x{wallet.address.hex()} is in {file}; keep it and its passphrase apart"
-    return Answer({"address": f"0x{wallet.address.hex()}", "file": str(file)}, said)
+    summary = f"the key of 0x{wallet.address.hex()} is in {file}; keep it and its passphrase apart"
+    return Answer({"address": f"0x{wallet.address.hex()}", "file": str(file)}, summary)
 
 
 @wallet_app.command("import")

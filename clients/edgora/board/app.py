@@ -47,7 +47,7 @@ STATIC = Path(__file__).parent / "static"
 CLIENT = Path(__file__).parent.parent / "js"
 """The folder of the JavaScript client, which is served at /static/edgora."""
 VERSION = importlib.metadata.version("edgora")
-_HEADERS = {
+_SECURITY_HEADERS = {
     "X-Content-Type-Options": "nosniff",
     "Referrer-Policy": "no-referrer",
     "X-Frame-Options": "DENY",
@@ -80,29 +80,29 @@ class _SecurityHeaders:
 
     def __init__(self, app: ASGIApp, *, elsewhere: Callable[[], Sequence[str]]) -> None:
         """`elsewhere` returns the other origins that the page may currently connect to."""
-        self._app, self._elsewhere = app, elsewhere
+        self._app, self._node_origins = app, elsewhere
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
             await self._app(scope, receive, send)
             return
 
-        async def strict(message: Message) -> None:
+        async def send_with_headers(message: Message) -> None:
             if message["type"] == "http.response.start":
                 headers = MutableHeaders(scope=message)
-                for name, value in _HEADERS.items():
+                for name, value in _SECURITY_HEADERS.items():
                     headers[name] = value
-                headers["Content-Security-Policy"] = policy(self._elsewhere())
+                headers["Content-Security-Policy"] = policy(self._node_origins())
                 headers.setdefault("Cache-Control", _REVALIDATE)
             await send(message)
 
-        await self._app(scope, receive, strict)
+        await self._app(scope, receive, send_with_headers)
 
 
 def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[BaseRoute] = ()) -> Starlette:
     """Build the board's application. `faults` holds the fault panel's routes, if the scenario allows faults."""
     static = StaticFiles(directory=STATIC)
-    shipped = shipped_kernels()
+    kernels = shipped_kernels()
     relay = HttpRelay() if settings.certificate else None
     phones = None
     if settings.phones:
@@ -112,16 +112,18 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
         return await static.get_response("index.html", request.scope)
 
     async def board(request: Request) -> Response:
-        known = nodes.nodes
+        listed_nodes = nodes.nodes
         if relay:
-            known = tuple(BoardNode(index=n.index, url=f"{request.base_url}nodes/{n.index}") for n in known)
+            listed_nodes = tuple(
+                BoardNode(index=n.index, url=f"{request.base_url}nodes/{n.index}") for n in listed_nodes
+            )
         document = {
             "version": VERSION,
             "scenario": settings.scenario,
-            "nodes": known,
+            "nodes": listed_nodes,
             "faults": bool(faults),
             "development": nodes.development,
-            "kernels": shipped,
+            "kernels": kernels,
             "phones": phones,
         }
         return Response(
@@ -133,16 +135,16 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
 
     @asynccontextmanager
     async def lifespan(_: Starlette) -> AsyncIterator[None]:
-        learning = asyncio.create_task(nodes.run())
+        discovery = asyncio.create_task(nodes.run())
         try:
             yield
         finally:
-            learning.cancel()
-            await asyncio.gather(learning, return_exceptions=True)
+            discovery.cancel()
+            await asyncio.gather(discovery, return_exceptions=True)
             if relay:
                 await relay.close()
 
-    names = ["127.0.0.1", "localhost", "[::1]", *({settings.host} - {"0.0.0.0", "::"})]
+    allowed_hosts = ["127.0.0.1", "localhost", "[::1]", *({settings.host} - {"0.0.0.0", "::"})]
     return Starlette(
         routes=[
             Route("/", page),
@@ -155,7 +157,7 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
         ],
         middleware=[
             Middleware(_SecurityHeaders, elsewhere=lambda: [] if relay else [node.url for node in nodes.nodes]),
-            Middleware(TrustedHostMiddleware, allowed_hosts=names, www_redirect=False),
+            Middleware(TrustedHostMiddleware, allowed_hosts=allowed_hosts, www_redirect=False),
             Middleware(GZipMiddleware, compresslevel=6),
         ],
         exception_handlers={HTTPException: answer_problem, EdgoraError: answer_problem},
@@ -200,18 +202,18 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument(
         "--certificate", type=Path, help="PEM file with key and certificate; enables TLS and a node proxy for phones"
     )
-    given = parser.parse_args(sys.argv[1:] if arguments is None else arguments)
+    options = parser.parse_args(sys.argv[1:] if arguments is None else arguments)
     try:
-        host, port = listen_at(given.listen)
+        host, port = listen_at(options.listen)
         settings = BoardSettings(
-            nodes=tuple(given.node),
-            inside=given.inside,
+            nodes=tuple(options.node),
+            inside=options.inside,
             host=host,
             port=port,
-            scenario=given.scenario,
-            faults=given.faults,
-            phones=given.phones,
-            certificate=given.certificate,
+            scenario=options.scenario,
+            faults=options.faults,
+            phones=options.phones,
+            certificate=options.certificate,
         )
         run_board(settings)
     except EdgoraError as error:

@@ -28,28 +28,28 @@ __all__ = ["HEADER", "fault_routes", "fault_service"]
 
 HEADER = "X-Edgora-Board"
 """The header that every POST must set to 1. The board's page sets it, and scripts must set it too."""
-_ORDER_OCTETS = 1_024
-_orders = msgspec.json.Decoder(FaultOrder)
+_MAX_ORDER_OCTETS = 1_024
+_order_decoder = msgspec.json.Decoder(FaultOrder)
 
 
 def fault_routes(faults: Faults) -> list[Route]:
     """Return the fault routes, to be passed to `build_board`."""
 
-    async def shown(_: Request) -> Response:
-        return _json(FaultList(nodes=tuple(await faults.nodes())))
+    async def list_faults(_: Request) -> Response:
+        return _json_response(FaultList(nodes=tuple(await faults.nodes())))
 
-    async def acted(request: Request) -> Response:
-        _own(request)
-        return _json(await faults.act(await _order(request)))
+    async def apply_fault(request: Request) -> Response:
+        _require_same_origin(request)
+        return _json_response(await faults.act(await _read_order(request)))
 
-    return [Route("/faults", shown, methods=["GET"]), Route("/faults", acted, methods=["POST"])]
+    return [Route("/faults", list_faults, methods=["GET"]), Route("/faults", apply_fault, methods=["POST"])]
 
 
 def fault_service(faults: Faults, names: list[str]) -> Starlette:
     """Build the sidecar's application. It answers only requests whose Host header is in `names`."""
 
     async def healthz(_: Request) -> Response:
-        return _json({"ok": True, "detail": "up"})
+        return _json_response({"ok": True, "detail": "up"})
 
     return Starlette(
         routes=[Route("/healthz", healthz), *fault_routes(faults)],
@@ -58,30 +58,30 @@ def fault_service(faults: Faults, names: list[str]) -> Starlette:
     )
 
 
-def _json(document: object) -> Response:
+def _json_response(document: object) -> Response:
     return Response(msgspec.json.encode(document), media_type="application/json", headers={"Cache-Control": "no-store"})
 
 
-def _own(request: Request) -> None:
+def _require_same_origin(request: Request) -> None:
     """Raise Forbidden if the request lacks `HEADER` or comes from a page of another origin."""
     if request.headers.get(HEADER) != "1":
         raise Forbidden(f"{HEADER} is missing", field=HEADER, fix=f"send the header {HEADER}: 1")
     origin = request.headers.get("origin")
     if origin is None:
         return  # not a browser: browsers send Origin with every POST
-    found = urlsplit(origin)
-    if (found.scheme, found.netloc) != (request.url.scheme, request.headers.get("host")):
+    origin_url = urlsplit(origin)
+    if (origin_url.scheme, origin_url.netloc) != (request.url.scheme, request.headers.get("host")):
         raise Forbidden(f"a page of {origin} may not break our nodes", field="Origin", fix="use the board's own page")
 
 
-async def _order(request: Request) -> FaultOrder:
+async def _read_order(request: Request) -> FaultOrder:
     body = bytearray()
-    async for piece in request.stream():
-        body += piece
-        if len(body) > _ORDER_OCTETS:
-            raise TooLarge(f"a fault order has at most {_ORDER_OCTETS} octets", field="body")
+    async for chunk in request.stream():
+        body += chunk
+        if len(body) > _MAX_ORDER_OCTETS:
+            raise TooLarge(f"a fault order has at most {_MAX_ORDER_OCTETS} octets", field="body")
     try:
-        return _orders.decode(bytes(body))
+        return _order_decoder.decode(bytes(body))
     except (msgspec.ValidationError, msgspec.DecodeError) as error:
         sentence, _, path = str(error).partition(" - at ")
         field = path.strip("`$.") or "body"

@@ -9,7 +9,7 @@ __all__ = ["BoardKernel", "KernelOption", "shipped_kernels"]
 
 FileKind = Literal["picture", "octets", "json", "nothing"]
 
-_FILES: Final[dict[str, FileKind]] = {
+_FILE_KINDS: Final[dict[str, FileKind]] = {
     "sobel": "picture",
     "blur": "picture",
     "hashpuzzle": "octets",
@@ -19,7 +19,7 @@ _FILES: Final[dict[str, FileKind]] = {
     "cachemiss": "nothing",
 }
 """The kind of input file that each kernel takes. The page runs matmul without one, on generated matrices."""
-_FROM_FILE: Final = {"width", "height", "channels"}
+_DERIVED_ARGUMENTS: Final = {"width", "height", "channels"}
 """The arguments that are derived from the input picture, and therefore not offered as options."""
 
 
@@ -47,12 +47,12 @@ class BoardKernel:
 
 
 def _options(manifest: Manifest) -> list[KernelOption]:
-    if _FILES[manifest.name] == "json":  # the JSON file holds all arguments
+    if _FILE_KINDS[manifest.name] == "json":  # the JSON file holds all arguments
         return []
     return [
         KernelOption(name=a.name, meaning=a.meaning, least=a.least, most=a.most, default=a.default)
         for a in manifest.arguments
-        if a.type in {"u32", "u64"} and a.name not in _FROM_FILE
+        if a.type in {"u32", "u64"} and a.name not in _DERIVED_ARGUMENTS
     ]
 
 
@@ -64,7 +64,7 @@ def shipped_kernels() -> list[BoardKernel]:
             name=name,
             title=load(name).manifest.title,
             summary=load(name).manifest.summary,
-            file=_FILES[name],
+            file=_FILE_KINDS[name],
             options=_options(load(name).manifest),
         )
         for name in names()

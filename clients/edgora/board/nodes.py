@@ -51,23 +51,23 @@ def ask_nodes(settings: BoardSettings) -> Callable[[], Awaitable[Learned]]:
     """
     wallet: list[Wallet] = []
 
-    async def ask() -> Learned:
+    async def fetch_servers() -> Learned:
         if not wallet:
             wallet.append(await asyncio.to_thread(Wallet.generate))
-        async with AsyncClient(list(settings.nodes), wallet[0], inside=settings.inside) as visitor:
-            info = await visitor.connect()
-            return Learned(servers=await visitor.servers(), development=info.development)
+        async with AsyncClient(list(settings.nodes), wallet[0], inside=settings.inside) as client:
+            info = await client.connect()
+            return Learned(servers=await client.servers(), development=info.development)
 
-    return ask
+    return fetch_servers
 
 
 class BoardNodes:
     """The list of nodes that the page receives. `run` keeps it up to date until cancelled."""
 
     def __init__(self, settings: BoardSettings, ask: Callable[[], Awaitable[Learned]] | None = None) -> None:
-        given = [] if settings.inside else [origin_of(url) for url in settings.nodes]
-        self._urls: dict[int, str] = dict(enumerate(given))
-        self._ask = ask or ask_nodes(settings)
+        origins = [] if settings.inside else [origin_of(url) for url in settings.nodes]
+        self._urls: dict[int, str] = dict(enumerate(origins))
+        self._fetch_servers = ask or ask_nodes(settings)
         self.development = False
         self.learned = asyncio.Event()
         """Set once a node has answered."""
@@ -78,8 +78,8 @@ class BoardNodes:
 
     async def learn(self) -> None:
         """Fetch the list of servers once and update the URLs. Raises EdgoraError if no node answers."""
-        found = await self._ask()
-        for server in found.servers[:_MAX_SERVERS]:
+        reply = await self._fetch_servers()
+        for server in reply.servers[:_MAX_SERVERS]:
             if server.keys is not None:
                 try:
                     self._urls[server.id] = origin_of(server.keys.public_url)
@@ -87,7 +87,7 @@ class BoardNodes:
                     _log.warning(
                         "a server's public URL is left out", extra={"server": server.id, "detail": error.detail}
                     )
-        self.development = found.development
+        self.development = reply.development
         self.learned.set()
 
     async def run(self) -> None:

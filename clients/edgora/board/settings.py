@@ -19,16 +19,16 @@ def origin_of(url: str) -> str:
 
     Raises Refused if the URL contains anything else, because the result goes into a security header.
     """
-    found = _ORIGIN.fullmatch(url)
-    if found is None:
+    match = _ORIGIN.fullmatch(url)
+    if match is None:
         raise Refused(f"{url!r} is not a base URL of a node", field="node", fix="give it as http://127.0.0.1:8100")
-    return found[1]
+    return match[1]
 
 
 def board_origins(host: str, port: int) -> tuple[str, ...]:
     """Return the origins of a board served at this address. Nodes must allow them (node.settings, cors_origins)."""
-    names = ("127.0.0.1", "localhost") if host in {"127.0.0.1", "localhost", "0.0.0.0", "::"} else (host,)
-    return tuple(f"http://[{name}]:{port}" if ":" in name else f"http://{name}:{port}" for name in names)
+    hosts = ("127.0.0.1", "localhost") if host in {"127.0.0.1", "localhost", "0.0.0.0", "::"} else (host,)
+    return tuple(f"http://[{name}]:{port}" if ":" in name else f"http://{name}:{port}" for name in hosts)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
