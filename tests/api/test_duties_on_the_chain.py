@@ -17,6 +17,7 @@ from edgora.wire.ledger import Kind, Phase, Vote
 from edgora.wire.market import Advert
 from edgora.wire.members import Term
 from edgora.wire.pbft import Evidence, Offence, SignedVote
+from edgora.wire.settlement import lock_key
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -110,6 +111,17 @@ async def test_locks_are_refunded_to_their_ue(platform: Platform) -> None:
     await platform.until(lambda: len(list(platform.ledger.market.locks())) == 1)
     await platform.until(lambda: not list(platform.ledger.market.locks()))
     assert not platform.chain.dev.locks
+
+
+async def test_a_lock_is_refunded_even_if_the_first_validator_is_gone() -> None:
+    async with Platform() as platform:
+        ue, offer = await platform.funded_ue(), b"\7" * 32
+        platform.chain.put(platform.chain.dev.open(ue.key.address, offer, 10**15, platform.clock.now_ms() // 1000 + 20))
+        await platform.until(lambda: len(list(platform.ledger.market.locks())) == 1)
+        first = int.from_bytes(lock_key(ue.key.address, offer)[:8], "big") % 4
+        await platform.nodes[first].stop()
+        platform.ledger.handlers.pop(first, None)
+        await platform.until(lambda: not platform.chain.dev.locks)
 
 
 async def test_a_chain_that_is_away_is_waited_for() -> None:

@@ -53,6 +53,8 @@ class Settle:
         self.gas_used = Latest[int, int](BATCHES)
         """The gas used by each recent settlement that this node sent, by batch id."""
         self._turns = Turns(member, STEP_MS)
+        self._refund_turns = Turns(member, STEP_MS)
+        """Separate from the turns for batches, which restart whenever no batch waits."""
         self._last_paid = 0
         """The id of the last batch that we know the contract has paid.
 
@@ -162,11 +164,12 @@ class Settle:
             return
         member, now = self._member, self._member.clock.now_ms()
         chain_s = max(latest.time_s, now // 1000 - 1)
-        for lock in refundable_locks(member.market, chain_s):
-            key = bytes(lock_key(lock.ue, lock.offer))
+        locks = {bytes(lock_key(lock.ue, lock.offer)): lock for lock in refundable_locks(member.market, chain_s)}
+        self._refund_turns.keep_only(locks)
+        for key, lock in locks.items():
             first = int.from_bytes(key[:8], "big") % member.market.core.validators
             if (
-                self._turns.is_our_turn(key, first, self._chain.block_ms)
+                self._refund_turns.is_our_turn(key, first, self._chain.block_ms)
                 and now - self._sent_ms.get(key, 0) >= RESEND_MS
             ):
                 self._sent_ms[key] = now

@@ -1,6 +1,6 @@
 """Staggers jobs that any validator may do. Usually only one validator does a job, and a dead one only delays it."""
 
-from collections.abc import Hashable
+from collections.abc import Container, Hashable
 
 from edgora.node.member import Member
 
@@ -40,6 +40,10 @@ class Turns:
         Call this after doing the job, because the ledger may not show the effect yet.
         """
         self._since[job] = self._member.clock.now_ms() + self._member.market.core.validators * self._step_ms
+
+    def keep_only(self, jobs: Container[Hashable]) -> None:
+        """Forget all other jobs."""
+        self._since = {job: since_ms for job, since_ms in self._since.items() if job in jobs}
 
     def clear(self) -> None:
         """Forget all jobs, so that their turns start again from the beginning."""
