@@ -23,6 +23,10 @@ __all__ = ["compile_bounded"]
 
 _EXIT_INVALID = 3
 """The child's exit code for an invalid module."""
+_EXIT_NO_MEMORY = 4
+"""The child's exit code when Python or wasmtime reports that an allocation failed."""
+_AT_MEMORY_LIMIT = (_EXIT_NO_MEMORY, -signal.SIGABRT, -signal.SIGSEGV)
+"""How the child ends at its memory limit. Rust aborts when an allocation fails, and a stack that cannot grow faults."""
 _TIMEOUT_S = 120.0
 """The wall time limit of a child process. It applies when the machine is too busy to give the child its CPU time."""
 _CHILD_LIMIT = threading.BoundedSemaphore(2)
@@ -50,7 +54,9 @@ def compile_bounded(wasm: bytes, cpu_ms: Millis = COMPILE_MS, memory: int = COMP
         raise Unavailable("the module could not be compiled: this machine has too little free memory")
     if child.returncode == -signal.SIGXCPU:
         raise BadModule(f"the module does not compile within {cpu_ms} ms")
-    raise BadModule(f"the module does not compile within {memory // 2**20} MiB")
+    if child.returncode in _AT_MEMORY_LIMIT:
+        raise BadModule(f"the module does not compile within {memory // 2**20} MiB")
+    raise Unavailable(f"the module could not be compiled: the compiler process ended with status {child.returncode}")
 
 
 def _child_main() -> int:
@@ -72,9 +78,15 @@ def _child_main() -> int:
     except BadModule as error:
         sys.stderr.write(error.detail)
         return _EXIT_INVALID
-    sys.stdout.buffer.write(compile_module(wasm))  # the module is valid, so a failure here means the memory limit
+    try:
+        sys.stdout.buffer.write(compile_module(wasm))
+    except BadModule:  # the module is valid, so a failure here means the memory limit
+        return _EXIT_NO_MEMORY
     return 0
 
 
 if __name__ == "__main__":
-    sys.exit(_child_main())
+    try:
+        sys.exit(_child_main())
+    except MemoryError:
+        sys.exit(_EXIT_NO_MEMORY)

@@ -301,3 +301,20 @@ def test_a_compiler_that_the_system_kills_makes_no_bad_module(tmp_path, monkeypa
     monkeypatch.setattr(sys, "executable", str(killed))
     with pytest.raises(Unavailable, match="too little free memory"):
         compile_bounded(assemble(WAT))
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="no signals there")
+@pytest.mark.parametrize("end", ["exit 1", "kill -TERM $$"])
+def test_a_fault_of_this_machine_makes_no_bad_module(end, tmp_path, monkeypatch):
+    broken = tmp_path / "python"
+    broken.write_text(f"#!/bin/sh\ncat >/dev/null\n{end}\n")
+    broken.chmod(0o700)
+    monkeypatch.setattr(sys, "executable", str(broken))
+    with pytest.raises(Unavailable, match="compiler process ended"):
+        compile_bounded(assemble(WAT))
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="no address space limit there")
+def test_a_module_that_does_not_even_fit_into_the_memory_is_refused():
+    with pytest.raises(BadModule, match="within 1 MiB"):
+        compile_bounded(bytes(2**22), memory=2**20)
