@@ -293,6 +293,10 @@ async def test_a_child_answers_and_its_prints_do_no_harm(workplace: Path) -> Non
             answer = await engine.solve(a_round(number), 30_000)
             assert answer.round == number
             assert engine.busy_ms() is None
+        engine.policy = "mine:Missing"  # the child answers with an error, and lives on
+        with pytest.raises(Refused):
+            await engine.solve(a_round(3), 30_000)
+        assert engine.busy_ms() is None
 
 
 async def test_a_child_grants_hash_power_or_nothing(bus: MemoryBus, workplace: Path) -> None:

@@ -166,6 +166,9 @@ class ProcessEngine:
             self.lost += 1
             self._restart_task = asyncio.create_task(self._restart(child))
             return None
+        except EdgoraError:  # the child has answered, so it is free
+            self._busy_since = None
+            raise
         self._busy_since = None
         return outcome
 
