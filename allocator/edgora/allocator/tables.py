@@ -77,7 +77,10 @@ def read_table(text: str, kind: type[Any], what: str) -> dict[str, Any]:
         values = [_parse_cell(cell, separator, f"{what}, line {line}: {heading}", heading) for line, cell in column]
         if matrix_column is not None:
             matrix = document.setdefault(name, [[] for _ in values])
-            for row, value in zip(matrix, values, strict=False):
+            if len(values) != len(matrix):
+                detail = f"{where}: {heading} has {len(values)} values, the first column of {name} has {len(matrix)}"
+                raise Refused(detail, field=heading, fix="give all its columns the same length")
+            for row, value in zip(matrix, values, strict=True):
                 row.append(value)
         elif param:
             document[name][param] = values[0]

@@ -9,7 +9,7 @@ from pyarrow import csv, parquet
 from typer.testing import CliRunner
 
 from edgora.allocator import papers, registry
-from edgora.allocator.tables import write_table
+from edgora.allocator.tables import read_table, write_table
 from edgora.cli import app
 from edgora.wire.errors import Refused
 
@@ -80,6 +80,14 @@ def test_a_mistake_names_line_column_and_fix(text: str, detail: str, fix: str) -
         registry.problem("mta").load_instance(text.encode())
     assert detail in refused.value.detail
     assert fix in (refused.value.fix or "")
+
+
+def test_a_longer_column_of_a_matrix_is_not_cut_off() -> None:
+    class Grid(msgspec.Struct):
+        gain: list[list[int]]
+
+    with pytest.raises(Refused, match=r"line 1: gain\[1\] has 2 values"):
+        read_table("gain[0],gain[1]\n1,2\n,3\n", Grid, "grid")
 
 
 def test_the_command_line_draws_and_solves_tables(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
