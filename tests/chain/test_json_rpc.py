@@ -72,6 +72,7 @@ REPLIES = {
         RuleRefused,
     ),
     "a proxy without its node": (READ, (502, "<html>Bad Gateway</html>"), Unavailable),
+    "neither result nor error": (READ, (200, {"jsonrpc": "2.0", "id": 1, "error": None}), Unavailable),
 }
 
 

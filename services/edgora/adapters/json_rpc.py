@@ -159,7 +159,7 @@ class JsonRpc:
             body = reply.json()
         except ValueError:
             body = None
-        if not isinstance(body, Mapping) or not body.keys() & {"result", "error"}:
+        if not isinstance(body, Mapping) or ("result" not in body and body.get("error") is None):
             if reply.status_code in {413, 429}:
                 raise rpc_exception(method, {"message": reply.reason_phrase}, reply.status_code)
             raise Unavailable(
