@@ -9,6 +9,7 @@ import contextlib
 import os
 import ssl
 import tempfile
+from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 
@@ -70,7 +71,8 @@ class TlsCarrier:
         self._client_context = link_context(key, peer_keys, server=False)
         self._endpoints = dict(enumerate(endpoints))
         self._bind = bind
-        self._dial_count = 0
+        self._dial_counts = Counter[int]()
+        """How often each peer was dialled. The count selects the next of the peer's addresses."""
         self._server: asyncio.Server | None = None
         self._streams: set[_TlsStream] = set()
 
@@ -108,9 +110,10 @@ class TlsCarrier:
 
     async def dial(self, peer: int) -> Stream:
         endpoint = self._endpoints[peer]
-        self._dial_count += 1
+        turn = self._dial_counts[peer]
+        self._dial_counts[peer] += 1
         reader, writer = await asyncio.open_connection(
-            sock=await connect(endpoint.host, endpoint.port, self._dial_count),
+            sock=await connect(endpoint.host, endpoint.port, turn),
             ssl=self._client_context,
             server_hostname="",
             ssl_handshake_timeout=_HANDSHAKE_TIMEOUT_S,

@@ -1,6 +1,7 @@
 """One conformance suite for every transport: memory and TLS 1.3 on loopback (ledger.md 16, 17)."""
 
 import asyncio
+import socket
 from collections.abc import AsyncIterator, Awaitable, Callable
 
 import pytest
@@ -285,6 +286,28 @@ async def dial_only(world: World, index: int, nonce: int) -> tuple[Links, Ear]:
     world.started.append(links)
     await links.start(ear, nonce)
     return links, ear
+
+
+async def test_each_peer_is_dialled_at_all_of_its_addresses(monkeypatch: pytest.MonkeyPatch) -> None:
+    me = Consortium(3).identity(0)
+    keys = [v.link_key for v in me.genesis.validators]
+    endpoints = [LinkEndpoint(f"node{i}.test", 1) for i in range(3)]
+    tried: list[tuple[str, int]] = []
+
+    async def two_addresses(host: str, port: int, **_: object) -> list[tuple[object, ...]]:
+        return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (host, number)) for number in (1, 2)]
+
+    async def refuse(_: socket.socket, address: tuple[str, int]) -> None:
+        tried.append(address)
+        raise ConnectionRefusedError
+
+    monkeypatch.setattr(asyncio.get_running_loop(), "getaddrinfo", two_addresses)
+    monkeypatch.setattr(asyncio.get_running_loop(), "sock_connect", refuse)
+    carrier = TlsCarrier(me.link_key, 0, keys, endpoints, endpoints[0])
+    for peer in (1, 2, 1, 2):
+        with pytest.raises(ConnectionError):
+            await carrier.dial(peer)
+    assert len(set(tried)) == 4
 
 
 @pytest.mark.parametrize("fault", ["genesis", "epoch", "statement", "stranger"])
