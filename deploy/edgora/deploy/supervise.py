@@ -259,7 +259,12 @@ async def run_children(children: Sequence[Child]) -> int:
 
 def describe_exit(status: int) -> str:
     """Describe an exit status in words."""
-    return f"was ended by {signal.Signals(-status).name}" if status < 0 else f"ended with status {status}"
+    if status >= 0:
+        return f"ended with status {status}"
+    try:
+        return f"was ended by {signal.Signals(-status).name}"
+    except ValueError:  # most real-time signals have no name
+        return f"was ended by signal {-status}"
 
 
 async def keep_running(name: str, run: Callable[[], Awaitable[tuple[str, int]]], notify: Callable[[str], None]) -> int:

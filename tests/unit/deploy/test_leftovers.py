@@ -75,3 +75,10 @@ async def test_what_ends_is_started_again_until_it_does_not_stay_up(monkeypatch:
     assert told[0] == "node1.api was ended by SIGKILL; starting node 1 again"
     assert told[-1] == "node1.api ended with status 3, 6 times in a row; giving up"
     assert len(told) == 6
+
+
+async def test_a_signal_without_a_name_is_told_by_its_number(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(supervise, "PAUSE_S", 0)
+    told: list[str] = []
+    await keep_running("node 1", ends(*[-40] * 6), told.append)
+    assert told[0] == "node1.api was ended by signal 40; starting node 1 again"
