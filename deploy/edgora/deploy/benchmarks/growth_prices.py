@@ -11,7 +11,6 @@ The prices are found in two steps:
 """
 
 import asyncio
-import os
 import tempfile
 import time
 from collections.abc import Callable, Sequence
@@ -21,6 +20,7 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import asdict, replace
 
+from edgora.adapters.durable import sync
 from edgora.adapters.links import Identity, Links
 from edgora.adapters.loopback import free_port
 from edgora.adapters.memory_links import MemoryNetwork
@@ -48,7 +48,7 @@ _MESSAGE_BYTES = 220
 _TASKS = 150
 """How many tasks are opened to time transactions. The first quarter is warm-up."""
 _SYNCS = 20
-"""How many fdatasync calls are timed."""
+"""How many disk syncs are timed."""
 _MAX_IN_FLIGHT = 2
 """The most timed messages in flight at once. It is small because real votes arrive a few at a time."""
 _WARM_UP_MS = 300
@@ -102,14 +102,14 @@ def measure_prices() -> Measured:
 
 
 def sync_ms() -> int:
-    """Return the median latency of fdatasync after a small write, in milliseconds and at least 1."""
+    """Return the median latency of a disk sync after a small write, in milliseconds and at least 1."""
     times_ms = []
     with tempfile.TemporaryFile() as file:
         for _ in range(_SYNCS):
             file.write(bytes(512))
             file.flush()
             began = time.monotonic()
-            os.fdatasync(file.fileno())
+            sync(file.fileno(), only_data=True)
             times_ms.append(1000 * (time.monotonic() - began))
     return max(1, round(sorted(times_ms)[_SYNCS // 2]))
 
