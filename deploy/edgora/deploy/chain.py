@@ -184,7 +184,11 @@ async def open_chain(kind: str, setup: Setup, port: int = 0) -> RunningChain:
             cleanup.callback(anvil.stop)
             url = anvil.url
         remote = RpcChain(url, market)
-        await fund(remote, accounts(setup.genesis))
+        try:
+            await fund(remote, accounts(setup.genesis))
+            deployment = await deploy(remote, setup.deployer, setup.genesis)
+        except BaseException:
+            await remote.close()
+            raise
         gas = GasMeter(remote)
-        deployment = await deploy(remote, setup.deployer, setup.genesis)
         return RunningChain(cast("Chain", gas), gas, kind, url, deployment, cleanup.pop_all().close)

@@ -1,12 +1,15 @@
 """Ether for gas: a development chain gives it, on another one somebody has to send it."""
 
+from collections import defaultdict
 from typing import Any
 
 import pytest
 
 from chain.provider import Reply, error, provider, result
 from edgora.adapters.rpc_chain import RpcChain
-from edgora.deploy.chain import fund
+from edgora.deploy.chain import fund, open_chain
+from edgora.deploy.run_folder import Endpoint, draw_setup
+from edgora.deploy.scenario import load
 from edgora.wire.errors import Refused
 
 RICH, POOR, EMPTY = (bytes([number]) * 20 for number in (1, 2, 3))
@@ -42,3 +45,18 @@ async def test_another_chain_names_the_accounts_that_have_nothing() -> None:
         with pytest.raises(Refused, match=f"no ether for gas: 0x{EMPTY.hex()}$"):
             await fund(chain, [(address, 50) for address in COINS])
         await chain.close()
+
+
+async def test_a_chain_that_cannot_be_funded_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
+    closed, close = [], RpcChain.close
+
+    async def noted(chain: RpcChain) -> None:
+        closed.append(chain)
+        await close(chain)
+
+    monkeypatch.setattr(RpcChain, "close", noted)
+    async with provider(answers(defaultdict(int), development=False)) as url:
+        setup = draw_setup(load(None, [f"chain.rpc_url={url}"]), [Endpoint(url, url)] * 4, 1)
+        with pytest.raises(Refused, match="no ether for gas"):
+            await open_chain("rpc", setup)
+    assert len(closed) == 1
