@@ -19,6 +19,7 @@ from edgora.wire.errors import Unavailable
 
 __all__ = ["DriveResult", "Expected", "drive", "post"]
 
+_STATUS_OK = b"HTTP/1.1 200"
 _CONTENT_LENGTH = re.compile(rb"\r\ncontent-length: *(\d+)", re.IGNORECASE)
 _RETRY_S = 0.05
 """The delay before a retry."""
@@ -220,7 +221,7 @@ class _Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         self._received += data
-        if not self._received.startswith(b"HTTP/1.1 200"):
+        if not _STATUS_OK.startswith(self._received[: len(_STATUS_OK)]):  # the status may be incomplete so far
             self._retry()
             return
         body_start = self._received.find(b"\r\n\r\n") + 4
