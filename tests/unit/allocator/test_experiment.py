@@ -234,6 +234,7 @@ def test_learners_are_trained_with_each_seed_and_play_unseen_layouts(tmp_path: P
         (("mta", "--seeds", "1", "--set", "solver=greedy", "--sweep", "m=0,x"), "m", ""),
         (("mta", "--seeds", "1", "--set", "solver=greedy", "--sweep", "m="), "m", "--sweep m=1,2,3"),
         (("mta", "--seeds", "1", "--set", "solver=greedy", "--sweep", "m=1,2,1"), "m", "once"),
+        (("mta", "--seeds", "1", "--set", "solver=greedy", "--sweep", "m=null,null"), "m", "once"),
         (("mta", "--seeds", "1", "--set", "solver=greedy", "--sweep", "solver=greedy"), "solver", "--set solver"),
         (("mta", "--seeds", "1", "--set", "solver=greedy", "--set", "time_limit_s=0"), "time_limit_s", "above 0"),
         (("mta", "--seeds", "1", "--set", "solver=greedy", "--set", "seed=1"), "seed", "--seeds"),

@@ -66,9 +66,9 @@ class Plan:
                 raise Refused(f"{name} is both set and swept", field=name, fix=f"leave out --set {name}")
             if not values:
                 raise Refused(f"--sweep {name} has no value", field=name, fix=f"--sweep {name}=1,2,3")
-            duplicate = next((value for index, value in enumerate(values) if value in values[:index]), None)
-            if duplicate is not None:
-                raise Refused(f"--sweep {name} has {duplicate!r} twice", field=name, fix="name each value once")
+            for index, value in enumerate(values):
+                if value in values[:index]:
+                    raise Refused(f"--sweep {name} has {value!r} twice", field=name, fix="name each value once")
         if "seed" in {*self.fixed, *self.swept}:
             raise Refused("seed is not a setting here", field="seed", fix="--seeds A..B")
         if len(self) > MAX_PIECES:
