@@ -294,6 +294,7 @@ async def test_modules(platform: Platform) -> None:
     assert (await client.head(f"/v1/modules/{ZERO}")).status_code == 404
     assert (await client.put(f"/v1/modules/{name}", content=WASM)).status_code == 200
     refused(await client.get(f"/v1/modules/{ZERO}"), 404, "not_found", "digest")
+    refused(await client.get(f"/v1/modules/{ZERO}", headers={"If-None-Match": f'"{ZERO}"'}), 404, "not_found", "digest")
     refused(await client.put(f"/v1/modules/{name}", content=WASM + b"\0"), 400, "bad_request", "digest")
     rubbish = b"\0asm rubbish"
     answer = await client.put(f"/v1/modules/0x{keccak(rubbish).hex()}", content=rubbish)

@@ -96,9 +96,10 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
     @routes.get("/modules/{digest}", responses=_WASM_RESPONSES | errors(404), response_class=Response)
     async def get_module(digest: Hash, request: Request) -> Response:
         """Download a module. Modules never change, so a request with the digest in If-None-Match gets a 304."""
-        if digest in request.headers.get("if-none-match", ""):
+        key = views.unhex(digest, "digest")
+        if digest in request.headers.get("if-none-match", "") and bulk.has(Room.MODULES, key):
             return Response(status_code=304, headers={"ETag": f'"{digest}"'})
-        wasm = await bulk.get(Room.MODULES, views.unhex(digest, "digest"))
+        wasm = await bulk.get(Room.MODULES, key)
         if wasm is None:
             raise _no_module(digest)
         return Response(wasm, media_type=WASM, headers={"ETag": f'"{digest}"'})
