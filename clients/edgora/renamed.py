@@ -123,21 +123,21 @@ RENAMED = {
 """Maps each module name of an earlier release to its current name."""
 
 
-def _follow(name: str, aliases: Mapping[str, str]) -> str | None:
-    place = name
-    while place:
-        if place in aliases:
-            return aliases[place] + name[len(place) :]
-        place = place.rpartition(".")[0]
+def _resolve(name: str, aliases: Mapping[str, str]) -> str | None:
+    prefix = name
+    while prefix:
+        if prefix in aliases:
+            return aliases[prefix] + name[len(prefix) :]
+        prefix = prefix.rpartition(".")[0]
     return None
 
 
-def _in_present_package(name: str) -> str:
+def _in_current_package(name: str) -> str:
     package, _, module = name.rpartition(".")
-    return f"{_follow(package, RENAMED) or package}.{module}"
+    return f"{_resolve(package, RENAMED) or package}.{module}"
 
 
-_ALIASES = RENAMED | {_in_present_package(old): new for old, new in RENAMED.items()}
+_ALIASES = RENAMED | {_in_current_package(old): new for old, new in RENAMED.items()}
 """`RENAMED`, plus each old module name under the current name of its package.
 
 The extra entries serve `from edgora.lab import gas`: Python reads the package's `__name__` and then imports
@@ -147,10 +147,10 @@ The extra entries serve `from edgora.lab import gas`: Python reads the package's
 
 def today(name: str) -> str | None:
     """Return the current name of a module from an earlier release, or None if it never moved."""
-    return _follow(name, _ALIASES)
+    return _resolve(name, _ALIASES)
 
 
-class _Alias(importlib.abc.InspectLoader):
+class _AliasLoader(importlib.abc.InspectLoader):
     """Loads a module under its old name. Both names refer to one module object, so classes and state exist once."""
 
     def __init__(self, target: str) -> None:
@@ -162,27 +162,27 @@ class _Alias(importlib.abc.InspectLoader):
         Otherwise Python would import such a submodule again under its old name and assign it to the package attribute
         of the same name. That could overwrite a function, such as `table2` from the module `table2`.
         """
-        old = module.__name__
-        sys.modules[old] = importlib.import_module(self._target)
-        for name, loaded in list(sys.modules.items()):
-            alias = old + name.removeprefix(self._target)
+        old_name = module.__name__
+        sys.modules[old_name] = importlib.import_module(self._target)
+        for name, submodule in list(sys.modules.items()):
+            alias = old_name + name.removeprefix(self._target)
             if name.startswith(self._target + ".") and today(alias) == name:
-                sys.modules.setdefault(alias, loaded)
+                sys.modules.setdefault(alias, submodule)
 
     def get_code(self, fullname: str) -> CodeType | None:  # noqa: ARG002 - `python -m` asks for it
-        found = importlib.util.find_spec(self._target)
-        loader = found.loader if found else None
+        spec = importlib.util.find_spec(self._target)
+        loader = spec.loader if spec else None
         return loader.get_code(self._target) if isinstance(loader, importlib.abc.InspectLoader) else None
 
     def get_source(self, fullname: str) -> str | None:  # noqa: ARG002
         return None
 
     def is_package(self, fullname: str) -> bool:  # noqa: ARG002
-        found = importlib.util.find_spec(self._target)
-        return found is not None and found.submodule_search_locations is not None
+        spec = importlib.util.find_spec(self._target)
+        return spec is not None and spec.submodule_search_locations is not None
 
 
-class _Finder(importlib.abc.MetaPathFinder):
+class _AliasFinder(importlib.abc.MetaPathFinder):
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
@@ -192,7 +192,7 @@ class _Finder(importlib.abc.MetaPathFinder):
         name = today(fullname)
         if name is None or importlib.util.find_spec(name) is None:
             return None
-        return importlib.util.spec_from_loader(fullname, _Alias(name))
+        return importlib.util.spec_from_loader(fullname, _AliasLoader(name))
 
 
 def install() -> None:
@@ -201,5 +201,5 @@ def install() -> None:
     The finder goes first in `sys.meta_path`, because the standard finder would load the submodules of an aliased
     package a second time.
     """
-    if not any(isinstance(finder, _Finder) for finder in sys.meta_path):
-        sys.meta_path.insert(0, _Finder())
+    if not any(isinstance(finder, _AliasFinder) for finder in sys.meta_path):
+        sys.meta_path.insert(0, _AliasFinder())

@@ -26,7 +26,7 @@ T = TypeVar("T")
 _EVENT_TIMEOUT = httpx2.Timeout(10.0, read=60.0)
 
 
-def _method(
+def _client_method(
     steps: Callable[Concatenate[Session, P], Flow[T]],
 ) -> Callable[Concatenate["AsyncClient", P], Coroutine[Any, Any, T]]:
     async def perform(self: "AsyncClient", /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -39,23 +39,23 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
     __doc__ = Shell.__doc__
     _http_class, _turn_class = httpx2.AsyncClient, asyncio.Lock
 
-    connect = _method(session.connect)
-    quote = _method(orders.quote)
-    submit = _method(flow.submit)
-    deliver = _method(flow.deliver)
-    finish = _method(flow.finish)
-    cancel = _method(flow.cancel)
-    fund = _method(flow.fund)
-    attested = _method(funding.attested)
-    leave = _method(exits.leave)
-    withdraw = _method(exits.withdraw)
-    resume = _method(flow.resume)
-    account = _method(session.account)
-    servers = _method(session.servers)
-    most_fuel = _method(orders.most_fuel)
-    task = _method(session.task)
-    why = _method(session.why)
-    get = _method(session.get)
+    connect = _client_method(session.connect)
+    quote = _client_method(orders.quote)
+    submit = _client_method(flow.submit)
+    deliver = _client_method(flow.deliver)
+    finish = _client_method(flow.finish)
+    cancel = _client_method(flow.cancel)
+    fund = _client_method(flow.fund)
+    attested = _client_method(funding.attested)
+    leave = _client_method(exits.leave)
+    withdraw = _client_method(exits.withdraw)
+    resume = _client_method(flow.resume)
+    account = _client_method(session.account)
+    servers = _client_method(session.servers)
+    most_fuel = _client_method(orders.most_fuel)
+    task = _client_method(session.task)
+    why = _client_method(session.why)
+    get = _client_method(session.get)
 
     async def compute(self, order: Order, patience_ms: int = 600_000) -> Delivery:
         """Submit an order and return its verified result. This is `submit` followed by `deliver`.
@@ -85,8 +85,8 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
 
     async def _run(self, steps: Flow[T]) -> T:
         answer: Any = None
-        events: _Events | None = None
-        signs = False
+        events: _EventStream | None = None
+        holds_turn = False
         try:
             while True:
                 try:
@@ -104,41 +104,41 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
                         if events is not None and events.url != url:
                             await events.close()
                             events = None
-                        events = events or _Events(self._http, url, after)
+                        events = events or _EventStream(self._http, url, after)
                         answer = await events.next(wait_ms)
                         if isinstance(answer, Unreachable):
                             events = None
                     case Pause(ms):
                         await asyncio.sleep(ms / 1000)
                     case Turn():
-                        signs = await self._turn.acquire()
+                        holds_turn = await self._turn.acquire()
                     case OpenLock():
                         await self._open_lock(step)
                     case _:
                         answer = self._answer(step)
         finally:
             steps.close()
-            if signs:
+            if holds_turn:
                 self._turn.release()
             if events is not None:
                 await events.close()
 
     async def _race(self, race: Race) -> Mapping[int, Reply | Unreachable | None]:
-        running, sent = Running(race, now_ms()), dict[asyncio.Task[Reply | Unreachable], int]()
+        schedule, in_flight = Running(race, now_ms()), dict[asyncio.Task[Reply | Unreachable], int]()
         try:
-            while not running.over():
-                sent |= {asyncio.create_task(self._send(race.requests[i])): i for i in running.begin(now_ms())}
-                if running.over():
+            while not schedule.over():
+                in_flight |= {asyncio.create_task(self._send(race.requests[i])): i for i in schedule.begin(now_ms())}
+                if schedule.over():
                     break
-                wait_s = running.wait_ms(now_ms()) / 1000
-                done, _ = await asyncio.wait(sent, timeout=wait_s, return_when=asyncio.FIRST_COMPLETED)
+                wait_s = schedule.wait_ms(now_ms()) / 1000
+                done, _ = await asyncio.wait(in_flight, timeout=wait_s, return_when=asyncio.FIRST_COMPLETED)
                 for task in done:
-                    running.answered(sent.pop(task), task.result())
+                    schedule.answered(in_flight.pop(task), task.result())
         finally:
-            for task in sent:
+            for task in in_flight:
                 task.cancel()
-            await asyncio.gather(*sent, return_exceptions=True)
-        return running.answers()
+            await asyncio.gather(*in_flight, return_exceptions=True)
+        return schedule.answers()
 
     async def _send(self, step: Http) -> Reply | Unreachable:
         if self._owns_http and self._connections.serves(step):
@@ -149,7 +149,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
             return Unreachable(f"{type(error).__name__}: {error}")
 
 
-class _Events:
+class _EventStream:
     """A node's event stream. A background task reads it into a queue, so a timeout in `next` loses no event."""
 
     def __init__(self, http: httpx2.AsyncClient, url: str, after: int) -> None:
@@ -175,9 +175,9 @@ class _Events:
                 if source.response.status_code != 200:
                     reason = f"HTTP {source.response.status_code}"
                 else:
-                    async for sent in source:
-                        if sent.data:
-                            await self._queue.put(msgspec.json.decode(sent.data, type=rest.Event))
+                    async for message in source:
+                        if message.data:
+                            await self._queue.put(msgspec.json.decode(message.data, type=rest.Event))
         except (httpx2.HTTPError, httpx2.StreamError, msgspec.DecodeError, UnicodeDecodeError) as error:
             reason = f"{type(error).__name__}: {error}"
         await self._queue.put(Unreachable(reason))

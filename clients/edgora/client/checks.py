@@ -21,16 +21,16 @@ from edgora.wire.kernels import Value, load, names
 
 __all__ = ["verify_output"]
 
-_WORK: Final = 2_000_000
+_STEP_BUDGET: Final = 2_000_000
 """The budget of elementary steps for one check, about one second."""
 
-_HEADER: Final = 12
+_HEADER_OCTETS: Final = 12
 """The bytes before a picture's samples."""
 
-_MASK: Final = 2**64 - 1
-_FACTOR = 6_364_136_223_846_793_005
+_U64_MASK: Final = 2**64 - 1
+_LCG_MULTIPLIER = 6_364_136_223_846_793_005
 """The multiplier of the linear congruential generator in spin and cachemiss."""
-_SUMMAND = 1_442_695_040_888_963_407
+_LCG_INCREMENT = 1_442_695_040_888_963_407
 """The increment of that generator."""
 
 
@@ -48,13 +48,13 @@ def verify_output(kernel: str, plaintext: bytes, output: bytes) -> bool:
 _Values = Mapping[str, Value]
 
 
-def _int(values: _Values, name: str) -> int:
+def _int_arg(values: _Values, name: str) -> int:
     value = values[name]
     assert isinstance(value, int)
     return value
 
 
-def _octets(values: _Values, name: str) -> bytes:
+def _bytes_arg(values: _Values, name: str) -> bytes:
     value = values[name]
     assert isinstance(value, bytes)
     return value
@@ -63,28 +63,28 @@ def _octets(values: _Values, name: str) -> bytes:
 # ---- pictures --------------------------------------------------------------------------------------------------------
 
 
-def _places(output: bytes, count: int, most: int) -> Sequence[int]:
-    """Return all indices below `count`, or `most` random ones if there are more. The output's hash is the seed."""
-    return range(count) if count <= most else _draw(output).choices(range(count), k=most)
+def _sample_indices(output: bytes, count: int, limit: int) -> Sequence[int]:
+    """Return all indices below `count`, or `limit` random ones if there are more. The output's hash is the seed."""
+    return range(count) if count <= limit else _rng_for(output).choices(range(count), k=limit)
 
 
-def _draw(output: bytes) -> random.Random:
+def _rng_for(output: bytes) -> random.Random:
     return random.Random(keccak(output))  # noqa: S311 - a forger cannot choose the output's hash
 
 
-def _right_rows(output: bytes, octets: int, row: Callable[[int], bytes], steps: int) -> bool:
+def _rows_match(output: bytes, row_octets: int, expected_row: Callable[[int], bytes], row_steps: int) -> bool:
     """Compare a picture with the expected rows: all rows if the budget allows, else a random sample.
 
-    `row(y)` computes the expected row y, which has `octets` bytes and takes `steps` steps.
+    `row(y)` computes the expected row y, which has `row_octets` bytes and takes `row_steps` steps.
     """
-    pixels = output[_HEADER:]
-    rows = _places(output, len(pixels) // octets, max(1, _WORK // steps))
-    return all(pixels[y * octets : (y + 1) * octets] == row(y) for y in rows)
+    pixels = output[_HEADER_OCTETS:]
+    rows = _sample_indices(output, len(pixels) // row_octets, max(1, _STEP_BUDGET // row_steps))
+    return all(pixels[y * row_octets : (y + 1) * row_octets] == expected_row(y) for y in rows)
 
 
-def _sobel(values: _Values, data: bytes, output: bytes) -> bool:
-    w, h, channels = (_int(values, name) for name in ("width", "height", "channels"))
-    if output[:_HEADER] != struct.pack("<III", w, h, 1) or len(output) != _HEADER + w * h:
+def _check_sobel(values: _Values, data: bytes, output: bytes) -> bool:
+    w, h, channels = (_int_arg(values, name) for name in ("width", "height", "channels"))
+    if output[:_HEADER_OCTETS] != struct.pack("<III", w, h, 1) or len(output) != _HEADER_OCTETS + w * h:
         return False
 
     @lru_cache(maxsize=3)
@@ -96,26 +96,26 @@ def _sobel(values: _Values, data: bytes, output: bytes) -> bool:
         return [line[0], *line, line[-1]]
 
     def gradients(y: int) -> bytes:
-        above, here, below = luma(max(y - 1, 0)), luma(y), luma(min(y + 1, h - 1))
-        smooth = [a + 2 * b + c for a, b, c in zip(above, here, below, strict=True)]
-        step = [c - a for a, c in zip(above, below, strict=True)]
-        around = zip(smooth, smooth[2:], step, step[1:], step[2:], strict=False)
-        return bytes([min(255, math.isqrt((q - p) ** 2 + (a + 2 * b + c) ** 2)) for p, q, a, b, c in around])
+        above, middle, below = luma(max(y - 1, 0)), luma(y), luma(min(y + 1, h - 1))
+        smooth = [a + 2 * b + c for a, b, c in zip(above, middle, below, strict=True)]
+        vertical = [c - a for a, c in zip(above, below, strict=True)]
+        windows = zip(smooth, smooth[2:], vertical, vertical[1:], vertical[2:], strict=False)
+        return bytes([min(255, math.isqrt((q - p) ** 2 + (a + 2 * b + c) ** 2)) for p, q, a, b, c in windows])
 
-    return _right_rows(output, w, gradients, w)
+    return _rows_match(output, w, gradients, w)
 
 
-def _blur(values: _Values, data: bytes, output: bytes) -> bool:
-    w, h, channels, r = (_int(values, name) for name in ("width", "height", "channels", "radius"))
-    if output[:_HEADER] != struct.pack("<III", w, h, channels) or len(output) != _HEADER + len(data):
+def _check_blur(values: _Values, data: bytes, output: bytes) -> bool:
+    w, h, channels, r = (_int_arg(values, name) for name in ("width", "height", "channels", "radius"))
+    if output[:_HEADER_OCTETS] != struct.pack("<III", w, h, channels) or len(output) != _HEADER_OCTETS + len(data):
         return False
-    octets, side = w * channels, 2 * r + 1
+    row_octets, side = w * channels, 2 * r + 1
     area = side**2
 
-    def means(y: int) -> bytes:
-        starts = [octets * min(max(y + dy, 0), h - 1) for dy in range(-r, r + 1)]
-        columns = [sum(column) for column in zip(*(data[at : at + octets] for at in starts), strict=True)]
-        row = bytearray(octets)
+    def blurred_row(y: int) -> bytes:
+        starts = [row_octets * min(max(y + dy, 0), h - 1) for dy in range(-r, r + 1)]
+        columns = [sum(column) for column in zip(*(data[start : start + row_octets] for start in starts), strict=True)]
+        row = bytearray(row_octets)
         for channel in range(channels):
             line = columns[channel::channels]
             sums = list(accumulate([line[0]] * r + line + [line[-1]] * r, initial=0))
@@ -124,14 +124,14 @@ def _blur(values: _Values, data: bytes, output: bytes) -> bool:
             )
         return bytes(row)
 
-    return _right_rows(output, octets, means, octets * (1 + r // 4))
+    return _rows_match(output, row_octets, blurred_row, row_octets * (1 + r // 4))
 
 
 # ---- numbers ---------------------------------------------------------------------------------------------------------
 
 
-def _matmul(values: _Values, data: bytes, output: bytes) -> bool:
-    m, k, n = (_int(values, name) for name in ("m", "k", "n"))
+def _check_matmul(values: _Values, data: bytes, output: bytes) -> bool:
+    m, k, n = (_int_arg(values, name) for name in ("m", "k", "n"))
     if output[:8] != struct.pack("<II", m, n) or len(output) != 8 + 8 * m * n:
         return False
     numbers = struct.unpack(f"<{k * (m + n)}d", data)
@@ -139,17 +139,17 @@ def _matmul(values: _Values, data: bytes, output: bytes) -> bool:
     b = [numbers[i : i + n] for i in range(m * k, len(numbers), n)]
     flat = struct.unpack(f"<{m * n}d", output[8:])
     c = [flat[i : i + n] for i in range(0, m * n, n)]
-    return _equal_product(a, b, c) if m * k * n <= _WORK else _projected(a, b, c, _draw(output))
+    return _is_exact_product(a, b, c) if m * k * n <= _STEP_BUDGET else _passes_freivalds(a, b, c, _rng_for(output))
 
 
 _Rows = list[tuple[float, ...]]
 
 
-def _equal_product(a: _Rows, b: _Rows, c: _Rows) -> bool:
+def _is_exact_product(a: _Rows, b: _Rows, c: _Rows) -> bool:
     """Check C = A B exactly. That works because this sum adds in the same order as the kernel."""
     columns = list(zip(*b, strict=True))
-    for row, got in zip(a, c, strict=True):
-        for column, value in zip(columns, got, strict=True):
+    for row, result_row in zip(a, c, strict=True):
+        for column, value in zip(columns, result_row, strict=True):
             total = 0.0
             for x, y in zip(row, column, strict=True):
                 total += x * y
@@ -158,92 +158,94 @@ def _equal_product(a: _Rows, b: _Rows, c: _Rows) -> bool:
     return True
 
 
-def _projected(a: _Rows, b: _Rows, c: _Rows, draw: random.Random) -> bool:
+def _passes_freivalds(a: _Rows, b: _Rows, c: _Rows, rng: random.Random) -> bool:
     """Apply Freivalds' check: A (B x) = C x within rounding, for a random vector x seeded by the output's hash.
 
     The error of a sum of k products is at most k * 2^-53 times the sum of their magnitudes. Four times that is allowed.
     """
-    x = [draw.uniform(1.0, 2.0) for _ in b[0]]
+    x = [rng.uniform(1.0, 2.0) for _ in b[0]]
 
     def times(rows: _Rows, vector: list[float]) -> list[float]:
         return [math.fsum(map(float.__mul__, row, vector)) for row in rows]
 
     bx = times(b, x)
-    sizes = times([tuple(map(abs, row)) for row in a], times([tuple(map(abs, row)) for row in b], x))
-    pairs = zip(times(a, bx), times(c, x), sizes, strict=True)
-    return all(abs(want - got) <= len(b) * 2.0**-51 * size for want, got, size in pairs)
+    magnitudes = times([tuple(map(abs, row)) for row in a], times([tuple(map(abs, row)) for row in b], x))
+    entries = zip(times(a, bx), times(c, x), magnitudes, strict=True)
+    return all(abs(expected - actual) <= len(b) * 2.0**-51 * magnitude for expected, actual, magnitude in entries)
 
 
-def _hashpuzzle(values: _Values, data: bytes, output: bytes) -> bool:
-    bits, start, most = (_int(values, name) for name in ("bits", "start", "max_tries"))
+def _check_hashpuzzle(values: _Values, data: bytes, output: bytes) -> bool:
+    bits, start, max_tries = (_int_arg(values, name) for name in ("bits", "start", "max_tries"))
     if len(output) != 52:
         return False
     found, tries, nonce, digest = struct.unpack("<IQQ32s", output)
-    if not 1 <= tries <= most or nonce != (start + tries - 1) & _MASK:
+    if not 1 <= tries <= max_tries or nonce != (start + tries - 1) & _U64_MASK:
         return False
-    head = hashlib.sha256(data)
+    header_hash = hashlib.sha256(data)
 
-    def solves(number: int) -> tuple[bool, bytes]:
-        attempt = head.copy()
+    def try_nonce(number: int) -> tuple[bool, bytes]:
+        attempt = header_hash.copy()
         attempt.update(number.to_bytes(8, "big"))
         octets = attempt.digest()
         return int.from_bytes(octets[:8], "big") < 1 << (64 - bits), octets
 
-    solved, octets = solves(nonce)
-    if found not in {0, 1} or octets != digest or solved != (found == 1) or (not solved and tries != most):
+    solved, octets = try_nonce(nonce)
+    if found not in {0, 1} or octets != digest or solved != (found == 1) or (not solved and tries != max_tries):
         return False
     # The result is wrong if an earlier nonce solves the puzzle. Check all earlier nonces, or a sample of them.
-    return not any(solves((start + i) & _MASK)[0] for i in _places(output, tries - 1, _WORK // 10))
+    return not any(
+        try_nonce((start + i) & _U64_MASK)[0] for i in _sample_indices(output, tries - 1, _STEP_BUDGET // 10)
+    )
 
 
-def _nftcheck(values: _Values, data: bytes, output: bytes) -> bool:
-    levels, index, count = (_int(values, name) for name in ("levels", "index", "count"))
+def _check_nftcheck(values: _Values, data: bytes, output: bytes) -> bool:
+    levels, index, count = (_int_arg(values, name) for name in ("levels", "index", "count"))
     path = [data[i : i + 32] for i in range(0, 32 * levels, 32)]
     metadata = keccak(data[32 * levels :])
-    leaf = merkle_leaf(_octets(values, "token") + _octets(values, "owner") + metadata)
-    node, fits = bytes(leaf), index < count
-    while fits and count > 1:
+    leaf = merkle_leaf(_bytes_arg(values, "token") + _bytes_arg(values, "owner") + metadata)
+    node, well_formed = bytes(leaf), index < count
+    while well_formed and count > 1:
         if index % 2 or index + 1 < count:
             if not path:
-                fits = False
+                well_formed = False
                 break
             sibling = path.pop(0)
             node = keccak(b"\x01" + (sibling + node if index % 2 else node + sibling))
         index, count = index // 2, (count + 1) // 2
-    valid = fits and not path and node == _octets(values, "root")
+    valid = well_formed and not path and node == _bytes_arg(values, "root")
     return output == bytes((valid,)) + metadata + leaf + node
 
 
 # ---- loads -----------------------------------------------------------------------------------------------------------
 
 
-def _bounded(name: str, steps: int) -> int:
-    if steps > 5 * _WORK:
-        raise Refused(f"{steps} {name} are too many to recompute here; the limit is {5 * _WORK}", field=name)
+def _require_bounded(name: str, steps: int) -> int:
+    if steps > 5 * _STEP_BUDGET:
+        raise Refused(f"{steps} {name} are too many to recompute here; the limit is {5 * _STEP_BUDGET}", field=name)
     return steps
 
 
-def _spin(values: _Values, _data: bytes, output: bytes) -> bool:
-    x = _int(values, "seed")
-    for _ in range(_bounded("rounds", _int(values, "rounds"))):
-        x = (x * _FACTOR + _SUMMAND) & _MASK
+def _check_spin(values: _Values, _data: bytes, output: bytes) -> bool:
+    x = _int_arg(values, "seed")
+    for _ in range(_require_bounded("rounds", _int_arg(values, "rounds"))):
+        x = (x * _LCG_MULTIPLIER + _LCG_INCREMENT) & _U64_MASK
         x ^= x >> 33
     return output == struct.pack("<Q", x)
 
 
-def _cachemiss(values: _Values, _data: bytes, output: bytes) -> bool:
-    x, lines = _int(values, "seed"), _int(values, "pages") << 10
-    for _ in range(_bounded("steps", _int(values, "steps"))):
-        x = ((x + 64 * ((x >> 32) * lines >> 32)) * _FACTOR + _SUMMAND) & _MASK
+def _check_cachemiss(values: _Values, _data: bytes, output: bytes) -> bool:
+    x, lines = _int_arg(values, "seed"), _int_arg(values, "pages") << 10
+    for _ in range(_require_bounded("steps", _int_arg(values, "steps"))):
+        x = ((x + 64 * ((x >> 32) * lines >> 32)) * _LCG_MULTIPLIER + _LCG_INCREMENT) & _U64_MASK
     return output == struct.pack("<Q", x)
 
 
 _CHECKS: Final[dict[str, Callable[[_Values, bytes, bytes], bool]]] = {
-    "sobel": _sobel,
-    "blur": _blur,
-    "matmul": _matmul,
-    "hashpuzzle": _hashpuzzle,
-    "nftcheck": _nftcheck,
-    "spin": _spin,
-    "cachemiss": _cachemiss,
+    "sobel": _check_sobel,
+    "blur": _check_blur,
+    "matmul": _check_matmul,
+    "hashpuzzle": _check_hashpuzzle,
+    "nftcheck": _check_nftcheck,
+    "spin": _check_spin,
+    "cachemiss": _check_cachemiss,
 }

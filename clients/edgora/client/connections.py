@@ -24,7 +24,7 @@ KEPT = 20
 KEPT_S = 4.0
 """How long an idle connection is reused. Nodes close theirs after 5 s, which could lose a request sent just then."""
 _Connection = tuple[StreamReader, StreamWriter]
-_NO_BODY = frozenset((204, 304))
+_BODILESS_STATUSES = frozenset((204, 304))
 
 
 class Connections:
@@ -32,47 +32,47 @@ class Connections:
 
     def __init__(self, most: int = MOST, kept: int = KEPT, kept_s: float = KEPT_S) -> None:
         """Allow `most` connections in use at once. Keep `kept` idle ones per address, for `kept_s` seconds."""
-        self._room = asyncio.Semaphore(most)
-        self._kept, self._kept_s = kept, kept_s
+        self._capacity = asyncio.Semaphore(most)
+        self._max_idle, self._idle_s = kept, kept_s
         self._idle: defaultdict[str, list[tuple[float, _Connection]]] = defaultdict(list)
         """The idle connections of each address, with the time of their last use, newest last."""
-        self._direct = not getproxies()
+        self._no_proxy = not getproxies()
 
     def serves(self, step: Http) -> bool:
         """Return whether `send` can handle this request."""
-        return self._direct and step.url.startswith("http://") and "@" not in step.url
+        return self._no_proxy and step.url.startswith("http://") and "@" not in step.url
 
     async def send(self, step: Http) -> Reply | Unreachable:
         """Send a request. There is no timeout here: the caller enforces it by cancelling."""
         try:
-            async with self._room:
+            async with self._capacity:
                 return await self._exchange(step)
         except (OSError, EOFError, ValueError, asyncio.LimitOverrunError) as error:
             return Unreachable(f"{type(error).__name__}: {error}")
 
     async def _exchange(self, step: Http) -> Reply:
         url = urlsplit(step.url)
-        reader, writer = self._reused(url.netloc) or await asyncio.open_connection(url.hostname, url.port or 80)
-        whole = False
+        reader, writer = self._take_idle(url.netloc) or await asyncio.open_connection(url.hostname, url.port or 80)
+        reusable = False
         try:
             target = f"{url.path or '/'}?{url.query}" if url.query else url.path or "/"
-            writer.write(_request(step, url.netloc, target))
+            writer.write(_encode_request(step, url.netloc, target))
             with suppress(ConnectionError):  # a node may refuse a large body and close before it has read it
                 await writer.drain()
-            reply, whole = await _reply(reader, step.method)
+            reply, reusable = await _read_reply(reader, step.method)
             return reply
         finally:
-            if whole and len(self._idle[url.netloc]) < self._kept:
+            if reusable and len(self._idle[url.netloc]) < self._max_idle:
                 self._idle[url.netloc].append((time.monotonic(), (reader, writer)))
             else:
                 writer.transport.abort()
 
-    def _reused(self, address: str) -> _Connection | None:
+    def _take_idle(self, address: str) -> _Connection | None:
         """Take an idle connection to `address` from the pool, if there is one. Close the stale ones on the way."""
         idle = self._idle[address]
         while idle:
-            since, (reader, writer) = idle.pop()
-            if time.monotonic() - since < self._kept_s and not reader.at_eof() and not writer.is_closing():
+            last_used, (reader, writer) = idle.pop()
+            if time.monotonic() - last_used < self._idle_s and not reader.at_eof() and not writer.is_closing():
                 return reader, writer
             writer.close()
         return None
@@ -86,7 +86,7 @@ class Connections:
         await asyncio.gather(*(writer.wait_closed() for writer in writers), return_exceptions=True)
 
 
-def _request(step: Http, host: str, target: str) -> bytes:
+def _encode_request(step: Http, host: str, target: str) -> bytes:
     """Serialize a request. Raises ValueError if the request line or a header contains a line break."""
     headers = {"Host": host, "Accept": "*/*", **step.headers}
     if step.body is not None:
@@ -97,26 +97,26 @@ def _request(step: Http, host: str, target: str) -> bytes:
     return "\r\n".join((*lines, "", "")).encode("latin-1") + (step.body or b"")
 
 
-async def _reply(reader: StreamReader, method: str) -> tuple[Reply, bool]:
+async def _read_reply(reader: StreamReader, method: str) -> tuple[Reply, bool]:
     """Read one reply. Return it, and whether the connection can be reused."""
     status = 100
     while status < 200:  # skip interim 1xx replies
-        start, *lines = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1").split("\r\n")
-        version, code = start.split(" ", 2)[:2]
+        status_line, *lines = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1").split("\r\n")
+        version, code = status_line.split(" ", 2)[:2]
         status = int(code)
     fields = (line.partition(":") for line in lines if line)
     headers = {name.lower(): value.strip() for name, _, value in fields}
-    again = version == "HTTP/1.1" and headers.get("connection", "").lower() != "close"
-    if status in _NO_BODY or method == "HEAD":
-        return Reply(status, b""), again
+    keep_alive = version == "HTTP/1.1" and headers.get("connection", "").lower() != "close"
+    if status in _BODILESS_STATUSES or method == "HEAD":
+        return Reply(status, b""), keep_alive
     if headers.get("transfer-encoding", "").lower() == "chunked":
-        return Reply(status, await _chunks(reader)), again
+        return Reply(status, await _read_chunks(reader)), keep_alive
     if "content-length" in headers:
-        return Reply(status, await reader.readexactly(int(headers["content-length"]))), again
+        return Reply(status, await reader.readexactly(int(headers["content-length"]))), keep_alive
     return Reply(status, await reader.read()), False
 
 
-async def _chunks(reader: StreamReader) -> bytes:
+async def _read_chunks(reader: StreamReader) -> bytes:
     body = bytearray()
     while length := int((await reader.readuntil(b"\r\n")).partition(b";")[0], 16):
         body += await reader.readexactly(length)

@@ -31,7 +31,7 @@ from edgora.wire.units import OfferId, Wei, amount
 __all__ = ["Delivery", "deliver"]
 
 _DISPUTE_LANE = 2
-_HELD_MS = 600
+_FIRST_POLL_MS = 600
 """The duration of the first long poll. It is halved for a node that has not answered recently."""
 _HELD_ALONE_MS = 10_000
 """The longest duration of a long poll. A client with only one node always uses it."""
@@ -69,50 +69,50 @@ def deliver(session: Session, ticket: Ticket, patience_ms: int = 600_000) -> Flo
     Raises Refused with the reason if the task ends without a result, Untrusted if the nodes' answers fail verification,
     and Unknown if there is no result after `patience_ms`.
     """
-    began = yield UnixTime()
+    began_ms = yield UnixTime()
     try:
         delivery = yield from _deliver(session, ticket, patience_ms)
     except EdgoraError as error:
-        yield Done("deliver", ticket.task, began, (yield UnixTime()), error.detail)
+        yield Done("deliver", ticket.task, began_ms, (yield UnixTime()), error.detail)
         raise
-    yield Done("deliver", ticket.task, began, (yield UnixTime()))
+    yield Done("deliver", ticket.task, began_ms, (yield UnixTime()))
     return delivery
 
 
 def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Delivery]:
-    start, said = (yield Now()), ""
+    start_ms, last_why = (yield Now()), ""
     if session.listened:
-        said = (yield from watch(session, ticket.task, FILED, patience_ms)).why
+        last_why = (yield from watch(session, ticket.task, FILED, patience_ms)).why
     path = f"/v1/tasks/{hex0x(ticket.task)}"
-    ended, doubts, disputed = Hearsay(session), 0, False
-    insisted, tellers, looks = False, set[int](), 0
+    end_reports, bad_results, disputed = Hearsay(session), 0, False
+    resubmitted, responders, polls = False, set[int](), 0
 
-    def look() -> Flow[rest.TaskDelivery]:
+    def poll() -> Flow[rest.TaskDelivery]:
         """Poll for the task. If no node knows it, or the polls reach too few nodes, resubmit it once and poll again."""
-        nonlocal insisted
+        nonlocal resubmitted
         try:
-            found = yield from _poll_delivery(session, path, looks)
+            answer = yield from _poll_delivery(session, path, polls)
         except NotFound:
-            if insisted:
+            if resubmitted:
                 raise
         else:
-            alone = session.preferred in tellers and len(tellers) < honest(session)
-            tellers.add(session.preferred)
-            if insisted or found.result is not None or not alone:
-                return found
-        insisted = True
+            too_few = session.preferred in responders and len(responders) < honest(session)
+            responders.add(session.preferred)
+            if resubmitted or answer.result is not None or not too_few:
+                return answer
+        resubmitted = True
         yield from _resubmit(session, ticket)
-        return (yield from _poll_delivery(session, path, looks))
+        return (yield from _poll_delivery(session, path, polls))
 
     while True:
-        found = yield from acknowledged(look, patience_ms)
-        state = found.task
-        if state.why != said:
-            said = state.why
-            yield Tell(state.state.lower(), said)
-        if found.result is not None:
+        answer = yield from acknowledged(poll, patience_ms)
+        state = answer.task
+        if state.why != last_why:
+            last_why = state.why
+            yield Tell(state.state.lower(), last_why)
+        if answer.result is not None:
             try:
-                delivery = yield from _opened(session, ticket, found.result, found.proofs)
+                delivery = yield from _verify_and_open(session, ticket, answer.result, answer.proofs)
                 break
             except _Unopenable as error:
                 if disputed or ticket.secret is None:
@@ -121,21 +121,21 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Deliver
                 yield from _dispute(session, ticket.task, error, patience_ms)
                 continue
             except Refused:
-                doubts += 1
-                if doubts == len(session.nodes):
+                bad_results += 1
+                if bad_results == len(session.nodes):
                     raise
         elif state.state in WITHOUT_RESULT or (state.state in FILED and not has_result(state)):
-            if ended.believed():
+            if end_reports.believed():
                 fix = "nothing was charged; submit it again"
-                raise Refused(f"the task ended without a result: {said}", field="task", fix=fix)
+                raise Refused(f"the task ended without a result: {last_why}", field="task", fix=fix)
         else:
-            ended.denied()
-            if (yield Now()) - start > patience_ms:
+            end_reports.denied()
+            if (yield Now()) - start_ms > patience_ms:
                 raise too_late(state, patience_ms)
             yield from bring(session, state)
             if state.state in FILED:
                 yield Pause(100)  # this node cannot reach the servers that hold the result
-        looks += 1
+        polls += 1
         session.pass_on()
     session.inputs.pop(ticket.task, None)
     certified = delivery.certified
@@ -146,32 +146,32 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Deliver
 
 def _resubmit(session: Session, ticket: Ticket) -> Flow[None]:
     """Submit the task again to f + 1 nodes, in case the node that accepted it did not pass it on."""
-    request = Http("POST", f"/v1/tasks?timeout_ms={_HELD_MS}", ticket.body)
+    request = Http("POST", f"/v1/tasks?timeout_ms={_FIRST_POLL_MS}", ticket.body)
     with suppress(EdgoraError):
         yield from several(session, request, lambda _: None, enough=honest(session), once=True)
 
 
-def _poll_delivery(session: Session, path: str, looks: int) -> Flow[rest.TaskDelivery]:
+def _poll_delivery(session: Session, path: str, polls: int) -> Flow[rest.TaskDelivery]:
     """Long-poll for the task's state, proofs and result. The node answers once it has a certified result or times out.
 
-    The duration doubles with each earlier poll (`looks`), so that busy nodes are not polled constantly.
+    The duration doubles with each earlier poll (`polls`), so that busy nodes are not polled constantly.
     """
     if len(session.nodes) == 1:
         held_ms = _HELD_ALONE_MS
     else:
-        first_ms = _HELD_MS if session.first in session.answering else _HELD_MS // 2
-        held_ms = min(first_ms << looks, _HELD_ALONE_MS)
+        first_ms = _FIRST_POLL_MS if session.first in session.answering else _FIRST_POLL_MS // 2
+        held_ms = min(first_ms << polls, _HELD_ALONE_MS)
     try:
         request = Http("GET", f"{path}/delivery?timeout_ms={held_ms}")
-        found = yield from several(session, request, partial(read, kind=rest.TaskDelivery), held_ms=held_ms)
+        answers = yield from several(session, request, partial(read, kind=rest.TaskDelivery), held_ms=held_ms)
     except NotFound as error:
         if error.field is not None:
             raise  # the route exists, but the task is unknown
-        return (yield from _in_parts(session, path))
-    return found[0][1]
+        return (yield from _fetch_in_parts(session, path))
+    return answers[0][1]
 
 
-def _in_parts(session: Session, path: str) -> Flow[rest.TaskDelivery]:
+def _fetch_in_parts(session: Session, path: str) -> Flow[rest.TaskDelivery]:
     """Fetch the same data in separate requests, for nodes of release 398c6e2, which have no `/delivery` route."""
     state = yield from get(session, path, rest.Task)
     proofs = yield from get(session, f"{path}/proof", rest.TaskProofs)
@@ -183,7 +183,9 @@ def _in_parts(session: Session, path: str) -> Flow[rest.TaskDelivery]:
     return rest.TaskDelivery(task=state, proofs=proofs, result=result)
 
 
-def _opened(session: Session, ticket: Ticket, sealed: rest.SealedResult, proofs: rest.TaskProofs) -> Flow[Delivery]:
+def _verify_and_open(
+    session: Session, ticket: Ticket, sealed: rest.SealedResult, proofs: rest.TaskProofs
+) -> Flow[Delivery]:
     """Verify and decrypt a result. Raises Refused if it is forged."""
     offer, (trust, _) = ticket.offer, session.known()
     envelope = Envelope.from_jwe(sealed.envelope)
@@ -192,16 +194,16 @@ def _opened(session: Session, ticket: Ticket, sealed: rest.SealedResult, proofs:
     if certified is None:
         raise Untrusted("the sealed result is not one that was certified for this task", field="result")
     context = Context(trust.genesis.chain_id, trust.id, offer.ue, offer.nonce, offer.module_digest)
-    own = session.wallet.sealing
+    sealing_key = session.wallet.sealing
     try:
-        output = open_result(envelope, certified.result_digest, ticket.secret, ticket.task, own, context)
+        output = open_result(envelope, certified.result_digest, ticket.secret, ticket.task, sealing_key, context)
     except SealError as error:
         raise _Unopenable(f"server {certified.executor} sealed a result that does not open: {error.detail}") from None
     if keccak(ticket.salt + int(certified.code).to_bytes(2, "big") + output) != certified.result_digest:
         raise _Unopenable(f"server {certified.executor} sealed another result than it filed", field="result")
     log = None
     if certified.code is not ResultCode.OK or not ticket.label:  # bundled kernels log nothing on success
-        log = yield from _log(session, ticket.task, certified.executor, context)
+        log = yield from _fetch_log(session, ticket.task, certified.executor, context)
     return Delivery(
         task=ticket.task,
         code=certified.code,
@@ -219,27 +221,27 @@ def _opened(session: Session, ticket: Ticket, sealed: rest.SealedResult, proofs:
 def _dispute(session: Session, task: OfferId, fault: _Unopenable, patience_ms: int) -> Flow[None]:
     """Dispute the result and wait for the audit's verdict. Raises Untrusted if the result cannot be disputed."""
     yield Tell("disputed", f"{fault.detail}; auditors compute it again before anything is paid")
-    late: str | None = None
+    refusal: str | None = None
     try:
         yield from own_task(session, "dispute", Kind.DISPUTE, Dispute(task), _DISPUTE_LANE)
     except EdgoraError as error:
         if not isinstance(error, RuleRefused) or error.rule != "NOT_DISPUTABLE":
-            raise _undisputed(fault, error.detail) from None
-        late = error.detail  # another process with our key, or an auditor, may have disputed it already
+            raise _undisputable_error(fault, error.detail) from None
+        refusal = error.detail  # another process with our key, or an auditor, may have disputed it already
     state = yield from watch(session, task, FILED - {"DONE"}, patience_ms)
-    if late is not None and state.state not in WITHOUT_RESULT:
-        raise _undisputed(fault, late)
+    if refusal is not None and state.state not in WITHOUT_RESULT:
+        raise _undisputable_error(fault, refusal)
 
 
-def _undisputed(fault: _Unopenable, why: str) -> Untrusted:
+def _undisputable_error(fault: _Unopenable, why: str) -> Untrusted:
     return Untrusted(f"{fault.detail}; it cannot be disputed: {why}", field="result")
 
 
-def _log(session: Session, task: bytes, executor: int, context: Context) -> Flow[RunLog | None]:
+def _fetch_log(session: Session, task: bytes, executor: int, context: Context) -> Flow[RunLog | None]:
     """Fetch the run's log from the executor. Return None on any error, because the result is valid without the log."""
     try:
-        seen = yield from listing(session, FRESH_MS)
-        url = next((reach(session, server) for server in seen.servers if server.id == executor), None)
+        platform = yield from listing(session, FRESH_MS)
+        url = next((reach(session, server) for server in platform.servers if server.id == executor), None)
         if url is None:
             return None
         reply = yield Http("GET", f"{url}/v1/tasks/{hex0x(task)}/log", headers=session.headers, timeout_ms=AT_ONCE_MS)

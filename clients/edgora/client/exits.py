@@ -14,9 +14,9 @@ from edgora.wire.units import Address
 
 __all__ = ["leave", "neighbour", "withdraw"]
 
-_VALID_S = 600
+_ORDER_VALIDITY_S = 600
 """How long a signed exit order stays valid."""
-_SEND_MS = 60_000
+_POST_TIMEOUT_MS = 60_000
 """The request timeout, which includes the node's wait for a block on the chain."""
 
 
@@ -29,23 +29,23 @@ def leave(session: Session, patience_ms: int = 120_000, region: Genesis | None =
     region: The genesis document of another consortium in the same contract, to move the deposit there. With None, the
     deposit goes to the wallet's address.
     """
-    found = yield from get(session, _path(session, "exit"), rest.Exit)
+    status = yield from get(session, _account_path(session, "exit"), rest.Exit)
     trust, _ = session.known()
-    there = None if region is None else neighbour(trust.genesis, region)
-    if found.exit_at_s is not None:
-        return found
-    if not int(found.deposit):
-        raise Refused(f"{found.address} has no deposit", field="deposit")
-    until = max(found.chain_time_s, (yield UnixTime()) // 1000) + _VALID_S
+    destination = None if region is None else neighbour(trust.genesis, region)
+    if status.exit_at_s is not None:
+        return status
+    if not int(status.deposit):
+        raise Refused(f"{status.address} has no deposit", field="deposit")
+    valid_until_s = max(status.chain_time_s, (yield UnixTime()) // 1000) + _ORDER_VALIDITY_S
     sign = session.wallet.signing.sign
     yield Tell("exit", "a node brings the signed exit to the chain")
-    if there is None:
+    if destination is None:
         order = rest.ExitOrder(
-            valid_until_s=until, signature=hex0x(sign(Exit(found.nonce, until).digest(trust.market)))
+            valid_until_s=valid_until_s, signature=hex0x(sign(Exit(status.nonce, valid_until_s).digest(trust.market)))
         )
         return (yield from _post(session, "exit", msgspec.json.encode(order), patience_ms))
-    signature = sign(Move(found.nonce, until, there).digest(trust.market))
-    move = rest.MoveOrder(region=hex0x(there), valid_until_s=until, signature=hex0x(signature))
+    signature = sign(Move(status.nonce, valid_until_s, destination).digest(trust.market))
+    move = rest.MoveOrder(region=hex0x(destination), valid_until_s=valid_until_s, signature=hex0x(signature))
     return (yield from _post(session, "move", msgspec.json.encode(move), patience_ms))
 
 
@@ -66,16 +66,22 @@ def neighbour(own: Genesis, other: Genesis) -> Address:
     return other.market_address
 
 
-def _path(session: Session, what: str) -> str:
-    return f"/v1/accounts/{hex0x(session.wallet.address)}/{what}"
+def _account_path(session: Session, action: str) -> str:
+    return f"/v1/accounts/{hex0x(session.wallet.address)}/{action}"
 
 
-def _post(session: Session, what: str, body: bytes | None, patience_ms: int) -> Flow[rest.Exit]:
+def _post(session: Session, action: str, body: bytes | None, patience_ms: int) -> Flow[rest.Exit]:
     """Post to one node at a time, so that several nodes do not pay gas for the same transaction."""
 
     def post() -> Flow[rest.Exit]:
         reply = yield from ask(
-            session, "POST", _path(session, what), body, node=session.first, timeout_ms=_SEND_MS, once=True
+            session,
+            "POST",
+            _account_path(session, action),
+            body,
+            node=session.first,
+            timeout_ms=_POST_TIMEOUT_MS,
+            once=True,
         )
         return read(reply, rest.Exit)
 

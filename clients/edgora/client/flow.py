@@ -43,16 +43,16 @@ from edgora.wire.units import OfferId
 
 __all__ = ["Delivery", "Ticket", "cancel", "deliver", "finish", "fund", "resume", "submit", "ticket_of"]
 
-_ORDER_MS = 5_000
+_EXECUTE_WAIT_MS = 5_000
 """How long a node waits for the ledger to execute a task. Then the client checks for a quorum and retries."""
-_KEPT_MS = 3_600_000
+_RETENTION_MS = 3_600_000
 """How long nodes keep ended tasks."""
-_TASKS = f"/v1/tasks?timeout_ms={_ORDER_MS}"
-_OUTDATED = frozenset(
+_SUBMIT_PATH = f"/v1/tasks?timeout_ms={_EXECUTE_WAIT_MS}"
+_STALE_OFFER_RULES = frozenset(
     ("DEADLINE_TOO_FAR", "DEADLINE_TOO_SOON", "FUEL_TOO_LARGE", "NOT_AUDITABLE", "PRICE_TOO_LOW", "VOUCHER_TOO_LATE")
 )
 """Refusals which suggest that the offer was based on stale adverts, or on a node's wrong clock."""
-_NOT_YET = frozenset(("LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SHORT"))
+_TRANSIENT_RULES = frozenset(("LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SHORT"))
 """Refusals that may pass: the transaction was signed from stale account data, or the refusing node is behind."""
 
 
@@ -71,11 +71,11 @@ def submit(
     remark: Your own fields for the journal. They are written with the signed task, so a crash loses both or neither.
     patience_ms: The timeout for each of these waits: live servers, a quorum of validators, a deposit, the transaction.
     """
-    began = yield UnixTime()
+    began_ms = yield UnixTime()
     yield Turn()
     ticket = yield from _submit(session, order, agreed, remark or {}, patience_ms)
     session.ordered_ms = yield UnixTime()
-    yield Done("submit", ticket.task, began, session.ordered_ms)
+    yield Done("submit", ticket.task, began_ms, session.ordered_ms)
     return ticket
 
 
@@ -94,43 +94,43 @@ def _submit(
     `earlier` is a refused ticket for the same order. The new transaction reuses its sequence number, so at most one of
     the two is executed, even if the refusing node lied. `again` means that one source has already failed.
     """
-    relies = session.relies((yield UnixTime()))
+    use_cache = session.relies((yield UnixTime()))
     try:
-        placed = yield from place(session, order, agreed, patience_ms, relies=relies, again=again)
+        placed = yield from place(session, order, agreed, patience_ms, relies=use_cache, again=again)
     except EdgoraError as error:
-        failed = isinstance(error, BadSource)
-        if again or not (relies or failed):
-            raise (error.__cause__ if failed and error.__cause__ else error) from None
+        source_failed = isinstance(error, BadSource)
+        if again or not (use_cache or source_failed):
+            raise (error.__cause__ if source_failed and error.__cause__ else error) from None
         session.forget()
-        return (yield from _submit(session, order, agreed, remark, patience_ms, earlier, again=failed))
+        return (yield from _submit(session, order, agreed, remark, patience_ms, earlier, again=source_failed))
     funds = placed.funds or (yield from account(session))
     funds = yield from funded(session, order, placed.bid, funds, patience_ms)
-    until = (yield Now()) + patience_ms
+    retry_until_ms = (yield Now()) + patience_ms
     if order.lock:
-        until += yield from _lock(session, placed)
+        retry_until_ms += yield from _lock_funds(session, placed)
     for attempt in count():
         seq = next_seq(funds, order.lane) if earlier is None else earlier.submission.seq
-        ticket = yield from _signed(session, placed, remark, funds, seq)
+        ticket = yield from _sign_task(session, placed, remark, funds, seq)
         try:  # ask the source first: it has just answered, and it knows the account state that was used
             yield from post_again(session, ticket.task, ticket.body, patience_ms, placed.bid.source_url)
         except RuleRefused as error:
-            refused, rule = error, error.rule
+            refusal, rule = error, error.rule
         else:
             session.owed += 0 if order.lock else placed.bid.maximum
             return ticket
-        if relies and rule in _OUTDATED:
+        if use_cache and rule in _STALE_OFFER_RULES:
             session.forget()
             session.pass_on()  # in case this node's clock is wrong
             return (yield from _submit(session, order, agreed, remark, patience_ms, ticket))
-        passes = rule == "DEPOSIT_SHORT" and attempt < 4
-        passes = passes or ((rule in _NOT_YET or taken(refused)) and (yield Now()) < until)
+        retryable = rule == "DEPOSIT_SHORT" and attempt < 4
+        retryable = retryable or ((rule in _TRANSIENT_RULES or taken(refusal)) and (yield Now()) < retry_until_ms)
         if earlier is not None and rule == "DUPLICATE":
-            if (yield from _ordered(session, earlier.task, earlier.body)):
+            if (yield from _resend(session, earlier.task, earlier.body)):
                 return earlier
             earlier = None  # its sequence number is used up, so it can never be ordered
-        elif not passes:
+        elif not retryable:
             yield from quorum(session)  # a missing quorum may be the real cause; if so, raise that instead
-            raise refused
+            raise refusal
         if attempt:  # refreshing the account did not help, so this node is behind
             session.pass_on()
             yield Pause(250)
@@ -138,32 +138,36 @@ def _submit(
     raise AssertionError("the loop returns or raises")
 
 
-def _lock(session: Session, placed: Placed) -> Flow[int]:
+def _lock_funds(session: Session, placed: Placed) -> Flow[int]:
     """Lock the task's maximum cost until its latest possible payment. Return the ms until the ledger sees the lock."""
     trust, _ = session.known()
-    seen = yield from listing(session, FRESH_MS)
-    lag_ms, left_ms = 1000 * seen.info.chain_lag_s, placed.offer.deadline_ms - seen.time_ms((yield UnixTime()))
+    platform = yield from listing(session, FRESH_MS)
+    lag_ms, left_ms = 1000 * platform.info.chain_lag_s, placed.offer.deadline_ms - platform.time_ms((yield UnixTime()))
     if lag_ms >= left_ms:
         raise Refused(
             f"on this chain a lock counts after {lag_ms // 1000} s, and the task ends in {max(0, left_ms) // 1000} s",
             field="lock",
             fix="pay from a deposit, or give the task more time",
         )
-    p = trust.genesis.market
-    payable_ms = placed.offer.deadline_ms + p.file_ms + 2 * (p.draw_ms + p.audit_max_ms) + p.batch_ms  # at the latest
-    end_s = -(-payable_ms // 1000) + -(-p.margin_ms // 1000) + CLOCK_SLACK_S
+    params = trust.genesis.market
+    payable_ms = (
+        placed.offer.deadline_ms + params.file_ms + 2 * (params.draw_ms + params.audit_max_ms) + params.batch_ms
+    )  # at the latest
+    end_s = -(-payable_ms // 1000) + -(-params.margin_ms // 1000) + CLOCK_SLACK_S
     yield OpenLock(placed.offer.digest(trust.market), placed.bid.maximum, end_s)
     return lag_ms
 
 
-def _signed(session: Session, placed: Placed, remark: Mapping[str, str], funds: rest.Account, seq: int) -> Flow[Ticket]:
+def _sign_task(
+    session: Session, placed: Placed, remark: Mapping[str, str], funds: rest.Account, seq: int
+) -> Flow[Ticket]:
     """Sign the transaction that carries the offer, write it to the journal, and return the ticket."""
     order, offer = placed.order, placed.offer
     trust, _ = session.known()
     voucher = None
     if not order.lock:
-        seen = yield from listing(session, FRESH_MS)
-        voucher = yield from voucher_for(session, offer, funds, seen.time_ms((yield UnixTime())))
+        platform = yield from listing(session, FRESH_MS)
+        voucher = yield from voucher_for(session, offer, funds, platform.time_ms((yield UnixTime())))
     payload = encode(TaskPayload(offer, placed.stored, voucher))
     tx = next_tx(session, Kind.TASK, order.lane, seq, payload, funds)
     digest = tx.digest(trust.domain)
@@ -209,17 +213,17 @@ def post_again(
     """
 
     def post() -> Flow[Sequence[tuple[str, rest.TaskAccepted]]]:
-        request = Http("POST", _TASKS, body, timeout_ms=2 * _ORDER_MS)
+        request = Http("POST", _SUBMIT_PATH, body, timeout_ms=2 * _EXECUTE_WAIT_MS)
         accept = partial(read, kind=rest.TaskAccepted)
         try:
             return (yield from several(session, request, accept, first=first, once=True))
-        except Conflict as busy:  # another process with our key was faster; retry until its transaction is executed
-            raise Unavailable(busy.detail, field=busy.field) from None
+        except Conflict as conflict:  # another process with our key was faster; retry until its transaction is executed
+            raise Unavailable(conflict.detail, field=conflict.field) from None
 
     try:
         ((_, accepted),) = yield from patiently(session, post, patience_ms)
-    except RuleRefused as refused:
-        if refused.rule != "OFFER_SEEN":
+    except RuleRefused as refusal:
+        if refusal.rule != "OFFER_SEEN":
             raise
         yield Note(task, "accepted", {})
         yield Tell("ordered", "on the ledger by an earlier signature, whose answer was lost")
@@ -228,15 +232,15 @@ def post_again(
     yield Tell("ordered", f"on the ledger at height {accepted.height}: {accepted.task.why}")
 
 
-def _ordered(session: Session, task: bytes, body: bytes) -> Flow[bool]:
+def _resend(session: Session, task: bytes, body: bytes) -> Flow[bool]:
     """Resend a submission that may already have arrived. Return True if it is on the ledger, False if it is refused.
 
     A refusal is final, and is recorded in the journal.
     """
     try:
         yield from post_again(session, task, body)
-    except RuleRefused as refused:
-        yield Note(task, "refused", {"rule": refused.rule, "why": refused.detail})
+    except RuleRefused as refusal:
+        yield Note(task, "refused", {"rule": refusal.rule, "why": refusal.detail})
         return False
     return True
 
@@ -264,9 +268,9 @@ def resume(session: Session) -> Flow[list[Ticket]]:
         trust, _ = session.known()
         if fields.get("genesis_id", hex0x(trust.id)) != hex0x(trust.id):
             continue
-        if fields["stage"] == "signed" and not (yield from _ordered(session, task, fields["submission"].encode())):
+        if fields["stage"] == "signed" and not (yield from _resend(session, task, fields["submission"].encode())):
             continue
         ticket = ticket_of(task, fields)
-        if fields["stage"] != "delivered" or (yield UnixTime()) < ticket.offer.deadline_ms + _KEPT_MS:
+        if fields["stage"] != "delivered" or (yield UnixTime()) < ticket.offer.deadline_ms + _RETENTION_MS:
             tickets.append(ticket)
     return tickets

@@ -29,13 +29,13 @@ def fund(session: Session, wei: int, patience_ms: int = 120_000) -> Flow[rest.Ac
     Raises Refused if the platform has no faucet.
     """
     before = yield from account(session)
-    goal = _deposited(before) + wei
-    return (yield from deposit(session, wei, lambda now: _deposited(now) >= goal, patience_ms))
+    goal = _total_deposits(before) + wei
+    return (yield from deposit(session, wei, lambda funds: _total_deposits(funds) >= goal, patience_ms))
 
 
 def deposit(session: Session, wei: int, enough: Callable[[rest.Account], bool], patience_ms: int) -> Flow[rest.Account]:
     """Deposit `wei` from the development faucet, and wait until `enough` is true of the account."""
-    faucet = yield from _faucet(session)
+    faucet = yield from _find_faucet(session)
     if faucet is None:
         trust, _ = session.known()
         raise Refused(
@@ -47,7 +47,7 @@ def deposit(session: Session, wei: int, enough: Callable[[rest.Account], bool], 
     yield Tell("deposit", f"asking the development faucet for {wei} wei")
     paid = False
 
-    def pay_and_look() -> Flow[rest.Account]:
+    def pay_and_poll() -> Flow[rest.Account]:
         nonlocal paid
         if not paid:
             yield from ask(
@@ -59,7 +59,7 @@ def deposit(session: Session, wei: int, enough: Callable[[rest.Account], bool], 
             return funds
         raise Unknown("the deposit is on the chain, and a quorum has not attested it yet", field="balance")
 
-    return (yield from patiently(session, pay_and_look, patience_ms))
+    return (yield from patiently(session, pay_and_poll, patience_ms))
 
 
 def attested(
@@ -73,28 +73,28 @@ def attested(
     address: The address to check. None means the wallet's own.
     """
 
-    def look() -> Flow[rest.Account]:
+    def poll() -> Flow[rest.Account]:
         funds = yield from get(session, f"/v1/accounts/{hex0x(address or session.wallet.address)}", rest.Account)
-        if _deposited(funds) >= wei:
+        if _total_deposits(funds) >= wei:
             return funds
         raise Unknown("the deposit is on the chain, and a quorum has not attested it yet", field="balance")
 
-    return (yield from patiently(session, look, patience_ms))
+    return (yield from patiently(session, poll, patience_ms))
 
 
-def _deposited(funds: rest.Account) -> int:
+def _total_deposits(funds: rest.Account) -> int:
     """Return the total of all deposits. Unlike the balance, it does not fall when earlier tasks are paid."""
     return int(funds.balance) + int(funds.spent)
 
 
-def _faucet(session: Session) -> Flow[str | None]:
+def _find_faucet(session: Session) -> Flow[str | None]:
     """Return the URL of a node with a faucet, or None if no node has one. The client's own nodes are asked first.
 
     Raises Unavailable if no faucet is found and a node did not answer, because that node may have the faucet.
     """
-    found = yield from servers(session)
-    others = [url for server in found if (url := reach(session, server)) is not None]
-    urls = list(dict.fromkeys([*(session.nodes[index] for index in session.in_turn()), *others]))
+    listed = yield from servers(session)
+    server_urls = [url for server in listed if (url := reach(session, server)) is not None]
+    urls = list(dict.fromkeys([*(session.nodes[index] for index in session.in_turn()), *server_urls]))
     for timeout_ms in (AT_ONCE_MS, 5_000):
         silent = []
         for url in urls:
@@ -116,25 +116,25 @@ def voucher_for(session: Session, offer: Offer, funds: rest.Account, time_ms: in
     one.
     """
     trust, _ = session.known()
-    p = trust.genesis.market
-    owed = yield from _owed(session, int(funds.spent) + int(funds.reserved))
-    cap = owed + amount(offer.fuel_limit, offer.price) + max_settlement_fee(p, len(trust.genesis.validators))
-    latest = (time_ms + 1000 * p.exit_delay_s - p.margin_ms) // 1000
-    until = latest - CLOCK_SLACK_S
+    params = trust.genesis.market
+    owed = yield from _verify_owed(session, int(funds.spent) + int(funds.reserved))
+    cap = owed + amount(offer.fuel_limit, offer.price) + max_settlement_fee(params, len(trust.genesis.validators))
+    latest_s = (time_ms + 1000 * params.exit_delay_s - params.margin_ms) // 1000
+    valid_until_s = latest_s - CLOCK_SLACK_S
     if funds.voucher is not None:
-        until = max(until, min(funds.voucher.valid_until_s, latest))
-    signature = session.wallet.signing.sign(Voucher(cap, until).digest(trust.market))
-    return VoucherPart(to_u96(cap), until, signature)
+        valid_until_s = max(valid_until_s, min(funds.voucher.valid_until_s, latest_s))
+    signature = session.wallet.signing.sign(Voucher(cap, valid_until_s).digest(trust.market))
+    return VoucherPart(to_u96(cap), valid_until_s, signature)
 
 
-def _owed(session: Session, told: int) -> Flow[int]:
-    """Return the wei that the account has spent and reserved, given a node's claim `told`.
+def _verify_owed(session: Session, claimed: int) -> Flow[int]:
+    """Return the wei that the account has spent and reserved, given a node's claim `claimed`.
 
     A claim above the session's own bound is checked against a certified proof, and capped at the proven amount.
     """
-    if told > session.owed:
+    if claimed > session.owed:
         proof = yield from state(session, account_key(session.wallet.address))
         if proof.value is not None:
             proven = read_record(proof.value, AccountTotals)
             session.owed = from_u96(proven.spent) + from_u96(proven.reserved)
-    return min(told, session.owed)
+    return min(claimed, session.owed)

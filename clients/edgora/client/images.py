@@ -26,13 +26,13 @@ MAX_PICTURE: Final = 3 * 80_000_000
 """The most samples in a picture that is sent as tiles: 80 megapixels in colour."""
 
 _FORMATS: Final = ("PNG", "JPEG", "GIF", "BMP", "TIFF", "WEBP", "PPM", "JPEG2000", "AVIF")
-_HEIC: Final = (b"heic", b"heix", b"hevc", b"heim", b"heis", b"mif1", b"msf1")
+_HEIC_BRANDS: Final = (b"heic", b"heix", b"hevc", b"heim", b"heis", b"mif1", b"msf1")
 """The `ftyp` brands of HEIC files, which need an extra library."""
-_GRAY: Final = frozenset(("1", "L", "LA", "I", "F"))
-_SMALL: Final = 4_000_000
+_GRAY_MODES: Final = frozenset(("1", "L", "LA", "I", "F"))
+_MAX_OPTIMIZED_SAMPLES: Final = 4_000_000
 """PNG size optimization is slow, so it is used only below this many samples."""
-_HEAD: Final = struct.Struct("<III")
-_MODES: Final = {1: "L", 3: "RGB"}
+_HEADER: Final = struct.Struct("<III")
+_MODE_BY_CHANNELS: Final = {1: "L", 3: "RGB"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +53,7 @@ class Raster:
         """
         try:
             with Image.open(io.BytesIO(file), formats=_formats(file)) as opened:
-                gray = opened.mode in _GRAY or opened.mode.startswith("I;16")
+                gray = opened.mode in _GRAY_MODES or opened.mode.startswith("I;16")
                 count = opened.width * opened.height * (1 if gray else 3)
                 if count > most:
                     raise TooLarge(
@@ -61,7 +61,7 @@ class Raster:
                         field="FILE",
                         fix="scale it down first" if most > MAX_SAMPLES else "send it in tiles (client.tiles)",
                     )
-                image = _flat(ImageOps.exif_transpose(opened), gray, signed=_signed(opened))
+                image = _flat(ImageOps.exif_transpose(opened), gray, signed=_is_signed(opened))
         except Image.DecompressionBombError:
             raise TooLarge(
                 f"the picture has far more than the {most} samples that fit", field="FILE", fix="scale it down first"
@@ -77,26 +77,31 @@ class Raster:
     @classmethod
     def from_octets(cls, octets: bytes) -> "Raster":
         """Parse an image kernel's output. Raises WireError if its header is invalid or contradicts its length."""
-        if len(octets) < _HEAD.size:
+        if len(octets) < _HEADER.size:
             raise WireError("the raster has no header")
-        width, height, channels = _HEAD.unpack_from(octets)
-        if channels not in _MODES or not width or not height or width * height * channels + _HEAD.size != len(octets):
+        width, height, channels = _HEADER.unpack_from(octets)
+        if (
+            channels not in _MODE_BY_CHANNELS
+            or not width
+            or not height
+            or width * height * channels + _HEADER.size != len(octets)
+        ):
             raise WireError(f"{len(octets)} octets are not a raster of {width} x {height} x {channels}")
-        return cls(width, height, channels, octets[_HEAD.size :])
+        return cls(width, height, channels, octets[_HEADER.size :])
 
     def to_octets(self) -> bytes:
         """Encode the raster in the format that image kernels write."""
-        return _HEAD.pack(self.width, self.height, self.channels) + self.samples
+        return _HEADER.pack(self.width, self.height, self.channels) + self.samples
 
     def to_png(self) -> bytes:
-        image = Image.frombytes(_MODES[self.channels], (self.width, self.height), self.samples)
+        image = Image.frombytes(_MODE_BY_CHANNELS[self.channels], (self.width, self.height), self.samples)
         file = io.BytesIO()
-        image.save(file, "PNG", optimize=len(self.samples) < _SMALL)
+        image.save(file, "PNG", optimize=len(self.samples) < _MAX_OPTIMIZED_SAMPLES)
         return file.getvalue()
 
     def crop(self, left: int, top: int, width: int, height: int) -> "Raster":
         """Return a rectangle, which must lie inside the raster."""
-        image = Image.frombytes(_MODES[self.channels], (self.width, self.height), self.samples)
+        image = Image.frombytes(_MODE_BY_CHANNELS[self.channels], (self.width, self.height), self.samples)
         part = image.crop((left, top, left + width, top + height))
         return Raster(width, height, self.channels, part.tobytes())
 
@@ -118,20 +123,20 @@ class Strips:
         `halo` is the number of extra rows that the kernel reads above and below a strip.
         """
         self._picture, self._cuts = picture, cuts
-        self._sent = [(max(top - halo, 0), min(end + halo, picture.height)) for top, end in pairwise(cuts)]
+        self._row_ranges = [(max(top - halo, 0), min(end + halo, picture.height)) for top, end in pairwise(cuts)]
 
     def __len__(self) -> int:
-        return len(self._sent)
+        return len(self._row_ranges)
 
     def __iter__(self) -> Iterator[Raster]:
-        return (self._picture.rows(top, bottom) for top, bottom in self._sent)
+        return (self._picture.rows(top, bottom) for top, bottom in self._row_ranges)
 
     def result(self, number: int, output: bytes) -> tuple[Raster, Raster, Raster]:
         """Split a strip's output into the extra rows above, the strip's own rows, and the extra rows below.
 
         Raises WireError if the output does not have the strip's size.
         """
-        part, (top, bottom) = Raster.from_octets(output), self._sent[number]
+        part, (top, bottom) = Raster.from_octets(output), self._row_ranges[number]
         if (part.width, part.height) != (self._picture.width, bottom - top):
             wanted = f"{self._picture.width} x {bottom - top}"
             raise WireError(f"part {number + 1} is {part.width} x {part.height}, not {wanted}")
@@ -142,9 +147,9 @@ class Strips:
         """Join the strips' outputs, given in order. Raises WireError if their number or sizes are wrong."""
         if len(outputs) != len(self):
             raise WireError(f"{len(outputs)} results for {len(self)} parts")
-        own = [self.result(number, output)[1] for number, output in enumerate(outputs)]
-        samples = b"".join(part.samples for part in own)
-        return Raster(self._picture.width, self._picture.height, own[0].channels, samples).to_octets()
+        parts = [self.result(number, output)[1] for number, output in enumerate(outputs)]
+        samples = b"".join(part.samples for part in parts)
+        return Raster(self._picture.width, self._picture.height, parts[0].channels, samples).to_octets()
 
 
 def photo() -> bytes:
@@ -154,7 +159,7 @@ def photo() -> bytes:
 
 def _formats(file: bytes) -> tuple[str, ...]:
     """Return the Pillow formats to try. Raises Refused for a HEIC file if the extra `heic` is not installed."""
-    if file[4:8] != b"ftyp" or file[8:12] not in _HEIC:
+    if file[4:8] != b"ftyp" or file[8:12] not in _HEIC_BRANDS:
         return _FORMATS
     try:
         from pillow_heif import register_heif_opener
@@ -173,24 +178,24 @@ def _is_truncated(file: bytes, error: str) -> bool:
     if file[:4] in {b"II*\0", b"MM\0*"}:
         return int.from_bytes(file[4:8], "little" if file[:1] == b"I" else "big") + 2 > len(file)
     if file[4:8] in {b"ftyp", b"jP  "}:  # a sequence of length-prefixed boxes; length 0 means "to the end"
-        at = 0
-        while at + 8 <= len(file):
-            size = int.from_bytes(file[at : at + 4], "big")
+        offset = 0
+        while offset + 8 <= len(file):
+            size = int.from_bytes(file[offset : offset + 4], "big")
             if size < 8:
                 return file[4:8] == b"jP  " and not file.endswith(b"\xff\xd9")
-            at += size
-        return at != len(file)
+            offset += size
+        return offset != len(file)
     return file[:6] in {b"GIF87a", b"GIF89a"} and len(file) < 13
 
 
-def _signed(image: Image.Image) -> bool:
+def _is_signed(image: Image.Image) -> bool:
     """Return whether a TIFF's integers are signed (tag SampleFormat)."""
     return 2 in getattr(image, "tag_v2", {}).get(339, ())
 
 
 def _flat(image: Image.Image, gray: bool, *, signed: bool) -> Image.Image:
     if image.mode in {"I", "F"}:
-        return _eight_bits(image, signed=signed)
+        return _to_eight_bits(image, signed=signed)
     if image.mode.startswith("I;16"):
         return image.point(lambda value: value / 256).convert("L")
     if image.has_transparency_data:
@@ -199,19 +204,19 @@ def _flat(image: Image.Image, gray: bool, *, signed: bool) -> Image.Image:
     return image.convert("L" if gray else "RGB")
 
 
-def _eight_bits(image: Image.Image, *, signed: bool) -> Image.Image:
+def _to_eight_bits(image: Image.Image, *, signed: bool) -> Image.Image:
     """Scale 32-bit samples to 8 bits.
 
     The source range is taken to be the smallest common range that holds all samples: 0 to 1 for floats, or 8, 16 or 32
     bits.
     """
-    least, most = (float(end) for end in image.getextrema())  # type: ignore[arg-type]
-    if image.mode == "I" and least < 0 and not signed:  # unsigned: Pillow shows the upper half as negative
+    low, high = (float(end) for end in image.getextrema())  # type: ignore[arg-type]
+    if image.mode == "I" and low < 0 and not signed:  # unsigned: Pillow shows the upper half as negative
         return Image.frombytes("L", image.size, image.tobytes()[3::4])
-    if image.mode == "F" and most <= 1.0:
+    if image.mode == "F" and high <= 1.0:
         factor = 255.0
-    elif most < 2**8:
+    elif high < 2**8:
         factor = 1.0
     else:
-        factor = 2.0**-8 if most < 2**16 else 2.0**-23 if signed else 2.0**-24
+        factor = 2.0**-8 if high < 2**16 else 2.0**-23 if signed else 2.0**-24
     return image.convert("F").point(lambda value: value * factor + 0.0).convert("L")

@@ -14,7 +14,7 @@ from edgora.wire.market import Offer
 
 __all__ = ["bring", "keep", "upload"]
 
-_KEPT_OCTETS = 64 * 1024 * 1024
+_MAX_CACHED_OCTETS = 64 * 1024 * 1024
 """The most bytes of sealed inputs kept in memory. An evicted input can no longer be sent to an executor."""
 
 
@@ -27,8 +27,8 @@ def upload(
     )
     trust, _ = session.known()
     offer_id = offer.digest(trust.market)
-    signed = f"offer={hex0x(offer_id)}&{session.wallet.upload_query(trust.domain, offer_id)}"
-    path = f"/v1/inputs/{hex0x(offer.input_digest)}?{signed}"
+    query = f"offer={hex0x(offer_id)}&{session.wallet.upload_query(trust.domain, offer_id)}"
+    path = f"/v1/inputs/{hex0x(offer.input_digest)}?{query}"
     reply = yield from ask(session, "PUT", path, msgspec.json.encode(body), node=node, timeout_ms=timeout_ms, once=once)
     return read(reply, rest.StoredInput)
 
@@ -37,7 +37,7 @@ def keep(session: Session, offer: Offer, envelope: Envelope, key: ContentKey) ->
     """Cache a task's sealed input for `bring`, and evict the oldest inputs if the cache is full."""
     trust, _ = session.known()
     session.inputs[offer.digest(trust.market)] = (offer, envelope, key)
-    while sum(kept.input_octets for kept, _, _ in session.inputs.values()) > _KEPT_OCTETS:
+    while sum(cached.input_octets for cached, _, _ in session.inputs.values()) > _MAX_CACHED_OCTETS:
         del session.inputs[next(iter(session.inputs))]
 
 
@@ -46,15 +46,15 @@ def bring(session: Session, state: rest.Task) -> Flow[None]:
 
     A failure is reported as progress, not raised.
     """
-    kept, executor = session.inputs.get(unhex(state.id)), state.executor
-    lacks = state.state == "ASSIGNED" and state.reason is not None and state.reason.code == "UNAVAILABLE"
-    if kept is None or executor is None or not lacks or (state.id, executor) in session.brought:
+    cached, executor = session.inputs.get(unhex(state.id)), state.executor
+    input_missing = state.state == "ASSIGNED" and state.reason is not None and state.reason.code == "UNAVAILABLE"
+    if cached is None or executor is None or not input_missing or (state.id, executor) in session.brought:
         return
-    offer, envelope, key = kept
+    offer, envelope, key = cached
     try:
         trust, _ = session.known()
-        seen = yield from listing(session, FRESH_MS)
-        for server in seen.servers:
+        platform = yield from listing(session, FRESH_MS)
+        for server in platform.servers:
             url = reach(session, server)
             if server.id == executor and url is not None:
                 sealed = reseal_with(envelope, key, trust.server_key(server))

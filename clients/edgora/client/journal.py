@@ -50,12 +50,12 @@ class Journal(MemoryJournal):
         super().__init__()
         try:
             path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-            self._handle = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o600)
+            self._fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o600)
         except OSError as error:
             raise Refused(f"journal {path}: {error.strerror}", field="journal") from None
         data = path.read_bytes()
-        whole = data.rfind(b"\n") + 1
-        for number, line in enumerate(data[:whole].splitlines(), 1):
+        intact_octets = data.rfind(b"\n") + 1
+        for number, line in enumerate(data[:intact_octets].splitlines(), 1):
             try:
                 entry = msgspec.json.decode(line, type=dict[str, Any])
                 task = bytes.fromhex(entry.pop("task")[2:])
@@ -64,26 +64,26 @@ class Journal(MemoryJournal):
                 raise Refused(
                     f"journal {path}, line {number}: {error}; move the file away to start anew", field="journal"
                 ) from None
-        if whole < len(data):
-            os.ftruncate(self._handle, whole)
+        if intact_octets < len(data):
+            os.ftruncate(self._fd, intact_octets)
 
     def note(self, task: bytes, stage: str, fields: Mapping[str, Any]) -> None:
         self._append(msgspec.json.encode({"task": "0x" + task.hex(), "stage": stage, **fields}) + b"\n")
         if stage == "signed":  # later stages need no fsync: the nodes can report them again
-            os.fsync(self._handle)
+            os.fsync(self._fd)
         super().note(task, stage, fields)
 
     def _append(self, line: bytes) -> None:
         """Write the whole line or nothing, because a partial line would corrupt the next. Raises Refused on failure."""
         try:
-            written = os.write(self._handle, line)
+            written = os.write(self._fd, line)
             if written == len(line):
                 return
-            os.ftruncate(self._handle, os.lseek(self._handle, 0, os.SEEK_CUR) - written)
-            why = "no room for a whole line"
+            os.ftruncate(self._fd, os.lseek(self._fd, 0, os.SEEK_CUR) - written)
+            reason = "no room for a whole line"
         except OSError as error:
-            why = str(error.strerror)
-        raise Refused(f"the journal cannot be written: {why}", field="journal", fix="make room on its disk")
+            reason = str(error.strerror)
+        raise Refused(f"the journal cannot be written: {reason}", field="journal", fix="make room on its disk")
 
     def close(self) -> None:
-        os.close(self._handle)
+        os.close(self._fd)

@@ -23,7 +23,7 @@ Option = str | int
 Options = Mapping[str, Option]
 _T = TypeVar("_T")
 
-_SIDE: Final = 2048
+_MAX_MATRIX_SIDE: Final = 2048
 """The most rows or columns of a matrix."""
 
 
@@ -36,10 +36,10 @@ def to_kernel_input(kernel: str, file: bytes, options: Options) -> bytes:
 
 def numbers(options: Options) -> dict[str, int]:
     """Convert option values to integers. Raises Refused, naming the option, if a value is not an integer."""
-    return {name: _number(name, value) for name, value in options.items()}
+    return {name: _parse_number(name, value) for name, value in options.items()}
 
 
-def _number(name: str, value: Option) -> int:
+def _parse_number(name: str, value: Option) -> int:
     try:
         return int(value, 0) if isinstance(value, str) else value
     except ValueError:
@@ -50,15 +50,15 @@ _Input = tuple[bytes, bytes]
 """A kernel's packed arguments and its data."""
 
 
-def _picture(manifest: Manifest, file: bytes, options: Mapping[str, int]) -> _Input:
+def _picture_input(manifest: Manifest, file: bytes, options: Mapping[str, int]) -> _Input:
     return raster_input(manifest, Raster.from_file(file), options)
 
 
 def raster_input(manifest: Manifest, raster: Raster, options: Mapping[str, int]) -> _Input:
     """Return the packed arguments and the data for a picture kernel."""
-    taken = {"width", "height", "channels"} & set(options)
-    if taken:
-        raise Refused(f"{min(taken)} follows from the picture", field=min(taken))
+    reserved = {"width", "height", "channels"} & set(options)
+    if reserved:
+        raise Refused(f"{min(reserved)} follows from the picture", field=min(reserved))
     values = {"width": raster.width, "height": raster.height, "channels": raster.channels, **options}
     if manifest.name == "blur":
         radius = values.setdefault("radius", min(4, raster.width - 1, raster.height - 1))
@@ -67,17 +67,17 @@ def raster_input(manifest: Manifest, raster: Raster, options: Mapping[str, int])
     return manifest.pack(values), raster.samples
 
 
-class _Product(msgspec.Struct, forbid_unknown_fields=True):
+class _MatmulFile(msgspec.Struct, forbid_unknown_fields=True):
     a: list[list[float]]
     b: list[list[float]]
 
 
-def _matrices(manifest: Manifest, file: bytes, options: Mapping[str, int]) -> _Input:
+def _matmul_input(manifest: Manifest, file: bytes, options: Mapping[str, int]) -> _Input:
     if not file:
-        return _drawn_matrices(manifest, options)
+        return _random_matrices(manifest, options)
     if options:
         raise Refused("the sizes follow from the file", field=min(options))
-    product = _document(file, _Product)
+    product = _parse_json(file, _MatmulFile)
     m, k = _shape(product.a, "a")
     rows, n = _shape(product.b, "b")
     if rows != k:
@@ -88,30 +88,34 @@ def _matrices(manifest: Manifest, file: bytes, options: Mapping[str, int]) -> _I
 
 def _shape(matrix: list[list[float]], name: str) -> tuple[int, int]:
     columns = len(matrix[0]) if matrix else 0
-    if not 1 <= len(matrix) <= _SIDE or not 1 <= columns <= _SIDE or any(len(row) != columns for row in matrix):
-        raise Refused(f"{name} must be a list of equally long rows, 1 to {_SIDE} each way", field=name)
+    if (
+        not 1 <= len(matrix) <= _MAX_MATRIX_SIDE
+        or not 1 <= columns <= _MAX_MATRIX_SIDE
+        or any(len(row) != columns for row in matrix)
+    ):
+        raise Refused(f"{name} must be a list of equally long rows, 1 to {_MAX_MATRIX_SIDE} each way", field=name)
     if not all(math.isfinite(x) for row in matrix for x in row):
         raise Refused(f"{name} holds a number that is not finite", field=name)
     return len(matrix), columns
 
 
-def _drawn_matrices(manifest: Manifest, options: Mapping[str, int]) -> _Input:
+def _random_matrices(manifest: Manifest, options: Mapping[str, int]) -> _Input:
     sizes = {"m": 64, "k": 64, "n": 64, **options}
     seed = sizes.pop("seed", 0)
     args = manifest.pack(sizes)
-    octets = _stream("matmul", seed, 4 * sizes["k"] * (sizes["m"] + sizes["n"]))
+    octets = _seeded_bytes("matmul", seed, 4 * sizes["k"] * (sizes["m"] + sizes["n"]))
     doubles = [x / 2**31 for (x,) in struct.iter_unpack("<i", octets)]
     return args, struct.pack(f"<{len(doubles)}d", *doubles)
 
 
-def _header(manifest: Manifest, file: bytes, options: Mapping[str, int]) -> _Input:
+def _puzzle_input(manifest: Manifest, file: bytes, options: Mapping[str, int]) -> _Input:
     bits = options.get("bits", 12)
     # Allow eight times the expected tries. That leaves e^-8 of the puzzles unsolved, or one in 3,000.
     tries = 8 << max(0, min(bits, 37))
     return manifest.pack({"max_tries": tries, **options}), file
 
 
-class _Token(msgspec.Struct, forbid_unknown_fields=True):
+class _TokenProof(msgspec.Struct, forbid_unknown_fields=True):
     root: str
     token: str
     owner: str
@@ -121,15 +125,15 @@ class _Token(msgspec.Struct, forbid_unknown_fields=True):
     metadata: str
 
 
-def _token(manifest: Manifest, file: bytes, options: Mapping[str, int]) -> _Input:
+def _token_input(manifest: Manifest, file: bytes, options: Mapping[str, int]) -> _Input:
     if options:
         raise Refused("nftcheck takes no options: the whole proof is in the file", field=min(options))
-    token = _document(file, _Token)
-    path = [_hex(f"path[{i}]", text, 32) for i, text in enumerate(token.path)]
+    token = _parse_json(file, _TokenProof)
+    path = [_parse_hex(f"path[{i}]", text, 32) for i, text in enumerate(token.path)]
     values: dict[str, Value] = {
-        "root": _hex("root", token.root, 32),
-        "token": _hex("token", token.token, 32),
-        "owner": _hex("owner", token.owner, 20),
+        "root": _parse_hex("root", token.root, 32),
+        "token": _parse_hex("token", token.token, 32),
+        "owner": _parse_hex("owner", token.owner, 20),
         "index": token.index,
         "count": token.count,
         "levels": len(path),
@@ -137,22 +141,22 @@ def _token(manifest: Manifest, file: bytes, options: Mapping[str, int]) -> _Inpu
     return manifest.pack(values), b"".join(path) + token.metadata.encode()
 
 
-def _nothing(manifest: Manifest, _file: bytes, options: Mapping[str, int]) -> _Input:
+def _options_input(manifest: Manifest, _file: bytes, options: Mapping[str, int]) -> _Input:
     return manifest.pack(options), b""
 
 
 _READERS: Final[dict[str, Callable[[Manifest, bytes, Mapping[str, int]], _Input]]] = {
-    "sobel": _picture,
-    "blur": _picture,
-    "matmul": _matrices,
-    "hashpuzzle": _header,
-    "nftcheck": _token,
-    "spin": _nothing,
-    "cachemiss": _nothing,
+    "sobel": _picture_input,
+    "blur": _picture_input,
+    "matmul": _matmul_input,
+    "hashpuzzle": _puzzle_input,
+    "nftcheck": _token_input,
+    "spin": _options_input,
+    "cachemiss": _options_input,
 }
 
 
-def _document(file: bytes, kind: type[_T]) -> _T:
+def _parse_json(file: bytes, kind: type[_T]) -> _T:
     text = text_of(file, "the file", "FILE")
     try:
         return msgspec.json.decode(text, type=kind)
@@ -160,7 +164,7 @@ def _document(file: bytes, kind: type[_T]) -> _T:
         raise Refused(f"the file is not the JSON that is needed: {line_of(text, str(error))}", field="FILE") from None
 
 
-def _hex(name: str, text: str, octets: int) -> bytes:
+def _parse_hex(name: str, text: str, octets: int) -> bytes:
     try:
         value = bytes.fromhex(text.removeprefix("0x"))
     except ValueError:
@@ -178,41 +182,41 @@ def demo_input(kernel: str, seed: int) -> bytes:
     return TaskInput(args, data).pack()
 
 
-def _stream(label: str, seed: int, octets: int) -> bytes:
+def _seeded_bytes(label: str, seed: int, octets: int) -> bytes:
     """Return `octets` pseudorandom bytes, determined by `label` and `seed`."""
     return hashlib.shake_256(f"{label} {seed}".encode()).digest(octets)
 
 
 def _demo_picture(manifest: Manifest, seed: int) -> _Input:
     """Build an input from a 96 x 72 crop of the bundled photo."""
-    whole = Raster.from_file(photo())
-    x, y = struct.unpack("<II", _stream("crop", seed, 8))
-    return raster_input(manifest, whole.crop(x % (whole.width - 95), y % (whole.height - 71), 96, 72), {})
+    picture = Raster.from_file(photo())
+    x, y = struct.unpack("<II", _seeded_bytes("crop", seed, 8))
+    return raster_input(manifest, picture.crop(x % (picture.width - 95), y % (picture.height - 71), 96, 72), {})
 
 
 def _demo_token(manifest: Manifest, seed: int) -> _Input:
     """Build the Merkle proof for one of 13 tokens. Every fourth seed gives forged metadata."""
-    tokens = [_stream("token", 13 * seed + i, 52) for i in range(13)]
+    tokens = [_seeded_bytes("token", 13 * seed + i, 52) for i in range(13)]
     documents = [f'{{"name": "Token {i}", "seed": {seed}}}' for i in range(13)]
     leaves = [token + keccak(document.encode()) for token, document in zip(tokens, documents, strict=True)]
-    at = seed % 13
-    claim = _Token(
+    index = seed % 13
+    claim = _TokenProof(
         root=merkle_root(leaves).hex(),
-        token=tokens[at][:32].hex(),
-        owner=tokens[at][32:].hex(),
-        index=at,
+        token=tokens[index][:32].hex(),
+        owner=tokens[index][32:].hex(),
+        index=index,
         count=13,
-        path=[sibling.hex() for sibling in merkle_path(leaves, at)],
-        metadata='{"name": "forged"}' if seed % 4 == 3 else documents[at],
+        path=[sibling.hex() for sibling in merkle_path(leaves, index)],
+        metadata='{"name": "forged"}' if seed % 4 == 3 else documents[index],
     )
-    return _token(manifest, msgspec.json.encode(claim), {})
+    return _token_input(manifest, msgspec.json.encode(claim), {})
 
 
 _DEMOS: Final[dict[str, Callable[[Manifest, int], _Input]]] = {
     "sobel": _demo_picture,
     "blur": _demo_picture,
-    "matmul": lambda manifest, seed: _drawn_matrices(manifest, {"m": 48, "k": 48, "n": 48, "seed": seed}),
-    "hashpuzzle": lambda manifest, seed: _header(manifest, _stream("header", seed, 80), {"bits": 4}),
+    "matmul": lambda manifest, seed: _random_matrices(manifest, {"m": 48, "k": 48, "n": 48, "seed": seed}),
+    "hashpuzzle": lambda manifest, seed: _puzzle_input(manifest, _seeded_bytes("header", seed, 80), {"bits": 4}),
     "nftcheck": _demo_token,
     "spin": lambda manifest, seed: (manifest.pack({"rounds": 500_000, "seed": seed % 2**64}), b""),
     "cachemiss": lambda manifest, seed: (manifest.pack({"pages": 64, "steps": 200_000, "seed": seed % 2**64}), b""),

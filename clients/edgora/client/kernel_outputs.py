@@ -11,8 +11,8 @@ from edgora.wire.kernels import names
 
 __all__ = ["from_kernel_output", "to_kernel_output"]
 
-_PICTURES: Final = frozenset(("sobel", "blur"))
-_RESULTS: Final[dict[str, dict[str, str]]] = {
+_PICTURE_KERNELS: Final = frozenset(("sobel", "blur"))
+_OUTPUT_FIELDS: Final[dict[str, dict[str, str]]] = {
     "hashpuzzle": {"found": "I", "tries": "Q", "nonce": "Q", "digest": "32s"},
     "nftcheck": {"valid": "B", "metadata_hash": "32s", "leaf": "32s", "root": "32s"},
     "spin": {"value": "Q"},
@@ -27,31 +27,31 @@ def from_kernel_output(kernel: str, output: bytes) -> tuple[bytes, str]:
     Pictures become ".png", and the other bundled kernels give ".json". The output of your own program is returned
     unchanged, with ".bin". Raises WireError if `output` does not have the kernel's format.
     """
-    if kernel in _PICTURES:
+    if kernel in _PICTURE_KERNELS:
         return Raster.from_octets(output).to_png(), ".png"
     if kernel not in names():
         return output, ".bin"
-    return msgspec.json.format(msgspec.json.encode(_described(kernel, output)), indent=2) + b"\n", ".json"
+    return msgspec.json.format(msgspec.json.encode(_decode_output(kernel, output)), indent=2) + b"\n", ".json"
 
 
-def _described(kernel: str, output: bytes) -> dict[str, object]:
+def _decode_output(kernel: str, output: bytes) -> dict[str, object]:
     try:
         if kernel == "matmul":
             m, n = struct.unpack_from("<II", output)
             flat = struct.unpack(f"<{m * n}d", output[8:])
             return {"m": m, "n": n, "c": [list(flat[i : i + n]) for i in range(0, m * n, n)]}
-        values = struct.unpack("<" + "".join(_RESULTS[kernel].values()), output)
+        values = struct.unpack("<" + "".join(_OUTPUT_FIELDS[kernel].values()), output)
     except struct.error:
         raise WireError(f"{len(output)} octets are not a result of {kernel}") from None
     return {
         name: value.hex() if isinstance(value, bytes) else bool(value) if name in {"found", "valid"} else value
-        for name, value in zip(_RESULTS[kernel], values, strict=True)
+        for name, value in zip(_OUTPUT_FIELDS[kernel], values, strict=True)
     }
 
 
 def to_kernel_output(kernel: str, file: bytes) -> bytes:
     """Convert a file from `from_kernel_output` back to the kernel's output. Raises Refused for other files."""
-    if kernel in _PICTURES:
+    if kernel in _PICTURE_KERNELS:
         return Raster.from_file(file, MAX_PICTURE).to_octets()
     if kernel not in names():
         return file
@@ -61,8 +61,10 @@ def to_kernel_output(kernel: str, file: bytes) -> bytes:
             flat = [number for row in document["c"] for number in row]
             return struct.pack(f"<II{len(flat)}d", document["m"], document["n"], *flat)
         return b"".join(
-            struct.pack(f"<{form}", bytes.fromhex(document[name]) if form == "32s" else int(document[name]))
-            for name, form in _RESULTS[kernel].items()
+            struct.pack(
+                f"<{struct_format}", bytes.fromhex(document[name]) if struct_format == "32s" else int(document[name])
+            )
+            for name, struct_format in _OUTPUT_FIELDS[kernel].items()
         )
     except (msgspec.DecodeError, KeyError, TypeError, ValueError, struct.error):
         raise Refused(f"the file is not a result of {kernel}", field="output") from None

@@ -38,7 +38,7 @@ __all__ = [
 ]
 
 
-_MAGIC: Final = b"\x00asm"
+_WASM_MAGIC: Final = b"\x00asm"
 _GROWTH_PAGES: Final = 256
 """The pages (16 MiB) that a user's module gets by default in addition to its initial memory."""
 
@@ -56,13 +56,13 @@ def order_for_input(kernel: str, plaintext: bytes) -> Order:
     loaded = load(kernel)
     task, manifest = TaskInput.unpack(plaintext), loaded.manifest
     values = manifest.unpack(task.args)
-    octets = len(task.data)
+    data_octets = len(task.data)
     return Order(
         module=loaded.wasm,
         plaintext=plaintext,
-        fuel_limit=manifest.fuel_limit(octets, values),
-        output_octets=manifest.output_octets(octets, values),
-        memory_pages=manifest.memory_pages(octets, values),
+        fuel_limit=manifest.fuel_limit(data_octets, values),
+        output_octets=manifest.output_octets(data_octets, values),
+        memory_pages=manifest.memory_pages(data_octets, values),
         label=kernel,
     )
 
@@ -89,7 +89,7 @@ def order_for_module(
     options: The only option is `args`, the program's arguments separated by spaces.
     memory_pages: The memory limit in pages of 64 KiB. None allows the module's initial memory plus 16 MiB.
     """
-    if not module.startswith(_MAGIC):
+    if not module.startswith(_WASM_MAGIC):
         raise Refused("the module is not a WebAssembly binary", field="module", fix="assemble text to .wasm first")
     unknown = sorted(set(options) - {"args"})
     if unknown:
@@ -98,17 +98,17 @@ def order_for_module(
         module = stripped(module)
     args = b"\0".join(word.encode() for word in str(options.get("args", "")).split())
     try:
-        least = inspect(module).memory_pages
+        initial_pages = inspect(module).memory_pages
     except Refused as error:
         error.field = "module"
         raise
     if memory_pages is None:
-        memory_pages = min(least + _GROWTH_PAGES, MAX_PAGES)
-    elif memory_pages < least:
+        memory_pages = min(initial_pages + _GROWTH_PAGES, MAX_PAGES)
+    elif memory_pages < initial_pages:
         raise Refused(
-            f"the module starts with {least} pages of memory, {memory_pages} are offered",
+            f"the module starts with {initial_pages} pages of memory, {memory_pages} are offered",
             field="memory-pages",
-            fix=f"offer {least} or more, or leave it out",
+            fix=f"offer {initial_pages} or more, or leave it out",
         )
     return Order(
         module=module,

@@ -17,7 +17,7 @@ from edgora.wire.errors import Refused
 
 __all__ = ["export_wallet", "import_wallet", "is_keystore", "signing_key"]
 
-_SEALING = "edgora_sealing_key"
+_SEALING_FIELD = "edgora_sealing_key"
 
 
 def export_wallet(wallet: Wallet, path: Path, passphrase: str) -> None:
@@ -25,7 +25,7 @@ def export_wallet(wallet: Wallet, path: Path, passphrase: str) -> None:
     from eth_keyfile.keyfile import create_keyfile_json
 
     document = create_keyfile_json(wallet.signing.secret, passphrase.encode(), kdf="scrypt")
-    document[_SEALING] = wallet.sealing.to_pem(passphrase.encode()).decode()
+    document[_SEALING_FIELD] = wallet.sealing.to_pem(passphrase.encode()).decode()
     write_private(path, msgspec.json.encode(document))
 
 
@@ -35,16 +35,17 @@ def import_wallet(path: Path, passphrase: Callable[[], str], *, foreign: bool = 
     A file from another program has no sealing key. With `foreign`, the wallet then gets a new one; without, the file is
     refused.
     """
-    document = _document(path, read_private(path))
-    sealed = document.get(_SEALING)
-    if sealed is None and not foreign:
+    document = _parse_keystore(path, read_private(path))
+    sealing_pem = document.get(_SEALING_FIELD)
+    if sealing_pem is None and not foreign:
         raise Refused(
             f"key file {path} has no key that opens results", field="key", fix=f"run `edgora wallet import {path}`"
         )
-    said = passphrase()
-    signing = _opened(path, document, said)
+    phrase = passphrase()
+    signing = _decrypt_key(path, document, phrase)
     return Wallet(
-        signing, SealingKey.generate() if sealed is None else SealingKey.from_pem(sealed.encode(), said.encode())
+        signing,
+        SealingKey.generate() if sealing_pem is None else SealingKey.from_pem(sealing_pem.encode(), phrase.encode()),
     )
 
 
@@ -59,22 +60,22 @@ def is_keystore(path: Path) -> bool:
 def signing_key(path: Path, passphrase: Callable[[], str]) -> SigningKey:
     """Read the signing key from any key file: a wallet, a node's signer.key, or a keystore file."""
     if is_keystore(path):
-        return _opened(path, _document(path, read_private(path)), passphrase())
+        return _decrypt_key(path, _parse_keystore(path, read_private(path)), passphrase())
     try:
         return SigningKey(bytes.fromhex(read_private(path).decode().strip().removeprefix("0x")))
     except ValueError:
         return Wallet.load(path).signing
 
 
-def _document(path: Path, data: bytes) -> dict[str, Any]:
+def _parse_keystore(path: Path, data: bytes) -> dict[str, Any]:
     try:
-        found = msgspec.json.decode(data, type=dict[str, Any])
+        document = msgspec.json.decode(data, type=dict[str, Any])
     except msgspec.DecodeError as error:
         raise Refused(f"key file {path} holds no key: {error}", field="key") from None
-    return {name.lower(): value for name, value in found.items()}  # some programs write "Crypto"
+    return {name.lower(): value for name, value in document.items()}  # some programs write "Crypto"
 
 
-def _opened(path: Path, document: dict[str, Any], passphrase: str) -> SigningKey:
+def _decrypt_key(path: Path, document: dict[str, Any], passphrase: str) -> SigningKey:
     from eth_keyfile.keyfile import decode_keyfile_json
 
     if document.get("version") != 3:
@@ -82,5 +83,5 @@ def _opened(path: Path, document: dict[str, Any], passphrase: str) -> SigningKey
     try:
         return SigningKey(decode_keyfile_json(document, passphrase.encode()))
     except (KeyError, TypeError, ValueError) as error:
-        why = " with this passphrase" if "MAC" in str(error) else f": {error}"
-        raise Refused(f"key file {path} does not open{why}", field="passphrase") from None
+        reason = " with this passphrase" if "MAC" in str(error) else f": {error}"
+        raise Refused(f"key file {path} does not open{reason}", field="passphrase") from None

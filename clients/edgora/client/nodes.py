@@ -39,24 +39,24 @@ AT_ONCE_MS = 500
 """The timeout of a quick request, such as a probe of whether a node is up."""
 SILENCE = "no node answers; it goes on by itself once one does"
 """The progress message for the user when no node answers."""
-_SILENT_MS = 4_000
+_SILENCE_MS = 4_000
 """The shortest timeout of a GET's first attempt, and the silence after which the user is told.
 
 Later attempts get the request's full timeout.
 """
-_INFO = "/v1/info"
-_FIX = "check the URL, and that the node runs"
+_INFO_PATH = "/v1/info"
+_UNREACHABLE_FIX = "check the URL, and that the node runs"
 _ROUNDS = 4
 """The most passes over all nodes for one request."""
 _PAUSE_MS = 300
 """The backoff between passes. It is multiplied by the number of failed passes."""
-_APART_MS = 300
+_MIN_HEDGE_MS = 300
 """The shortest wait for a late node before the next node is asked as well."""
-_LONGEST_APART_MS = 10_000
+_MAX_HEDGE_MS = 10_000
 """The longest such wait."""
-_REST_MS = 30_000
+_DEMOTION_MS = 30_000
 """How long a failed node is asked last."""
-_BUSY_MS = 60_000
+_BUSY_BUDGET_MS = 60_000
 """The total backoff that one request spends on busy nodes (429), in addition to its `_ROUNDS` passes."""
 _BUSY_RETRY_MS = 5_000
 """The longest backoff before the single retry when one node is busy and another refuses the request."""
@@ -94,8 +94,8 @@ class Nodes:
 
     def in_turn(self) -> list[int]:
         """Return the indices of the nodes in the order in which to ask them."""
-        turn = [(self.preferred + step) % len(self.nodes) for step in range(len(self.nodes))]
-        return sorted(turn, key=lambda index: self.nodes[index] in self.resting)
+        rotation = [(self.preferred + step) % len(self.nodes) for step in range(len(self.nodes))]
+        return sorted(rotation, key=lambda index: self.nodes[index] in self.resting)
 
     @property
     def first(self) -> str:
@@ -134,10 +134,10 @@ def ask(
     """
     request = Http(method, path, body, content_type, headers or {}, timeout_ms)
     among = None if node is None else [node]
-    found = yield from several(
+    accepted = yield from several(
         nodes, request, lambda reply: reply, among=among, first=first, held_ms=held_ms, once=once
     )
-    return found[0][1]
+    return accepted[0][1]
 
 
 def several(
@@ -156,78 +156,82 @@ def several(
     `request.url` is a path. `accept` converts a reply to a value, and raises EdgoraError if the reply is malformed or
     fails verification. `among` replaces the known nodes; its URLs are asked in the given order.
     """
-    if nodes.trust is None and request.url != _INFO:
+    if nodes.trust is None and request.url != _INFO_PATH:
         yield from connect(nodes)
     attempt = busy_ms = 0
     while True:
-        yield from _wake(nodes)
-        turn = among or [nodes.nodes[index] for index in nodes.in_turn()]
+        yield from _restore_demoted(nodes)
+        urls = among or [nodes.nodes[index] for index in nodes.in_turn()]
         if first is not None:
-            turn = list(dict.fromkeys((first, *turn)))
-        began_ms, first_ms = (yield Now()), max(_SILENT_MS, 8 * nodes.usual_ms)
-        brief = request.method == "GET" and not (attempt or held_ms or once) and first_ms < request.timeout_ms
-        asked = request._replace(timeout_ms=first_ms) if brief else request
-        accepted, problems = yield from _round(nodes, asked, accept, turn, enough, held_ms)
+            urls = list(dict.fromkeys((first, *urls)))
+        began_ms, short_ms = (yield Now()), max(_SILENCE_MS, 8 * nodes.usual_ms)
+        use_short = request.method == "GET" and not (attempt or held_ms or once) and short_ms < request.timeout_ms
+        timed_request = request._replace(timeout_ms=short_ms) if use_short else request
+        accepted, problems = yield from _run_pass(nodes, timed_request, accept, urls, enough, held_ms)
         if accepted:
             nodes.silent = False
             if among is None and accepted[-1][0] in nodes.nodes:
                 nodes.preferred = nodes.nodes.index(accepted[-1][0])
             return accepted
-        last = _best_error(problems)
+        error = _best_error(problems)
         busy = next((problem for problem in problems if isinstance(problem, errors.TooMany)), None)
-        passing = isinstance(last, errors.Unavailable | errors.TooMany)
-        if busy is not None and busy_ms < (_BUSY_MS if passing else 1):  # the busy node may yet accept the request
-            wait_ms = min(busy.retry_after_s * 1000, _BUSY_MS // 2 if passing else _BUSY_RETRY_MS)
+        transient = isinstance(error, errors.Unavailable | errors.TooMany)
+        if busy is not None and busy_ms < (
+            _BUSY_BUDGET_MS if transient else 1
+        ):  # the busy node may yet accept the request
+            wait_ms = min(busy.retry_after_s * 1000, _BUSY_BUDGET_MS // 2 if transient else _BUSY_RETRY_MS)
             busy_ms += wait_ms
             yield Pause(wait_ms)
             continue
         attempt += 1
-        if once or not passing or attempt == _ROUNDS:
-            raise last
-        if last.field == "node" and not nodes.silent and (yield Now()) - began_ms >= _SILENT_MS:
+        if once or not transient or attempt == _ROUNDS:
+            raise error
+        if error.field == "node" and not nodes.silent and (yield Now()) - began_ms >= _SILENCE_MS:
             nodes.silent = True
             yield Tell("waiting", SILENCE)
         yield Pause(_PAUSE_MS * attempt)
 
 
-def _round(
-    nodes: Nodes, request: Http, accept: Callable[[Reply], T], turn: Sequence[str], enough: int, held_ms: int
+def _run_pass(
+    nodes: Nodes, request: Http, accept: Callable[[Reply], T], urls: Sequence[str], enough: int, held_ms: int
 ) -> Flow[tuple[list[tuple[str, T]], list[errors.EdgoraError]]]:
-    """Make one pass over the URLs in `turn`. Return the accepted (URL, value) pairs and the other nodes' errors."""
+    """Make one pass over the URLs in `urls`. Return the accepted (URL, value) pairs and the other nodes' errors."""
     accepted: list[tuple[str, T]] = []
     problems: list[errors.EdgoraError] = []
     headers = {**nodes.headers, **request.headers}
-    while turn and len(accepted) < enough:
-        requests = [request._replace(url=base + request.url, headers=headers) for base in turn]
+    while urls and len(accepted) < enough:
+        requests = [request._replace(url=base + request.url, headers=headers) for base in urls]
         began_ms = yield Now()
-        apart_ms = min(held_ms + max(_APART_MS, 2 * nodes.usual_ms), _LONGEST_APART_MS)
+        apart_ms = min(held_ms + max(_MIN_HEDGE_MS, 2 * nodes.usual_ms), _MAX_HEDGE_MS)
         answers: Mapping[int, Reply | Unreachable | None]
-        answers = yield Race(requests, min(enough - len(accepted), len(turn)), apart_ms)
+        answers = yield Race(requests, min(enough - len(accepted), len(urls)), apart_ms)
         took_ms = (yield Now()) - began_ms
         if isinstance(answers.get(0), Reply) and request.method in {"GET", "POST"} and not held_ms:
             nodes.usual_ms = (3 * nodes.usual_ms + took_ms) // 4  # excludes uploads, long polls and dead nodes
-        for place, reply in answers.items():
-            base, what = turn[place], f"{request.method} {requests[place].url}"
+        for index, reply in answers.items():
+            base, request_line = urls[index], f"{request.method} {requests[index].url}"
             if reply is None:  # late but perhaps healthy, so it keeps its place in the order
                 continue
             if isinstance(reply, Unreachable):
-                problem: errors.EdgoraError = errors.Unavailable(f"{what}: {reply.reason}", field="node", fix=_FIX)
+                problem: errors.EdgoraError = errors.Unavailable(
+                    f"{request_line}: {reply.reason}", field="node", fix=_UNREACHABLE_FIX
+                )
             elif reply.status >= 300:
                 nodes.resting.pop(base, None)
-                problems.append(error_in(reply.status, reply.body, what))
+                problems.append(error_in(reply.status, reply.body, request_line))
                 continue
             else:
                 try:
                     accepted.append((base, (yield from _accept_reply(nodes, base, accept, reply))))
-                except errors.EdgoraError as nonsense:
-                    problem = nonsense
+                except errors.EdgoraError as invalid:
+                    problem = invalid
                 else:
                     nodes.resting.pop(base, None)
                     nodes.answering.add(base)
                     continue
             problems.append(problem)
             yield from rest_node(nodes, base)
-        turn = [base for place, base in enumerate(turn) if place not in answers]
+        urls = [base for index, base in enumerate(urls) if index not in answers]
     return accepted[:enough], problems
 
 
@@ -261,23 +265,23 @@ def learn(nodes: Nodes, epoch: int, first: str | None = None) -> Flow[None]:
 
 def _best_error(problems: Sequence[errors.EdgoraError]) -> errors.EdgoraError:
     """Choose the most informative error: a specific refusal, else NotFound, else an unavailable or busy node."""
-    refused = [problem for problem in problems if not isinstance(problem, errors.Unavailable | errors.TooMany)]
-    known = [problem for problem in refused if not isinstance(problem, errors.NotFound)]
-    found = known or refused or problems
-    return found[0] if found else errors.Unavailable("no node given", field="node")
+    refusals = [problem for problem in problems if not isinstance(problem, errors.Unavailable | errors.TooMany)]
+    specific = [problem for problem in refusals if not isinstance(problem, errors.NotFound)]
+    candidates = specific or refusals or problems
+    return candidates[0] if candidates else errors.Unavailable("no node given", field="node")
 
 
 def rest_node(nodes: Nodes, base: str) -> Flow[None]:
-    """Move a node to the end of the order for `_REST_MS`."""
+    """Move a node to the end of the order for `_DEMOTION_MS`."""
     nodes.answering.discard(base)
-    nodes.resting[base] = (yield Now()) + _REST_MS
+    nodes.resting[base] = (yield Now()) + _DEMOTION_MS
 
 
-def _wake(nodes: Nodes) -> Flow[None]:
+def _restore_demoted(nodes: Nodes) -> Flow[None]:
     """Restore the nodes whose rest is over to their normal place in the order."""
     if nodes.resting:
-        now = yield Now()
-        nodes.resting = {base: until for base, until in nodes.resting.items() if until > now}
+        now_ms = yield Now()
+        nodes.resting = {base: until_ms for base, until_ms in nodes.resting.items() if until_ms > now_ms}
 
 
 def get(nodes: Nodes, path: str, kind: type[R], node: str | None = None) -> Flow[R]:
@@ -288,8 +292,8 @@ def get(nodes: Nodes, path: str, kind: type[R], node: str | None = None) -> Flow
     node: The base URL of the node to ask. With None, the client's nodes are asked in turn.
     """
     among = None if node is None else [node]
-    found = yield from several(nodes, Http("GET", path), partial(read, kind=kind), among=among)
-    return found[0][1]
+    accepted = yield from several(nodes, Http("GET", path), partial(read, kind=kind), among=among)
+    return accepted[0][1]
 
 
 def read(reply: Reply, kind: type[R]) -> R:
@@ -307,15 +311,15 @@ def connect(nodes: Nodes) -> Flow[rest.Info]:
     gave a `genesis_id` and a node answers for another consortium, the client drops that node and asks the next. Raises
     Untrusted if no node is left.
     """
-    given = list(nodes.nodes)
+    all_nodes = list(nodes.nodes)
     while True:
-        info = yield from get(nodes, _INFO, rest.Info)
+        info = yield from get(nodes, _INFO_PATH, rest.Info)
         try:
             trust = Trust.from_document(unhex(info.genesis), nodes.pinned)
             break
         except errors.Refused:
             if len(nodes.nodes) == 1:
-                nodes.nodes = given
+                nodes.nodes = all_nodes
                 raise
             nodes.nodes = [base for i, base in enumerate(nodes.nodes) if i != nodes.preferred]
             nodes.preferred = 0
@@ -336,7 +340,7 @@ def answers(nodes: Nodes, base: str) -> Flow[bool]:
     """Return whether a node answers within `AT_ONCE_MS`. A node that answered its latest request is not probed."""
     if base in nodes.answering:
         return True
-    reply = yield Http("GET", base + _INFO, None, headers=nodes.headers, timeout_ms=AT_ONCE_MS)
+    reply = yield Http("GET", base + _INFO_PATH, None, headers=nodes.headers, timeout_ms=AT_ONCE_MS)
     if isinstance(reply, Unreachable):
         yield from rest_node(nodes, base)
         return False

@@ -18,10 +18,10 @@ from edgora.wire.market import Offer, OfferFlag
 
 __all__ = ["BadSource", "Placed", "funded", "place"]
 
-_UPLOAD_MS = 60_000
+_RETRY_UPLOAD_MS = 60_000
 """The upload timeout after a first source has failed."""
-_SOURCE_MS = 500
-"""The base of the upload timeout for the first source; see `_to_source`."""
+_FIRST_UPLOAD_MS = 500
+"""The base of the upload timeout for the first source; see `_upload_options`."""
 
 
 class BadSource(EdgoraError):
@@ -53,7 +53,7 @@ def place(
     if not relies:
         session.modules.clear()
         yield from patiently(session, lambda: quorum(session), patience_ms)
-    bid = yield from _bid(session, order, agreed, patience_ms, relies=relies)
+    bid = yield from _choose_quote(session, order, agreed, patience_ms, use_cache=relies)
     try:
         yield from _upload_module(session, order, bid, again=again)  # before funding: the module may be refused
     except EdgoraError as error:
@@ -61,40 +61,42 @@ def place(
         raise BadSource(error.detail) from error
     if not relies:
         funds = yield from funded(session, order, bid, (yield from account(session)), patience_ms)
-    offer, envelope, key = yield from _sealed(session, order, bid)
+    offer, envelope, key = yield from _seal_offer(session, order, bid)
     try:
-        kept = yield from _store(session, offer, envelope, bid, again=again)
+        stored = yield from _store_input(session, offer, envelope, bid, again=again)
     except EdgoraError as error:
         yield from rest_node(session, bid.source_url)
         raise BadSource(error.detail) from error
-    if kept.account is not None and (funds is None or kept.account.height >= funds.height):
-        funds = kept.account
+    if stored.account is not None and (funds is None or stored.account.height >= funds.height):
+        funds = stored.account
     keep(session, offer, envelope, key)
-    return Placed(order, bid, offer, key, unhex(kept.stored), funds)
+    return Placed(order, bid, offer, key, unhex(stored.stored), funds)
 
 
-def _bid(session: Session, order: Order, agreed: Quote | None, patience_ms: int, *, relies: bool) -> Flow[Quote]:
+def _choose_quote(
+    session: Session, order: Order, agreed: Quote | None, patience_ms: int, *, use_cache: bool
+) -> Flow[Quote]:
     """Return the agreed quote, with another source if its own does not answer. Without one, return a current quote."""
     if agreed is None:
-        return (yield from terms(session, order, FRESH_MS) if relies else quote(session, order, patience_ms))
+        return (yield from terms(session, order, FRESH_MS) if use_cache else quote(session, order, patience_ms))
     settling_of(
         order, agreed.price, session.known()[0].genesis
     )  # refuses a lock where gas has a price; the quote may be for an order without a lock
     yield from listing(session, FRESH_MS)  # a refresh clears `answering`, so the source is probed again
     if agreed.source_url not in session.resting and (yield from answers(session, agreed.source_url)):
         return agreed
-    other = yield from quote(session, replace(order, price=agreed.price), patience_ms)
-    return replace(agreed, source=other.source, source_url=other.source_url)
+    new_quote = yield from quote(session, replace(order, price=agreed.price), patience_ms)
+    return replace(agreed, source=new_quote.source, source_url=new_quote.source_url)
 
 
-def _to_source(session: Session, octets: int, *, again: bool) -> dict[str, Any]:
+def _upload_options(session: Session, octets: int, *, again: bool) -> dict[str, Any]:
     """Return the timeout and retry arguments for a request of `octets` bytes to the source.
 
     The first source gets one try and a short timeout, because other sources are available. That timeout grows with
     recent latency, and by one second per megabyte.
     """
     return {
-        "timeout_ms": _UPLOAD_MS if again else _SOURCE_MS + 2 * session.usual_ms + octets // 1_000,
+        "timeout_ms": _RETRY_UPLOAD_MS if again else _FIRST_UPLOAD_MS + 2 * session.usual_ms + octets // 1_000,
         "once": not again,
     }
 
@@ -105,7 +107,7 @@ def _upload_module(session: Session, order: Order, bid: Quote, *, again: bool) -
         return
     path = f"/v1/modules/{name}"
     try:
-        yield from ask(session, "HEAD", path, node=bid.source_url, **_to_source(session, 0, again=again))
+        yield from ask(session, "HEAD", path, node=bid.source_url, **_upload_options(session, 0, again=again))
     except NotFound:
         trust, _ = session.known()
         yield from ask(
@@ -115,7 +117,7 @@ def _upload_module(session: Session, order: Order, bid: Quote, *, again: bool) -
             order.module,
             content_type="application/wasm",
             node=bid.source_url,
-            **_to_source(session, len(order.module), again=again),
+            **_upload_options(session, len(order.module), again=again),
         )
     session.modules.add((bid.source_url, name))
 
@@ -124,25 +126,25 @@ def funded(session: Session, order: Order, bid: Quote, funds: rest.Account, pati
     """Return the account. If it cannot cover the order's maximum cost, first top it up from the faucet."""
     if order.lock or int(funds.free) >= bid.maximum:
         return funds
-    missing = max(bid.maximum - int(funds.free), 10 * bid.maximum)
-    return (yield from deposit(session, missing, lambda now: int(now.free) >= bid.maximum, patience_ms))
+    top_up = max(bid.maximum - int(funds.free), 10 * bid.maximum)
+    return (yield from deposit(session, top_up, lambda latest: int(latest.free) >= bid.maximum, patience_ms))
 
 
-def _sealed(session: Session, order: Order, bid: Quote) -> Flow[tuple[Offer, Envelope, ContentKey]]:
+def _seal_offer(session: Session, order: Order, bid: Quote) -> Flow[tuple[Offer, Envelope, ContentKey]]:
     trust, _ = session.known()
-    seen = yield from listing(session, FRESH_MS)
-    source = next((server for server in seen.servers if server.id == bid.source), None)
+    platform = yield from listing(session, FRESH_MS)
+    source = next((server for server in platform.servers if server.id == bid.source), None)
     if source is None:
         raise Refused(f"there is no server {bid.source}", field="source", fix="leave the choice to the client")
-    key = trust.server_key(source)
+    source_key = trust.server_key(source)
     deadline_ms = bid.deadline_ms
     if bid.patience_ms:
-        deadline_ms = seen.time_ms((yield UnixTime())) + bid.patience_ms
-    pool = BytesIO((yield Entropy(8 + 32 + 12)))
-    nonce = int.from_bytes(pool.read(8), "big") >> 1  # REST integers have 63 bits
+        deadline_ms = platform.time_ms((yield UnixTime())) + bid.patience_ms
+    entropy = BytesIO((yield Entropy(8 + 32 + 12)))
+    nonce = int.from_bytes(entropy.read(8), "big") >> 1  # REST integers have 63 bits
     module = module_digest(order)
     context = Context(trust.genesis.chain_id, trust.id, session.wallet.address, nonce, module)
-    envelope, content_key = seal(order.plaintext, [key], context, pool.read)
+    envelope, content_key = seal(order.plaintext, [source_key], context, entropy.read)
     flags = (OfferFlag.AUDITABLE if order.auditable else 0) | (OfferFlag.BY_LOCK if order.lock else 0)
     offer = Offer(
         ue=session.wallet.address,
@@ -164,10 +166,12 @@ def _sealed(session: Session, order: Order, bid: Quote) -> Flow[tuple[Offer, Env
     return offer, envelope, content_key
 
 
-def _store(session: Session, offer: Offer, envelope: Envelope, bid: Quote, *, again: bool) -> Flow[rest.StoredInput]:
+def _store_input(
+    session: Session, offer: Offer, envelope: Envelope, bid: Quote, *, again: bool
+) -> Flow[rest.StoredInput]:
     """Upload the sealed input to the source, and verify the source's signature that it keeps the input."""
     stored = yield from upload(
-        session, offer, envelope, bid.source_url, **_to_source(session, offer.input_octets, again=again)
+        session, offer, envelope, bid.source_url, **_upload_options(session, offer.input_octets, again=again)
     )
     trust, _ = session.known()
     trust.check_stored(offer, unhex(stored.stored))

@@ -101,10 +101,10 @@ def _expected_ms(server: rest.Server, source: rest.Server, order: Order) -> int:
     """Return the time to forward the input, compute, and return the output (market.md 4, without the slack)."""
     assert server.advert is not None
     assert source.advert is not None
-    run = -(-1000 * order.fuel_limit // server.advert.speed)
-    back = -(-1000 * order.output_octets // server.advert.uplink)
-    there = 0 if server.id == source.id else -(-1000 * len(order.plaintext) // source.advert.uplink)
-    return run + back + there
+    run_ms = -(-1000 * order.fuel_limit // server.advert.speed)
+    return_ms = -(-1000 * order.output_octets // server.advert.uplink)
+    forward_ms = 0 if server.id == source.id else -(-1000 * len(order.plaintext) // source.advert.uplink)
+    return run_ms + return_ms + forward_ms
 
 
 def quote(session: Session, order: Order, patience_ms: int = 30_000) -> Flow[Quote]:
@@ -118,23 +118,23 @@ def quote(session: Session, order: Order, patience_ms: int = 30_000) -> Flow[Quo
 
 def terms(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Quote]:
     """Compute a quote from adverts that are at most `max_age_ms` old."""
-    seen = yield from listing(session, max_age_ms)
-    info, listed = seen.info, seen.servers
-    _within_limits(order, info.limits)
-    live = _live(listed)
-    source = yield from _source(session, live, order)
+    platform = yield from listing(session, max_age_ms)
+    info, listed = platform.info, platform.servers
+    _check_limits(order, info.limits)
+    live = _live_servers(listed)
+    source = yield from _choose_source(session, live, order)
     assert source.advert is not None
     trust, _ = session.known()
-    price, ceiling = _price(order, live, source, info.params.slack_ms, faulty(len(trust.validators)))
-    takers, refusals = _takers(order, live, price)
+    price, ceiling = _choose_price(order, live, source, info.params.slack_ms, faulty(len(trust.validators)))
+    takers, refusals = _find_takers(order, live, price)
     settling = settling_of(order, price, trust.genesis)
     if order.auditable:
-        _auditable(order, listed, info)
-    expected = min(_expected_ms(s, source, order) for s in takers)
-    desired = order.desired_ms or min(max(_DESIRED_FACTOR * expected, 1_000), info.limits.desired_ms)
-    patience = max(_PATIENCE_MS, 4 * desired) if order.patience_ms is None else order.patience_ms
-    quickest = min(_expected_ms(s, source, order) for s in listed if s.advert is not None)
-    _check_deadline(patience, quickest + info.params.slack_ms, info.limits.deadline_ms)
+        _check_auditable(order, listed, info)
+    expected_ms = min(_expected_ms(server, source, order) for server in takers)
+    desired_ms = order.desired_ms or min(max(_DESIRED_FACTOR * expected_ms, 1_000), info.limits.desired_ms)
+    patience_ms = max(_PATIENCE_MS, 4 * desired_ms) if order.patience_ms is None else order.patience_ms
+    quickest_ms = min(_expected_ms(server, source, order) for server in listed if server.advert is not None)
+    _check_deadline(patience_ms, quickest_ms + info.params.slack_ms, info.limits.deadline_ms)
     url = reach(session, source)
     assert url is not None
     return Quote(
@@ -143,12 +143,12 @@ def terms(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Quote]:
         fuel_limit=order.fuel_limit,
         price=price,
         maximum=Wei(amount(order.fuel_limit, price) + settling),
-        expected_ms=expected,
-        desired_ms=desired,
-        deadline_ms=seen.time_ms((yield UnixTime())) + patience,
+        expected_ms=expected_ms,
+        desired_ms=desired_ms,
+        deadline_ms=platform.time_ms((yield UnixTime())) + patience_ms,
         servers=len(takers),
         refusals=refusals,
-        patience_ms=patience,
+        patience_ms=patience_ms,
         max_price=ceiling,
         settling=settling,
     )
@@ -160,15 +160,18 @@ def most_fuel(session: Session, patience_ms: int = 30_000) -> Flow[int]:
     At this limit, one live server has room for the task and enough servers can audit it in time.
     """
 
-    def look() -> Flow[int]:
-        seen = yield from listing(session, FRESH_MS)
-        speeds, needed = _auditors(seen.servers, seen.info)
-        return min(speeds[needed - 1] * seen.info.params.audit_max_ms // 1000, max(map(_room, _live(seen.servers))))
+    def compute_limit() -> Flow[int]:
+        platform = yield from listing(session, FRESH_MS)
+        speeds, needed = _auditor_speeds(platform.servers, platform.info)
+        return min(
+            speeds[needed - 1] * platform.info.params.audit_max_ms // 1000,
+            max(map(_room, _live_servers(platform.servers))),
+        )
 
-    return (yield from patiently(session, look, patience_ms))
+    return (yield from patiently(session, compute_limit, patience_ms))
 
 
-def _live(listed: Sequence[rest.Server]) -> Sequence[rest.Server]:
+def _live_servers(listed: Sequence[rest.Server]) -> Sequence[rest.Server]:
     """Return the servers that accept tasks now. Raises Unavailable if there are none."""
     live = [s for s in listed if s.live and s.advert is not None and s.advert.capacity]
     if not live:
@@ -176,7 +179,7 @@ def _live(listed: Sequence[rest.Server]) -> Sequence[rest.Server]:
     return live
 
 
-def _price(
+def _choose_price(
     order: Order, live: Sequence[rest.Server], source: rest.Server, slack_ms: int, liars: int
 ) -> tuple[int, int]:
     """Return the price to offer, and the highest price allowed.
@@ -187,55 +190,55 @@ def _price(
     if order.price is not None:
         return order.price, order.price
 
-    def cost(ask: int, forward: int) -> int:
+    def total_price(ask: int, forward: int) -> int:
         return ask + -(-forward * -(-len(order.plaintext) // 1024) // (1000 * order.fuel_limit))
 
     adverts = [s.advert for s in live if s.advert is not None]
     ceiling = order.max_price
     if ceiling is None:
-        ceiling = _MAX_PRICE_FACTOR * cost(
+        ceiling = _MAX_PRICE_FACTOR * total_price(
             median_low(a.ask for a in adverts), median_low(int(a.forward) for a in adverts)
         )
     assert source.advert is not None
     forward = int(source.advert.forward)
     costs = sorted(
-        cost(s.advert.ask, 0 if s.id == source.id else forward)
+        total_price(s.advert.ask, 0 if s.id == source.id else forward)
         for s in live
         if s.advert is not None
         and order.fuel_limit <= _room(s)
         and (order.patience_ms is None or _expected_ms(s, source, order) + slack_ms <= order.patience_ms)
     )
-    fair = [price for price in costs[: liars + 1] if price <= ceiling]
-    return (fair[-1] if fair else ceiling), ceiling
+    allowed = [price for price in costs[: liars + 1] if price <= ceiling]
+    return (allowed[-1] if allowed else ceiling), ceiling
 
 
-def _takers(order: Order, live: Sequence[rest.Server], price: int) -> tuple[Sequence[rest.Server], Sequence[str]]:
+def _find_takers(order: Order, live: Sequence[rest.Server], price: int) -> tuple[Sequence[rest.Server], Sequence[str]]:
     """Return the servers that accept the order at `price`, and the others' reasons. Raises Refused if none accepts."""
     takers, refusals = [], []
-    for s in live:
-        assert s.advert is not None
-        if order.fuel_limit > _room(s):
-            refusals.append(f"server {s.id} may hold {_room(s)} fuel at once, {order.fuel_limit} are needed")
-        elif s.advert.ask > price:
-            refusals.append(f"server {s.id} asks {s.advert.ask} gwei/Mfuel, above {price}")
+    for server in live:
+        assert server.advert is not None
+        if order.fuel_limit > _room(server):
+            refusals.append(f"server {server.id} may hold {_room(server)} fuel at once, {order.fuel_limit} are needed")
+        elif server.advert.ask > price:
+            refusals.append(f"server {server.id} asks {server.advert.ask} gwei/Mfuel, above {price}")
         else:
-            takers.append(s)
+            takers.append(server)
     if not takers:
         raise _no_taker_error(order, live, refusals)
     return takers, refusals
 
 
-def _check_deadline(patience_ms: int, least_ms: int, most_ms: int) -> None:
+def _check_deadline(patience_ms: int, min_ms: int, max_ms: int) -> None:
     """Raise Refused if the deadline is too far ahead, and RuleRefused if no server can meet it."""
-    if patience_ms > most_ms:
+    if patience_ms > max_ms:
         raise Refused(
-            f"the deadline is {patience_ms} ms ahead, at most {most_ms} are allowed",
+            f"the deadline is {patience_ms} ms ahead, at most {max_ms} are allowed",
             field="deadline",
             fix="ask for less fuel or set an earlier deadline",
         )
-    if patience_ms < least_ms:
+    if patience_ms < min_ms:
         raise RuleRefused(
-            f"the deadline is {patience_ms} ms ahead, the quickest server needs {least_ms} ms",
+            f"the deadline is {patience_ms} ms ahead, the quickest server needs {min_ms} ms",
             rule="DEADLINE_TOO_SOON",
             field="deadline",
             fix="ask for less fuel or set a later deadline",
@@ -257,13 +260,13 @@ def settling_of(order: Order, price: int, genesis: Genesis) -> Wei:
             field="lock",
             fix="pay from a deposit",
         )
-    most, least = amount(order.fuel_limit, price), min_task_pay(params, founders)
-    if most < least:
+    max_pay, min_pay = amount(order.fuel_limit, price), min_task_pay(params, founders)
+    if max_pay < min_pay:
         raise RuleRefused(
-            f"the task pays {most} wei at most, and settling it takes {least} wei even in a full batch",
+            f"the task pays {max_pay} wei at most, and settling it takes {min_pay} wei even in a full batch",
             rule="TASK_TOO_SMALL",
             field="price",
-            fix=f"offer at least {-(-least // (1000 * order.fuel_limit))} gwei/Mfuel, or put more work into one task",
+            fix=f"offer at least {-(-min_pay // (1000 * order.fuel_limit))} gwei/Mfuel, or put more work into one task",
         )
     return max_settlement_fee(params, founders)
 
@@ -273,39 +276,39 @@ def _room(server: rest.Server) -> int:
     return 0 if server.advert is None else min(server.advert.capacity, server.credit)
 
 
-def _within_limits(order: Order, limits: rest.Limits) -> None:
+def _check_limits(order: Order, limits: rest.Limits) -> None:
     """Raise Refused if the order is outside the ledger's fixed limits."""
-    for field, given, least in (
+    for field, value, minimum in (
         ("fuel_limit", order.fuel_limit, 1),
         ("output_octets", order.output_octets, 0),
         ("memory_pages", order.memory_pages, 0),
     ):
-        if given < least:
-            raise Refused(f"{field} is {given}; {least} or more are allowed", field=field)
-    for field, what, asked, most in (
+        if value < minimum:
+            raise Refused(f"{field} is {value}; {minimum} or more are allowed", field=field)
+    for field, template, size, limit in (
         ("input", "the input has {} octets", len(order.plaintext), limits.input_octets),
         ("module", "the module has {} octets", len(order.module), limits.module_octets),
         ("output_octets", "the output may have {} octets", order.output_octets, limits.output_octets),
         ("memory_pages", "{} pages of memory are asked for", order.memory_pages, limits.memory_pages),
     ):
-        if asked > most:
+        if size > limit:
             raise TooLarge(
-                f"{what.format(f'{asked:,}')}; at most {most:,} are allowed", field=field, fix="ask for less"
+                f"{template.format(f'{size:,}')}; at most {limit:,} are allowed", field=field, fix="ask for less"
             )
 
 
 def _no_taker_error(order: Order, live: Sequence[rest.Server], refusals: Sequence[str]) -> Refused:
     """Build the error that says why no server accepts the order, and what would help."""
-    largest = max(_room(s) for s in live)
-    if order.fuel_limit > largest:
-        field, fix = "fuel_limit", f"no price helps: ask for at most {largest} fuel, or split the work"
+    max_room = max(_room(s) for s in live)
+    if order.fuel_limit > max_room:
+        field, fix = "fuel_limit", f"no price helps: ask for at most {max_room} fuel, or split the work"
     else:
-        least = min(s.advert.ask for s in live if s.advert is not None and order.fuel_limit <= _room(s))
-        field, fix = "price", f"offer at least {least} gwei/Mfuel"
+        min_ask = min(s.advert.ask for s in live if s.advert is not None and order.fuel_limit <= _room(s))
+        field, fix = "price", f"offer at least {min_ask} gwei/Mfuel"
     return Refused("no live server takes it: " + "; ".join(refusals), field=field, fix=fix)
 
 
-def _auditors(listed: Sequence[rest.Server], info: rest.Info) -> tuple[Sequence[int], int]:
+def _auditor_speeds(listed: Sequence[rest.Server], info: rest.Info) -> tuple[Sequence[int], int]:
     """Return the speeds of all servers with an advert, fastest first, and the number of auditors needed.
 
     Raises Unavailable if there are too few such servers.
@@ -317,20 +320,20 @@ def _auditors(listed: Sequence[rest.Server], info: rest.Info) -> tuple[Sequence[
     return speeds, needed
 
 
-def _auditable(order: Order, listed: Sequence[rest.Server], info: rest.Info) -> None:
+def _check_auditable(order: Order, listed: Sequence[rest.Server], info: rest.Info) -> None:
     """Raise RuleRefused unless enough servers could recompute the task within the time limit of an audit."""
-    most_ms, (speeds, needed) = info.params.audit_max_ms, _auditors(listed, info)
-    able = sum(-(-1000 * order.fuel_limit // speed) <= most_ms for speed in speeds)
-    if able < needed:
+    max_ms, (speeds, needed) = info.params.audit_max_ms, _auditor_speeds(listed, info)
+    fast_enough = sum(-(-1000 * order.fuel_limit // speed) <= max_ms for speed in speeds)
+    if fast_enough < needed:
         raise RuleRefused(
-            f"{able} servers could audit {order.fuel_limit} fuel in time, {needed} are needed",
+            f"{fast_enough} servers could audit {order.fuel_limit} fuel in time, {needed} are needed",
             rule="NOT_AUDITABLE",
             field="fuel_limit",
-            fix=f"ask for at most {speeds[needed - 1] * most_ms // 1000} fuel",
+            fix=f"ask for at most {speeds[needed - 1] * max_ms // 1000} fuel",
         )
 
 
-def _source(session: Session, live: Sequence[rest.Server], order: Order) -> Flow[rest.Server]:
+def _choose_source(session: Session, live: Sequence[rest.Server], order: Order) -> Flow[rest.Server]:
     """Choose the source: the server that the order names, else the nearest one, else the least busy one.
 
     A server that has just died is still listed, so the client's own choice is probed unless it answered recently.
@@ -355,12 +358,12 @@ def _source(session: Session, live: Sequence[rest.Server], order: Order) -> Flow
         raise Unavailable("no live server has published its key document yet", field="source")
     nearest = session.nodes[0].rstrip("/")
     urls = {s.id: reach(session, s) or "" for s in reachable}
-    best = sorted(reachable, key=lambda s: (urls[s.id] in session.resting, urls[s.id] != nearest, s.tasks, s.id))
-    if urls[best[0].id] in session.answering:
-        return best[0]
+    ranked = sorted(reachable, key=lambda s: (urls[s.id] in session.resting, urls[s.id] != nearest, s.tasks, s.id))
+    if urls[ranked[0].id] in session.answering:
+        return ranked[0]
     try:
-        found = yield from several(
-            session, Http("GET", "/v1/info"), lambda _: None, among=[urls[server.id] for server in best], once=True
+        answers = yield from several(
+            session, Http("GET", "/v1/info"), lambda _: None, among=[urls[server.id] for server in ranked], once=True
         )
     except EdgoraError:
         raise Unavailable(
@@ -368,14 +371,14 @@ def _source(session: Session, live: Sequence[rest.Server], order: Order) -> Flow
             field="source",
             fix="check the public URLs that GET /v1/servers shows, or ask again in a few seconds",
         ) from None
-    return next(server for server in best if urls[server.id] == found[0][0])
+    return next(server for server in ranked if urls[server.id] == answers[0][0])
 
 
-_digest = lru_cache(8)(keccak)  # consecutive orders usually have the same module
+_cached_digest = lru_cache(8)(keccak)  # consecutive orders usually have the same module
 
 
 def module_digest(order: Order) -> Digest:
-    return _digest(order.module)
+    return _cached_digest(order.module)
 
 
 def module_name(order: Order) -> str:

@@ -122,8 +122,8 @@ def read_document(data: bytes) -> ProofDocument:
 def read_documents(data: bytes) -> Sequence[ProofDocument]:
     """Parse a file that holds one document, or a list with one per tile of a picture. Raises Refused if invalid."""
     try:
-        found = msgspec.json.decode(text_of(data, "the proof", "proof"), type=_Documents)
-        return found if isinstance(found, list) else [found]
+        content = msgspec.json.decode(text_of(data, "the proof", "proof"), type=_Documents)
+        return content if isinstance(content, list) else [content]
     except msgspec.DecodeError as error:
         raise Refused(f"not a proof document: {error}", field="proof") from None
 
@@ -139,20 +139,20 @@ def check_document(document: ProofDocument, pinned: bytes | None, output: bytes 
         trust = Trust.from_document(unhex(document.genesis), pinned)
     except EdgoraError as error:
         return [Check("genesis", ok=False, sentence=error.detail)]
-    anchor = "as pinned" if pinned is not None else "not pinned: compare it with one that you know"
+    pin_note = "as pinned" if pinned is not None else "not pinned: compare it with one that you know"
     checks.append(
         Check(
             "genesis",
             ok=True,
-            sentence=f"consortium {hex0x(trust.id)} of {len(trust.validators)} validators ({anchor})",
+            sentence=f"consortium {hex0x(trust.id)} of {len(trust.validators)} validators ({pin_note})",
         )
     )
-    checks.append(_offer(trust, document))
+    checks.append(_check_offer(trust, document))
     try:
         for handover in document.handovers:
             trust.learn(handover)
-        certified = _certified(trust, document)
-        checks += [_task(trust, document, certified), *_payment(certified)]
+        certified = _verify_proofs(trust, document)
+        checks += [_check_task(trust, document, certified), *_check_payment(certified)]
         result = trust.result(unhex(document.task), unhex(document.cipher_digest), document.proofs)
     except (EdgoraError, IndexError) as error:
         checks.append(Check("result", ok=False, sentence=str(error)))
@@ -165,51 +165,53 @@ def check_document(document: ProofDocument, pinned: bytes | None, output: bytes 
     sentence = f"{result.code.name}, {result.fuel_used} fuel, run by server {result.executor}, certified at height {result.height}"
     checks.append(Check("result", ok=True, sentence=sentence))
     if output is not None:
-        checks.append(_output(document, output, int(result.code), result.result_digest))
+        checks.append(_check_output(document, output, int(result.code), result.result_digest))
     return checks
 
 
-def _offer(trust: Trust, document: ProofDocument) -> Check:
+def _check_offer(trust: Trust, document: ProofDocument) -> Check:
     same = hex0x(offer_of(document.offer).digest(trust.market)) == document.task
     sentence = f"the offer's digest is {document.task}" if same else "the offer's digest is not the task's id"
     return Check("offer", ok=same, sentence=sentence)
 
 
-def _certified(trust: Trust, document: ProofDocument) -> dict[str, tuple[Receipt, Tx]]:
+def _verify_proofs(trust: Trust, document: ProofDocument) -> dict[str, tuple[Receipt, Tx]]:
     """Verify the proofs, and return each receipt and transaction by name. Raises Untrusted for an invalid proof."""
     receipts: dict[tuple[str, str], Receipt] = {}
     txs: dict[tuple[str, str], Tx] = {}
     for item in document.proofs:
-        place = (item.name, item.tx_hash)
+        key = (item.name, item.tx_hash)
         if item.kind == "receipt":
-            told = decode(unhex(item.proof), ReceiptProof)
-            trust.receipt(told)
-            receipts[place] = told.receipt
-            named = told.receipt.tx_hash
+            receipt_proof = decode(unhex(item.proof), ReceiptProof)
+            trust.receipt(receipt_proof)
+            receipts[key] = receipt_proof.receipt
+            proven_hash = receipt_proof.receipt.tx_hash
         else:
-            held = decode(unhex(item.proof), TxProof)
-            trust.transaction(held)
-            if recover(held.tx.tx.digest(trust.domain), held.tx.signature) != held.tx.tx.sender:
+            tx_proof = decode(unhex(item.proof), TxProof)
+            trust.transaction(tx_proof)
+            if recover(tx_proof.tx.tx.digest(trust.domain), tx_proof.tx.signature) != tx_proof.tx.tx.sender:
                 raise Untrusted(f"the {item.name} transaction is not signed by its sender", field="proof")
-            txs[place] = held.tx.tx
-            named = held.tx.tx.digest(trust.domain)
-            if held.tx.tx.kind != Kind[item.name]:
-                raise Untrusted(f"a transaction of kind {held.tx.tx.kind} is presented as {item.name}", field="proof")
-        if hex0x(named) != item.tx_hash:
-            raise Untrusted(f"the proof of {item.name} is about transaction {hex0x(named)}", field="proof")
+            txs[key] = tx_proof.tx.tx
+            proven_hash = tx_proof.tx.tx.digest(trust.domain)
+            if tx_proof.tx.tx.kind != Kind[item.name]:
+                raise Untrusted(
+                    f"a transaction of kind {tx_proof.tx.tx.kind} is presented as {item.name}", field="proof"
+                )
+        if hex0x(proven_hash) != item.tx_hash:
+            raise Untrusted(f"the proof of {item.name} is about transaction {hex0x(proven_hash)}", field="proof")
     if receipts.keys() != txs.keys():
         raise Untrusted("receipts and transactions do not come in pairs", field="proof")
-    found = {}
+    certified = {}
     for (name, tx_hash), receipt in receipts.items():
         if receipt.code:
             raise Untrusted(f"the {name} receipt has code {receipt.code}", field="proof")
-        if name in found:
+        if name in certified:
             raise Untrusted(f"there are two proofs of {name}", field="proof")
-        found[name] = (receipt, txs[name, tx_hash])
-    return found
+        certified[name] = (receipt, txs[name, tx_hash])
+    return certified
 
 
-def _task(trust: Trust, document: ProofDocument, certified: Mapping[str, tuple[Receipt, Tx]]) -> Check:
+def _check_task(trust: Trust, document: ProofDocument, certified: Mapping[str, tuple[Receipt, Tx]]) -> Check:
     """Check that the UE's own transaction carried this offer and was executed successfully."""
     if "TASK" not in certified:
         return Check("task", ok=False, sentence="no certified TASK receipt is among the proofs")
@@ -220,7 +222,7 @@ def _task(trust: Trust, document: ProofDocument, certified: Mapping[str, tuple[R
     return Check("task", ok=True, sentence=f"admitted at height {receipt.height}, signed by {hex0x(tx.sender)}")
 
 
-def _payment(certified: Mapping[str, tuple[Receipt, Tx]]) -> Sequence[Check]:
+def _check_payment(certified: Mapping[str, tuple[Receipt, Tx]]) -> Sequence[Check]:
     """Return a check for the payment if the document holds a certified settlement, and no check otherwise."""
     if "SETTLEMENT" not in certified:
         return ()
@@ -229,7 +231,7 @@ def _payment(certified: Mapping[str, tuple[Receipt, Tx]]) -> Sequence[Check]:
     return (Check("payment", ok=True, sentence=f"batch {batch} was certified for payment at height {receipt.height}"),)
 
 
-def _output(document: ProofDocument, output: bytes, code: int, digest: bytes) -> Check:
+def _check_output(document: ProofDocument, output: bytes, code: int, digest: bytes) -> Check:
     if document.salt is None:
         return Check("output", ok=False, sentence="the document carries no salt, so the output cannot be compared")
     same = keccak(unhex(document.salt) + code.to_bytes(2, "big") + output) == digest

@@ -41,7 +41,7 @@ __all__ = [
 
 T = TypeVar("T")
 
-_PAUSE_MS = 300
+_RETRY_PAUSE_MS = 300
 FRESH_MS = 60_000
 """How long the client relies on cached data."""
 
@@ -94,21 +94,21 @@ class Session(Nodes):
 
 def listing(session: Session, max_age_ms: int = 0) -> Flow[Listing]:
     """Return the platform's description and servers, from the cache if that is younger than `max_age_ms`."""
-    now, known = (yield UnixTime()), session.listing
-    if known is None or not 0 <= now - known.at_ms < max_age_ms:
+    now_ms, current = (yield UnixTime()), session.listing
+    if current is None or not 0 <= now_ms - current.at_ms < max_age_ms:
         if session.trust is None:
             yield from connect(session)
         session.answering.clear()
-        told = yield from several(
+        infos = yield from several(
             session, Http("GET", "/v1/info"), partial(read, kind=rest.Info), enough=honest(session)
         )
         at_ms = yield UnixTime()
         info = min(
-            (info for _, info in told), key=lambda info: abs(info.time_ms - at_ms)
+            (info for _, info in infos), key=lambda info: abs(info.time_ms - at_ms)
         )  # one node's clock may be off
-        found = yield from _certified_servers(session, info.time_ms)
-        known = session.listing = Listing(at_ms, info, found)
-    return known
+        certified = yield from _certified_servers(session, info.time_ms)
+        current = session.listing = Listing(at_ms, info, certified)
+    return current
 
 
 def _certified_servers(session: Session, now_ms: int) -> Flow[Sequence[rest.Server]]:
@@ -121,8 +121,8 @@ def _certified_servers(session: Session, now_ms: int) -> Flow[Sequence[rest.Serv
         return listed.height, trust.servers(listed.items, trust.states(listed.proof), now_ms), True
 
     request = Http("GET", "/v1/servers?read=certified")
-    found = yield from several(session, request, check, enough=honest(session))
-    _, listed, proven = max((answer for _, answer in found), key=lambda answer: answer[0])
+    replies = yield from several(session, request, check, enough=honest(session))
+    _, listed, proven = max((answer for _, answer in replies), key=lambda answer: answer[0])
     if proven:
         return listed
     proofs: list[StateProof] = []  # nodes of release 398c6e2 prove one value at a time
@@ -142,8 +142,8 @@ def state(session: Session, key: bytes) -> Flow[StateProof]:
         return proof
 
     request = Http("GET", f"/v1/state/{hex0x(key)}?read=certified")
-    found = yield from several(session, request, check, enough=honest(session))
-    return max((proof for _, proof in found), key=lambda proof: proof.height)
+    proofs = yield from several(session, request, check, enough=honest(session))
+    return max((proof for _, proof in proofs), key=lambda proof: proof.height)
 
 
 def quorum(session: Session) -> Flow[None]:
@@ -158,7 +158,7 @@ def quorum(session: Session) -> Flow[None]:
     )
 
 
-def _waiting_for(cause: errors.Unavailable) -> str:
+def _wait_message(cause: errors.Unavailable) -> str:
     """Return the progress message that explains a wait to the user."""
     return SILENCE if cause.field == "node" else cause.detail.partition("; since ")[0]
 
@@ -169,7 +169,7 @@ def patiently(session: Session, steps: Callable[[], Flow[T]], patience_ms: int) 
     After `patience_ms`, raise the lack of a quorum if that is the cause, and otherwise the last error. If no node has
     ever answered, raise at once.
     """
-    until, told = (yield Now()) + patience_ms, ""
+    deadline_ms, last_message = (yield Now()) + patience_ms, ""
     while True:
         try:
             return (yield from steps())
@@ -180,16 +180,16 @@ def patiently(session: Session, steps: Callable[[], Flow[T]], patience_ms: int) 
         session.pass_on()
         try:
             yield from quorum(session)
-        except errors.Unavailable as stopped:
-            cause = stopped if stopped.field == "consensus" else cause
-        if (yield Now()) >= until:
+        except errors.Unavailable as quorum_error:
+            cause = quorum_error if quorum_error.field == "consensus" else cause
+        if (yield Now()) >= deadline_ms:
             raise cause
-        words = _waiting_for(cause)
-        if words != told:
-            told = words
-            if not (words == SILENCE and session.silent):  # `several` may have reported the silence already
-                yield Tell("waiting", words)
-        yield Pause(_PAUSE_MS)
+        message = _wait_message(cause)
+        if message != last_message:
+            last_message = message
+            if not (message == SILENCE and session.silent):  # `several` may have reported the silence already
+                yield Tell("waiting", message)
+        yield Pause(_RETRY_PAUSE_MS)
 
 
 def servers(session: Session) -> Flow[Sequence[rest.Server]]:

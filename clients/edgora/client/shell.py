@@ -30,12 +30,12 @@ M = TypeVar("M", bound=Callable[..., Any])
 _LIMITS = httpx2.Limits(max_connections=MOST, max_keepalive_connections=KEPT, keepalive_expiry=KEPT_S)
 
 
-_DIRECT: Mapping[str, None] = dict.fromkeys(("all://localhost", "all://127.0.0.1", "all://[::1]"))
+_NO_PROXY: Mapping[str, None] = dict.fromkeys(("all://localhost", "all://127.0.0.1", "all://[::1]"))
 """Requests to this machine bypass any proxy that the environment sets."""
 
 
 @cache
-def _certificates() -> ssl.SSLContext:
+def _tls_context() -> ssl.SSLContext:
     """Return a shared TLS context. Loading the CA certificates takes 30 ms, too slow for 1,000 clients to repeat."""
     return httpx2.create_ssl_context()
 
@@ -80,15 +80,15 @@ class Shell(Generic[H, K, L]):
             listened=on_progress is not None,
         )
         self.journal = journal or MemoryJournal()
-        self._progress, self._done, self._lock = on_progress, on_done, open_lock
-        self._http: H = http or self._http_class(limits=_LIMITS, verify=_certificates(), mounts=_DIRECT)
+        self._on_progress, self._on_done, self._lock_opener = on_progress, on_done, open_lock
+        self._http: H = http or self._http_class(limits=_LIMITS, verify=_tls_context(), mounts=_NO_PROXY)
         self._owns_http = http is None
         self._turn: K = self._turn_class()
 
     def _open_lock(self, step: OpenLock) -> L:
-        if self._lock is None:
+        if self._lock_opener is None:
             raise Unavailable("this client was given no way to call the contract", field="lock", fix="pass open_lock=")
-        return self._lock(step)
+        return self._lock_opener(step)
 
     def _answer(self, step: Step) -> Any:
         """Perform a step that is the same in both clients, and return its answer."""
@@ -103,10 +103,10 @@ class Shell(Generic[H, K, L]):
                 self.journal.note(task, stage, fields)
             case Recall():
                 return self.journal.tasks()
-            case Tell() if self._progress is not None:
-                self._progress(step)
-            case Done() if self._done is not None:
-                self._done(step)
+            case Tell() if self._on_progress is not None:
+                self._on_progress(step)
+            case Done() if self._on_done is not None:
+                self._on_done(step)
         return None
 
 
@@ -146,7 +146,7 @@ def documented(method: M, flow: Callable[..., Any]) -> M:
     session, *arguments = signature.parameters.values()
     result = get_args(signature.return_annotation)[-1]
     method.__name__, method.__doc__ = flow.__name__, flow.__doc__
-    own = session.replace(name="self", annotation=inspect.Parameter.empty)
-    shown = signature.replace(parameters=[own, *arguments], return_annotation=result)
-    vars(method)["__signature__"] = shown
+    self_parameter = session.replace(name="self", annotation=inspect.Parameter.empty)
+    method_signature = signature.replace(parameters=[self_parameter, *arguments], return_annotation=result)
+    vars(method)["__signature__"] = method_signature
     return method

@@ -59,38 +59,38 @@ def split(kernel: str, plaintext: bytes, share: float) -> Halves:
     return _SPLITTERS[kernel](manifest, values, task.data, cut)
 
 
-def _call(manifest: Manifest, values: Mapping[str, Value], data: bytes) -> bytes:
+def _pack_input(manifest: Manifest, values: Mapping[str, Value], data: bytes) -> bytes:
     return TaskInput(manifest.pack(values), data).pack()
 
 
-def _matmul(manifest: Manifest, values: Mapping[str, int], data: bytes, cut: int) -> Halves:
+def _split_matmul(manifest: Manifest, values: Mapping[str, int], data: bytes, cut: int) -> Halves:
     m, k, n = values["m"], values["k"], values["n"]
     a, b = data[: 8 * m * k], data[8 * m * k :]
     upper, lower = a[: 8 * cut * k], a[8 * cut * k :]
 
     def merge(remote: bytes, local: bytes) -> bytes:
-        body = _body(remote, struct.pack("<II", cut, n), 8 * cut * n)
-        body += _body(local, struct.pack("<II", m - cut, n), 8 * (m - cut) * n)
+        body = _strip_header(remote, struct.pack("<II", cut, n), 8 * cut * n)
+        body += _strip_header(local, struct.pack("<II", m - cut, n), 8 * (m - cut) * n)
         return struct.pack("<II", m, n) + body
 
     return Halves(
-        _call(manifest, {**values, "m": cut}, upper + b),
-        _call(manifest, {**values, "m": m - cut}, lower + b),
+        _pack_input(manifest, {**values, "m": cut}, upper + b),
+        _pack_input(manifest, {**values, "m": m - cut}, lower + b),
         cut / m,
         merge,
     )
 
 
-def _strips(manifest: Manifest, values: Mapping[str, int], data: bytes, cut: int) -> Halves:
+def _split_picture(manifest: Manifest, values: Mapping[str, int], data: bytes, cut: int) -> Halves:
     height = values["height"]
     strips = Strips(
         Raster(values["width"], height, values["channels"], data), [0, cut, height], values.get("radius", 1)
     )
-    remote, local = (_call(manifest, {**values, "height": part.height}, part.samples) for part in strips)
+    remote, local = (_pack_input(manifest, {**values, "height": part.height}, part.samples) for part in strips)
     return Halves(remote, local, cut / height, lambda remote, local: strips.merge([remote, local]))
 
 
-def _body(output: bytes, header: bytes, octets: int) -> bytes:
+def _strip_header(output: bytes, header: bytes, octets: int) -> bytes:
     """Check a part's output for the expected header and `octets` bytes after it, and return those bytes."""
     if not output.startswith(header) or len(output) != len(header) + octets:
         raise WireError(f"{len(output)} octets are not the output of a part of {octets}")
@@ -98,7 +98,7 @@ def _body(output: bytes, header: bytes, octets: int) -> bytes:
 
 
 _SPLITTERS: Final[dict[str, Callable[[Manifest, Mapping[str, int], bytes, int], Halves]]] = {
-    "matmul": _matmul,
-    "sobel": _strips,
-    "blur": _strips,
+    "matmul": _split_matmul,
+    "sobel": _split_picture,
+    "blur": _split_picture,
 }

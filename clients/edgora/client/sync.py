@@ -26,7 +26,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-def _method(steps: Callable[Concatenate[Session, P], Flow[T]]) -> Callable[Concatenate["Client", P], T]:
+def _client_method(steps: Callable[Concatenate[Session, P], Flow[T]]) -> Callable[Concatenate["Client", P], T]:
     def perform(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> T:
         return self._run(steps(self.session, *args, **kwargs))
 
@@ -37,23 +37,23 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
     __doc__ = Shell.__doc__
     _http_class, _turn_class = httpx2.Client, threading.Lock
 
-    connect = _method(session.connect)
-    quote = _method(orders.quote)
-    submit = _method(flow.submit)
-    deliver = _method(flow.deliver)
-    finish = _method(flow.finish)
-    cancel = _method(flow.cancel)
-    fund = _method(flow.fund)
-    attested = _method(funding.attested)
-    leave = _method(exits.leave)
-    withdraw = _method(exits.withdraw)
-    resume = _method(flow.resume)
-    account = _method(session.account)
-    servers = _method(session.servers)
-    most_fuel = _method(orders.most_fuel)
-    task = _method(session.task)
-    why = _method(session.why)
-    get = _method(session.get)
+    connect = _client_method(session.connect)
+    quote = _client_method(orders.quote)
+    submit = _client_method(flow.submit)
+    deliver = _client_method(flow.deliver)
+    finish = _client_method(flow.finish)
+    cancel = _client_method(flow.cancel)
+    fund = _client_method(flow.fund)
+    attested = _client_method(funding.attested)
+    leave = _client_method(exits.leave)
+    withdraw = _client_method(exits.withdraw)
+    resume = _client_method(flow.resume)
+    account = _client_method(session.account)
+    servers = _client_method(session.servers)
+    most_fuel = _client_method(orders.most_fuel)
+    task = _client_method(session.task)
+    why = _client_method(session.why)
+    get = _client_method(session.get)
 
     def compute(self, order: Order, patience_ms: int = 600_000) -> Delivery:
         """Submit an order and return its verified result. This is `submit` followed by `deliver`.
@@ -79,7 +79,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
     def _run(self, steps: Flow[T]) -> T:
         answer: Any = None
         events: Generator[rest.Event | Unreachable | None, None, None] | None = None
-        signs = False
+        holds_turn = False
         try:
             while True:
                 try:
@@ -94,73 +94,73 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
                     case Race():
                         answer = self._race(step)
                     case Follow():
-                        events = events or _events(self._http, step)
+                        events = events or _read_events(self._http, step)
                         answer = next(events)
                         if not isinstance(answer, rest.Event):
                             events = None
                     case Pause(ms):
                         time.sleep(ms / 1000)
                     case Turn():
-                        signs = self._turn.acquire()
+                        holds_turn = self._turn.acquire()
                     case OpenLock():
                         self._open_lock(step)
                     case _:
                         answer = self._answer(step)
         finally:
             steps.close()
-            if signs:
+            if holds_turn:
                 self._turn.release()
             if events is not None:
                 events.close()
 
     def _race(self, race: Race) -> Mapping[int, Reply | Unreachable | None]:
         """Send each request in its own thread. The thread of an abandoned request stops when more bytes arrive."""
-        running, over = Running(race, now_ms()), threading.Event()
+        schedule, race_over = Running(race, now_ms()), threading.Event()
         answers = SimpleQueue[tuple[int, Reply | Unreachable | Exception]]()
 
-        def send(place: int) -> None:
+        def send(index: int) -> None:
             try:
-                answers.put((place, self._send(race.requests[place], over)))
+                answers.put((index, self._send(race.requests[index], race_over)))
             except Exception as error:  # not a network error, so the calling thread raises it
-                answers.put((place, error))
+                answers.put((index, error))
 
         try:
-            while not running.over():
-                for place in running.begin(now_ms()):
-                    threading.Thread(target=send, args=(place,), name="edgora request", daemon=True).start()
-                if running.over():
+            while not schedule.over():
+                for index in schedule.begin(now_ms()):
+                    threading.Thread(target=send, args=(index,), name="edgora request", daemon=True).start()
+                if schedule.over():
                     break
                 try:
-                    place, answer = answers.get(timeout=running.wait_ms(now_ms()) / 1000)
+                    index, answer = answers.get(timeout=schedule.wait_ms(now_ms()) / 1000)
                 except Empty:
                     continue
                 if isinstance(answer, Exception):
                     raise answer
-                running.answered(place, answer)
+                schedule.answered(index, answer)
         finally:
-            over.set()
-        return running.answers()
+            race_over.set()
+        return schedule.answers()
 
-    def _send(self, step: Http, over: threading.Event) -> Reply | Unreachable:
+    def _send(self, step: Http, race_over: threading.Event) -> Reply | Unreachable:
         try:
             with self._http.stream(**request_of(step)) as response:
-                body = b"".join(takewhile(lambda _: not over.is_set(), response.iter_bytes()))
+                body = b"".join(takewhile(lambda _: not race_over.is_set(), response.iter_bytes()))
             return Reply(response.status_code, body)
         except (httpx2.HTTPError, httpx2.StreamError) as error:
             return Unreachable(f"{type(error).__name__}: {error}")
 
 
-def _events(http: httpx2.Client, step: Follow) -> Generator[rest.Event | Unreachable | None, None, None]:
+def _read_events(http: httpx2.Client, step: Follow) -> Generator[rest.Event | Unreachable | None, None, None]:
     """Yield a node's events from one open stream. The last item is None after a timeout, or else Unreachable."""
-    seconds = httpx2.Timeout(10.0, read=step.wait_ms / 1000)
+    timeout = httpx2.Timeout(10.0, read=step.wait_ms / 1000)
     try:
-        with http.sse(step.url, headers={"Last-Event-ID": str(step.after)}, timeout=seconds) as source:
+        with http.sse(step.url, headers={"Last-Event-ID": str(step.after)}, timeout=timeout) as source:
             if source.response.status_code != 200:
                 yield Unreachable(f"HTTP {source.response.status_code}")
                 return
-            for sent in source:
-                if sent.data:
-                    yield msgspec.json.decode(sent.data, type=rest.Event)
+            for message in source:
+                if message.data:
+                    yield msgspec.json.decode(message.data, type=rest.Event)
         yield Unreachable("the event stream has ended")
     except httpx2.ReadTimeout:
         yield None

@@ -19,7 +19,7 @@ from edgora.wire.kernels import load
 __all__ = ["Place", "TileResults", "Tiles", "outputs_of"]
 
 
-_MOST_FUEL = 300_000_000
+_MAX_TILE_FUEL = 300_000_000
 """The most fuel for one tile. The servers of the bundled scenarios can audit this much in time."""
 
 
@@ -53,14 +53,14 @@ class TileResults:
 
     def strip(self, number: int, output: bytes) -> Strip:
         """Return the `Strip` for a tile's proof document, which relates the tile's output to the whole picture."""
-        above, own, below = self._strips.result(number, output)
-        return Strip(rows=own.height, above=above.samples, below=below.samples)
+        above, middle, below = self._strips.result(number, output)
+        return Strip(rows=middle.height, above=above.samples, below=below.samples)
 
 
 class Tiles(TileResults):
     """The orders for one picture, built on demand as you iterate. A small picture is a single tile."""
 
-    def __init__(self, kernel: str, file: bytes, options: Options, most_fuel: int = _MOST_FUEL) -> None:
+    def __init__(self, kernel: str, file: bytes, options: Options, most_fuel: int = _MAX_TILE_FUEL) -> None:
         """Decode a picture file and cut it into tiles for `kernel`, which is "sobel" or "blur".
 
         `most_fuel` is the fuel limit of one task, as `client.most_fuel()` returns it. Raises Refused if the file or an
@@ -80,13 +80,13 @@ class Tiles(TileResults):
         """Recut the picture so that no tile needs more than `most_fuel`. Raises TooLarge if its rows are too long."""
         raster, halo = self._raster, self._options.get("radius", 1)
         sample = raster.rows(0, min(raster.height, 2 * halo + 64))
-        fuel_of_a_row = -(-self._order(sample).fuel_limit // sample.height)
-        room = min(MAX_SAMPLES // (raster.width * raster.channels), min(most_fuel, _MOST_FUEL) // fuel_of_a_row)
-        if room < raster.height and room <= 2 * halo:
+        row_fuel = -(-self._order(sample).fuel_limit // sample.height)
+        max_rows = min(MAX_SAMPLES // (raster.width * raster.channels), min(most_fuel, _MAX_TILE_FUEL) // row_fuel)
+        if max_rows < raster.height and max_rows <= 2 * halo:
             raise TooLarge(
                 f"a row of {raster.width} pixels is too long for tiles", field="FILE", fix="scale it down first"
             )
-        count = 1 if room >= raster.height else -(-raster.height // (room - 2 * halo))
+        count = 1 if max_rows >= raster.height else -(-raster.height // (max_rows - 2 * halo))
         self._cuts, self._halo = tuple(raster.height * i // count for i in range(count + 1)), halo
         self._strips = Strips(raster, self._cuts, halo)
 
@@ -108,11 +108,11 @@ def outputs_of(strips: Sequence[Strip], picture: Raster) -> Sequence[bytes]:
     """
     if sum(strip.rows for strip in strips) != picture.height:
         return [b""] * len(strips)
-    outputs, at = [], 0
+    outputs, top = [], 0
     for strip in strips:
-        own = picture.rows(at, at + strip.rows)
-        samples = strip.above + own.samples + strip.below
+        part = picture.rows(top, top + strip.rows)
+        samples = strip.above + part.samples + strip.below
         height = len(samples) // (picture.width * picture.channels)
         outputs.append(Raster(picture.width, height, picture.channels, samples).to_octets())
-        at += strip.rows
+        top += strip.rows
     return outputs

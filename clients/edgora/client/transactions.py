@@ -16,34 +16,34 @@ __all__ = ["next_seq", "next_tx", "own_task", "taken"]
 
 _VALID_BLOCKS = 2_000
 """A transaction expires after this many blocks. The ledger allows up to 5,000."""
-_ATTEMPTS = 10
+_MAX_ATTEMPTS = 10
 """The most attempts at a transaction whose sequence number other processes keep taking."""
 
 
 def next_seq(funds: rest.Account, lane: int) -> int:
-    return next((known.next_seq for known in funds.lanes if known.lane == lane), 0)
+    return next((entry.next_seq for entry in funds.lanes if entry.lane == lane), 0)
 
 
 def next_tx(session: Session, kind: Kind, lane: int, seq: int, payload: bytes, funds: rest.Account) -> Tx:
     return Tx(kind, session.wallet.address, lane, seq, funds.height + _VALID_BLOCKS, payload)
 
 
-def taken(refused: EdgoraError) -> bool:
+def taken(error: EdgoraError) -> bool:
     """Return whether the error means a wrong sequence number, as when another process with our key used it first."""
-    rule = refused.rule if isinstance(refused, RuleRefused) else ""
-    return rule in {"DUPLICATE", "SEQ_GAP"} or (isinstance(refused, Conflict) and refused.field == "seq")
+    rule = error.rule if isinstance(error, RuleRefused) else ""
+    return rule in {"DUPLICATE", "SEQ_GAP"} or (isinstance(error, Conflict) and error.field == "seq")
 
 
-def own_task(session: Session, verb: str, kind: Kind, wanted: Cancel | Dispute, lane: int) -> Flow[rest.Task]:
+def own_task(session: Session, verb: str, kind: Kind, payload: Cancel | Dispute, lane: int) -> Flow[rest.Task]:
     """Sign and post a cancellation or dispute of the UE's own task, and return the task's new state.
 
     `verb` is the last segment of the route. Raises RuleRefused if the ledger refuses the transaction.
     """
     trust, _ = session.known()
-    path = f"/v1/tasks/{hex0x(wanted.offer_id)}/{verb}"
-    for left in reversed(range(_ATTEMPTS)):
+    path = f"/v1/tasks/{hex0x(payload.offer_id)}/{verb}"
+    for attempts_left in reversed(range(_MAX_ATTEMPTS)):
         funds = yield from account(session)
-        tx = next_tx(session, kind, lane, next_seq(funds, lane), encode(wanted), funds)
+        tx = next_tx(session, kind, lane, next_seq(funds, lane), encode(payload), funds)
         order = rest.CancelOrder(
             lane=lane,
             seq=tx.seq,
@@ -52,8 +52,8 @@ def own_task(session: Session, verb: str, kind: Kind, wanted: Cancel | Dispute, 
         )
         try:
             reply = yield from ask(session, "POST", path, msgspec.json.encode(order), timeout_ms=30_000)
-        except EdgoraError as refused:
-            if not left or not taken(refused):
+        except EdgoraError as error:
+            if not attempts_left or not taken(error):
                 raise
         else:
             return read(reply, rest.Task)

@@ -152,32 +152,34 @@ class Trust:
         """Return a server's RSA key. Raises Untrusted unless the hash of its key document is certified."""
         if server.keys is None:
             raise Refused(f"server {server.id} has published no key document yet", field="source")
-        return public_key(_document(server.id, server.keys, self._known(server.id).meta_hash).rsa_spki)
+        return public_key(
+            _verify_key_document(server.id, server.keys, self._server_terms(server.id).meta_hash).rsa_spki
+        )
 
     def signer(self, server: int) -> bytes:
         """Return the address that a server signs with."""
-        return self._known(server).signer
+        return self._server_terms(server).signer
 
-    def _known(self, server: int) -> ServerTerms | GenesisServer:
+    def _server_terms(self, server: int) -> ServerTerms | GenesisServer:
         """Return a server's newest proven terms, or else its entry in the genesis document."""
         if server in self.terms:
             return self.terms[server][1]
-        for known in self.genesis.servers:
-            if known.id == server:
-                return known
+        for entry in self.genesis.servers:
+            if entry.id == server:
+                return entry
         raise Refused(f"no server {server} in the genesis document", field="server")
 
     def state(self, proof: str) -> StateProof:
         """Decode and verify a proof of one value in the ledger's state, given in 0x-hex. Raises Untrusted."""
-        found = decode(unhex(proof), StateProof)
-        self._raise_on_failure(check_state_proof(found, *self._signers(found.certificate)))
-        return found
+        decoded = decode(unhex(proof), StateProof)
+        self._raise_on_failure(check_state_proof(decoded, *self._signers(decoded.certificate)))
+        return decoded
 
     def states(self, proof: str) -> Iterable[StateProof]:
         """Like `state`, for a proof of several values."""
-        found = decode(unhex(proof), StateProofs)
-        self._raise_on_failure(check_state_proofs(found, *self._signers(found.certificate)))
-        return found.each()
+        decoded = decode(unhex(proof), StateProofs)
+        self._raise_on_failure(check_state_proofs(decoded, *self._signers(decoded.certificate)))
+        return decoded.each()
 
     def _raise_on_failure(self, failure: str | None) -> None:
         if failure is not None:
@@ -225,12 +227,16 @@ class Trust:
         for item in proofs:
             if item.kind != "receipt" or item.name != "RESULT_HASH" or item.tx_hash not in transactions:
                 continue
-            receipt = _proof(item, ReceiptProof)
-            held = _proof(transactions[item.tx_hash], TxProof)
-            self.receipt(receipt)
-            self.transaction(held)
-            tx = held.tx.tx
-            if tx.digest(self.domain) != receipt.receipt.tx_hash or receipt.receipt.code or tx.kind != Kind.RESULT_HASH:
+            receipt_proof = _decode_proof(item, ReceiptProof)
+            tx_proof = _decode_proof(transactions[item.tx_hash], TxProof)
+            self.receipt(receipt_proof)
+            self.transaction(tx_proof)
+            tx = tx_proof.tx.tx
+            if (
+                tx.digest(self.domain) != receipt_proof.receipt.tx_hash
+                or receipt_proof.receipt.code
+                or tx.kind != Kind.RESULT_HASH
+            ):
                 continue
             filed = decode(tx.payload, ResultHash)
             if filed.offer_id != task or filed.cipher_digest != cipher_digest:
@@ -245,7 +251,7 @@ class Trust:
                 cipher_digest,
                 filed.fuel_used,
                 executor,
-                held.headers[0].height,
+                tx_proof.headers[0].height,
             )
         return None
 
@@ -259,15 +265,15 @@ class Trust:
 
 def newest_epoch(proofs: Iterable[StatedProof]) -> int:
     """Return the newest epoch among the certificates of `proofs`."""
-    found: list[ReceiptProof | TxProof] = [
-        _proof(item, ReceiptProof) if item.kind == "receipt" else _proof(item, TxProof) for item in proofs
+    decoded: list[ReceiptProof | TxProof] = [
+        _decode_proof(item, ReceiptProof) if item.kind == "receipt" else _decode_proof(item, TxProof) for item in proofs
     ]
-    return max((proof.certificate.vote.epoch for proof in found), default=0)
+    return max((proof.certificate.vote.epoch for proof in decoded), default=0)
 
 
-def _document(server: int, keys: rest.KeyDocument, certified: bytes) -> ServerMetadata:
+def _verify_key_document(server: int, keys: rest.KeyDocument, certified_hash: bytes) -> ServerMetadata:
     document = decode(unhex(keys.document), ServerMetadata)
-    if document.hash != certified:
+    if document.hash != certified_hash:
         raise Untrusted(f"the key document of server {server} is not the certified one", field="source")
     return document
 
@@ -275,8 +281,8 @@ def _document(server: int, keys: rest.KeyDocument, certified: bytes) -> ServerMe
 def _as_certified(server: rest.Server, terms: ServerTerms, now_ms: int) -> rest.Server:
     advert, keys = terms.advert, server.keys
     if keys is not None:
-        known = _document(server.id, keys, terms.meta_hash)
-        keys = replace(keys, public_url=known.public_url, network_url=known.endpoint)
+        document = _verify_key_document(server.id, keys, terms.meta_hash)
+        keys = replace(keys, public_url=document.public_url, network_url=document.endpoint)
     return replace(
         server,
         live=terms.is_live(now_ms),
@@ -296,7 +302,7 @@ def _as_certified(server: rest.Server, terms: ServerTerms, now_ms: int) -> rest.
     )
 
 
-def _proof(item: StatedProof, kind: type[P]) -> P:
+def _decode_proof(item: StatedProof, kind: type[P]) -> P:
     try:
         return decode(unhex(item.proof), kind)
     except WireError as error:

@@ -31,12 +31,12 @@ def write_private(path: Path, data: bytes) -> None:
     """Write a new file of mode 0600. Raises Refused if the file exists, because a lost key is a lost deposit."""
     try:
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-        handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+        fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     except OSError as error:
-        taken = isinstance(error, FileExistsError) and path.exists()
-        why = "exists; it is not overwritten" if taken else f"cannot be made: {error.strerror}"
-        raise Refused(f"key file {path} {why}", field="key") from None
-    with os.fdopen(handle, "wb") as out:
+        exists = isinstance(error, FileExistsError) and path.exists()
+        reason = "exists; it is not overwritten" if exists else f"cannot be made: {error.strerror}"
+        raise Refused(f"key file {path} {reason}", field="key") from None
+    with os.fdopen(fd, "wb") as out:
         out.write(data)
         out.flush()
         os.fsync(out.fileno())

@@ -20,8 +20,8 @@ T = TypeVar("T")
 FILED = frozenset(state.name for state in TaskState) - {"OPEN", "ASSIGNED"}
 """The states after OPEN and ASSIGNED, in which the task no longer waits for an executor's result."""
 WITHOUT_RESULT = frozenset(("LATE", "FAILED", "DISPUTED", "EXPIRED", "CANCELLED", "REFUNDED"))
-_ENDS = frozenset(("SETTLED", "REFUNDED"))
-_BEHIND_MS = 20_000
+_FINAL_STATES = frozenset(("SETTLED", "REFUNDED"))
+_NOT_FOUND_RETRY_MS = 20_000
 """How long NotFound is retried for an accepted task, because the nodes may be behind."""
 
 
@@ -33,21 +33,21 @@ class Hearsay:
 
     def __init__(self, session: Session) -> None:
         self._session = session
-        self._said: set[int] = set()
-        self._all_say = False
+        self._reporters: set[int] = set()
+        self._uncontested = False
 
     def denied(self) -> None:
         """Record that a node reported the task as still in progress."""
-        self._all_say = False
+        self._uncontested = False
 
     def believed(self) -> bool:
         """Record the report of the node that answered last, and return whether the reports now suffice."""
         trust, _ = self._session.known()
         node = self._session.preferred
-        everybody = self._all_say and node in self._said
-        self._said.add(node)
-        self._all_say = True
-        return everybody or len(self._said) > faulty(len(trust.validators))
+        unanimous = self._uncontested and node in self._reporters
+        self._reporters.add(node)
+        self._uncontested = True
+        return unanimous or len(self._reporters) > faulty(len(trust.validators))
 
 
 def acknowledged(steps: Callable[[], Flow[T]], patience_ms: int) -> Flow[T]:
@@ -55,12 +55,12 @@ def acknowledged(steps: Callable[[], Flow[T]], patience_ms: int) -> Flow[T]:
 
     The node that accepted the task may be down, and the other nodes may be behind.
     """
-    since = yield Now()
+    start_ms = yield Now()
     while True:
         try:
             return (yield from steps())
         except NotFound:
-            if (yield Now()) - since > min(_BEHIND_MS, patience_ms):
+            if (yield Now()) - start_ms > min(_NOT_FOUND_RETRY_MS, patience_ms):
                 raise
             yield Pause(500)
 
@@ -78,37 +78,37 @@ def finish(session: Session, task: bytes, patience_ms: int = 600_000) -> Flow[re
 
     Raises Unknown if that takes longer than `patience_ms`.
     """
-    state = yield from watch(session, task, _ENDS, patience_ms)
+    state = yield from watch(session, task, _FINAL_STATES, patience_ms)
     yield Note(task, state.state.lower(), {"amount": state.amount})
     return state
 
 
-def watch(session: Session, task: bytes, done: frozenset[str], patience_ms: int) -> Flow[rest.Task]:
-    """Follow a task's events until its state is in `done`, and report as progress why the task is waiting.
+def watch(session: Session, task: bytes, until_states: frozenset[str], patience_ms: int) -> Flow[rest.Task]:
+    """Follow a task's events until its state is in `until_states`, and report as progress why the task is waiting.
 
     After a second without an event another node is asked, so that no single node can hide the task's progress.
     """
-    path, after, said = f"/v1/tasks/{hex0x(task)}", 0, ""
-    start, feed, ended = (yield Now()), session.first, Hearsay(session)
+    path, after, last_why = f"/v1/tasks/{hex0x(task)}", 0, ""
+    start_ms, event_node, end_reports = (yield Now()), session.first, Hearsay(session)
     while True:
         state = yield from acknowledged(lambda: get(session, path, rest.Task), patience_ms)
-        if state.why != said:
-            said = state.why
-            yield Tell(state.state.lower(), said)
-        if state.state in done:
-            if has_result(state) or ended.believed():
+        if state.why != last_why:
+            last_why = state.why
+            yield Tell(state.state.lower(), last_why)
+        if state.state in until_states:
+            if has_result(state) or end_reports.believed():
                 return state
             session.pass_on()
             continue
-        ended.denied()
-        if (yield Now()) - start > patience_ms:
+        end_reports.denied()
+        if (yield Now()) - start_ms > patience_ms:
             raise too_late(state, patience_ms)
         yield from bring(session, state)
-        event = yield Follow(f"{feed}{path}/events", after, 1_000)
+        event = yield Follow(f"{event_node}{path}/events", after, 1_000)
         if event is None or isinstance(event, Unreachable):
             session.pass_on()
-            if event is not None or feed in session.resting:
-                feed = session.first
+            if event is not None or event_node in session.resting:
+                event_node = session.first
                 yield Pause(200)
         else:
             after = event.id

@@ -34,13 +34,13 @@ class Device:
 
     async def run(self, kernel: str, plaintext: bytes, speed: int) -> LocalRun:
         """Run a bundled kernel at `speed` fuel/s. Raises Unavailable if the run fails."""
-        begun = time.monotonic()
+        start = time.monotonic()
         order, loaded = order_for_input(kernel, plaintext), load(kernel)
         limits = Limits(Fuel(order.fuel_limit), order.memory_pages, Octets(order.output_octets), Millis(MAX_WALL_MS))
         outcome = await self._runner.run(Job(loaded.digest, loaded.wasm, plaintext, limits, speed))
         if outcome.code is not ResultCode.OK:
             raise Unavailable(f"the UE's own part ended {outcome.code.name}: {outcome.reason}", field="local")
-        return LocalRun(outcome.output, int(outcome.fuel_used), 1000.0 * (time.monotonic() - begun))
+        return LocalRun(outcome.output, int(outcome.fuel_used), 1000.0 * (time.monotonic() - start))
 
     async def close(self) -> None:
         await self._runner.close()

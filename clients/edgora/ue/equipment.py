@@ -99,7 +99,7 @@ class Equipment:
         on_done: Callable[[Done], None] | None,
     ) -> None:
         """`servers` maps server ids to URLs, nearest server first."""
-        self._fleet, self._index, self._near = fleet, index, list(servers)
+        self._fleet, self._index, self._nearest_servers = fleet, index, list(servers)
         self._works, self._device = works, device
         self.radio = RadioTransport(httpx2.AsyncHTTPTransport(retries=0), rate_bits_s, aired=self._on_transmission)
         self._http = httpx2.AsyncClient(transport=self.radio)
@@ -124,24 +124,24 @@ class Equipment:
 
     def _on_transmission(self, request: httpx2.Request, up: bool, seconds: float) -> None:
         """Record the transmission time of a planned task's input and result."""
-        playing = _active_task.get(None)
-        if playing is None or playing.record.followed is None:
+        active = _active_task.get(None)
+        if active is None or active.record.followed is None:
             return
-        met, path = playing.record.followed.met_ms, request.url.path
+        measured, path = active.record.followed.met_ms, request.url.path
         if up and path.startswith("/v1/inputs/"):
-            met["upload"] = met.get("upload", 0.0) + 1000.0 * seconds
+            measured["upload"] = measured.get("upload", 0.0) + 1000.0 * seconds
         elif not up and path.endswith("/delivery"):
-            met["download"] = 1000.0 * seconds  # the last delivery response carries the result
+            measured["download"] = 1000.0 * seconds  # the last delivery response carries the result
 
-    def _on_progress(self, tell: Tell) -> None:
-        playing = _active_task.get(None)
-        if playing is None:
+    def _on_progress(self, progress: Tell) -> None:
+        active = _active_task.get(None)
+        if active is None:
             return
-        if tell.stage == "stored":
-            playing.see("stored")
-        if tell.event is not None:
-            playing.record.ledger_ms.setdefault(tell.event.type, tell.event.time_ms)
-            playing.see(tell.event.type)
+        if progress.stage == "stored":
+            active.see("stored")
+        if progress.event is not None:
+            active.record.ledger_ms.setdefault(progress.event.type, progress.event.time_ms)
+            active.see(progress.event.type)
 
     async def play(
         self,
@@ -155,7 +155,7 @@ class Equipment:
         `planned` is the number of the current plan and this UE's share in that plan, or None without a plan. `changed`
         is called whenever the record changes.
         """
-        playing = self._begin(record, changed)
+        active = self._begin(record, changed)
         parts: Parts | None = None
         try:
             work = await self._works.of(record.number)
@@ -163,34 +163,34 @@ class Equipment:
             if planned is not None and arrival.fate == "settle":
                 parts = follow(work, record, *planned, self._device)
                 order = parts.order
-            playing.see("sealing", "SEALING")
+            active.see("sealing", "SEALING")
             ticket = await self._submit(arrival, order)
             record.source = ticket.offer.source
             record.task = hex0x(ticket.task)
             genesis = self.client.session.known()[0].genesis
-            most = amount(ticket.offer.fuel_limit, ticket.offer.price)
-            record.maximum = most + max_settlement_fee(genesis.market, len(genesis.validators))
-            playing.see("ordered", "OPEN")
+            max_cost = amount(ticket.offer.fuel_limit, ticket.offer.price)
+            record.maximum = max_cost + max_settlement_fee(genesis.market, len(genesis.validators))
+            active.see("ordered", "OPEN")
             if arrival.fate == "cancel":
                 await self._retry(partial(self.client.cancel, ticket.task))
-                playing.see("cancelled", "CANCELLED")
+                active.see("cancelled", "CANCELLED")
             if arrival.fate == "settle":
                 delivery = await self._retry(partial(self.client.deliver, ticket))
                 record.executor, record.fuel_used = delivery.executor, delivery.fuel_used
                 record.code, output = delivery.code.name, delivery.output
                 if parts is not None and delivery.code is ResultCode.OK:
                     output = await parts.whole(output)
-                playing.see("delivered", "DONE")
+                active.see("delivered", "DONE")
                 record.verified = await asyncio.to_thread(work.check, output)
-            await self._finish(playing, ticket.task)
-            playing.see("ended")
+            await self._finish(active, ticket.task)
+            active.see("ended")
         except EdgoraError as error:
             record.error = error.detail
             if record.task is not None:
                 try:
-                    await self._finish(playing, unhex(record.task))
-                except EdgoraError as again:
-                    record.error += f"; {again.detail}"
+                    await self._finish(active, unhex(record.task))
+                except EdgoraError as finish_error:
+                    record.error += f"; {finish_error.detail}"
         finally:
             if parts is not None:
                 await parts.give_up()
@@ -199,56 +199,56 @@ class Equipment:
             record.done = True
             changed(record)
 
-    def _begin(self, record: TaskRecord, changed: Callable[[TaskRecord], None] = lambda _: None) -> _ActiveTask:
-        playing = _ActiveTask(record, time.monotonic() + 3 * self._fleet.patience_ms / 1000, changed)
-        _active_task.set(playing)
-        return playing
+    def _begin(self, record: TaskRecord, on_change: Callable[[TaskRecord], None] = lambda _: None) -> _ActiveTask:
+        active = _ActiveTask(record, time.monotonic() + 3 * self._fleet.patience_ms / 1000, on_change)
+        _active_task.set(active)
+        return active
 
-    async def _finish(self, playing: _ActiveTask, task: bytes) -> None:
-        ended = await self._retry(partial(self.client.finish, task))
-        record = playing.record
-        record.state, record.amount, record.reason = ended.state, int(ended.amount), ended.why
+    async def _finish(self, active: _ActiveTask, task: bytes) -> None:
+        final = await self._retry(partial(self.client.finish, task))
+        record = active.record
+        record.state, record.amount, record.reason = final.state, int(final.amount), final.why
 
     async def _submit(self, arrival: Arrival, order: Order) -> Ticket:
         """Submit an order, priced from the servers' current asks. Retry transient refusals until the deadline."""
         while True:
             try:
-                bid = self._bid(arrival, order, await self._retry(self.client.servers))
+                bid = self._price_order(arrival, order, await self._retry(self.client.servers))
                 return await self._retry(partial(self.client.submit, bid))
             except EdgoraError as error:
                 if not _is_transient(error) or time.monotonic() > _active_task.get().deadline:
                     raise
             await asyncio.sleep(_RETRY_S)
 
-    def _bid(self, arrival: Arrival, order: Order, listed: Sequence[rest.Server]) -> Order:
+    def _price_order(self, arrival: Arrival, order: Order, listed: Sequence[rest.Server]) -> Order:
         """Return the order with a source, price and deadline that lead to the arrival's intended fate."""
         fleet = self._fleet
-        live = {s.id: s.advert.ask for s in listed if s.live and s.advert is not None and s.keys is not None}
-        if not live:
+        asks = {s.id: s.advert.ask for s in listed if s.live and s.advert is not None and s.keys is not None}
+        if not asks:
             raise Unavailable("no server is live", field="servers")
-        near = [s for s in self._near if s in live]
+        candidates = [s for s in self._nearest_servers if s in asks]
         followed = _active_task.get().record.followed
-        if followed is not None and followed.server in live:
-            near.insert(0, followed.server)
+        if followed is not None and followed.server in asks:
+            candidates.insert(0, followed.server)
         if arrival.fate == "settle":
-            price = max(live.values()) + arrival.margin
+            price = max(asks.values()) + arrival.margin
             return replace(
-                order, source=near[0], price=price, desired_ms=fleet.desired_ms, patience_ms=fleet.patience_ms
+                order, source=candidates[0], price=price, desired_ms=fleet.desired_ms, patience_ms=fleet.patience_ms
             )
         # Only the cheapest server would accept this price, but the input goes to another server. Forwarding the input
         # costs more than the task earns, so no server computes the task.
-        cheapest = min(live.values())
-        sources = [s for s in near if live[s] > cheapest]
+        cheapest = min(asks.values())
+        sources = [s for s in candidates if asks[s] > cheapest]
         if not sources:
             raise Refused("every server asks the same: the plan's refunds need a dearer source", field="plan")
-        patience = _EXPIRES_AFTER_MS if arrival.fate == "expire" else fleet.patience_ms
-        return replace(order, source=sources[0], price=cheapest, desired_ms=fleet.desired_ms, patience_ms=patience)
+        patience_ms = _EXPIRES_AFTER_MS if arrival.fate == "expire" else fleet.patience_ms
+        return replace(order, source=sources[0], price=cheapest, desired_ms=fleet.desired_ms, patience_ms=patience_ms)
 
-    async def _retry(self, verb: Callable[[], Awaitable[T]]) -> T:
+    async def _retry(self, call: Callable[[], Awaitable[T]]) -> T:
         """Retry a client call on Unavailable until the deadline. This is safe: the client resends the same bytes."""
         while True:
             try:
-                return await verb()
+                return await call()
             except Unavailable:
                 if time.monotonic() > _active_task.get().deadline:
                     raise
@@ -263,20 +263,20 @@ class Equipment:
         """Return the load of the nearest live server, from 0 to 1. Return 1 if the load cannot be read."""
         with contextlib.suppress(EdgoraError):
             live = {s.id: s for s in await self.client.servers() if s.live and s.advert is not None}
-            nearest = next((live[server] for server in self._near if server in live), None)
+            nearest = next((live[server] for server in self._nearest_servers if server in live), None)
             if nearest is not None and nearest.advert is not None:
                 return min(1.0, nearest.used / max(1, nearest.advert.capacity))
         return 1.0
 
     async def send(self, puzzle: Puzzle) -> Sent:
         self._begin(TaskRecord(number=-1, ue=self._index, kernel=KERNEL, fate="settle", at_ms=0))
-        bids = Arrival(0, self._index, KERNEL, 0, self._fleet.margin[0], "settle")
-        ticket = await self._submit(bids, puzzle.order)
+        arrival = Arrival(0, self._index, KERNEL, 0, self._fleet.margin[0], "settle")
+        ticket = await self._submit(arrival, puzzle.order)
         delivery = await self._retry(partial(self.client.deliver, ticket))
-        ended = await self._retry(partial(self.client.finish, ticket.task))
+        final = await self._retry(partial(self.client.finish, ticket.task))
         if delivery.code is not ResultCode.OK:
-            raise Unavailable(f"the puzzle ended {delivery.code.name}: {ended.why}", field="mining")
-        return Sent(hex0x(ticket.task), int(ended.amount), delivery.output)
+            raise Unavailable(f"the puzzle ended {delivery.code.name}: {final.why}", field="mining")
+        return Sent(hex0x(ticket.task), int(final.amount), delivery.output)
 
     async def compute(self, puzzle: Puzzle) -> bytes:
         assert self._device is not None

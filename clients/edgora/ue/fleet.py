@@ -67,20 +67,20 @@ async def run_fleet(
         raise Refused(f"the fleet has the policy {fleet.allocation} and no allocator to ask", field="fleet.allocation")
     positions = draw_positions(fleet, seed)
     fading = fades(fleet, seed, places)
-    links = rates(Channel(bandwidth_hz=fleet.bandwidth_hz), fleet.power_w, positions, places, fading)
+    link_rates = rates(Channel(bandwidth_hz=fleet.bandwidth_hz), fleet.power_w, positions, places, fading)
     keys = list(wallets or [])
     while len(keys) < fleet.ues:
         keys.append(await asyncio.to_thread(Wallet.generate))
     addresses = [hex0x(wallet.address) for wallet in keys]
-    mining = await asyncio.to_thread(_mining, fleet)
-    works, devices = Works(arrivals), _devices(fleet)
+    miner = await asyncio.to_thread(_load_policy, fleet)
+    works, devices = Works(arrivals), _make_devices(fleet)
     ues = [
         Equipment(
             fleet,
             i,
             keys[i],
             {server: urls[server] for server in nearest(positions[i], places)},
-            links[i],
+            link_rates[i],
             works,
             devices[i] if devices else None,
             genesis_id=genesis_id,
@@ -95,29 +95,29 @@ async def run_fleet(
         waves = Waves(fleet, seed, arrivals, works, addresses, positions, places, planner, servers, tune, fading)
     enough = enough or asyncio.Event()
     records: list[TaskRecord] = []
-    mines: list[asyncio.Task[list[MinedSlot]]] = []
-    decided: list[MinedSlot] = []
-    tell = partial(
+    mining_tasks: list[asyncio.Task[list[MinedSlot]]] = []
+    mined_slots: list[MinedSlot] = []
+    report = partial(
         tell_positions,
         addresses[: fleet.ues],
         positions,
         urls,
-        parts=lambda: fleet_parts(waves.made if waves else [], records, decided, fleet.mining.policy),
+        parts=lambda: fleet_parts(waves.made if waves else [], records, mined_slots, fleet.mining.policy),
     )
-    telling = asyncio.create_task(tell())
+    reporter = asyncio.create_task(report())
     try:
         await asyncio.gather(*(ue.client.fund(fleet.deposit_gwei * 10**9) for ue in ues))
         if waves is not None:
             await waves.begin()
         start = time.monotonic()
         async with asyncio.TaskGroup() as group:
-            if mining is not None:
-                mines = [
-                    group.create_task(mine(fleet.mining, mining, i, seed, ues[i], enough, decided.append))
-                    for i in _miners(fleet, arrivals)
+            if miner is not None:
+                mining_tasks = [
+                    group.create_task(mine(fleet.mining, miner, i, seed, ues[i], enough, mined_slots.append))
+                    for i in _mining_ues(fleet, arrivals)
                 ]
             for number, arrival in enumerate(arrivals):
-                if await _set_before(enough, start + arrival.at_ms / 1000):
+                if await _wait_for_event(enough, start + arrival.at_ms / 1000):
                     break
                 share = None
                 if waves is not None:
@@ -127,11 +127,11 @@ async def run_fleet(
                 record = TaskRecord(number=number, ue=arrival.ue, kernel=arrival.kernel, fate=arrival.fate, at_ms=at_ms)
                 records.append(record)
                 group.create_task(ues[arrival.ue].play(arrival, record, share, on_change or (lambda _: None)))
-        if waves is not None or decided:
-            await tell(once=True)  # report the final totals
+        if waves is not None or mined_slots:
+            await report(once=True)  # report the final totals
     finally:
-        telling.cancel()
-        await asyncio.gather(telling, return_exceptions=True)
+        reporter.cancel()
+        await asyncio.gather(reporter, return_exceptions=True)
         if waves is not None:
             await waves.end()
         for ue in ues:
@@ -139,38 +139,38 @@ async def run_fleet(
     return FleetRun(
         records=records,
         addresses=addresses,
-        rates_bits_s=links,
+        rates_bits_s=link_rates,
         positions_m=positions,
         wall_ms=int(1000 * (time.monotonic() - start)),
         waves=[] if waves is None else waves.made,
-        mined=[slot for mined in mines for slot in mined.result()],
+        mined=[slot for task in mining_tasks for slot in task.result()],
     )
 
 
-async def _set_before(event: asyncio.Event, moment: float) -> bool:
-    """Wait until the event is set or the monotonic clock reaches `moment`. Return whether the event is set."""
+async def _wait_for_event(event: asyncio.Event, deadline: float) -> bool:
+    """Wait until the event is set or the monotonic clock reaches `deadline`. Return whether the event is set."""
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(max(0.0, moment - time.monotonic())):
+        async with asyncio.timeout(max(0.0, deadline - time.monotonic())):
             await event.wait()
     return event.is_set()
 
 
 def until_interrupted(say: Callable[[str], None]) -> asyncio.Event:
     """Return an event that the first SIGINT or SIGTERM sets. A second signal ends the process as usual."""
-    enough, loop = asyncio.Event(), asyncio.get_running_loop()
+    stop, loop = asyncio.Event(), asyncio.get_running_loop()
 
     def interrupt() -> None:
         for number in (signal.SIGINT, signal.SIGTERM):
             loop.remove_signal_handler(number)
         say("no further tasks; waiting for those under way. Interrupt again to stop at once")
-        enough.set()
+        stop.set()
 
     for number in (signal.SIGINT, signal.SIGTERM):
         loop.add_signal_handler(number, interrupt)
-    return enough
+    return stop
 
 
-def _devices(fleet: Fleet) -> "list[Device]":
+def _make_devices(fleet: Fleet) -> "list[Device]":
     """Return a processor for each UE, or an empty list if the fleet neither splits tasks nor mines."""
     if not (fleet.allocation or fleet.mining.policy):
         return []
@@ -181,7 +181,7 @@ def _devices(fleet: Fleet) -> "list[Device]":
     return [Device(sandbox) for _ in range(fleet.ues)]
 
 
-def _mining(fleet: Fleet) -> Miner | None:
+def _load_policy(fleet: Fleet) -> Miner | None:
     """Return the mining policy, or None if none is set or its paper is unusable. Tasks run in either case."""
     try:
         return prepared(fleet.mining) if fleet.mining.policy else None
@@ -190,7 +190,7 @@ def _mining(fleet: Fleet) -> Miner | None:
         return None
 
 
-def _miners(fleet: Fleet, arrivals: Sequence[Arrival]) -> list[int]:
+def _mining_ues(fleet: Fleet, arrivals: Sequence[Arrival]) -> list[int]:
     """Return the UEs that mine: the first `fleet.mining.ues` that send a hash puzzle."""
     puzzlers = dict.fromkeys(arrival.ue for arrival in arrivals if arrival.kernel == KERNEL)
     return list(puzzlers)[: fleet.mining.ues]

@@ -34,10 +34,10 @@ class Parts:
         """Wait for the UE's part, merge its output with the server's output `remote`, and return the result."""
         if self._halves is None or self._local is None:
             return remote
-        own = await self._local
-        self._followed.met_ms["local"] = round(own.ms, 2)
-        self._followed.local_fuel = own.fuel_used
-        return self._halves.merge(remote, own.output)
+        local_run = await self._local
+        self._followed.met_ms["local"] = round(local_run.ms, 2)
+        self._followed.local_fuel = local_run.fuel_used
+        return self._halves.merge(remote, local_run.output)
 
     async def give_up(self) -> None:
         """Cancel the UE's part if it is still running."""
@@ -56,8 +56,8 @@ def follow(work: DrawnTask, record: TaskRecord, wave: int, share: UeShare, devic
         if share.phi_ppm == PPM:
             raise SplitRefused("; ".join(share.reasons) or "the plan gives the server everything")
         halves = split(work.kernel, work.order.plaintext, share.phi)
-    except SplitRefused as refused:
-        followed.split = str(refused)
+    except SplitRefused as refusal:
+        followed.split = str(refusal)
     else:
         assert device is not None
         followed.phi_met = halves.share
@@ -74,11 +74,11 @@ def follow(work: DrawnTask, record: TaskRecord, wave: int, share: UeShare, devic
 
 def measure(record: TaskRecord) -> None:
     """Add the measured run time and total time to a planned task's record."""
-    followed, ledger = record.followed, record.ledger_ms
+    followed, ledger_ms = record.followed, record.ledger_ms
     if followed is None:
         return
-    if {"TaskAssigned", "ResultFiled"} <= ledger.keys():
-        followed.met_ms["run"] = float(ledger["ResultFiled"] - ledger["TaskAssigned"])
+    if {"TaskAssigned", "ResultFiled"} <= ledger_ms.keys():
+        followed.met_ms["run"] = float(ledger_ms["ResultFiled"] - ledger_ms["TaskAssigned"])
     if "delivered" in record.seen_ms:
         followed.met_ms["total"] = float(record.seen_ms["delivered"])
     followed.met_ms = {name: round(ms, 2) for name, ms in followed.met_ms.items()}

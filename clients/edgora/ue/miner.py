@@ -121,13 +121,13 @@ def puzzle(kb: float, bits: int, seed: int) -> Puzzle:
     return Puzzle(order.plaintext, order)
 
 
-def _miners(policy: str) -> tuple[Miners, str]:
+def _find_miners(policy: str) -> tuple[Miners, str]:
     """Return the mining part of the policy's paper, and the policy's name in it. Raises Unusable or Refused."""
     paper, name = papers.split(policy, _DEFAULT_PAPER)
     if paper not in papers.names():
         raise papers.Unusable(f"{paper} is not installed", field="fleet.mining.policy")
-    found: Miners = papers.part(paper, "mining", "fleet.mining.policy")
-    return found, name
+    miners: Miners = papers.part(paper, "mining", "fleet.mining.policy")
+    return miners, name
 
 
 def prepared(mining: Mining) -> Miner:
@@ -135,7 +135,7 @@ def prepared(mining: Mining) -> Miner:
 
     Raises Unusable if the policy's paper is not installed. May also raise NotFound or Refused.
     """
-    miners, name = _miners(mining.policy)
+    miners, name = _find_miners(mining.policy)
     return miners.miner(name, mining.beta)
 
 
@@ -154,62 +154,62 @@ async def mine(
     decided. Once `enough` is set, no further slot begins.
     """
     rng = np.random.default_rng([seed, ue, 11])
-    good, waiting = bool(rng.integers(0, 2)), 0.0
-    begun, slots, running = time.monotonic(), list[MinedSlot](), list[asyncio.Task[None]]()
+    good, waiting_kb = bool(rng.integers(0, 2)), 0.0
+    start, slots, solving = time.monotonic(), list[MinedSlot](), list[asyncio.Task[None]]()
     for number in range(mining.slots):
         if number:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(max(0.0, begun + number * mining.slot_ms / 1000.0 - time.monotonic())):
+                async with asyncio.timeout(max(0.0, start + number * mining.slot_ms / 1000.0 - time.monotonic())):
                     await enough.wait()
         if enough.is_set():
             break
         site.fade(1.0 if good else miner.bad_rate)
-        new = miner.new_kb(rng)
+        new_kb = miner.new_kb(rng)
         level = min(2, int(3.0 * await site.load()))
-        seen = Seen(new, waiting, good=good, level=level)
-        sent = await asyncio.to_thread(miner.sends, seen)
-        slot, left = _slot(miner, seen, sent=sent)
-        slot.ue, slot.number, slot.at_ms = ue, number, int(1000.0 * (time.monotonic() - begun))
-        slot.puzzle_kb = round(new + waiting - left, 6)
+        observation = Seen(new_kb, waiting_kb, good=good, level=level)
+        sent = await asyncio.to_thread(miner.sends, observation)
+        slot, left_kb = _model_slot(miner, observation, sent=sent)
+        slot.ue, slot.number, slot.at_ms = ue, number, int(1000.0 * (time.monotonic() - start))
+        slot.puzzle_kb = round(new_kb + waiting_kb - left_kb, 6)
         slots.append(slot)
         on_slot(slot)
         if slot.puzzle_kb > 0.0:
             work = puzzle(slot.puzzle_kb, mining.bits, seed * 1_000_003 + ue * 1_009 + number)
-            running.append(asyncio.create_task(_solve(slot, site, work)))
-        waiting = left
+            solving.append(asyncio.create_task(_solve(slot, site, work)))
+        waiting_kb = left_kb
         good ^= miner.turns(rng)
     try:
-        await asyncio.gather(*running)
+        await asyncio.gather(*solving)
     finally:
-        for task in running:
+        for task in solving:
             task.cancel()
         site.fade(1.0)
     return slots
 
 
 async def _solve(slot: MinedSlot, site: Site, work: Puzzle) -> None:
-    begun = time.monotonic()
+    start = time.monotonic()
     try:
         if slot.sent:
-            ended = await site.send(work)
-            slot.task, slot.amount, output = ended.task, ended.amount, ended.output
+            result = await site.send(work)
+            slot.task, slot.amount, output = result.task, result.amount, result.output
         else:
             output = await site.compute(work)
-        slot.met_ms = round(1000.0 * (time.monotonic() - begun), 2)
+        slot.met_ms = round(1000.0 * (time.monotonic() - start), 2)
         slot.verified = await asyncio.to_thread(verify_output, KERNEL, work.plaintext, output)
     except EdgoraError as error:
         slot.error = error.detail
 
 
-def _slot(miner: Miner, seen: Seen, *, sent: bool) -> tuple[MinedSlot, float]:
+def _model_slot(miner: Miner, observation: Seen, *, sent: bool) -> tuple[MinedSlot, float]:
     """Return a slot record with the model's figures for a decision, and the kb that stay queued."""
-    outcome = miner.outcome(seen, sent=sent)
+    outcome = miner.outcome(observation, sent=sent)
     slot = MinedSlot(
         ue=0,
         number=0,
         at_ms=0,
         sent=sent,
-        **seen._asdict(),
+        **observation._asdict(),
         privacy=outcome.privacy,
         cost=outcome.cost,
         reward=outcome.reward,
@@ -227,18 +227,18 @@ def beside(mining: Mining, slots: Sequence[MinedSlot]) -> list[Means]:
     """
     if not slots:
         return []
-    miners, _ = _miners(mining.policy)
-    lines = [_means(mining.policy, slots)]
+    miners, _ = _find_miners(mining.policy)
+    means = [_means(mining.policy, slots)]
     for name in miners.compared:
-        miner, played = miners.miner(name, mining.beta), list[MinedSlot]()
+        miner, replayed = miners.miner(name, mining.beta), list[MinedSlot]()
         for ue in sorted({slot.ue for slot in slots}):
-            waiting = 0.0
+            waiting_kb = 0.0
             for slot in (slot for slot in slots if slot.ue == ue):
-                seen = Seen(slot.new_kb, waiting, good=slot.good, level=slot.level)
-                other, waiting = _slot(miner, seen, sent=miner.sends(seen))
-                played.append(other)
-        lines.append(_means(name, played))
-    return lines
+                observation = Seen(slot.new_kb, waiting_kb, good=slot.good, level=slot.level)
+                baseline_slot, waiting_kb = _model_slot(miner, observation, sent=miner.sends(observation))
+                replayed.append(baseline_slot)
+        means.append(_means(name, replayed))
+    return means
 
 
 def _means(policy: str, slots: Sequence[MinedSlot]) -> Means:
@@ -251,5 +251,5 @@ if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> object:
         if name == "BESIDE":  # released name
-            return _miners("")[0].compared
+            return _find_miners("")[0].compared
         raise AttributeError(name)

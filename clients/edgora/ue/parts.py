@@ -20,23 +20,23 @@ def fleet_parts(
 ) -> list[rest.PaperPart]:
     """Return one summary for each paper whose policy was used. `mining` is the name of the mining policy."""
     parts = []
-    for paper in dict.fromkeys(_paper(wave) for wave in waves):
-        plans = {wave.number for wave in waves if _paper(wave) == paper and not wave.plan.fallback}
-        planned = [r for r in records if r.followed is not None and r.followed.wave in plans]
-        split = sum(r.followed is not None and r.followed.phi_met < 1 for r in planned)
-        says = f"{len(planned)} tasks planned, {split} split"
-        parts.append(rest.PaperPart(paper=paper, says=says, task=_newest([r.task for r in planned])))
+    for paper in dict.fromkeys(_paper_of(wave) for wave in waves):
+        wave_numbers = {wave.number for wave in waves if _paper_of(wave) == paper and not wave.plan.fallback}
+        planned = [r for r in records if r.followed is not None and r.followed.wave in wave_numbers]
+        split_count = sum(r.followed is not None and r.followed.phi_met < 1 for r in planned)
+        summary = f"{len(planned)} tasks planned, {split_count} split"
+        parts.append(rest.PaperPart(paper=paper, says=summary, task=_newest_task([r.task for r in planned])))
     puzzles = [slot for slot in mined if slot.puzzle_kb > 0]
     if puzzles:
         paper, _ = papers.split(mining, "privacy")
-        says = f"{sum(slot.sent for slot in puzzles)} of {len(puzzles)} puzzles sent"
-        parts.append(rest.PaperPart(paper=paper, says=says, task=_newest([slot.task for slot in puzzles])))
+        summary = f"{sum(slot.sent for slot in puzzles)} of {len(puzzles)} puzzles sent"
+        parts.append(rest.PaperPart(paper=paper, says=summary, task=_newest_task([slot.task for slot in puzzles])))
     return parts
 
 
-def _paper(wave: Wave) -> str:
+def _paper_of(wave: Wave) -> str:
     return wave.plan.policy.partition(":")[0]
 
 
-def _newest(tasks: Sequence[str | None]) -> str | None:
+def _newest_task(tasks: Sequence[str | None]) -> str | None:
     return next((task for task in reversed(tasks) if task is not None), None)

@@ -29,12 +29,12 @@ Above0 = Annotated[float, msgspec.Meta(gt=0)]
 Part = Annotated[float, msgspec.Meta(ge=0, le=1)]
 Fate = Literal["settle", "cancel", "expire"]
 
-_POLICY = "[^:,]{1,100}:[^,]{1,190}"
+_POLICY_PATTERN = "[^:,]{1,100}:[^,]{1,190}"
 MOST_PER_MINUTE = 600
 MOST_MINUTES = 1_440
 """The longest run is one day, so that a fleet always ends by itself."""
 MOST_SLOTS = 100_000
-_MIX = {"sobel": 2.0, "blur": 1.0, "hashpuzzle": 2.0, "matmul": 2.0, "nftcheck": 1.0}
+_DEFAULT_KERNELS = {"sobel": 2.0, "blur": 1.0, "hashpuzzle": 2.0, "matmul": 2.0, "nftcheck": 1.0}
 
 
 class Planning(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
@@ -95,7 +95,7 @@ class Fleet(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tru
     """
     area_m: Above0 = 400.0
     """Side length of the square that contains the UEs and servers, in metres."""
-    kernels: dict[str, Share] = msgspec.field(default_factory=lambda: dict(_MIX))
+    kernels: dict[str, Share] = msgspec.field(default_factory=lambda: dict(_DEFAULT_KERNELS))
     """Relative share of the tasks for each kernel. Given enough tasks, each kernel with a share runs at least once."""
     margin: tuple[Positive, Positive] = (2, 40)
     """Range of the margin that a UE bids above the highest ask of a live server, in gwei/Mfuel. Drawn uniformly."""
@@ -107,7 +107,7 @@ class Fleet(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tru
     power_w: Above0 = 0.2
     fading: Literal["none", "rayleigh"] = "none"
     """Random variation of a link's received power, on top of path loss. It is drawn once for each UE and server."""
-    allocation: Annotated[str, msgspec.Meta(pattern=f"^({_POLICY}(, *{_POLICY})*)?$")] = ""
+    allocation: Annotated[str, msgspec.Meta(pattern=f"^({_POLICY_PATTERN}(, *{_POLICY_PATTERN})*)?$")] = ""
     """The allocation policy, as `PAPER:SOLVER`, for example `tcr:priced`.
 
     The policy chooses each UE's server, task split, bandwidth, transmit powers and computing speeds. Several policies,
@@ -168,52 +168,52 @@ def draw_arrivals(fleet: Fleet, refunds: Refunds, seed: int) -> list[Arrival]:
     names = sorted(name for name, share in fleet.kernels.items() if share > 0)
     if not names:
         raise Refused("fleet.kernels: at least one kernel needs a share above 0", field="fleet.kernels")
-    planned = refunds.cancelled + refunds.expired
-    if planned > fleet.tasks:
-        raise Refused(f"plan: {planned} refunds planned among {fleet.tasks} tasks", field="plan")
-    draw = random.Random(f"arrivals {seed}")  # noqa: S311 - a scenario must repeat
+    refund_count = refunds.cancelled + refunds.expired
+    if refund_count > fleet.tasks:
+        raise Refused(f"plan: {refund_count} refunds planned among {fleet.tasks} tasks", field="plan")
+    rng = random.Random(f"arrivals {seed}")  # noqa: S311 - a scenario must repeat
     kernels = names[: fleet.tasks]
-    kernels += draw.choices(names, [fleet.kernels[n] for n in names], k=fleet.tasks - len(kernels))
-    draw.shuffle(kernels)
+    kernels += rng.choices(names, [fleet.kernels[n] for n in names], k=fleet.tasks - len(kernels))
+    rng.shuffle(kernels)
     fates: list[Fate] = []
     fates.extend("cancel" for _ in range(refunds.cancelled))
     fates.extend("expire" for _ in range(refunds.expired))
-    fates.extend("settle" for _ in range(fleet.tasks - planned))
-    head = fates[: max(planned * 3, 1)]
-    draw.shuffle(head)
-    fates = head + fates[len(head) :]
-    at, arrivals = 0.0, []
-    waits = _waits(fleet, draw)
+    fates.extend("settle" for _ in range(fleet.tasks - refund_count))
+    early_fates = fates[: max(refund_count * 3, 1)]
+    rng.shuffle(early_fates)
+    fates = early_fates + fates[len(early_fates) :]
+    at_s, arrivals = 0.0, []
+    intervals = _draw_intervals(fleet, rng)
     for number, (kernel, fate) in enumerate(zip(kernels, fates, strict=True)):
-        at += next(waits)
-        margin = draw.randint(*fleet.margin)
-        arrivals.append(Arrival(int(1000 * at), number % fleet.ues, kernel, seed * 1_000_003 + number, margin, fate))
+        at_s += next(intervals)
+        margin = rng.randint(*fleet.margin)
+        arrivals.append(Arrival(int(1000 * at_s), number % fleet.ues, kernel, seed * 1_000_003 + number, margin, fate))
     return arrivals
 
 
-def _waits(fleet: Fleet, draw: random.Random) -> Iterator[float]:
+def _draw_intervals(fleet: Fleet, rng: random.Random) -> Iterator[float]:
     """Yield the seconds between arrivals. A trace starts at a random arrival and wraps around at its end."""
     if not fleet.arrivals:
         while True:
-            yield draw.expovariate(fleet.rate_per_s)
+            yield rng.expovariate(fleet.rate_per_s)
     from edgora.allocator.traces import read_trace
 
     source, times = read_trace(Path(fleet.arrivals), "fleet.arrivals")
     if source.kind != "arrivals" or times[-1] <= times[0]:
         detail = f"{fleet.arrivals} has no arrivals at different times"
         raise Refused(detail, field="fleet.arrivals", fix="name a trace of arrivals: docs/experiments.md")
-    waits = times[1:] - times[:-1]
-    waits *= 1.0 / (fleet.rate_per_s * waits.mean())
-    at = draw.randrange(len(waits))
+    intervals = times[1:] - times[:-1]
+    intervals *= 1.0 / (fleet.rate_per_s * intervals.mean())
+    index = rng.randrange(len(intervals))
     while True:
-        yield float(waits[at])
-        at = (at + 1) % len(waits)
+        yield float(intervals[index])
+        index = (index + 1) % len(intervals)
 
 
 def draw_positions(fleet: Fleet, seed: int) -> list[tuple[float, float]]:
     """Draw each UE's position, in metres."""
-    draw = random.Random(f"positions {seed}")  # noqa: S311 - a scenario must repeat
-    return [(draw.uniform(0, fleet.area_m), draw.uniform(0, fleet.area_m)) for _ in range(fleet.ues)]
+    rng = random.Random(f"positions {seed}")  # noqa: S311 - a scenario must repeat
+    return [(rng.uniform(0, fleet.area_m), rng.uniform(0, fleet.area_m)) for _ in range(fleet.ues)]
 
 
 def nearest(place: tuple[float, float], servers: Mapping[int, tuple[float, float]]) -> list[int]:

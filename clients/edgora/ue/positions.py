@@ -33,31 +33,33 @@ async def tell_positions(
 
     `parts` returns a summary of what each paper's policy has done so far.
     """
-    known = [rest.Position(ue=ue, x_m=x, y_m=y) for ue, (x, y) in zip(addresses, places_m, strict=True)]
-    open_to = set(urls.values())
+    positions = [rest.Position(ue=ue, x_m=x, y_m=y) for ue, (x, y) in zip(addresses, places_m, strict=True)]
+    targets = set(urls.values())
     async with httpx2.AsyncClient(transport=transport, timeout=_TIMEOUT_S) as http:
         while True:
-            told_parts = parts()
+            summaries = parts()
             reports = [
-                msgspec.json.encode(rest.PositionReport(items=known[at : at + _POSITIONS_PER_REPORT], parts=told_parts))
-                for at in range(0, len(known), _POSITIONS_PER_REPORT)
+                msgspec.json.encode(
+                    rest.PositionReport(items=positions[start : start + _POSITIONS_PER_REPORT], parts=summaries)
+                )
+                for start in range(0, len(positions), _POSITIONS_PER_REPORT)
             ]
-            told = await asyncio.gather(*(_tell(http, url, reports) for url in sorted(open_to)))
-            open_to -= {url for url, wanted in zip(sorted(open_to), told, strict=True) if not wanted}
-            if once or not open_to:
+            results = await asyncio.gather(*(_send_reports(http, url, reports) for url in sorted(targets)))
+            targets -= {url for url, accepts in zip(sorted(targets), results, strict=True) if not accepts}
+            if once or not targets:
                 return
             await asyncio.sleep(AGAIN_S)
 
 
-async def _tell(http: httpx2.AsyncClient, url: str, reports: Sequence[bytes]) -> bool:
+async def _send_reports(http: httpx2.AsyncClient, url: str, reports: Sequence[bytes]) -> bool:
     """Send the reports to one node. Return False on a 404, which means that it is not a development node."""
     for report in reports:
         try:
-            answer = await http.put(
+            response = await http.put(
                 f"{url}/v1/dev/positions", content=report, headers={"Content-Type": "application/json"}
             )
         except httpx2.HTTPError:
             return True
-        if answer.status_code == 404:
+        if response.status_code == 404:
             return False
     return True

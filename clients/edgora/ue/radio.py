@@ -24,8 +24,8 @@ def fades(fleet: Fleet, seed: int, servers: Iterable[int]) -> list[dict[int, flo
     if fleet.fading == "none":
         return []
     ids = sorted(servers)
-    drawn = RayleighFading().factor(np.random.default_rng([seed, 13]), (fleet.ues, len(ids)))
-    return [dict(zip(ids, row, strict=True)) for row in drawn.tolist()]
+    factors = RayleighFading().factor(np.random.default_rng([seed, 13]), (fleet.ues, len(ids)))
+    return [dict(zip(ids, row, strict=True)) for row in factors.tolist()]
 
 
 def rates(
@@ -36,10 +36,11 @@ def rates(
     fading: Sequence[Mapping[int, float]] = (),
 ) -> list[float]:
     """Return each UE's rate to its nearest server, in bits/s. The UEs of one server share its bandwidth evenly."""
-    homes = [nearest(place, servers)[0] for place in ues]
+    homes = [nearest(position, servers)[0] for position in ues]
     shares = [1.0 / homes.count(home) for home in homes]
     gains = [
-        float(channel.path_loss.gain(math.dist(place, servers[home]))) for place, home in zip(ues, homes, strict=True)
+        float(channel.path_loss.gain(math.dist(position, servers[home])))
+        for position, home in zip(ues, homes, strict=True)
     ]
     if fading:
         gains = [gain * fading[ue][home] for ue, (gain, home) in enumerate(zip(gains, homes, strict=True))]
@@ -58,13 +59,13 @@ class RadioTransport(httpx2.AsyncBaseTransport):
     ) -> None:
         """If `down_bits_s` is None, the downlink has the same rate as the uplink."""
         self._inner = inner
-        self._aired = aired
+        self._on_transmission = aired
         self.up_bits_s = up_bits_s
         self.down_bits_s = up_bits_s if down_bits_s is None else down_bits_s
         self.fading = 1.0
         """A factor on both rates, which simulates a temporarily bad channel."""
-        self._up = asyncio.Lock()
-        self._down = asyncio.Lock()
+        self._uplink_lock = asyncio.Lock()
+        self._downlink_lock = asyncio.Lock()
         self.sent = 0
         self.received = 0
 
@@ -76,24 +77,26 @@ class RadioTransport(httpx2.AsyncBaseTransport):
         """Wait for the air time of the body, send it, and wait for the air time of the answer."""
         body = await request.aread()
         self.sent += len(body)
-        await self._air(request, len(body), up=True)
+        await self._transmit(request, len(body), up=True)
         response = await self._inner.handle_async_request(request)
         if response.headers.get("content-type", "").startswith("text/event-stream"):
             return response
         content = await response.aread()
         await response.aclose()
         self.received += len(content)
-        await self._air(request, len(content), up=False)
-        kept = [(k, v) for k, v in response.headers.raw if k.lower() not in {b"content-encoding", b"transfer-encoding"}]
-        return httpx2.Response(response.status_code, headers=kept, content=content, request=request)
+        await self._transmit(request, len(content), up=False)
+        headers = [
+            (k, v) for k, v in response.headers.raw if k.lower() not in {b"content-encoding", b"transfer-encoding"}
+        ]
+        return httpx2.Response(response.status_code, headers=headers, content=content, request=request)
 
-    async def _air(self, request: httpx2.Request, octets: int, *, up: bool) -> None:
+    async def _transmit(self, request: httpx2.Request, octets: int, *, up: bool) -> None:
         if octets:
-            async with self._up if up else self._down:
+            async with self._uplink_lock if up else self._downlink_lock:
                 seconds = 8 * octets / (self.fading * (self.up_bits_s if up else self.down_bits_s))
                 await asyncio.sleep(seconds)
-            if self._aired is not None:
-                self._aired(request, up, seconds)
+            if self._on_transmission is not None:
+                self._on_transmission(request, up, seconds)
 
     async def aclose(self) -> None:
         await self._inner.aclose()

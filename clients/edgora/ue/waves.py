@@ -124,22 +124,24 @@ class Waves:
     """The fading factor on each link's power, by UE and server id. Empty without fading."""
     made: list[Wave] = field(default_factory=list)
     _start: float = field(default_factory=time.monotonic)
-    _asked_s: float = 0.0
-    _first: int = 0
-    _asked: int = 0
+    _requested_s: float = 0.0
+    _first_arrival: int = 0
+    _attempts: int = 0
     """The number of waves attempted. It selects the next policy, so a refused policy does not block the others."""
     _making: asyncio.Task[None] | None = None
 
     async def begin(self) -> None:
         """Plan the first wave. Raises Refused if the request is invalid."""
         self._start = time.monotonic()
-        await self._make(0)
+        await self._plan_wave(0)
 
     def arrived(self, number: int) -> None:
         """Start planning a new wave from this arrival if one is due. Earlier tasks keep their plan."""
         planning = self.fleet.planning
-        old = time.monotonic() - self._asked_s >= planning.every_s
-        if (number - self._first >= planning.tasks or (old and number > self._first)) and self._making is None:
+        expired = time.monotonic() - self._requested_s >= planning.every_s
+        if (
+            number - self._first_arrival >= planning.tasks or (expired and number > self._first_arrival)
+        ) and self._making is None:
             self._making = asyncio.ensure_future(self._replan(number))
 
     async def end(self) -> None:
@@ -151,24 +153,24 @@ class Waves:
     def share(self, ue: int) -> tuple[int, UeShare] | None:
         """Return the number of the newest wave that includes this UE, and the UE's share in it; None if none does."""
         for wave in reversed(self.made):
-            found = wave.plan.of(self.ues[ue])
-            if found is not None:
-                return wave.number, found
+            share = wave.plan.of(self.ues[ue])
+            if share is not None:
+                return wave.number, share
         return None
 
     async def _replan(self, number: int) -> None:
         try:
-            await self._make(number)
+            await self._plan_wave(number)
         except EdgoraError as error:
             _log.warning("a wave was not planned", extra={"detail": error.detail})
         finally:
             self._making = None
 
-    async def _make(self, number: int) -> None:
-        self._first, self._asked_s = number, time.monotonic()
-        at_ms = int(1000 * (self._asked_s - self._start))
+    async def _plan_wave(self, number: int) -> None:
+        self._first_arrival, self._requested_s = number, time.monotonic()
+        at_ms = int(1000 * (self._requested_s - self._start))
         request = await self.request(number)
-        self._asked += 1
+        self._attempts += 1
         if request is None:
             return
         try:
@@ -200,14 +202,14 @@ class Waves:
             if s.live and s.advert is not None and s.id in self.places
         )
         ids = [server.id for server in servers]
-        users = [await self._user(ue, tasks, ids) for ue, tasks in sorted(self._upcoming(number).items())]
+        users = [await self._describe_ue(ue, tasks, ids) for ue, tasks in sorted(self._upcoming(number).items())]
         if not users:
             return None
         if not servers:
             raise Unavailable("no server is live", field="servers")
         policies = policies_of(fleet.allocation)
         return PlanRequest(
-            policy=policies[self._asked % len(policies)],
+            policy=policies[self._attempts % len(policies)],
             users=tuple(users),
             servers=servers,
             costs=Costs(w_t=planning.w_t, w_e=planning.w_e),
@@ -224,23 +226,23 @@ class Waves:
 
         A UE with no such arrival in the look-ahead gets its first later one.
         """
-        found: dict[int, list[int]] = {}
+        by_ue: dict[int, list[int]] = {}
         for i in range(number, len(self.arrivals)):
             arrival = self.arrivals[i]
-            if arrival.fate == "settle" and (i < number + self.fleet.planning.tasks or arrival.ue not in found):
-                found.setdefault(arrival.ue, []).append(i)
-        return found
+            if arrival.fate == "settle" and (i < number + self.fleet.planning.tasks or arrival.ue not in by_ue):
+                by_ue.setdefault(arrival.ue, []).append(i)
+        return by_ue
 
-    async def _user(self, ue: int, tasks: Sequence[int], servers: Sequence[int]) -> PlanUser:
+    async def _describe_ue(self, ue: int, tasks: Sequence[int], servers: Sequence[int]) -> PlanUser:
         works = [await self.works.of(i) for i in tasks]
         count = len(works)
         return PlanUser(
             ue=self.ues[ue],
             position_m=self.positions[ue],
-            bits=sum(air_bits(len(w.order.plaintext)) for w in works) / count,
-            fuel=sum(w.order.fuel_limit for w in works) / count,
-            output_bits=sum(air_bits(w.order.output_octets) for w in works) / count,
-            splittable=any(splittable(w.kernel) for w in works),
+            bits=sum(air_bits(len(work.order.plaintext)) for work in works) / count,
+            fuel=sum(work.order.fuel_limit for work in works) / count,
+            output_bits=sum(air_bits(work.order.output_octets) for work in works) / count,
+            splittable=any(splittable(work.kernel) for work in works),
             clock=self.fleet.planning.clock,
             compute_w=self.fleet.planning.compute_w,
             power_w=self.fleet.power_w,
