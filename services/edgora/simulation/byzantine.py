@@ -143,11 +143,9 @@ class Byzantine:
     def _silent_primary(self, message: pbft.PrePrepare | pbft.NewView, targets: list[int]) -> Letters:
         if isinstance(message, pbft.PrePrepare):
             return [] if self._rng.random() < 0.7 else None
-        return (
-            self._make_letters(message, self._rng.sample(targets, len(targets) // 2))
-            if self._rng.random() < 0.3
-            else None
-        )
+        if self._rng.random() < 0.3:
+            return self._make_letters(message, self._rng.sample(targets, len(targets) // 2))
+        return None
 
     def _equivocate(self, message: pbft.PrePrepare | pbft.Prepare | pbft.Commit, targets: list[int]) -> Letters:
         if isinstance(message, pbft.PrePrepare):
@@ -163,9 +161,8 @@ class Byzantine:
         if false_header is None:
             return None
         false_vote = replace(message, block_hash=false_header.struct_hash())
-        return self._lie_to_some(
-            replace(false_vote, signature=self._sign(false_vote.vote())), message, targets, self._fooled_peers
-        )
+        false_vote = replace(false_vote, signature=self._sign(false_vote.vote()))
+        return self._lie_to_some(false_vote, message, targets, self._fooled_peers)
 
     def _bad_blocks(self, message: pbft.PrePrepare, targets: list[int]) -> Letters:
         header, txs, rng = message.header, message.txs, self._rng
@@ -174,7 +171,12 @@ class Byzantine:
         roll = rng.random()
         # Most invalid blocks cause a view change. Repeating an old transaction (case 2) does not, so it is the most
         # frequent case. Otherwise the seed picks a favourite case, so that each case is well covered by some seeds.
-        case_number = 2 if roll < 0.6 else self._favourite_case if roll < 0.9 else rng.randrange(9)
+        if roll < 0.6:
+            case_number = 2
+        elif roll < 0.9:
+            case_number = self._favourite_case
+        else:
+            case_number = rng.randrange(9)
         if roll < 0.3 or (case_number < 2 and not txs) or (case_number == 2 and not old_txs):
             return None
         match case_number:
@@ -202,7 +204,8 @@ class Byzantine:
 
     def _few_backups(self, message: pbft.Message, targets: list[int]) -> Letters:
         """Send the message to only quorum - 1 or quorum - 2 backups."""
-        count, start = quorum(self._n) - 1 - self._rng.randrange(2), self._rng.randrange(2)
+        count = quorum(self._n) - 1 - self._rng.randrange(2)
+        start = self._rng.randrange(2)
         return self._make_letters(message, targets[start : start + count])
 
     def _slow_drip(self, message: pbft.Message, targets: list[int]) -> Letters:
@@ -253,10 +256,11 @@ class Byzantine:
         original, rng = message.signature, self._rng
         curve_order = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD0364141
         high_s = (curve_order - int.from_bytes(original[32:64], "big")) % curve_order
+        flipped_v = bytes((original[64] ^ 7,))  # swaps 27 and 28
         signature = rng.choice(
             (
-                original[:64] + bytes((original[64] ^ 7,)),
-                original[:32] + high_s.to_bytes(32, "big") + bytes((original[64] ^ 7,)),
+                original[:64] + flipped_v,
+                original[:32] + high_s.to_bytes(32, "big") + flipped_v,
                 rng.randbytes(65),
                 bytes(65),
             )
@@ -307,20 +311,20 @@ class Byzantine:
 
     def _huge_views(self, epoch: int, height: int) -> list[Letter]:
         rng = self._rng
-        view, zero_hash = rng.choice(_HUGE_VIEWS), bytes(32)
+        view = rng.choice(_HUGE_VIEWS)
+        zero_hash = bytes(32)
         body = pbft.ViewChangeBody(epoch, view, 0, 0, self._genesis, 0, 0, zero_hash)
         view_change = pbft.ViewChange(epoch, self._index, body, None, None, (), self._sign(body))
         vote = Vote(rng.choice((Phase.PREPARE, Phase.COMMIT)), epoch, view, height + 1, rng.randbytes(32))
         kind = pbft.Prepare if vote.phase == Phase.PREPARE else pbft.Commit
         new_view_body = pbft.NewViewBody(epoch, view, pbft.view_changes_hash((view_change,), self._domain))
-        return [
-            *self._make_letters(view_change, self._others),
-            *self._make_letters(kind(epoch, view, height + 1, vote.block_hash, self._sign(vote)), self._others),
-            *self._make_letters(
-                pbft.Status(epoch, view, True, height, height, zero_hash, 0, 0, 1, suspects=True), self._others
-            ),
-            *self._make_letters(pbft.NewView(epoch, view, (view_change,), self._sign(new_view_body)), self._others),
+        messages: list[pbft.Message] = [
+            view_change,
+            kind(epoch, view, height + 1, vote.block_hash, self._sign(vote)),
+            pbft.Status(epoch, view, True, height, height, zero_hash, 0, 0, 1, suspects=True),
+            pbft.NewView(epoch, view, (view_change,), self._sign(new_view_body)),
         ]
+        return [letter for message in messages for letter in self._make_letters(message, self._others)]
 
     def _garbage(self) -> list[Letter]:
         """Send random or corrupted bytes, and a well-formed message with nonsensical content."""
@@ -348,9 +352,6 @@ class Byzantine:
         vote = Vote(Phase.COMMIT, epoch, view, height + 1, block_hash)
         foreign_signature = self._signer.sign(vote.digest(Domain.ledger(99, bytes(32))))
         next_epoch_vote = Vote(Phase.COMMIT, epoch + 1, view, height + 1, block_hash)
-        return [
-            *self._make_letters(pbft.Commit(epoch, view, height + 1, block_hash, foreign_signature), self._others),
-            *self._make_letters(
-                pbft.Commit(epoch + 1, view, height + 1, block_hash, self._sign(next_epoch_vote)), self._others
-            ),
-        ]
+        other_chain = pbft.Commit(epoch, view, height + 1, block_hash, foreign_signature)
+        other_epoch = pbft.Commit(epoch + 1, view, height + 1, block_hash, self._sign(next_epoch_vote))
+        return self._make_letters(other_chain, self._others) + self._make_letters(other_epoch, self._others)

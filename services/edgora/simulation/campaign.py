@@ -52,8 +52,9 @@ class Job(NamedTuple):
     def command(self) -> str:
         """Return the command line that reruns only this schedule."""
         flag = {"seed": "--seeds", "scenario": "--scenarios", "members": "--members"}[self.generator]
-        extra = ("" if self.app == "counter" else f" --app {self.app}") + (" --real-crypto" if self.real_crypto else "")
-        return f"edgora sim {flag} {self.number}..{self.number}{extra}"
+        app = "" if self.app == "counter" else f" --app {self.app}"
+        crypto = " --real-crypto" if self.real_crypto else ""
+        return f"edgora sim {flag} {self.number}..{self.number}{app}{crypto}"
 
     def options(self) -> Options:
         """Return the options that the number expands to. They do not apply to a `scenario` job."""
@@ -123,7 +124,8 @@ def run_job(job: Job, options: Options | None = None, tell: Callable[[str], None
 
 def campaign(jobs: Sequence[Job], workers: int) -> Iterator[SeedResult]:
     """Run the jobs and yield each result as it completes. With one worker, the results are in job order."""
-    for _, result in (HERE if workers <= 1 else Processes(workers)).run(run_job, jobs):
+    pool = HERE if workers <= 1 else Processes(workers)
+    for _, result in pool.run(run_job, jobs):
         if isinstance(result, Lost):
             raise result
         yield result
@@ -131,7 +133,8 @@ def campaign(jobs: Sequence[Job], workers: int) -> Iterator[SeedResult]:
 
 def summarise(results: Sequence[SeedResult], seconds: float) -> Summary:
     """Compute the statistics of `results`, which must not be empty."""
-    events, blocks = [result.events for result in results], [result.blocks for result in results]
+    events = [result.events for result in results]
+    blocks = [result.blocks for result in results]
     rules = [result.rule for result in results if result.rule]
     return Summary(
         schedules=len(results),

@@ -57,6 +57,7 @@ class Conduct:
         self._frontier = frontier
         self._durable: set[Fact] = set()
         self._votes: dict[tuple[int, int, int, int], bytes] = {}
+        """The block hash that this replica voted for, by (phase, epoch, view, height)."""
         self._requested_view: Counter[int] = Counter()
         """The highest view that this replica has requested, by epoch."""
         self._checkpoints: dict[int, bytes] = {}
@@ -112,7 +113,8 @@ class Conduct:
             self._require_durable(("entered", epoch, view), f"a vote in view {view} (its NEW_VIEW)")
 
     def _check_view_change(self, message: pbft.ViewChange) -> None:
-        body, epoch, requested = message.body, message.epoch, self._frontier.views
+        body, epoch = message.body, message.epoch
+        requested = self._frontier.views
         self._require_durable(("left", epoch, body.new_view), f"VIEW_CHANGE to {body.new_view}")
         self._requested_view[epoch] = max(self._requested_view[epoch], body.new_view)
         if body.new_view > requested[epoch] + 1:

@@ -60,6 +60,7 @@ class CounterApp:
         self._genesis_senders = frozenset(known)
         self._state: dict[bytes, bytes] = {}
         self._alarms: list[int] = []
+        """The due times of the pending alarms, earliest first. Each has the state key "a/" + due + height + index."""
 
     def knows(self, sender: bytes) -> bool:
         return sender in self._genesis_senders or b"s/" + sender in self._state

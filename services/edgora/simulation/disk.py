@@ -64,9 +64,8 @@ class Disk:
         """Write the records and the snapshot of one step, without syncing them."""
         if snapshot is not None:
             image = snapshot._replace(state=dict(snapshot.state))
-            (self._delayed_snapshots if self.merging else self._snapshots).append(
-                (self._next_index + len(records), image)
-            )
+            snapshots = self._delayed_snapshots if self.merging else self._snapshots
+            snapshots.append((self._next_index + len(records), image))
         if compacted:
             self._segments.append(_Segment(self._next_index, []))
             self._compactions.append((self._next_index + len(records), self._next_index))
@@ -79,7 +78,8 @@ class Disk:
         count = max(0, position - self._synced_index)
         synced_records, self._unsynced = self._unsynced[:count], self._unsynced[count:]
         self._synced_index += count
-        for required_index, first in [d for d in self._compactions if d[0] <= position and not self.merging]:
+        due = [] if self.merging else [(index, first) for index, first in self._compactions if index <= position]
+        for required_index, first in due:
             self._compactions.remove((required_index, first))
             self._segments = [s for s in self._segments if s.first >= first]
             durable = [s for s in self._snapshots if s[0] <= position]
@@ -97,7 +97,8 @@ class Disk:
         files: list[tuple[int, bytearray]] = []
         for segment in self._segments:
             cursor = LogCursor(segment.first, None, 0, self._segment_octets)
-            for write in cursor.place(segment.records[: None if end is None else max(0, end - segment.first)]):
+            count = None if end is None else max(0, end - segment.first)
+            for write in cursor.place(segment.records[:count]):
                 if write.offset == 0:
                     files.append((write.segment, bytearray()))
                 files[-1][1][write.offset :] = write.data
@@ -139,7 +140,8 @@ class Disk:
 
     def _tear_files(self) -> list[tuple[int, bytearray]]:
         """Return the segment files as a crash leaves them: all synced bytes, then a random prefix of the rest."""
-        files, synced_sizes = self.layout(), {first: len(data) for first, data in self.layout(self._synced_index)}
+        files = self.layout()
+        synced_sizes = {first: len(data) for first, data in self.layout(self._synced_index)}
         budget = self._rng.randint(0, sum(len(data) - synced_sizes.get(first, 0) for first, data in files))
         survivors: list[tuple[int, bytearray]] = []
         for first, data in files:

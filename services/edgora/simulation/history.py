@@ -57,6 +57,7 @@ def check_history(operations: Iterable[Operation], chain: Mapping[bytes, Receipt
             raise Violation("P6", f"answered {operation.receipt} where the order gives {receipt}")
         on_chain.append(((receipt.height, receipt.index), operation))
     on_chain.sort(key=lambda item: item[0], reverse=True)
+    # Walk down the chain, and remember which of the operations above this one was answered first, and when.
     earliest_answer_above: tuple[int, Operation] | None = None
     for _, operation in on_chain:
         if earliest_answer_above is not None and earliest_answer_above[0] < invoked_ms[operation.hash]:
@@ -107,9 +108,8 @@ def receipt_proof(world: Environment, receipt: Receipt) -> ReceiptProof | None:
     first, last = headers[covering_height - 1].exec_height + 1, headers[covering_height].exec_height
     receipts = [r for height in range(first, last + 1) for r in world.reference.receipts[height]]
     leaf_index = receipts.index(receipt)
-    return ReceiptProof(
-        receipt, leaf_index, tuple(merkle_path([r.struct_hash() for r in receipts], leaf_index)), *chain
-    )
+    path = tuple(merkle_path([r.struct_hash() for r in receipts], leaf_index))
+    return ReceiptProof(receipt, leaf_index, path, *chain)
 
 
 def check_proofs(world: Environment, operations: Iterable[Operation]) -> None:

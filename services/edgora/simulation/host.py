@@ -109,10 +109,10 @@ class Host:
         self._options = options = world.options
         skew, drift = options.skew_ms, options.drift_ppm
         has_skew = self.index < len(skew)
-        self._clock = Clock(skew[self.index] if has_skew else 0, drift[self.index] if has_skew else 0)
+        self._clock = Clock(skew[self.index], drift[self.index]) if has_skew else Clock(0, 0)
         self._rng = random.Random(f"host:{options.seed}:{name}")
         lying_disk = self.index == options.byzantine and "lying_disk" in options.behaviours
-        segment_octets = (4_096, 64 * 2**20)[options.seed % 2]
+        segment_octets = 4_096 if options.seed % 2 == 0 else 64 * 2**20
         self.disk = Disk(self._rng, segment_octets, begun=config.index >= 0, lies=lying_disk)
         self._outbox: deque[tuple[int, Effects]] = deque()
         """The effects that wait for an fsync, each with the log position that must be durable first."""
@@ -155,7 +155,8 @@ class Host:
     def lose_disk(self) -> None:
         """Crash and wipe the disk. Only the keys remain."""
         self.crash()
-        self.disk, self.height = Disk(self._rng, begun=False), 0
+        self.disk = Disk(self._rng, begun=False)
+        self.height = 0
 
     def crash(self) -> None:
         """Simulate a power failure: all volatile state is lost."""
@@ -182,7 +183,8 @@ class Host:
         backlog, self._backlog = self._backlog, deque()
         for position, event in enumerate(backlog, 1):
             if self.up:
-                self.step(event, more=position < len(backlog) and position % _MAX_BATCH > 0)
+                ends_batch = position == len(backlog) or position % _MAX_BATCH == 0
+                self.step(event, more=not ends_batch)
 
     # ---- inputs ------------------------------------------------------------------------------------------------------
 
@@ -248,7 +250,8 @@ class Host:
             self.offer(TimerFired(name))
 
     def _verify(self, work: Verify, todo: deque[Input]) -> None:
-        recover, max_delay_ms = self._registry.recover, self._options.verify_ms
+        recover = self._registry.recover
+        max_delay_ms = self._options.verify_ms
         result = Verified(work.token, tuple(recover(digest, sig) == signer for signer, digest, sig in work.items))
         if max_delay_ms:
             self._schedule(self.world.now + self._rng.randint(0, max_delay_ms), self.offer, result)
@@ -270,7 +273,8 @@ class Host:
         if not self._syncing and self._sync_target > self.disk.synced:
             self._syncing = True
             delay_range = (50, 400) if self.world.now < self.slow_until else self._options.sync_ms
-            position, delay = self.disk.written, self._rng.randint(*delay_range)
+            position = self.disk.written
+            delay = self._rng.randint(*delay_range)
             if delay:
                 self._schedule(self.world.now + delay, self._synced, position)
             else:

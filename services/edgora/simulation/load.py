@@ -123,9 +123,8 @@ class CounterLoad(Load):
     def __init__(self, seed: int, clients: Sequence[Signer], strangers: Sequence[Signer], ops_per_s: int) -> None:
         super().__init__(random.Random(f"load:{seed}"))
         self._clients, self._strangers = clients, strangers
-        self._known_senders = [
-            s.address for s in (*clients, *strangers[1:])
-        ]  # strangers[0] is not known to the application
+        # strangers[0] is not known to the application.
+        self._known_senders = [s.address for s in (*clients, *strangers[1:])]
         self._gap_ms = 1_000 // ops_per_s
 
     def application(self) -> Application:
@@ -156,7 +155,8 @@ class CounterLoad(Load):
         world.at(world.now + rng.randint(1, 2 * self._gap_ms), self._tick)
         for _ in range(rng.choice((1, 1, 1, 4))):
             number = rng.randrange(len(self._clients))
-            client, lane = self._clients[number], rng.randrange(1 + number % 2)
+            client = self._clients[number]
+            lane = rng.randrange(1 + number % 2)  # every second client uses two lanes
             if self._under_way(client.address, lane) < IN_FLIGHT:
                 self._send(self._next_operation(client, lane))
         if self._strangers and rng.random() < 0.3:
@@ -185,7 +185,8 @@ class CounterLoad(Load):
 
     def _misbehave(self, signer: Signer) -> None:
         rng = self._rng
-        lane, seq = rng.choice((0, 0, 1, rng.randrange(40))), rng.choice((0, 0, 1, 2, 3, 70, 2**63))
+        lane = rng.choice((0, 0, 1, rng.randrange(40)))
+        seq = rng.choice((0, 0, 1, 2, 3, 70, 2**63))
         payload = rng.choice((self._draw_payload(), b"", b"\xc1", rng.randbytes(12)))
         operation = self._sign(signer, lane, seq, payload, honest=False, valid_blocks=rng.choice((1, 2, 5, 100, 2_000)))
         for _ in range(rng.randint(1, 3)):
@@ -206,7 +207,8 @@ class CounterLoad(Load):
         for operation in list(self._waiting.values()):
             if world.now - operation.sent_ms < RETRY_MS:
                 continue
-            tx, on_chain = operation.tx.tx, operation.hash in world.reference.first_receipt
+            tx = operation.tx.tx
+            on_chain = operation.hash in world.reference.first_receipt
             if not on_chain and tx.seq < world.reference.due(tx):
                 # An earlier transaction with the same sequence number was executed after all.
                 self._forget(operation)

@@ -65,7 +65,8 @@ class MarketWorldLoad(Load):
         self._world = world
         market = world.reference.application
         assert isinstance(market, Market)
-        self._market, self._invariants = market, Watch(market)
+        self._market = market
+        self._invariants = Watch(market)
         world.at(world.now + TICK_MS, self._tick)
 
     def _tick(self) -> None:
@@ -88,7 +89,8 @@ class MarketWorldLoad(Load):
         """Sign and send an order. Skip it if the current rules lack its kind, because a pool would refuse it."""
         if order.kind > Kind.CANCEL and self._market.core.version < 2:
             return
-        sender, valid_until = order.key.address, self._world.height + self._rng.choice((60, 150, 250))
+        sender = order.key.address
+        valid_until = self._world.height + self._rng.choice((60, 150, 250))
         tx = Tx(order.kind, sender, order.lane, self._next[sender, order.lane], valid_until, order.payload)
         honest = sender not in self._liars and self._market.knows(sender)
         self._send(self._signed(self._registry.wrap(order.key), tx, honest=honest))

@@ -328,7 +328,8 @@ class DevChain:
         account = self._account(ue)
         if not account.exit_at_s or now_s < account.exit_at_s:
             return None
-        wei, account.balance, account.exit_at_s = account.balance, 0, 0
+        wei = account.balance
+        account.balance = account.exit_at_s = 0
         return self._fact(Exited(ue, to_u96(wei)))
 
     def settle(self, batch_id: int, task_root: bytes, data: bytes, now_s: int) -> ChainFact | None:

@@ -88,7 +88,8 @@ class MarketLoad:
             self.chain.register_all()
             for ue in self._ues[1:]:  # the first UE has no account until a later random deposit
                 self.chain.deposit(ue.address, self._rng.choice((10**13, 10**15, 10**18)))
-        elapsed_ms, self._last_ms = now_ms - self._last_ms, now_ms
+        elapsed_ms = now_ms - self._last_ms
+        self._last_ms = now_ms
         self._advance_chain(market, now_ms)
         orders = [*self._user_orders(market, now_ms, elapsed_ms)]
         for seller in self.consortium.sellers:
@@ -136,6 +137,7 @@ class MarketLoad:
     def _user_orders(self, market: Market, now_ms: int, elapsed_ms: int) -> Iterator[Order]:
         rng = self._rng
         expected = self._tasks_per_s * elapsed_ms / 1000
+        # Round up or down at random, so that the mean is `expected`.
         count = 0 if self.stopped else int(expected) + (rng.random() < expected % 1)
         for _ in range(min(count, 50)):
             ue = rng.choice(self._ues)
@@ -185,7 +187,8 @@ class MarketLoad:
             ("flags", 9),
             ("price", 0),
         )
-        return replace(offer, **dict([rng.choice(invalid_fields)]))
+        field, value = rng.choice(invalid_fields)
+        return replace(offer, **{field: value})
 
     # ---- servers ---------------------------------------------------------------------------------------------------------
 
@@ -218,9 +221,8 @@ class MarketLoad:
         rng = self._rng
         for run in duties.runs_owed(market, seller.id):
             if now_ms >= run.assigned_ms + run.expected_ms * rng.choice((1, 1, 2)) and rng.random() < 0.4:
-                yield self._result_order(
-                    seller, run.offer_id, self._build_result(seller, run.offer_id, run.offer, now_ms)
-                )
+                filing = self._build_result(seller, run.offer_id, run.offer, now_ms)
+                yield self._result_order(seller, run.offer_id, filing)
         for audit in duties.audits_owed(market, seller.id):
             if rng.random() < 0.4:
                 filing = self._build_audit(seller, audit)
@@ -244,9 +246,8 @@ class MarketLoad:
             )
             return ResultHash(offer_id, failure_code, bytes(32), 0)
         seen_ms = now_ms - rng.choice((0, 10, 50))
-        filing = seller.result(
-            offer_id, seen_ms=seen_ms, holders=rng.sample(others, holder_count), code=code, fuel_used=fuel
-        )
+        holders = rng.sample(others, holder_count)
+        filing = seller.result(offer_id, seen_ms=seen_ms, holders=holders, code=code, fuel_used=fuel)
         if seller.id not in self.liars or rng.random() < 0.4:
             return filing
         forged = HeldPart(others[0], seen_ms, seller.key.sign(keccak(b"not a Held")))
@@ -272,7 +273,8 @@ class MarketLoad:
         return rng.choice(lies)()
 
     def _build_audit(self, seller: Seller, audit: duties.AuditDuty) -> ResultHash:
-        offer_id, (code, fuel) = audit.offer_id, self.truth(audit.offer_id, audit.offer)
+        offer_id = audit.offer_id
+        code, fuel = self.truth(offer_id, audit.offer)
         if seller.id in self.liars and self._rng.random() < 0.6:
             lie = self._rng.choice((ResultCode.NO_KEY, ResultCode.OK, ResultCode.UNAVAILABLE))
             return seller.audit(offer_id, code=lie, fuel_used=min(1, fuel), output=b"lie", proven=audit.proven)
@@ -287,12 +289,10 @@ class MarketLoad:
         """Propose the greedy plan with random improvements. A liar may overstate its value or send a bad plan."""
         rng, book = self._rng, market.book()
         round_state = market.round_state()
-        if (
-            book is None
-            or round_state is None
-            or any(v.server == seller.id and v.pairs is not None for v in round_state.voters)
-        ):
+        if book is None or round_state is None:
             return
+        if any(voter.server == seller.id and voter.pairs is not None for voter in round_state.voters):
+            return  # it has already proposed
         if rng.random() < 0.6:
             return
         table = book.table
@@ -307,7 +307,8 @@ class MarketLoad:
         value = plan_value(table, pairs)
         if seller.id in self.liars:
             lie = rng.randrange(4)
-            value += lie == 0
+            if lie == 0:
+                value += 1
             if lie == 1:
                 pairs = [(j, rng.choice(table.ids)) for j in range(len(table.instance.tasks))]
                 value = plan_value(table, pairs)

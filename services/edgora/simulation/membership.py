@@ -37,10 +37,13 @@ class Membership:
             return
         validators = list(reference.validators)
         candidates = [host for host in world.doors if host.conduct is not None and host.address not in validators]
-        kinds = (
-            ["key"] + ["replace", "replace", "add"] * bool(candidates) + ["remove"] * (len(validators) > MIN_MEMBERS)
-        )
-        kind, index = world.rng.choice(kinds), world.rng.randrange(len(validators))
+        kinds = ["key"]
+        if candidates:
+            kinds += ["replace", "replace", "add"]
+        if len(validators) > MIN_MEMBERS:
+            kinds.append("remove")
+        kind = world.rng.choice(kinds)
+        index = world.rng.randrange(len(validators))
         servers = {hosts[0].address: hosts[0].index for hosts in world.machines}
 
         def member(address: bytes, key: bytes) -> Member:
@@ -54,7 +57,9 @@ class Membership:
                 del members[index]
             case _:
                 newcomer = world.rng.choice(candidates).address
-                members[index : index + (kind == "replace")] = [member(newcomer, newcomer)]
+                if kind == "replace":
+                    del members[index]
+                members.insert(index, member(newcomer, newcomer))
         self._approve(NextMembers(reference.epoch + 1, tuple(members)))
         world.note("change", kind, index, reference.epoch + 1)
 

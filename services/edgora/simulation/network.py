@@ -26,7 +26,9 @@ class Network:
         self._options = options
         self._rng = random.Random(f"network:{options.seed}")
         self._filters: list[tuple[int, Filter]] = []
+        """The filters, as (end time in ms, filter)."""
         self._vote_delays: list[tuple[int, int]] = []
+        """The `old_votes_last` faults, as (mask, end time in ms)."""
         self._healed = False
 
     def heal(self) -> None:
@@ -47,10 +49,13 @@ class Network:
 
     def flap(self, mask: int, until_ms: int, period_ms: int) -> None:
         """Like `split`, but switch the partition on and off every `period_ms`."""
-        self.admit(
-            lambda now, source, target, _m: now // period_ms % 2 == 1 or not (mask >> source ^ mask >> target) & 1,
-            until_ms,
-        )
+
+        def passes(now_ms: int, source: int, target: int, _message: pbft.Message) -> bool:
+            partition_off = now_ms // period_ms % 2 == 1
+            same_side = not (mask >> source ^ mask >> target) & 1
+            return partition_off or same_side
+
+        self.admit(passes, until_ms)
 
     def starve(self, mask: int, until_ms: int) -> None:
         """Drop block bodies sent to the masked validators. They still receive votes."""

@@ -136,12 +136,8 @@ def _draw_fault(rng: random.Random, n: int, until_ms: int) -> Fault:
     kind = rng.choices((*FAULT_KINDS[:-1], "nemesis"), (4, 1, 1, 3, 2, 1, 1, 1, 1, 2, 5))[0]
     match kind:
         case "crash":
-            return Fault(
-                at_ms,
-                kind,
-                _random_subset(rng, n) if rng.random() < 0.2 else single,
-                rng.choice((50, 400, 2_000, 6_000)),
-            )
+            mask = _random_subset(rng, n) if rng.random() < 0.2 else single
+            return Fault(at_ms, kind, mask, rng.choice((50, 400, 2_000, 6_000)))
         case "crash_all":
             return Fault(at_ms, kind, (1 << n) - 1, rng.randint(20, 2_000))
         case "pause":
@@ -171,7 +167,7 @@ def expand(seed: int, app: App = "counter") -> Options:
     min_delay_ms = rng.choice((1, 1, 5, 20))
     byzantine = rng.randrange(n) if rng.random() < 0.5 else None
     behaviours = tuple(sorted(rng.sample(BEHAVIOURS[:-1], rng.randint(1, 3)))) if byzantine is not None else ()
-    faults_left = faulty(n) - (byzantine is not None)
+    faults_left = faulty(n) if byzantine is None else faulty(n) - 1
     correct = [i for i in range(n) if i != byzantine]
     dead = tuple(sorted(rng.sample(correct, faults_left))) if faults_left and rng.random() < 0.4 else ()
     faults = [_draw_fault(rng, n, safety_ms) for _ in range(rng.choice((0, 2, 4, 6, 10)))]
@@ -179,7 +175,8 @@ def expand(seed: int, app: App = "counter") -> Options:
         behaviours = ("lying_disk",)
         faults += [Fault(extra_rng.randrange(200, safety_ms), "crash", 1 << byzantine, 200) for _ in range(4)]
     if extra_rng.random() < 0.2:
-        at_ms, victim_mask = extra_rng.randrange(200, safety_ms), 1 << extra_rng.randrange(n)
+        at_ms = extra_rng.randrange(200, safety_ms)
+        victim_mask = 1 << extra_rng.randrange(n)
         faults.append(Fault(at_ms, "half_merged", victim_mask, extra_rng.choice((500, 2_000, 4_000))))
     return Options(
         seed=seed,

@@ -40,7 +40,8 @@ Gate = Environment  # released name
 
 def on_side(sides: int, twin: Host, other: Host) -> bool:
     """Whether `twin` talks to `other`. `sides` has two bits per machine index, one for each twin."""
-    return bool(sides >> (2 * other.index + (twin.name[-1] == "'")) & 1)
+    twin_number = 1 if twin.name[-1] == "'" else 0
+    return bool(sides >> (2 * other.index + twin_number) & 1)
 
 
 class Post:
@@ -76,7 +77,8 @@ class Post:
         envelope = Envelope.of(pbft.encode_message(message))
         if not isinstance(message, pbft.Status | pbft.TxGossip):
             self.sent += options.n - 1 if send.dest == ALL else 1
-        for target in range(options.n + options.spares) if send.dest == ALL else (send.dest,):
+        targets = range(options.n + options.spares) if send.dest == ALL else (send.dest,)
+        for target in targets:
             self._send(host, target, envelope, 0)
 
     def _send(self, host: Host, target: int, envelope: Envelope, extra_ms: int) -> None:

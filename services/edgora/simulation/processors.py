@@ -68,7 +68,8 @@ class Cores:
     """A pool of identical cores that serves jobs first come, first served."""
 
     def __init__(self, clock: _Clock, count: int) -> None:
-        self._clock, self._idle_cores = clock, count
+        self._clock = clock
+        self._idle_cores = count
         self._waiting: deque[tuple[Job, Callable[[], None]]] = deque()
         self._carry_us = 0
         self.busy_us = 0

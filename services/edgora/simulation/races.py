@@ -50,7 +50,10 @@ def predict(races: Sequence[Race], order_ms: float, runs: int) -> dict[str, Pred
     servers = sorted({server for race in races for server, _ in race.grants})
     samples: dict[str, list[float]] = {}
     for _ in range(runs):
-        wins, rewards, orphans, total_ms = dict.fromkeys(servers, 0), dict.fromkeys(servers, 0), 0, 0.0
+        wins = dict.fromkeys(servers, 0)
+        rewards = dict.fromkeys(servers, 0)
+        orphans = 0
+        total_ms = 0.0
         for race in races:
             proofs = sorted((_first_proof_ms(rng, race, power), server) for server, power in race.grants)
             won_ms, winner = proofs[0]

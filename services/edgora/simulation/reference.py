@@ -48,15 +48,18 @@ def state_root_of(state: Mapping[bytes, bytes]) -> bytes:
     for key in sorted(state):
         value = state[key]
         packed = len(key).to_bytes(4, "big") + key + len(value).to_bytes(4, "big") + value
-        buckets.setdefault(int.from_bytes(keccak(key)[:2], "big") >> 4, []).append(packed)
+        bucket = int.from_bytes(keccak(key)[:2], "big") >> 4  # the first 12 bits of the key's hash
+        buckets.setdefault(bucket, []).append(packed)
     level = {index: bytes(keccak(b"\x02" + b"".join(pairs))) for index, pairs in buckets.items()}
-    empty, width = bytes(keccak(b"\x02")), BUCKETS
+    empty = bytes(keccak(b"\x02"))  # the hash of an empty subtree at the current level
+    width = BUCKETS
     while width > 1:
         level = {
             index: bytes(keccak(b"\x01" + level.get(2 * index, empty) + level.get(2 * index + 1, empty)))
             for index in sorted({index >> 1 for index in level})
         }
-        empty, width = bytes(keccak(b"\x01" + empty + empty)), width // 2
+        empty = bytes(keccak(b"\x01" + empty + empty))
+        width //= 2
     return level.get(0, empty)
 
 
@@ -85,8 +88,11 @@ class Reference:
         self.upcoming: tuple[int, NextMembers] | None = None
         """The approved change that is not yet in effect, as (first height of the new epoch, validator set)."""
         self._set_approvals: dict[bytes, NextMembers] = {}
-        self.domain, self.recover, self._params = domain, recover, params
+        self.domain = domain
+        self.recover = recover
+        self._params = params
         self._next_seq: dict[bytes, dict[int, int]] = {}
+        """The next sequence number, by sender and lane."""
         self.upgrades = [Upgrade(version, 0)]
         """Each version of the rules, with the height at which it takes effect."""
         self._upgrade_approvals: dict[bytes, Upgrade] = {}
@@ -279,12 +285,11 @@ class Reference:
         for next_set in set(self._set_approvals.values()):
             if sum(other == next_set for other in self._set_approvals.values()) >= _min_quorum(len(self.validators)):
                 first_height = height + self._params.window + 2
-                first_height += -first_height % self._params.checkpoint_interval
+                first_height += -first_height % self._params.checkpoint_interval  # round up to a multiple
                 self.upcoming = first_height, next_set
                 self._write({SET + validator: None for validator in self._set_approvals})
-                self._write(
-                    {b"\x00ledger/upcoming": encode([next_set.epoch, first_height, next_set.members, bytes(32)])}
-                )
+                epoch_record = [next_set.epoch, first_height, next_set.members, bytes(32)]
+                self._write({b"\x00ledger/upcoming": encode(epoch_record)})
                 self._set_approvals = {}
                 return
 
@@ -296,6 +301,7 @@ class Reference:
                 self._state[key] = value
 
     def _advance_lane(self, tx: Tx) -> int:
+        """Use up the transaction's sequence number and return OK, or return the code that says why it cannot run."""
         if not self.application.knows(tx.sender) and tx.sender not in self.validators:
             return LedgerCode.UNKNOWN_SENDER
         lanes = self._next_seq.get(tx.sender, {})

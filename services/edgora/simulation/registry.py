@@ -64,7 +64,7 @@ class StubRegistry(Registry):
         return _StubKey(key.address, self._signed)
 
     def recover(self, digest: bytes, signature: bytes) -> Address:
-        body = signature[:52]
+        body = signature[:52]  # 20 bytes of address, then 32 of digest
         if signature[52:] != _PADDING or body[20:] != digest or body not in self._signed:
             return NOBODY
         return Address(body[:20])

@@ -75,12 +75,15 @@ def live_through(tasks: int = 10_000, seed: int = 1) -> list[Standing]:
 
 def _simulate(conduct: Conduct, tasks: int, seed: int, honest_reward: float) -> Standing:
     """Simulate one conduct. `honest_reward` is the reward share of the honest run, or 0 if this is the honest run."""
-    params, rng = WorkParams(), random.Random(f"reputation {seed}")
+    params = WorkParams()
+    rng = random.Random(f"reputation {seed}")
     miners = [Miner() for _ in range(SERVERS)]
     scores: list[float] = []
     shares: list[float] = []
     for task in range(tasks):
-        server, time_factor, audit_draw = task % SERVERS, rng.uniform(0.3, 1.1), rng.random()
+        server = task % SERVERS
+        time_factor = rng.uniform(0.3, 1.1)
+        audit_draw = rng.random()
         latency_ms = time_factor * DESIRED_MS
         if server == 0:
             latency_ms *= conduct.slower
@@ -96,7 +99,8 @@ def _simulate(conduct: Conduct, tasks: int, seed: int, honest_reward: float) -> 
             powers = [power for _, power in grants.built_in(params, reputations)]
             shares.append(powers[0] / sum(powers))
     # An honest task takes 0.7 of the desired time on average.
-    busy = (conduct.slower * (1 - conduct.wrong)) + conduct.own * OWN_MS / (0.7 * DESIRED_MS)
+    own_work = OWN_MS / (0.7 * DESIRED_MS) if conduct.own else 0.0
+    busy = conduct.slower * (1 - conduct.wrong) + own_work
     tail = scores[-max(tasks // 10, 1) :]
     reward = 100.0 * sum(shares) / len(shares)
     return Standing(conduct.name, tasks, min(scores), sum(tail) / len(tail), reward, honest_reward or reward, busy)

@@ -166,9 +166,11 @@ def _draw_fork_stages(rng: random.Random, n: int) -> list[Stage]:
 
 
 def _draw_stages(rng: random.Random, n: int) -> tuple[Stage, ...]:
-    victim, was_alone = rng.randrange(n), False
+    victim = rng.randrange(n)
+    was_alone = False
     stages = _draw_fork_stages(rng, n) if rng.random() < 0.4 else []
-    for _ in range(rng.randint(0, 2) if stages else rng.randint(3, 6)):
+    extra_stages = rng.randint(0, 2) if stages else rng.randint(3, 6)
+    for _ in range(extra_stages):
         stages.append(_stage(rng, n, victim, was_alone))
         was_alone = 1 << victim in {*stages[-1].prepare_to, *stages[-1].commit_to}
     return tuple(stages)
@@ -269,7 +271,8 @@ class ScenarioWorld(World):
         stage = self._stage(self._view)
         stage_over = self.now - self._stage_start_ms[self._view] > STAGE_MS
         cut_off = stage.mute if stage_over else stage.cut
-        if (cut_off >> receiver.index | cut_off >> host.index) & 1 and not self._is_overdue():
+        link_is_cut = cut_off & (1 << receiver.index | 1 << host.index)
+        if link_is_cut and not self._is_overdue():
             return False
         match message:
             case pbft.PrePrepare() | pbft.Prepare() | pbft.Commit():
@@ -302,7 +305,7 @@ class ScenarioWorld(World):
         return bool(masks[min(relative, HEIGHTS - 1)] >> receiver.index & 1)
 
     def sides(self) -> int:
-        return -1 if self._healed else self._stage(self._view).twin_sides
+        return -1 if self._healed else self._stage(self._view).twin_sides  # -1 has all bits set: every peer
 
     # ---- the run ---------------------------------------------------------------------------------------------------------
 
@@ -332,9 +335,10 @@ class ScenarioWorld(World):
         self._healed = True
         super().heal()
         self.rng.shuffle(self._withheld)
-        for receiver, source, message in self._withheld if self.scenario.late else ():
-            envelope = Envelope.of(pbft.encode_message(message))
-            self.at(self.now + self.rng.randint(1, 60), self.post.deliver, receiver, source, envelope)
+        if self.scenario.late:
+            for receiver, source, message in self._withheld:
+                envelope = Envelope.of(pbft.encode_message(message))
+                self.at(self.now + self.rng.randint(1, 60), self.post.deliver, receiver, source, envelope)
         self._withheld = []
 
     def _settle(self) -> None:

@@ -26,7 +26,7 @@ _INCLUDED_SIGNATURES = 3
 
 class Station(Host):
     def __init__(self, consensus: Cores, api: Cores, meter: Meter, *host_args: Any) -> None:
-        """The consensus half runs on `consensus` and the API half on `api`. `host_args` holds the arguments of `Host`."""
+        """`consensus` and `api` are the cores of the node's two halves. `host_args` are passed on to `Host`."""
         super().__init__(*host_args)
         self._cores, self._meter = consensus, meter
         self.api = Program(api, meter)
@@ -46,7 +46,8 @@ class Station(Host):
 
     def _run_turn(self) -> int:
         """Process the next batch of inputs. Return its CPU microseconds."""
-        self._spent_us, self._stepping = 0, True
+        self._spent_us = 0
+        self._stepping = True
         events = [self._backlog.popleft() for _ in range(min(_MAX_TURN_INPUTS, len(self._backlog)))]
         for position, event in enumerate(events, 1):
             if isinstance(event, Recv):

@@ -111,7 +111,9 @@ class _Contract:
     """A model of the settlement contract's effect on earnings and stakes."""
 
     def __init__(self, stake: int, lambda_bps: int) -> None:
-        self.stakes, self.earned, self.tasks = [stake] * SERVERS, [0] * SERVERS, [0] * SERVERS
+        self.stakes = [stake] * SERVERS
+        self.earned = [0] * SERVERS
+        self.tasks = [0] * SERVERS
         self._lambda_bps = lambda_bps
 
     def settle(self, payload: Payload) -> None:
@@ -137,17 +139,21 @@ class _MarketRun:
     def __init__(
         self, strategy: Strategy, seed: int, tasks: int, params: MarketParams, version: int, stake: int
     ) -> None:
-        self.strategy, self.seed, self._tasks_left, self.stake = strategy, seed, tasks, stake
+        self.strategy, self.seed, self.stake = strategy, seed, stake
+        self._tasks_left = tasks
         self._rng = random.Random(f"strategies {seed}")
         label = f"strategies {seed}"
         self.consortium = Consortium(
             label, servers=SERVERS, params=params, version=version, min_stake_gwei=stake // 10**9
         )
-        self.market, self.chain = self.consortium.market(), DevChain(self.consortium)
+        self.market = self.consortium.market()
+        self.chain = DevChain(self.consortium)
         self.contract = _Contract(stake, params.lambda_bps)
         self.computed = [0] * SERVERS
         self.caught = [0] * SERVERS
-        self._version, self._height, self._now_ms = version, 0, START_MS
+        self._version = version
+        self._height = 0
+        self._now_ms = START_MS
         self._ue = self.consortium.ue(0)
         self.chain.register_all()
         self.chain.deposit(self._ue.address, 10**24)
@@ -190,7 +196,8 @@ class _MarketRun:
             if duties.draw_due(market, seller.id) and (draw := seller.draw(market, market.height)) is not None:
                 yield self._tx(seller, Kind.DRAW, draw)
             if duty is not None and duty.certify and duty.first == seller.id:
-                yield self._tx(seller, Kind.SETTLEMENT, SettlementPayload(duty.batch.record.id, duty.batch.record.hash))
+                record = duty.batch.record
+                yield self._tx(seller, Kind.SETTLEMENT, SettlementPayload(record.id, record.hash))
             yield from self._file_results(market, seller)
         if self._tasks_left and market.chain_seen() and len(market.core.live()) == SERVERS:
             self._tasks_left -= 1
@@ -260,7 +267,8 @@ class _MarketRun:
         fined = sum(self.stake - contract.stakes[i] for i in servers) // gwei
         cost = sum(amount(self.computed[i], COST) for i in servers) // gwei
         gain = paid - fined - cost
-        tasks, caught = (sum(counts[i] for i in servers) for counts in (contract.tasks, self.caught))
+        tasks = sum(contract.tasks[i] for i in servers)
+        caught = sum(self.caught[i] for i in servers)
         return Earnings(
             seed=self.seed,
             strategy=self.strategy.name,
@@ -285,11 +293,13 @@ def compare(
     """Return the earnings of each strategy. `stake` is in wei per server; None uses a new consortium's minimum."""
     params = MarketParams(file_ms=10_000 * (faulty(SERVERS) + 1), auditors=2 * faulty(SERVERS))
     runs = {}
-    for strategy in {STRATEGIES[0]: None} | dict.fromkeys(strategies):
+    honest = STRATEGIES[0]
+    for strategy in dict.fromkeys((honest, *strategies)):  # each strategy once
         runs[strategy] = _MarketRun(strategy, seed, tasks, params, version, stake or least_stake(params, ASK))
         runs[strategy].run()
     earnings = []
     for strategy in strategies:
         servers = (0, 1) if strategy.friend else (0,)
-        earnings.append(runs[strategy].outcome(servers, runs[STRATEGIES[0]].outcome(servers).gain))
+        honest_gain = runs[honest].outcome(servers).gain
+        earnings.append(runs[strategy].outcome(servers, honest_gain))
     return earnings

@@ -41,7 +41,9 @@ class Seen(msgspec.Struct, kw_only=True):
 
 class Town(World):
     def __init__(self, plan: Plan) -> None:
-        self._plan, registry, life = plan, StubRegistry(), Life(plan)
+        self._plan = plan
+        registry = StubRegistry()
+        life = Life(plan)
         self.meter = Meter(plan.prices)
         life.keys(registry)
         self.life = life
@@ -53,11 +55,13 @@ class Town(World):
         super().__init__(Options(seed=plan.seed, n=plan.servers, delay_ms=delay, sync_ms=sync), registry, life)
 
     def machine(self, name: str, config: LedgerConfig, signer: Signer, conduct: Conduct | None, index: int) -> Host:
-        halves = 2 * self._cores if self._plan.shared else [Cores(self, 1), Cores(self, 1)]
-        if not self._plan.shared:
-            self._cores += halves
+        if self._plan.shared:
+            consensus_cores = api_cores = self._cores[0]
+        else:
+            consensus_cores, api_cores = Cores(self, 1), Cores(self, 1)
+            self._cores += [consensus_cores, api_cores]
         host_args = (self, name, config, signer, self.registry, self.life.application, conduct, index)
-        station = Station(halves[0], halves[1], self.meter, *host_args)
+        station = Station(consensus_cores, api_cores, self.meter, *host_args)
         self.stations.append(station)
         return station
 
@@ -77,14 +81,10 @@ class Town(World):
 
     def watch(self, span_ms: int, tasks: int | None = None) -> Seen:
         """Run for `span_ms`, or until `tasks` more results are delivered, and return the measurements."""
-        start_ms, start_height, start_sent, start_octets, start_views = (
-            self.now,
-            self.height,
-            self.post.sent,
-            self.post.octets,
-            self.views,
-        )
-        start_busy_us, start_counts = sum(cores.busy_us for cores in self._cores), self.meter.done.copy()
+        start_ms, start_height, start_views = self.now, self.height, self.views
+        start_sent, start_octets = self.post.sent, self.post.octets
+        start_busy_us = sum(cores.busy_us for cores in self._cores)
+        start_counts = self.meter.done.copy()
         start_results = len(self.life.took_ms)
         is_done = None if tasks is None else lambda: len(self.life.took_ms) >= start_results + tasks
         self.run_until(start_ms + span_ms, is_done)

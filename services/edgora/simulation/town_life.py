@@ -64,8 +64,10 @@ class Shared:
     """One market for all replicas. The first replica to reach a block executes it, and the result is cached."""
 
     def __init__(self, market: Market) -> None:
-        self.market, self.begin = market, dict(market.snapshot())
+        self.market = market
+        self.begin = dict(market.snapshot())
         self.blocks: dict[int, tuple[Applied, Millis | None]] = {0: (Applied((), {}, ()), market.wake_at())}
+        """By height: the result of the block, and the market's `wake_at` after it."""
 
     def replica(self) -> Application:
         """Return the application for one replica."""
@@ -121,7 +123,8 @@ class Life(Load):
 
     def __init__(self, plan: Plan) -> None:
         super().__init__(Random(f"town:{plan.seed}"))
-        self._plan, n = plan, plan.servers
+        self._plan = plan
+        n = plan.servers
         self._consortium = Consortium(
             f"town {n}", servers=n, params=plan.market, consensus=plan.consensus, ledger_domain=LEDGER_DOMAIN
         )
@@ -147,7 +150,9 @@ class Life(Load):
     def _open_market(self) -> Market:
         """Return a market in which all servers have advertised and all phones have a deposit."""
         consortium, chain = self._consortium, self._chain
-        market, sellers, now_ms = consortium.market(), consortium.sellers, EPOCH_MS - 60_000
+        market = consortium.market()
+        sellers = consortium.sellers
+        now_ms = EPOCH_MS - 60_000
         chain.register_all()
         for phone in self._phones:
             chain.deposit(phone.ue.address, _DEPOSIT_WEI)
@@ -240,7 +245,9 @@ class Life(Load):
         """Deliver certified results and start new duties, after a server's API half has applied a block."""
         certified_height = self._world.reference.headers[height].exec_height
         awaited = self._awaited[host.index]
-        for offer_id in [o for o in awaited if self._filed_at.get(o, height + 1) <= certified_height]:
+        # A result that is not filed yet counts as filed in the next block, which cannot be certified.
+        ready = [offer_id for offer_id in awaited if self._filed_at.get(offer_id, height + 1) <= certified_height]
+        for offer_id in ready:
             host.api.do("request", partial(self._on_delivered, awaited.pop(offer_id)))
         self._start_duties(host, self._consortium.sellers[host.index])
 
@@ -268,7 +275,8 @@ class Life(Load):
             draw = seller.draw(market, market.height)
             if draw is not None:
                 self._submit(server, seller.key, Kind.DRAW, encode(draw))
-        for fact in self._chain.facts[len(self._consortium.sellers) + len(self._phones) :]:
+        opening_facts = len(self._consortium.sellers) + len(self._phones)  # `_open_market` has attested these
+        for fact in self._chain.facts[opening_facts:]:
             if self._claim("fact", fact, server):
                 self._submit(server, seller.key, Kind.CHAIN_FACT, encode(fact))
         self._settle(seller)
@@ -289,7 +297,8 @@ class Life(Load):
             self.stations[holder].api.do("ask", partial(on_stored, holder))
 
     def _file_result(self, seller: Seller, offer_id: bytes, filing: bytes) -> None:
-        self._submit(seller.id, seller.key, Kind.RESULT_HASH, filing, 100 + offer_id[-1] % _RESULT_LANES)
+        lane = 100 + offer_id[-1] % _RESULT_LANES
+        self._submit(seller.id, seller.key, Kind.RESULT_HASH, filing, lane)
 
     def _settle(self, seller: Seller) -> None:
         """If it is this server's turn, certify the pending batch or pay it on the chain. Paying takes `_CHAIN_MS`."""

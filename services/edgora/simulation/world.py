@@ -81,13 +81,14 @@ class World(Environment):
         self._signers = signers
         machines = [*signers, *(self.registry.key(f"spare {i}") for i in range(options.spares))]
         self.params = self.parameters()
-        genesis, recover = genesis_header(GENESIS_ID, EPOCH_MS - 10_000), self.registry.recover
+        genesis = genesis_header(GENESIS_ID, EPOCH_MS - 10_000)
         application = self.load.application()
         self.reference = Reference(
-            genesis, self.validators, self.domain, recover, application, self.params, options.version
+            genesis, self.validators, self.domain, self.registry.recover, application, self.params, options.version
         )
         self.agreement = Agreement(self.reference)
-        byzantine, self.frontier = None, Frontier()
+        self.frontier = Frontier()
+        byzantine = None
         self.machines = []
         for index, signer in enumerate(machines):
             config = LedgerConfig(
@@ -98,10 +99,12 @@ class World(Environment):
                 params=self.params,
                 version=options.version,
             )
-            names, conduct = [str(index)], None if index == options.byzantine else Conduct(index, self.frontier)
+            names = [str(index)]
+            conduct = None if index == options.byzantine else Conduct(index, self.frontier)
             if index == options.byzantine:
                 byzantine = Byzantine(options, index, signer, self.domain, genesis.hash)
-                names += [f"{index}'"] * ("twin" in options.behaviours)
+                if "twin" in options.behaviours:
+                    names.append(f"{index}'")
             self.machines.append([self.machine(name, config, signer, conduct, index) for name in names])
         self.correct = [hosts[0] for i, hosts in enumerate(self.machines) if i != options.byzantine]
         self.doors = [host for hosts in self.machines for host in hosts]
@@ -172,7 +175,8 @@ class World(Environment):
 
     def run(self) -> Report:
         """Run the schedule to its end or to the first violation."""
-        started, gc_was_enabled = time.perf_counter(), gc.isenabled()
+        started = time.perf_counter()
+        gc_was_enabled = gc.isenabled()
         gc.disable()  # garbage collection would take a tenth of the run time and free little
         rule = detail = ""
         try:
@@ -232,8 +236,9 @@ class World(Environment):
         The Byzantine validator approves a version that does not exist.
         """
         for index, signer in enumerate(self._signers):
-            is_byzantine = index == self.options.byzantine
-            self.load.approve(signer, Upgrade(NEWEST + is_byzantine, index * self.options.seed % 50))
+            version = NEWEST + 1 if index == self.options.byzantine else NEWEST
+            from_height = index * self.options.seed % 50
+            self.load.approve(signer, Upgrade(version, from_height))
 
     def heal(self) -> None:
         """End the safety phase: stop all faults, crash the machines in `options.dead` and restart the others."""
@@ -263,8 +268,9 @@ class World(Environment):
         if not host.up:
             return f"{host.name}: down, height {host.height}"
         status = host.status()
+        leaving = "" if status.active else " (leaving)"
         return (
-            f"{host.name}: epoch {status.epoch} view {status.view}{'' if status.active else ' (leaving)'} height {status.height} accepted {status.accepted} "
-            f"tip {status.tip_view}/{status.tip_height} checkpoint {status.checkpoint} pool {status.pool} T {status.timeout_ms} - "
-            f"{status.waiting.sentence()}"
+            f"{host.name}: epoch {status.epoch} view {status.view}{leaving} height {status.height} "
+            f"accepted {status.accepted} tip {status.tip_view}/{status.tip_height} checkpoint {status.checkpoint} "
+            f"pool {status.pool} T {status.timeout_ms} - {status.waiting.sentence()}"
         )
