@@ -31,7 +31,7 @@ TOLERANCE = 1e-9
 LIMIT = 50
 """The maximum number of damped Newton steps. A solve usually takes 4 to 9 steps, or 30 if users get almost nothing."""
 _CONTINUATION_LEVELS = 50
-"""The number of continuation levels in `_Newton.ease`."""
+"""The number of continuation levels in `_Newton`."""
 _STEPS_PER_LEVEL = 6
 """The maximum number of Newton steps per continuation level."""
 _LEVEL_TOLERANCE = 0.05
@@ -151,7 +151,8 @@ class _Newton:
             root = np.sqrt(self.rows[ETA])
             clocks = root / (root[0] + root[1]) * shares[1]  # capped below g* next, where V is strictly concave
             start = np.vstack((log_snr_at(shares[0], self.rows), np.minimum(clocks, 0.97 * self.rows[G_STAR])))
-        self.point = np.where(self.slack[self.of] & (np.arange(3) > 0)[:, None], self.rows[G_STAR], start)
+        is_clock = np.array([[False], [True], [True]])  # the rows of a point: l, g1, g2
+        self.point = np.where(self.slack[self.of] & is_clock, self.rows[G_STAR], start)
         # The initial multipliers are the members' marginal values, weighted by their shares of the budgets.
         zeros = np.zeros(len(self.of))
         probed = self.newton.probe(self.rows, pairs.w_t, self.point, zeros, zeros)
@@ -221,19 +222,16 @@ def solve_groups(pairs: Pairs, groups: Groups, start: Floats | None = None) -> S
 
 def _finish(state: _Newton) -> Solved:
     """Scale the points to meet both budgets exactly, then compute their values and certificates."""
-    group_of, start, budgets, wanted = (
-        state.of,
-        state.groups.start,
-        state.budgets,
-        state.pairs.wanted[state.groups.columns],
-    )
+    group_of, start, budgets = state.of, state.groups.start, state.budgets
+    wanted = state.pairs.wanted[state.groups.columns]
     lam, mu = state.prices.take(group_of, axis=1)
     for _ in range(2):
         probed, point = state.look(), state.point
         scale = budgets / np.add.reduceat(probed[:2], start, axis=1)
         np.minimum(scale[1], 1.0, out=scale[1])
         scale_b, scale_f = scale.take(group_of, axis=1)
-        if np.abs(scale - 1.0)[:, ~state.slack].max(initial=0.0) <= _ROUNDING >= np.abs(scale[0] - 1.0).max():
+        error = np.abs(scale - 1.0)
+        if error[0].max() <= _ROUNDING and error[1, ~state.slack].max(initial=0.0) <= _ROUNDING:
             break
         # Some group did not converge: rescale the points and evaluate them again.
         state.point = np.vstack((log_snr_at(probed[TAKEN_B] * scale_b, state.rows), point[1:] * scale_f))
@@ -242,12 +240,12 @@ def _finish(state: _Newton) -> Solved:
     b, gain_f = probed[TAKEN_B], gain_1 + gain_2
     residuals = (gain_b - lam * b, gain_1 - mu * point[1], gain_2 - mu * point[2])
     per_member = (gain_b / b, np.maximum(gain_1 / point[1], gain_2 / point[2]), np.abs(residuals).max(axis=0), wanted)
-    maxima = np.maximum.reduceat(np.array(per_member), start, axis=1)
+    top_lam, top_mu, top_residual, top_wanted = np.maximum.reduceat(np.array(per_member), start, axis=1)
     # Pairs with zero preference were given a tiny one so that they have an optimum. `wanted` removes it again.
     corrected = wanted * (worth + gain_b * (scale_b - 1.0) + gain_f * (scale_f - 1.0))
     total, intercept = np.add.reduceat(np.array([corrected, worth - gain_b - gain_f]), start, axis=1)
-    bound = maxima[0] * budgets[0] + np.maximum(maxima[1], 0.0) * budgets[1] + intercept
-    bound = np.maximum(np.where(maxima[3] > 0.0, bound, 0.0), total)
-    residual = maxima[2] / (state.prices * budgets).sum(axis=0)
+    bound = top_lam * budgets[0] + np.maximum(top_mu, 0.0) * budgets[1] + intercept
+    bound = np.maximum(np.where(top_wanted > 0.0, bound, 0.0), total)
+    residual = top_residual / (state.prices * budgets).sum(axis=0)
     point = np.vstack((point[:1], point[1:] * scale_f))
     return Solved(b * scale_b, point, state.prices, total, bound, residual, state.taken)

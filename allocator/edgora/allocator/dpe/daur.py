@@ -156,9 +156,10 @@ class Daur(_Options, frozen=True):
 
     def _alternate(self, model: Model, log: _Log, current: Decision, rng: np.random.Generator) -> Status:
         search, previous = log.search, -np.inf
+        kinds = ("association", "resources") if self.order == "association_first" else ("resources", "association")
         for outer in range(1, self.outer + 1):
-            for half in range(2):
-                if (half == 0) == (self.order == "association_first"):
+            for kind in kinds:
+                if kind == "association":
                     step = self.associate(model, current, current.p, search, rng)
                     current = self.placed(model, step, current.p)
                     log.associated(step, outer, current)

@@ -16,10 +16,8 @@ class DpeEnv(AssociationEnv):
         return draw(seed, settings)
 
     def radio(self, instance: Instance) -> Radio:
-        inst = instance
-        return Radio(
-            inst.gain * inst.p_max[:, None] / (inst.N0 * inst.B), inst.d, inst.B, inst.fs_max, np.zeros(inst.M)
-        )
+        snr = instance.gain * instance.p_max[:, None] / (instance.N0 * instance.B)
+        return Radio(snr, instance.d, instance.B, instance.fs_max, np.zeros(instance.M))
 
     def shared(self, instance: Instance, assoc: Ints) -> tuple[Decision, float]:
         decision = continuous(instance.model, assoc).decision

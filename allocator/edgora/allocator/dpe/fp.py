@@ -21,7 +21,7 @@ With the channel gain g and the noise density N0, the rate is a relative entropy
 import functools
 import math
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import cvxpy
@@ -59,6 +59,7 @@ class Resourced:
 def program(users: int, servers: int) -> Program:
     """Build the convex surrogate for one size. It is cached, so it is compiled only once."""
     b, p, f, y, inv_y, inv_f = (cp.Variable(users, name=name) for name in ("b", "p", "f", "y", "slower", "longer"))
+    # The costs are air_* for the upload and clock_* for the server's CPU; *_t is delay and *_e energy.
     names = ("rate", "entropy", "noise", "signal", "air_t", "air_e", "power_e", "clock_t", "clock_e")
     rate, entropy, noise, signal, air_t, air_e, power_e, clock_t, clock_e = (
         cp.Parameter(users, name=name, nonneg=True) for name in names
@@ -91,7 +92,7 @@ def allocate(
     tolerance: float | None,
     rounds: int = 12,
     still: float = 1e-6,
-    over: Callable[[], bool] = bool,
+    over: Callable[[], bool] = lambda: False,
 ) -> Resourced:
     """Optimise the resources for the association, shares and splits of `start`, beginning with equal resource shares.
 
@@ -104,59 +105,39 @@ def allocate(
     surrogate = program(inst.N, inst.M)
     served = (m == np.arange(inst.M)[:, None]).astype(np.float64)
     sharers = np.bincount(m, minlength=inst.M)[m]
-    current = Decision(
-        m, start.phi, start.gamma, inst.B[m] / sharers, _START_POWER * inst.p_max, start.fu, inst.fs_max[m] / sharers
-    )
-    snr = np.take_along_axis(model.snr_hz, m[:, None], axis=1)[:, 0] * inst.p_max / inst.B[m]
+    B, P, F = inst.B[m], inst.p_max, inst.fs_max[m]
+    current = replace(start, b=B / sharers, p=_START_POWER * P, fs=F / sharers)
+    snr = np.take_along_axis(model.snr_hz, m[:, None], axis=1)[:, 0] * P / B
     scale = np.maximum(snr, 1.0)
     offloaded = start.phi * inst.d
     a = inst.c_s[np.arange(inst.N), m] * offloaded
-    split, block_split = start.gamma, 1.0 - start.gamma
-    seconds = offloaded * (inst.eta_s[m] / split + inst.omega_b * inst.eta_b[m] / block_split) / inst.fs_max[m]
-    joules = (
-        inst.kappa_s[m]
-        * offloaded
-        * (inst.eta_s[m] * split**2 + inst.omega_b * inst.eta_b[m] * block_split**2)
-        * inst.fs_max[m] ** 2
-    )
+    gamma, eta_s, eta_b = start.gamma, inst.eta_s[m], inst.omega_b * inst.eta_b[m]
+    seconds = offloaded * (eta_s / gamma + eta_b / (1.0 - gamma)) / F  # with the server's whole CPU
+    joules = inst.kappa_s[m] * offloaded * (eta_s * gamma**2 + eta_b * (1.0 - gamma) ** 2) * F**2
     best, server_parts, surrogates, solves = current, [model.server_part(current)], [], []
     for _ in range(rounds):
         terms = model.terms(current)
         omega = a / terms.cost_s**2
-        baseline = math.fsum(
-            omega * (terms.cost_s - inst.w_t * inst.t_chain[m])
-        )  # the surrogate at the previous iterate
-        omega /= baseline
+        omega /= math.fsum(omega * (terms.cost_s - inst.w_t * inst.t_chain[m]))  # now the surrogate is 1 at `current`
         half_energy = 0.5 * inst.w_e * omega * terms.e_ut
         solved = surrogate.solve(
             solver,
             tolerance=tolerance,
             served=served,
-            rate=terms.rate * math.log(2.0) / inst.B[m],
+            rate=terms.rate * math.log(2.0) / B,
             entropy=np.log(scale),
             noise=1.0 / scale,
             signal=snr / scale,
             air_t=inst.w_t * omega * terms.t_ut,
             air_e=half_energy,
-            power_e=half_energy / (current.p / inst.p_max) ** 2,
+            power_e=half_energy / (current.p / P) ** 2,
             clock_t=inst.w_t * omega * seconds,
             clock_e=inst.w_e * omega * joules,
         )
         solves.append(solved)
         surrogates.append(solved.value)
         point = solved.values
-        current = within(
-            model,
-            Decision(
-                m,
-                start.phi,
-                start.gamma,
-                point["b"] * inst.B[m],
-                point["p"] * inst.p_max,
-                start.fu,
-                point["f"] * inst.fs_max[m],
-            ),
-        )
+        current = within(model, replace(start, b=point["b"] * B, p=point["p"] * P, fs=point["f"] * F))
         server_parts.append(model.server_part(current))
         if server_parts[-1] >= max(server_parts[:-1]):
             best = current
@@ -173,4 +154,4 @@ def within(model: Model, decision: Decision) -> Decision:
     b = b / np.maximum(np.bincount(m, weights=b, minlength=inst.M) / inst.B, 1.0)[m]
     fs = fs / np.maximum(np.bincount(m, weights=fs, minlength=inst.M) / inst.fs_max, 1.0)[m]
     p = np.clip(decision.p, _MIN_SHARE * inst.p_max, inst.p_max)
-    return Decision(m, decision.phi, decision.gamma, b, p, decision.fu, fs)
+    return replace(decision, b=b, p=p, fs=fs)

@@ -131,7 +131,7 @@ def _continuous() -> Iterator[Measured]:
     yield _at_most("G5", "greatest relative KKT residual, 90 associations", residual, "", 1e-8)
     yield _at_most("G5", "greatest relative certificate, 90 associations", max(certificates), "", _PROOF_GAP)
     for size, limit in (((30, 4), 0.5e-3), ((1000, 20), 4e-3)):
-        for compiled in (False, True)[: 1 + COMPILED]:
+        for compiled in (False, True) if COMPILED else (False,):
             goal, form = f"G5 {size[0]}x{size[1]}", "compiled kernels" if compiled else "array kernels"
             times = []
             for inst in _instances(size, 5):
@@ -150,7 +150,7 @@ def _daur() -> Iterator[Measured]:
         yield _at_most(goal, "mean gap of daur, 10 instances", mean(_gaps(instances, daur, best)), "%", gap)
         yield _at_most(goal, "mean CPU time of daur, compiled before", _mean_cpu_s(daur), "s", limit)
     instance = draw(0)
-    full = [_solve("daur", instance, settings={"lift": "full"}) for _ in range(2)][1]
+    full = [_solve("daur", instance, settings={"lift": "full"}) for _ in range(2)][1]  # the first compiles
     deviation = abs(_relaxed_value(full) / _relaxed_value(_solve("daur", instance)) - 1.0)
     yield _at_most("G6 10x2 full", "CPU time with the rank penalty, compiled before", full.cpu_s, "s", 1.5)
     yield _at_most("G6 10x2 full", "relaxed value against the blocks', relative", deviation, "", 1e-6)

@@ -13,7 +13,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import ArrayLike
 
-from edgora.allocator.arrays import Field, Floats, Settings, checked
+from edgora.allocator.arrays import Field, Settings, checked
 from edgora.allocator.dpe.model import DrawSettings, Instance
 from edgora.allocator.files import Format, number, read_settings
 from edgora.allocator.places import Places
@@ -57,18 +57,13 @@ _FORMAT = Format("dpe", DrawSettings, _FIELDS)
 
 
 def made(
-    gain: ArrayLike,
-    d: ArrayLike,
-    *,
-    seed: int | None = None,
-    params: DrawSettings | None = None,
-    **overrides: ArrayLike,
+    gain: ArrayLike, d: ArrayLike, *, seed: int | None = None, params: DrawSettings | None = None, **others: ArrayLike
 ) -> Instance:
     """Build an instance from gains (N,M), data sizes (N,) and any other fields of `Instance`. Scalars are broadcast.
 
     Omitted fields get the defaults of dpe.md 2, except `t_chain`, which is 0. Raises Refused with the invalid field.
     """
-    for name in overrides:
+    for name in others:
         if name not in _FIELDS:
             raise Refused(f"{name} is not a field of a dpe instance: use one of {', '.join(_FIELDS)}", field=name)
     try:
@@ -82,7 +77,7 @@ def made(
     sizes = dict(zip("NM", shape, strict=True))
     fields: dict[str, Any] = {}
     for name, rule in _FIELDS.items():
-        value = {"gain": gain, "d": d}.get(name, overrides.get(name, rule.default))
+        value = {**others, "gain": gain, "d": d}.get(name, rule.default)
         assert value is not None
         fields[name] = checked(name, value, rule, sizes, fill=True)
         if not rule.shape:
@@ -119,22 +114,12 @@ def draw(seed: int, settings: Settings | None = None, places: Places | None = No
         servers, users = places.choose(rng, params.M, params.N, 2.0 * params.radius)
     fading = RayleighFading().factor(rng, (params.N, params.M))
     loss = LogDistance(params.pl0, params.pl1, params.d_min)
-    random_fields: dict[str, Floats] = {
-        "gain": fading * loss.gain(distances(users, servers)),
-        "d": (params.d_lo + (params.d_hi - params.d_lo) * rng.random(params.N)) * params.kb_bits,
-    }
-    if params.c_mixed:
-        random_fields["c_u"] = params.c * rng.random(params.N)
-        random_fields["c_s"] = params.c * rng.random((params.N, params.M))
-    t_chain = (
-        0.0 if params.M == 1 else params.block_bits / params.wire + params.verify_cycles / params.fs_max
-    )  # all servers are alike
-    fixed_fields = {name: getattr(params, name) for name in _FIELDS if hasattr(params, name)}
-    fixed_fields |= {
-        "c_u": params.c,
-        "c_s": params.c,
-        "t_chain": t_chain,
-        "N0": 10.0 ** ((params.n0_dbm_hz - 30.0) / 10.0),
-    }
-    values: dict[str, ArrayLike] = {**fixed_fields, **random_fields}
-    return made(values.pop("gain"), values.pop("d"), seed=seed, params=params, **values)
+    gain = fading * loss.gain(distances(users, servers))
+    d = (params.d_lo + (params.d_hi - params.d_lo) * rng.random(params.N)) * params.kb_bits
+    fields: dict[str, ArrayLike] = {name: getattr(params, name) for name in _FIELDS if hasattr(params, name)}
+    fields["c_u"] = params.c * rng.random(params.N) if params.c_mixed else params.c
+    fields["c_s"] = params.c * rng.random((params.N, params.M)) if params.c_mixed else params.c
+    chain_s = params.block_bits / params.wire + params.verify_cycles / params.fs_max  # all servers are alike
+    fields["t_chain"] = 0.0 if params.M == 1 else chain_s
+    fields["N0"] = 10.0 ** ((params.n0_dbm_hz - 30.0) / 10.0)
+    return made(gain, d, seed=seed, params=params, **fields)

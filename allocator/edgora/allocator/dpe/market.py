@@ -105,9 +105,8 @@ class Market:
             lam, mu = self.prices[:, self.server[columns]]
             upper[columns] = np.fmin(upper[columns], self._tangent_bounds(columns, points, probed))
             surplus = probed[WORTH] - lam * probed[TAKEN_B] - mu * probed[TAKEN_F]
-            loose = np.flatnonzero(
-                (upper[columns] > threshold[columns]) & ~(upper[columns] - surplus <= _TANGENT_TOLERANCE * self.scale)
-            )
+            tight = upper[columns] - surplus <= _TANGENT_TOLERANCE * self.scale
+            loose = np.flatnonzero((upper[columns] > threshold[columns]) & ~tight)
             if not len(loose):
                 break
             columns, reach, course, lam, mu = columns[loose], reach[loose], course[loose], lam[loose], mu[loose]
@@ -128,7 +127,7 @@ class Market:
 
 
 @np.errstate(all="ignore")  # the multiplier of a slack budget tends to 0
-def descend(market: Market, over: Callable[[], bool] = bool) -> list[float]:
+def descend(market: Market, over: Callable[[], bool] = lambda: False) -> list[float]:
     """Minimise D over the multipliers, or stop early if `over` returns True. Return the estimate of D at every step."""
     estimates: list[float] = []
     stride, M = _MAX_STEP, market.pairs.M
@@ -140,7 +139,8 @@ def descend(market: Market, over: Callable[[], bool] = bool) -> list[float]:
             current = market.look()
             estimates.append(current.bound)
             value, gradient, step = _smoothed_dual(market, current, heat * market.scale)
-            stride, previous = 0.5 * stride if value > previous * (1.0 + 1e-6) else min(_MAX_STEP, 1.2 * stride), value
+            stride = 0.5 * stride if value > previous * (1.0 + 1e-6) else min(_MAX_STEP, 1.2 * stride)
+            previous = value
             step *= min(1.0, stride / max(float(np.abs(step[:M]).max()), float(step.max()), 1e-9))
             market.move(market.prices * np.expm1(step.reshape(2, M)))
             if float(np.linalg.norm(gradient)) < _GRADIENT_TOLERANCE * value:
@@ -157,7 +157,7 @@ def _smoothed_dual(market: Market, current: Look, heat: float) -> tuple[float, F
     split /= total
     value = current.resources + float(best.sum() + heat * np.log(total).sum())
     M, (lam, mu) = market.pairs.M, market.prices
-    b, f, h_bb, h_bf, h_ff = market.seen[:5].reshape(5, *split.shape)
+    b, f, h_bb, h_bf, h_ff = market.seen[:5].reshape(5, *split.shape)  # see `newton.SUMS`
     b, f = b * lam, f * mu
     usage = np.concatenate((split * b, split * f), axis=1)
     gradient = (market.prices * market.pairs.budgets).ravel() - usage.sum(axis=0)

@@ -262,7 +262,8 @@ class Model:
         inst, x, m = self.instance, decision, decision.assoc
         offloaded = x.phi * inst.d
         with np.errstate(all="ignore"):  # an infeasible decision may divide by 0; the audit reports it
-            local, g1, g2 = inst.d - offloaded, x.gamma * x.fs, (1.0 - x.gamma) * x.fs
+            local = inst.d - offloaded
+            g1, g2 = x.gamma * x.fs, (1.0 - x.gamma) * x.fs  # the CPU frequencies for the data and for the block
             processing, block = offloaded * inst.eta_s[m], offloaded * inst.omega_b * inst.eta_b[m]
             rate = self.rate(x)
             t_up, e_up = local * inst.eta_u / x.fu, inst.kappa_u * local * inst.eta_u * x.fu**2

@@ -88,22 +88,22 @@ def _probe_pair(rows: Any, w_t: float, point: Any, lam: Any, mu: Any, i: Any) ->
     value = rows[C, i] / total
     q = value / total  # dV/dK = -q
     gain_b, gain_1, gain_2 = q * slope_b, q * slope_1, q * slope_2
-    r_b, r_1, r_2 = gain_b - lam * b, gain_1 - mu * g1, gain_2 - mu * g2
+    r_b, r_1, r_2 = gain_b - lam * b, gain_1 - mu * g1, gain_2 - mu * g2  # the KKT residuals
     inverse_b = 1.0 / (q * bend_b + gain_b + _TINY)
     inverse_1 = 1.0 / (q * (delay_1 + 4.0 * energy_1) + gain_1 + _TINY)
     inverse_2 = 1.0 / (q * (delay_2 + 4.0 * energy_2) + gain_2 + _TINY)
     err_1, err_2 = np.abs(r_1) / (q * delay_1 + _TINY), np.abs(r_2) / (q * delay_2 + _TINY)
     floor = (log_snr >= rows[L_MOST, i]) & (r_b < 0.0)
     if some(floor):  # fix these pairs at the minimum bandwidth, and optimise only their CPU frequencies
-        r_b, slope_b, inverse_b = (choose(floor, 0.0, r_b), choose(floor, 0.0, slope_b), choose(floor, 0.0, inverse_b))
+        r_b, slope_b, inverse_b = choose(floor, 0.0, r_b), choose(floor, 0.0, slope_b), choose(floor, 0.0, inverse_b)
         slowest = floor & (np.minimum(g1, g2) <= rows[LEAST_CLOCK, i] * (1.0 + 1e-9))
         stay_1, stay_2 = slowest & (r_1 < 0.0), slowest & (r_2 < 0.0)
-        r_1, slope_1, err_1 = (choose(stay_1, 0.0, r_1), choose(stay_1, 0.0, slope_1), choose(stay_1, 0.0, err_1))
-        r_2, slope_2, err_2 = (choose(stay_2, 0.0, r_2), choose(stay_2, 0.0, slope_2), choose(stay_2, 0.0, err_2))
+        r_1, slope_1, err_1 = choose(stay_1, 0.0, r_1), choose(stay_1, 0.0, slope_1), choose(stay_1, 0.0, err_1)
+        r_2, slope_2, err_2 = choose(stay_2, 0.0, r_2), choose(stay_2, 0.0, slope_2), choose(stay_2, 0.0, err_2)
         inverse_1, inverse_2 = choose(stay_1, 0.0, inverse_1), choose(stay_2, 0.0, inverse_2)
     residual = np.maximum(np.abs(r_b) / (gain_b + _TINY), np.maximum(err_1, err_2))
     w_b, w_1, w_2 = slope_b * inverse_b, slope_1 * inverse_1, slope_2 * inverse_2
-    rank = 2.0 * q / total
+    rank = 2.0 * q / total  # the rank-one term; the next lines invert it by the Sherman-Morrison formula
     rank = rank / np.maximum(1.0 - rank * (slope_b * w_b + slope_1 * w_1 + slope_2 * w_2), _MIN_CURVATURE)
     s_b, s_g, s_r = b * w_b, g1 * w_1 + g2 * w_2, w_b * r_b + w_1 * r_1 + w_2 * r_2
     w_b, w_1, w_2 = w_b * rank, w_1 * rank, w_2 * rank

@@ -130,31 +130,15 @@ class Pairs:
         snr_hz, power, shape = model.snr_hz, inst.p_max[:, None], (inst.N, inst.M)
         g_star = np.minimum(model.g_star, _HUGE)
         if inst.w_e > 0.0:
-            free_b, free_a, l_cap = (
-                inst.w_t / inst.w_e * snr_hz,
-                inst.w_e * _LN2 / snr_hz,
-                _log_snr_cap(inst.w_t / (inst.w_e * inst.p_max)),
-            )
+            free_b, free_a = inst.w_t / inst.w_e * snr_hz, inst.w_e * _LN2 / snr_hz
+            l_cap = _log_snr_cap(inst.w_t / (inst.w_e * inst.p_max))
         else:  # energy is free: the power is always at its cap
             free_b, free_a, l_cap = np.zeros(shape), np.zeros(shape), np.full(inst.N, np.inf)
         preference = np.maximum(inst.c_s, max(_MIN_PREFERENCE * float(inst.c_s.max()), 1e-30))
         tau = inst.w_t * inst.t_chain / (inst.phi_max * inst.d)[:, None]
-        cap_a, work = (
-            (inst.w_t + inst.w_e * power) * _LN2,
-            (inst.eta_s, inst.omega_b * inst.eta_b, inst.w_e * inst.kappa_s),
-        )
-        rows = (
-            snr_hz * power,
-            free_b,
-            cap_a,
-            free_a,
-            l_cap[:, None],
-            tau,
-            preference,
-            *work,
-            g_star,
-            inst.fs_max * _MIN_CLOCK,
-        )
+        cap_b, cap_a = snr_hz * power, (inst.w_t + inst.w_e * power) * _LN2
+        cpu = (inst.eta_s, inst.omega_b * inst.eta_b, inst.w_e * inst.kappa_s, g_star, inst.fs_max * _MIN_CLOCK)
+        rows = (cap_b, free_b, cap_a, free_a, l_cap[:, None], tau, preference, *cpu)
         table = np.zeros((len(rows) + 2, inst.N * inst.M))
         for row, values in enumerate(rows):
             table[row] = np.broadcast_to(values, shape).ravel()

@@ -175,10 +175,7 @@ class _Run:
     """One entry per batch: the number of associations so far, the objective and the bound."""
 
     def look(self, listing: Listing, dual_bound: float, limit: int) -> Status:
-        """Solve associations by increasing loss until none is left, `limit` are done, or time runs out.
-
-        `dual_bound` is the dual bound D.
-        """
+        """Solve associations by increasing loss until none is left, `limit` are done, or time runs out."""
         certified, size = -np.inf, _FIRST_BATCH
         while True:
             max_loss = dual_bound - self.worth + _ROUNDING * abs(dual_bound)

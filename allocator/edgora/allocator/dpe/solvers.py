@@ -96,29 +96,30 @@ class Exact(Options, frozen=True):
             raise Refused(f"N is {inst.N}: exact takes at most {MOST_USERS} users; use priced", field="N")
         pairs = Pairs.of(model)
         greedy = continuous(model, model.gucaa(), pairs)
-        start = Found(greedy.decision, status="interrupted")
-        search.keep(start, model.dpe(greedy.decision))
+        search.keep(Found(greedy.decision, status="interrupted"), model.dpe(greedy.decision))
         sets = np.arange(1, 1 << inst.N)
-        member = (sets[:, None] >> np.arange(inst.N)) & 1 == 1
+        member = ((sets[:, None] >> np.arange(inst.N)) & 1) == 1  # whether each set holds each user
         values, max_gap = np.zeros((inst.M, 1 << inst.N)), 0.0
         for m in range(inst.M):
             for offset in range(0, len(sets), _CHUNK_GROUPS):
                 if search.over():
                     return Found(greedy.decision, status=search.status())
-                group_of, users = np.nonzero(member[offset : offset + _CHUNK_GROUPS])
-                starts = np.searchsorted(group_of, np.arange(len(member[offset : offset + _CHUNK_GROUPS])))
+                chunk = member[offset : offset + _CHUNK_GROUPS]
+                group_of, users = np.nonzero(chunk)
+                starts = np.searchsorted(group_of, np.arange(len(chunk)))
                 solved = solve_groups(pairs, Groups(users * inst.M + m, starts, np.full(len(starts), m)))
-                values[m, offset + 1 : offset + 1 + len(starts)] = solved.worth
+                values[m, sets[offset : offset + _CHUNK_GROUPS]] = solved.worth
                 max_gap = max(max_gap, float((solved.bound - solved.worth).max()))
         best = continuous(model, _best_partition(values, inst.N), pairs)
         bound = model.user_part + max(best.bound, best.worth + min(inst.M, inst.N) * max_gap)
         info = {"groups": int(inst.M * len(sets)), "certificate": max_gap, "residual": best.residual}
-        search.keep(Found(best.decision, bound, "optimal", info), model.dpe(best.decision))
-        return Found(best.decision, bound, "optimal", info)
+        found = Found(best.decision, bound, "optimal", info)
+        search.keep(found, model.dpe(best.decision))
+        return found
 
 
 def _best_partition(set_values: Floats, users: int) -> Ints:
-    """Return the best association. worth[m, T] is the value on server m of the set of users with bit mask T."""
+    """Return the best association. set_values[m, T] is the value on server m of the set of users with bit mask T."""
     servers, everyone = len(set_values), (1 << users) - 1
     best, choices = set_values[0].copy(), [np.arange(everyone + 1)]
     for m in range(1, servers):
@@ -134,13 +135,13 @@ def _best_partition(set_values: Floats, users: int) -> Ints:
     assoc, unassigned = np.zeros(users, dtype=np.int64), everyone
     for m in range(servers - 1, -1, -1):
         group = int(choices[m][unassigned])
-        assoc[(group >> np.arange(users)) & 1 == 1] = m
+        assoc[((group >> np.arange(users)) & 1) == 1] = m
         unassigned &= ~group
     return assoc
 
 
 def _subsets(mask: int) -> Ints:
-    """Return all subsets of the bit mask `mask`, starting with the empty set."""
+    """Return all subsets of a bit mask, starting with the empty set."""
     subsets = np.zeros(1, dtype=np.int64)
     while mask:
         lowest_bit = mask & -mask

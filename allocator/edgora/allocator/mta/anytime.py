@@ -122,11 +122,9 @@ class Anytime:
 
     def _build_reserve_s(self) -> float:
         """Return the seconds that pricing must leave for constructing a plan and running exchanges on it."""
-        return (
-            _FIRST_BUILD_RESERVE * self.budget.horizon_s
-            if self._build_s is None
-            else _NEXT_BUILD_RESERVE * self._build_s
-        )
+        if self._build_s is None:
+            return _FIRST_BUILD_RESERVE * self.budget.horizon_s
+        return _NEXT_BUILD_RESERVE * self._build_s
 
     def _has_time_to_build(self) -> bool:
         """Whether enough time is left to construct another plan."""
@@ -160,10 +158,8 @@ class Anytime:
 
     def first(self) -> None:
         """Compute dual prices and their bound, and construct the first plan from them."""
-        pricing = self._adopt_prices(
-            priced(self.table, self.budget.without(self._build_reserve_s()), _SCARCE_COLD if self.scarce else COLD)
-        )
-        self._build(pricing)
+        cold = _SCARCE_COLD if self.scarce else COLD
+        self._build(self._adopt_prices(priced(self.table, self.budget.without(self._build_reserve_s()), cold)))
 
     def cool(self, until: float) -> None:
         """Repeatedly refine the prices at a lower temperature, construct a plan, and improve it by cyclic exchanges.
@@ -173,14 +169,13 @@ class Anytime:
         """
         pricing, last_pass = self._pricing, 0.0
         assert pricing is not None
-        hot, cold = TEPID if pricing.sampled else COLD, _COOLING * COLD
+        hot, cold = (TEPID if pricing.sampled else COLD), _COOLING * COLD
         while worthwhile(pricing.core) and cold > _COLDEST and self._has_time_to_build():
             began = self.budget.share()
             if began + last_pass >= until:
                 return
-            pricing = self._adopt_prices(
-                colder(self.table, pricing, hot, cold, self.budget.without(self._build_reserve_s()))
-            )
+            search = self.budget.without(self._build_reserve_s())
+            pricing = self._adopt_prices(colder(self.table, pricing, hot, cold, search))
             if self._has_time_to_build():
                 self._build(pricing)
             if not self.over():
@@ -271,11 +266,8 @@ class Anytime:
         It needs the Lagrangian bound and few enough tasks for a bit mask. Under a time limit it also needs numba,
         because enumerating task sets in plain Python is too slow.
         """
-        return (
-            self._relaxation is not None
-            and len(self._relaxation[1].tasks) <= MOST_TASKS
-            and (COMPILED or not self.budget.timed)
-        )
+        fast_enough = COMPILED or not self.budget.timed
+        return self._relaxation is not None and len(self._relaxation[1].tasks) <= MOST_TASKS and fast_enough
 
     def select(self, until: float) -> None:
         """Search the plans near the Lagrangian bound, allowing a larger distance from the bound in each pass."""

@@ -253,14 +253,8 @@ def propose(models: Models, u: Floats) -> None:
     summed over all groups. So only the shares are optimized. Group by group, share moves from the set with the lowest
     profit at u to the set with the highest.
     """
-    sets, size, worth, share, count, state = (
-        models.sets,
-        models.size,
-        models.worth,
-        models.share,
-        models.known,
-        models.state,
-    )
+    sets, size, worth, share = models.sets, models.size, models.worth, models.share
+    count, state = models.known, models.state
     if state[_BOUND] == np.inf:
         u[:] = models.centre
         return

@@ -39,7 +39,7 @@ _LIMIT_S = 60.0
 
 
 @dataclass
-class _TimedRun:
+class _Timed:
     """The final result and the first plan of one run, each with its CPU seconds, which include building the table."""
 
     table: Table
@@ -59,9 +59,7 @@ class _TimedRun:
         return 100.0 * (limit - self.table.worth(found.plan)) / limit
 
 
-def _run(
-    solver: Priced | Exact, seed: int, budget_s: float, settings: Settings, table: Table | None = None
-) -> _TimedRun:
+def _run(solver: Priced | Exact, seed: int, budget_s: float, settings: Settings, table: Table | None = None) -> _Timed:
     instance = draw(seed, settings)
     clock = time.process_time
     began = clock()
@@ -75,14 +73,14 @@ def _run(
     search.report = on_report
     table = instance.table if table is None else table
     found = solver.on_table(table, search)
-    return _TimedRun(table, found, clock() - began, *firsts[0])
+    return _Timed(table, found, clock() - began, *firsts[0])
 
 
-def _runs(solver: Priced | Exact, seeds: Iterable[int], budget_s: float, **settings: object) -> list[_TimedRun]:
+def _runs(solver: Priced | Exact, seeds: Iterable[int], budget_s: float, **settings: object) -> list[_Timed]:
     return [_run(solver, seed, budget_s, settings) for seed in seeds]
 
 
-def _mean_gap(runs: Iterable[_TimedRun]) -> float:
+def _mean_gap(runs: Iterable[_Timed]) -> float:
     """Return the mean gap of the runs to their own bounds, in percent."""
     return fmean(run.gap() for run in runs)
 

@@ -117,9 +117,8 @@ def pack(count: int, room: float, whole: bool, quick: bool, work: Workspace) -> 
     packed, done = -1, False
     free_profit = value - fixed_profit  # the profit of the free items in the greedy solution
     if not (quick and table_fits):
-        free_profit, packed, done = _branch_and_bound(
-            free_count, left, free_profit, _MAX_QUICK_VISITS if quick else _MAX_VISITS, work
-        )
+        max_visits = _MAX_QUICK_VISITS if quick else _MAX_VISITS
+        free_profit, packed, done = _branch_and_bound(free_count, left, free_profit, max_visits, work)
     if not done:
         if table_fits:
             free_profit, dp_packed = _dynamic_program(free_count, int(cells), 1.0, free_profit, work)
@@ -200,8 +199,8 @@ def _branch_and_bound(count: int, room: float, to_beat: float, max_visits: int, 
 def _dynamic_program(count: int, cells: int, cell: float, to_beat: float, work: Workspace) -> Any:
     """Pack the free items by dynamic programming, with weights rounded up to multiples of `cell`.
 
-    Return the best profit and the number of items in that solution (-1 if nothing beats `to_beat`). The solution's items
-    are written to `work.whole[2]`.
+    Return the best profit and the number of items in that solution (-1 if nothing beats `to_beat`). The solution's
+    items are written to `work.whole[2]`.
     """
     profit, weight, best = work.real[0], work.real[1], work.whole[2]
     current, updated = work.real[5], work.real[6]

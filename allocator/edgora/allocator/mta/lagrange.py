@@ -59,7 +59,7 @@ class Lagrangian:
         self.work = workspace(count, float(core.room.max(initial=0.0)) if core.whole else 0.0)
         mean_best = float(core.value.max(axis=0, initial=0.0).mean()) if count else 0.0
         self.bundle = Bundle(n, _max_held(self.core), u, _INITIAL_STEP * mean_best)
-        self._servers, self._taken = np.zeros(n), np.zeros((n, count), dtype=np.bool_)
+        self._servers, self._taken = np.zeros(n), np.zeros((n, count), dtype=np.bool_)  # the outputs of `evaluate`
         self._nu = nu
 
     @property
@@ -120,14 +120,14 @@ class Lagrangian:
         """
         u = self.best_u
         gap = self.at(u)[0] - worth * (1.0 - 1e-9)
-        loss, removal_loss = np.empty(self.core.value.shape), np.zeros(len(u))
+        loss, removal = np.empty(self.core.value.shape), np.zeros(len(u))
         for i in range(len(loss)):
             if over():
                 return
             _probe_server(
-                i, gap, self.core, u, self._nu[i], self._servers[i], self._taken[i], loss[i], removal_loss, self.work
+                i, gap, self.core, u, self._nu[i], self._servers[i], self._taken[i], loss[i], removal, self.work
             )
-        self.leave_out(loss + removal_loss > gap)
+        self.leave_out(loss + removal > gap)
 
     def sets(self, loss: float, most: int) -> Iterator[tuple[Ints, Floats]]:
         """Yield, server by server, the task sets (bit masks) whose loss is at most `loss`, and the loss of each set.
@@ -147,10 +147,8 @@ def _max_held(core: CoreProblem) -> int:
     """Return the largest number of tasks that fit on any one server."""
     max_tasks = 0
     for i, row in enumerate(core.value):
-        load = np.sort(core.weight[i % len(core.weight)][row > 0.0])
-        max_tasks = max(
-            max_tasks, int(np.searchsorted(np.cumsum(load), core.room[i] * (1.0 + _ROUNDING), side="right"))
-        )
+        loads = np.cumsum(np.sort(core.weight[i % len(core.weight)][row > 0.0]))
+        max_tasks = max(max_tasks, int(np.searchsorted(loads, core.room[i] * (1.0 + _ROUNDING), side="right")))
     return max_tasks
 
 
@@ -161,12 +159,8 @@ def _enumerate_sets(profit: Floats, weight: Floats, room: float, min_profit: flo
     Items are added in order of decreasing profit per weight. After each item, partial sets whose Dantzig bound is below
     `min_profit` are pruned. If more than `max_sets` sets remain at any point, the result is empty.
     """
-    sets, profits, left, count = (
-        np.zeros(2 * max_sets, np.int64),
-        np.zeros(2 * max_sets),
-        np.full(2 * max_sets, room),
-        1,
-    )
+    sets, profits, left = np.zeros(2 * max_sets, np.int64), np.zeros(2 * max_sets), np.full(2 * max_sets, room)
+    count = 1  # the empty set
     items = np.flatnonzero(profit > -np.inf)
     items = items[np.argsort(-profit[items] / np.maximum(weight[items], 1e-300), kind="mergesort")]
     for at in range(len(items)):
@@ -253,7 +247,7 @@ def _probe_server(
     best: float,
     taken: Bools,
     loss: Floats,
-    removal_loss: Floats,
+    removal: Floats,
     work: Workspace,
 ) -> None:
     """Probe server i, whose knapsack has the value `best`, and write the result for each task into `loss` (c,).
@@ -261,8 +255,8 @@ def _probe_server(
     For a task outside the knapsack, loss[j] is the profit lost by forcing the task in. The exact computation is skipped
     if a cheap estimate from the dual price `price` already exceeds `gap`.
 
-    For a task in the knapsack, the profit lost by forcing the task out is added to spare[j], and loss[j] is its
-    negative. Once all servers are probed, assigning task j to server i therefore lowers L(u) by loss[j] + spare[j].
+    For a task in the knapsack, the profit lost by forcing the task out is added to removal[j], and loss[j] is its
+    negative. Once all servers are probed, assigning task j to server i therefore lowers L(u) by loss[j] + removal[j].
     """
     value, weight, room = core.value[i], core.weight[i % len(core.weight)], core.room[i]
     count = _load_items(core, i, u, work)
@@ -290,7 +284,7 @@ def _probe_server(
             p[count - 1], w[count - 1] = last_p, last_w
         if taken[j]:
             loss[j] = min(0.0, others - best)
-            removal_loss[j] -= loss[j]
+            removal[j] -= loss[j]
         else:
             loss[j] = max(0.0, best - profit - others)
 
@@ -317,11 +311,9 @@ def dive(lagrangian: Lagrangian, over: Callable[[], bool]) -> Ints:
         last, models = over(), remaining.bundle.models
         top_share = models.share[open_servers].max(axis=1)
         order = np.argsort(-top_share, kind="stable")
-        wanted = (
-            len(open_servers)
-            if last
-            else max(int((top_share >= _FIX_THRESHOLD).sum()), math.ceil(_MIN_FIXED_FRACTION * len(open_servers)))
-        )
+        wanted = len(open_servers)
+        if not last:
+            wanted = max(int((top_share >= _FIX_THRESHOLD).sum()), math.ceil(_MIN_FIXED_FRACTION * wanted))
         fixed = np.full_like(plan, REJECTED)
         fixed_servers: list[int] = []
         for server in open_servers[order].tolist():

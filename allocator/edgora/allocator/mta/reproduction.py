@@ -73,15 +73,15 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
     printed_wins = [panel.above(("qlearning-paper", "reward sum"), ("greedy-naive", "reward sum")) for panel in (a, b)]
     paragraph = (
         "The curves are not flat. With one nested draw for all points the utility of a good plan rises with the number "
-        f"of servers and saturates ({best_a} at n = {_format_points(servers)}), and rises with the number of tasks until the "
-        f"capacity is full ({best_b} at m = {_format_points(tasks)}). The paper's flat curves, for which it gives three "
-        "explanations, come from a program that cuts arrays which are already cut (R5): all its points have the same "
-        "size. Nor is learning > greedy > random a rule: with the printed parameters the repaired learner is above "
-        f"feasible greedy at {repaired_wins[0]} of {len(servers)} points of (a) and {repaired_wins[1]} of {len(tasks)} of (b), and "
-        f"the printed learner's reward sum is above naive greedy's at {printed_wins[0]} and {printed_wins[1]}; naive "
-        "greedy's plans in turn break C1 and settle for little. Totals near 35,000 at 20 servers are beyond what is "
-        "feasible at m = 50: the program counts D_j where it should count D_j theta_i (R3). `priced` is at most "
-        f"{_max_gap([a, b]):.2f} % below its own proven bound at every point."
+        f"of servers and saturates ({best_a} at n = {_format_points(servers)}), and rises with the number of tasks "
+        f"until the capacity is full ({best_b} at m = {_format_points(tasks)}). The paper's flat curves, for which it "
+        "gives three explanations, come from a program that cuts arrays which are already cut (R5): all its points "
+        "have the same size. Nor is learning > greedy > random a rule: with the printed parameters the repaired "
+        f"learner is above feasible greedy at {repaired_wins[0]} of {len(servers)} points of (a) and "
+        f"{repaired_wins[1]} of {len(tasks)} of (b), and the printed learner's reward sum is above naive greedy's at "
+        f"{printed_wins[0]} and {printed_wins[1]}; naive greedy's plans in turn break C1 and settle for little. Totals "
+        "near 35,000 at 20 servers are beyond what is feasible at m = 50: the program counts D_j where it should count "
+        f"D_j theta_i (R3). `priced` is at most {_max_gap([a, b]):.2f} % below its own proven bound at every point."
     )
     how = f"nested instances; `priced` with {_ROUNDS} rounds; K = 500; 95 % intervals"
     return _sweep_report("Total reward over servers and over tasks", _how(seeds, how), (a, b), paragraph, printed)
@@ -108,7 +108,8 @@ def fig3(setting: Setting, note: Note) -> Reproduction:
         "noise comes from one episode per point on a fresh instance (R6, R9). (b) does not double: cycles grow with "
         f"the data, but capacity does not, and deadlines bite, so the curve is concave and ends at {by_size:.3f} times "
         "its start. The paper's (b) nearly doubles because its program scales the price list and stores it as size "
-        f"(R6): it never varies D_j. `priced` is at most {_max_gap([a, b]):.2f} % below its own proven bound throughout."
+        f"(R6): it never varies D_j. `priced` is at most {_max_gap([a, b]):.2f} % below its own proven bound "
+        "throughout."
     )
     how = f"20 x 50, one instance set for all points; `priced` with {_ROUNDS} rounds; K = 500"
     return _sweep_report("Total reward over prices and over data sizes", _how(seeds, how), (a, b), paragraph, printed)
@@ -152,14 +153,14 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
     better = [f"{v:g}" for v in sweeps["rate"] if late["20x50", "rate", v][1] > 1.02 * last]
     paragraph = (
         f"Raw means over {len(instances)} seeds, not the polynomial fits of degree 20 and 10 that the paper draws "
-        f"(R10). The mean of the last fifth of the episodes at 20 x 50: by learning rate {late_means('20x50', 'rate')}; by "
-        f"discount, with the printed rate 0.01, {late_means('20x50', 'discount')}; by exploit probability "
-        f"{late_means('20x50', 'epsilon')}. At the printed rate of 0.01 the learner hardly learns (first episode "
-        f"{first:,.0f}, late {last:,.0f}): rewards are positive and Q starts at 0, so the first action tried in a "
-        f"state wins every later argmax. Rates that end more than 2 % above it: {', '.join(better) or 'none'}. In the "
-        "paper's (a) the largest value is the worst: its program passes its arguments shifted by one (R4) and in truth "
-        "sweeps the discount there. The discount itself matters little at that rate; what the paper's (b) shows is the "
-        "effect of the exploit probability."
+        "(R10). The mean of the last fifth of the episodes at 20 x 50: by learning rate "
+        f"{late_means('20x50', 'rate')}; by discount, with the printed rate 0.01, {late_means('20x50', 'discount')}; "
+        f"by exploit probability {late_means('20x50', 'epsilon')}. At the printed rate of 0.01 the learner hardly "
+        f"learns (first episode {first:,.0f}, late {last:,.0f}): rewards are positive and Q starts at 0, so the first "
+        "action tried in a state wins every later argmax. Rates that end more than 2 % above it: "
+        f"{', '.join(better) or 'none'}. In the paper's (a) the largest value is the worst: its program passes its "
+        "arguments shifted by one (R4) and in truth sweeps the discount there. The discount itself matters little at "
+        "that rate; what the paper's (b) shows is the effect of the exploit probability."
     )
     points = ((f"{size}, {key}", f"{key} {value}", (k, mean)) for size, key, value, k, mean, _ in rows)
     return Reproduction(

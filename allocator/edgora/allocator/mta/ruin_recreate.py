@@ -83,7 +83,7 @@ def build(core: CoreProblem, nu: Floats, order: Ints, over: Callable[[], bool] =
 
 @compiled
 def _opportunity_costs(core: CoreProblem, nu: Floats, order: Ints, opportunity: Floats) -> None:
-    """Set elsewhere[k, j] to the best reduced profit of task j on any server after order[k], or 0 if that is higher."""
+    """Set opportunity[k, j] to the best reduced profit of task j on any server after order[k], but at least 0."""
     for k in range(len(order) - 2, -1, -1):
         i = order[k + 1]
         value, weight = core.value[i], core.weight[i % len(core.weight)]

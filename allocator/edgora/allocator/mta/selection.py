@@ -78,7 +78,7 @@ class Selection:
         self._path.free[0] = self._sets.start[:n]
         self._u, self._depth, self._rows = u, -1, np.full(n, -1)
         self.least = max_loss
-        """The loss of the best plan found, or `max_loss` if there is none. After a complete search, no plan loses less."""
+        """The loss of the best plan found, or else `max_loss`. After a complete search, no plan loses less."""
         self.ended = False
 
     def run(self, rounds: int) -> bool:

@@ -62,8 +62,8 @@ def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: floa
     audit = instance.model.audit(found.plan)
     if not len(audit.capacity_slack):
         raise Refused(f"solver {solver}: {audit.violations[0]}", field="plan")
-    claims = _claims(instance, found.plan, audit)
-    objective: float | None = claims["objective"]
+    fields = _claims(instance, found.plan, audit)
+    objective: float | None = fields["objective"]
     bound, info = checked_bound(found, objective, _CLAIM_TOLERANCE)
     return Solution(
         problem="mta",
@@ -77,7 +77,7 @@ def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: floa
         wall_s=wall_s,
         cpu_s=cpu_s,
         info=info,
-        **claims,
+        **fields,
     )
 
 
@@ -106,10 +106,10 @@ def score(instance: Instance, solution: Solution) -> Score:
     """Audit the plan and check every claim of the solution."""
     model, plan = instance.model, np.array(solution.plan, dtype=np.int64)
     audit = model.audit(plan)
-    claims = _claims(instance, plan, audit)
-    objective, settlement = claims["objective"], claims.pop("settlement")
+    fields = _claims(instance, plan, audit)
+    objective, settlement = fields["objective"], fields.pop("settlement")
     gap = _gap(objective, solution.bound)
-    recomputed = {**claims, "settlement": settlement, "gap": gap}
+    recomputed = {**fields, "settlement": settlement, "gap": gap}
     problems = [
         *audit.violations,
         *differences(msgspec.to_builtins(solution), recomputed, _CLAIM_TOLERANCE),
@@ -132,7 +132,7 @@ def score(instance: Instance, solution: Solution) -> Score:
             }
         ),
         problems=problems,
-        **claims,
+        **fields,
     )
 
 

@@ -61,9 +61,9 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
         columns=COLUMNS,
         rows=table,
         paragraph=(
-            f"(a)(b) hold: both programs are within 1 % of their end after {converged[0]} and {converged[1]} interior-point "
-            f"iterations (the paper: flat after 8), and close to full accuracy after {len(qcqp) - 1} and "
-            f"{len(resources) - 1}. (c) holds in part. RUCAA and GUCAA are last and DAUR is first, but here AAUCO "
+            f"(a)(b) hold: both programs are within 1 % of their end after {converged[0]} and {converged[1]} "
+            f"interior-point iterations (the paper: flat after 8), and close to full accuracy after {len(qcqp) - 1} "
+            f"and {len(resources) - 1}. (c) holds in part. RUCAA and GUCAA are last and DAUR is first, but here AAUCO "
             f"({means['aauco'].mean:.2f}) is above GUCRO ({means['gucro'].mean:.2f}), the paper has it below: with "
             "gamma at its delay-optimal split and phi free, a good association is worth more than good resources. The "
             f"printed figures are of one unnamed network; {inside} of 5 lie within what our {len(runs)} networks span. "
@@ -108,17 +108,15 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
 
     means = {name: mean_curve(series) for name, series in curves.items()}
     daur, gucro = means["daur"], means["gucro"]
-    (aauco_s, aauco), spans = means["aauco"][0], spread([series[0, 1] for series in curves["aauco"]])
+    aauco_s, aauco = means["aauco"][0]
+    spans = spread([series[0, 1] for series in curves["aauco"]])
     baseline_s = max(means["rucaa"][0, 0], means["gucaa"][0, 0])
     solves = {name: np.mean([len(series) for series in curves[name]]) for name in ("daur", "gucro")}
-    shown = {
-        "network 0": {name: series[0] for name, series in curves.items()},
-        f"mean of {len(optima)} networks": means,
-    }
-    shown[f"mean of {len(optima)} networks"]["optimum"] = np.array([(s, np.mean(optima)) for s in (0.0, daur[-1, 0])])
+    means["optimum"] = np.array([(s, np.mean(optima)) for s in (0.0, daur[-1, 0])])  # a horizontal line
+    panels = {"network 0": {name: c[0] for name, c in curves.items()}, f"mean of {len(optima)} networks": means}
     points = (
         (title, name, (1e3 * cpu_s, dpe))
-        for title, by_method in shown.items()
+        for title, by_method in panels.items()
         for name, curve in by_method.items()
         for cpu_s, dpe in curve
     )
@@ -268,10 +266,10 @@ def _paragraph(means: Mapping[tuple[str, str], Mapping[str, Spread]]) -> str:
     return (
         "The shapes hold in every panel: DPE rises with bandwidth, server clock, user clock and power, falls with the "
         "weight of delay, and is proportional to the preference. RUCAA, AAUCO, DAUR and the optimum stand in this "
-        f"order at {ordered} of {len(means)} points. The user clock moves DPE most (optimum {optimum('c', '0.1')} at 0.1 "
-        "GHz) for a reason the paper does not give: it alone decides the constant user part, four fifths of DPE. The "
-        f"paper's figures are one unnamed network's; {compared - len(outside)} of its {compared} lie within what our networks "
-        f"span{exceptions}. Whether its network or a constant that its text has lost makes the difference cannot be told. "
-        f"In (e) the weights themselves are lost: 203.99 fits w_t = 0.2 (here {optimum('e', '0.2')}), and 81.38 lies "
-        "between our values at 0.5 and 0.6 and at no point of a sweep."
+        f"order at {ordered} of {len(means)} points. The user clock moves DPE most (optimum {optimum('c', '0.1')} at "
+        "0.1 GHz) for a reason the paper does not give: it alone decides the constant user part, four fifths of DPE. "
+        f"The paper's figures are one unnamed network's; {compared - len(outside)} of its {compared} lie within what "
+        f"our networks span{exceptions}. Whether its network or a constant that its text has lost makes the difference "
+        f"cannot be told. In (e) the weights themselves are lost: 203.99 fits w_t = 0.2 (here {optimum('e', '0.2')}), "
+        "and 81.38 lies between our values at 0.5 and 0.6 and at no point of a sweep."
     )

@@ -55,7 +55,8 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
     means = {key: spread(values) for key, values in dpes.items()}
     mean_ms = {method: float(np.mean(times)) for method, times in cpu_ms.items()}
     drop = {method: means["drop", method].mean for method in ROUNDINGS}
-    best, runs, rank_ones = max(drop, key=drop.__getitem__), len(is_rank_one), sum(is_rank_one)
+    best = max(drop, key=drop.__getitem__)
+    runs, rank_ones = len(is_rank_one), sum(is_rank_one)
     spans = [max(values) - min(values) for values in zip(*(dpes["keep", method] for method in ROUNDINGS), strict=True)]
     agreeing = sum(rank_one and span < 1e-9 for rank_one, span in zip(is_rank_one, spans, strict=True))
     averages = f"Hungarian {means['keep', 'hungarian'].mean:.2f}, rank-1 {means['keep', 'rank1'].mean:.2f}"
@@ -63,11 +64,11 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
         f"The paper finds its rank-1 rounding best. With the rank dropped it is not: over {runs} runs the Hungarian "
         f"method reaches {drop['hungarian']:.2f}, greedy {drop['greedy']:.2f}, rank-1 {drop['rank1']:.2f}, random "
         f"{drop['random']:.2f}, because the leading eigenvector of a block of higher rank forgets that servers fill "
-        f"up. With the penalty the question is void wherever the rounds reach rank one: {rank_ones} of {runs} runs do, and "
-        f"in {agreeing} of them all five roundings agree to the last "
-        f"digit{f' (on average over all runs, {averages})' if rank_ones < runs else ''}. The secondary optimisation has the "
-        "Hungarian method's optimum by construction (x^2 = x makes it the same linear program), and that it is slow "
-        f"does hold: {mean_ms['secondary']:.2f} ms against {mean_ms['hungarian']:.2f} ms."
+        f"up. With the penalty the question is void wherever the rounds reach rank one: {rank_ones} of {runs} runs do, "
+        f"and in {agreeing} of them all five roundings agree to the last "
+        f"digit{f' (on average over all runs, {averages})' if rank_ones < runs else ''}. The secondary optimisation "
+        "has the Hungarian method's optimum by construction (x^2 = x makes it the same linear program), and that it is "
+        f"slow does hold: {mean_ms['secondary']:.2f} ms against {mean_ms['hungarian']:.2f} ms."
     )
     points = [("DPE, Mbit per unit cost", RANKS[rank], (method, m.mean, m.half)) for (rank, method), m in means.items()]
     return Reproduction(
@@ -160,10 +161,10 @@ def fig3(setting: Setting, note: Note) -> Reproduction:
             f"(a) holds in its shape: a weight of 1 leaves a mean rank gap of {means[0]:.2f}, 5 leaves {means[1]:.2f}, "
             f"and from 25 on nothing changes ({means[2]:.3f}, at 250 {means[-1]:.3f}); the paper's curve is flat "
             "beyond 175, but so is ours seven times earlier. It is not flat at zero: the rounds stop at critical "
-            f"points of higher rank on {higher_rank} of {len(gaps[175.0])} networks, whatever the weight. (b) does not hold "
-            f"as written: the paper calls the gain of keeping rank one slight, and it is {gains} points of the server "
-            "part, growing with the size (gamma = 1/2, rank-1 rounding). It looks slight only in DPE, where a constant "
-            "user part of four fifths hides it."
+            f"points of higher rank on {higher_rank} of {len(gaps[175.0])} networks, whatever the weight. (b) does not "
+            f"hold as written: the paper calls the gain of keeping rank one slight, and it is {gains} points of the "
+            "server part, growing with the size (gamma = 1/2, rank-1 rounding). It looks slight only in DPE, where a "
+            "constant user part of four fifths hides it."
         ),
         figure=lines(points, "", ""),
         printed=(

@@ -272,7 +272,10 @@ class Exact(Options, frozen=True):
         anytime.offer(run.best)
         anytime.bounded(run.bound)
         found = anytime.found()
-        status: Status = "optimal" if anytime.proven else ("numerical" if run.status == "optimal" else run.status)
+        unproven: Status = (
+            "numerical" if run.status == "optimal" else run.status
+        )  # HiGHS says optimal, but a gap remains
+        status: Status = "optimal" if anytime.proven else unproven
         return dataclasses.replace(found, status=status, info={**found.info, "highs_nodes": run.nodes})
 
     @staticmethod
