@@ -124,7 +124,8 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
                 await events.close()
 
     async def _race(self, race: Race) -> Mapping[int, Reply | Unreachable | None]:
-        schedule, in_flight = Running(race, now_ms()), dict[asyncio.Task[Reply | Unreachable], int]()
+        schedule = Running(race, now_ms())
+        in_flight: dict[asyncio.Task[Reply | Unreachable], int] = {}  # the index of each task's request
         try:
             while not schedule.over():
                 in_flight |= {asyncio.create_task(self._send(race.requests[i])): i for i in schedule.begin(now_ms())}

@@ -75,7 +75,7 @@ def _rng_for(output: bytes) -> random.Random:
 def _rows_match(output: bytes, row_octets: int, expected_row: Callable[[int], bytes], row_steps: int) -> bool:
     """Compare a picture with the expected rows: all rows if the budget allows, else a random sample.
 
-    `row(y)` computes the expected row y, which has `row_octets` bytes and takes `row_steps` steps.
+    `expected_row(y)` computes the expected row y, which has `row_octets` bytes and takes `row_steps` steps.
     """
     pixels = output[_HEADER_OCTETS:]
     rows = _sample_indices(output, len(pixels) // row_octets, max(1, _STEP_BUDGET // row_steps))
@@ -109,7 +109,8 @@ def _check_blur(values: _Values, data: bytes, output: bytes) -> bool:
     w, h, channels, r = (_int_arg(values, name) for name in ("width", "height", "channels", "radius"))
     if output[:_HEADER_OCTETS] != struct.pack("<III", w, h, channels) or len(output) != _HEADER_OCTETS + len(data):
         return False
-    row_octets, side = w * channels, 2 * r + 1
+    row_octets = w * channels
+    side = 2 * r + 1
     area = side**2
 
     def blurred_row(y: int) -> bytes:
@@ -193,9 +194,8 @@ def _check_hashpuzzle(values: _Values, data: bytes, output: bytes) -> bool:
     if found not in {0, 1} or octets != digest or solved != (found == 1) or (not solved and tries != max_tries):
         return False
     # The result is wrong if an earlier nonce solves the puzzle. Check all earlier nonces, or a sample of them.
-    return not any(
-        try_nonce((start + i) & _U64_MASK)[0] for i in _sample_indices(output, tries - 1, _STEP_BUDGET // 10)
-    )
+    earlier = _sample_indices(output, tries - 1, _STEP_BUDGET // 10)
+    return not any(try_nonce((start + i) & _U64_MASK)[0] for i in earlier)
 
 
 def _check_nftcheck(values: _Values, data: bytes, output: bytes) -> bool:
@@ -203,9 +203,10 @@ def _check_nftcheck(values: _Values, data: bytes, output: bytes) -> bool:
     path = [data[i : i + 32] for i in range(0, 32 * levels, 32)]
     metadata = keccak(data[32 * levels :])
     leaf = merkle_leaf(_bytes_arg(values, "token") + _bytes_arg(values, "owner") + metadata)
-    node, well_formed = bytes(leaf), index < count
+    node = bytes(leaf)
+    well_formed = index < count
     while well_formed and count > 1:
-        if index % 2 or index + 1 < count:
+        if index % 2 or index + 1 < count:  # the last node of a level may have no sibling
             if not path:
                 well_formed = False
                 break
@@ -234,7 +235,8 @@ def _check_spin(values: _Values, _data: bytes, output: bytes) -> bool:
 
 
 def _check_cachemiss(values: _Values, _data: bytes, output: bytes) -> bool:
-    x, lines = _int_arg(values, "seed"), _int_arg(values, "pages") << 10
+    x = _int_arg(values, "seed")
+    lines = _int_arg(values, "pages") << 10  # a page has 1024 cache lines of 64 bytes
     for _ in range(_require_bounded("steps", _int_arg(values, "steps"))):
         x = ((x + 64 * ((x >> 32) * lines >> 32)) * _LCG_MULTIPLIER + _LCG_INCREMENT) & _U64_MASK
     return output == struct.pack("<Q", x)

@@ -55,7 +55,8 @@ class Connections:
         reader, writer = self._take_idle(url.netloc) or await asyncio.open_connection(url.hostname, url.port or 80)
         reusable = False
         try:
-            target = f"{url.path or '/'}?{url.query}" if url.query else url.path or "/"
+            path = url.path or "/"
+            target = f"{path}?{url.query}" if url.query else path
             writer.write(_encode_request(step, url.netloc, target))
             with suppress(ConnectionError):  # a node may refuse a large body and close before it has read it
                 await writer.drain()

@@ -80,12 +80,15 @@ def deliver(session: Session, ticket: Ticket, patience_ms: int = 600_000) -> Flo
 
 
 def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Delivery]:
-    start_ms, last_why = (yield Now()), ""
+    start_ms = yield Now()
+    last_why = ""
     if session.listened:
         last_why = (yield from watch(session, ticket.task, FILED, patience_ms)).why
     path = f"/v1/tasks/{hex0x(ticket.task)}"
-    end_reports, bad_results, disputed = Hearsay(session), 0, False
-    resubmitted, responders, polls = False, set[int](), 0
+    end_reports = Hearsay(session)
+    responders: set[int] = set()
+    polls = bad_results = 0
+    disputed = resubmitted = False
 
     def poll() -> Flow[rest.TaskDelivery]:
         """Poll for the task. If no node knows it, or the polls reach too few nodes, resubmit it once and poll again."""
@@ -96,6 +99,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Deliver
             if resubmitted:
                 raise
         else:
+            # The same node answers again, before f + 1 different nodes have answered.
             too_few = session.preferred in responders and len(responders) < honest(session)
             responders.add(session.preferred)
             if resubmitted or answer.result is not None or not too_few:
@@ -168,7 +172,8 @@ def _poll_delivery(session: Session, path: str, polls: int) -> Flow[rest.TaskDel
         if error.field is not None:
             raise  # the route exists, but the task is unknown
         return (yield from _fetch_in_parts(session, path))
-    return answers[0][1]
+    _, answer = answers[0]
+    return answer
 
 
 def _fetch_in_parts(session: Session, path: str) -> Flow[rest.TaskDelivery]:
@@ -187,7 +192,8 @@ def _verify_and_open(
     session: Session, ticket: Ticket, sealed: rest.SealedResult, proofs: rest.TaskProofs
 ) -> Flow[Delivery]:
     """Verify and decrypt a result. Raises Refused if it is forged."""
-    offer, (trust, _) = ticket.offer, session.known()
+    offer = ticket.offer
+    trust, _ = session.known()
     envelope = Envelope.from_jwe(sealed.envelope)
     yield from learn(session, newest_epoch(proofs.items))
     certified = trust.result(ticket.task, envelope.cipher_digest, proofs.items)

@@ -40,9 +40,8 @@ def leave(session: Session, patience_ms: int = 120_000, region: Genesis | None =
     sign = session.wallet.signing.sign
     yield Tell("exit", "a node brings the signed exit to the chain")
     if destination is None:
-        order = rest.ExitOrder(
-            valid_until_s=valid_until_s, signature=hex0x(sign(Exit(status.nonce, valid_until_s).digest(trust.market)))
-        )
+        signature = sign(Exit(status.nonce, valid_until_s).digest(trust.market))
+        order = rest.ExitOrder(valid_until_s=valid_until_s, signature=hex0x(signature))
         return (yield from _post(session, "exit", msgspec.json.encode(order), patience_ms))
     signature = sign(Move(status.nonce, valid_until_s, destination).digest(trust.market))
     move = rest.MoveOrder(region=hex0x(destination), valid_until_s=valid_until_s, signature=hex0x(signature))

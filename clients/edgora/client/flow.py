@@ -100,7 +100,8 @@ def _submit(
     except EdgoraError as error:
         source_failed = isinstance(error, BadSource)
         if again or not (use_cache or source_failed):
-            raise (error.__cause__ if source_failed and error.__cause__ else error) from None
+            cause = error.__cause__ if source_failed else None  # BadSource only wraps the real error
+            raise (cause or error) from None
         session.forget()
         return (yield from _submit(session, order, agreed, remark, patience_ms, earlier, again=source_failed))
     funds = placed.funds or (yield from account(session))
@@ -116,7 +117,8 @@ def _submit(
         except RuleRefused as error:
             refusal, rule = error, error.rule
         else:
-            session.owed += 0 if order.lock else placed.bid.maximum
+            if not order.lock:
+                session.owed += placed.bid.maximum
             return ticket
         if use_cache and rule in _STALE_OFFER_RULES:
             session.forget()
@@ -142,7 +144,8 @@ def _lock_funds(session: Session, placed: Placed) -> Flow[int]:
     """Lock the task's maximum cost until its latest possible payment. Return the ms until the ledger sees the lock."""
     trust, _ = session.known()
     platform = yield from listing(session, FRESH_MS)
-    lag_ms, left_ms = 1000 * platform.info.chain_lag_s, placed.offer.deadline_ms - platform.time_ms((yield UnixTime()))
+    lag_ms = 1000 * platform.info.chain_lag_s
+    left_ms = placed.offer.deadline_ms - platform.time_ms((yield UnixTime()))
     if lag_ms >= left_ms:
         raise Refused(
             f"on this chain a lock counts after {lag_ms // 1000} s, and the task ends in {max(0, left_ms) // 1000} s",
@@ -150,10 +153,9 @@ def _lock_funds(session: Session, placed: Placed) -> Flow[int]:
             fix="pay from a deposit, or give the task more time",
         )
     params = trust.genesis.market
-    payable_ms = (
-        placed.offer.deadline_ms + params.file_ms + 2 * (params.draw_ms + params.audit_max_ms) + params.batch_ms
-    )  # at the latest
-    end_s = -(-payable_ms // 1000) + -(-params.margin_ms // 1000) + CLOCK_SLACK_S
+    audits_ms = 2 * (params.draw_ms + params.audit_max_ms)
+    payable_ms = placed.offer.deadline_ms + params.file_ms + audits_ms + params.batch_ms  # at the latest
+    end_s = -(-payable_ms // 1000) + -(-params.margin_ms // 1000) + CLOCK_SLACK_S  # both rounded up
     yield OpenLock(placed.offer.digest(trust.market), placed.bid.maximum, end_s)
     return lag_ms
 
@@ -171,6 +173,13 @@ def _sign_task(
     payload = encode(TaskPayload(offer, placed.stored, voucher))
     tx = next_tx(session, Kind.TASK, order.lane, seq, payload, funds)
     digest = tx.digest(trust.domain)
+    voucher_body = None
+    if voucher is not None:
+        voucher_body = rest.VoucherBody(
+            cap=str(int.from_bytes(voucher.cap, "big")),
+            valid_until_s=voucher.valid_until_s,
+            signature=hex0x(voucher.signature),
+        )
     submission = rest.TaskSubmission(
         offer=offer_body(offer),
         stored=hex0x(placed.stored),
@@ -179,13 +188,7 @@ def _sign_task(
         valid_until_height=tx.valid_until,
         signature=hex0x(session.wallet.signing.sign(digest)),
         result_key=hex0x(session.wallet.sealing.public.spki),
-        voucher=None
-        if voucher is None
-        else rest.VoucherBody(
-            cap=str(int.from_bytes(voucher.cap, "big")),
-            valid_until_s=voucher.valid_until_s,
-            signature=hex0x(voucher.signature),
-        ),
+        voucher=voucher_body,
     )
     task = OfferId(offer.digest(trust.market))
     salt, secret = placed.key.result_salt, result_secret(placed.key)

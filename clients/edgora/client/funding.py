@@ -94,7 +94,8 @@ def _find_faucet(session: Session) -> Flow[str | None]:
     """
     listed = yield from servers(session)
     server_urls = [url for server in listed if (url := reach(session, server)) is not None]
-    urls = list(dict.fromkeys([*(session.nodes[index] for index in session.in_turn()), *server_urls]))
+    node_urls = [session.nodes[index] for index in session.in_turn()]
+    urls = list(dict.fromkeys(node_urls + server_urls))
     for timeout_ms in (AT_ONCE_MS, 5_000):
         silent = []
         for url in urls:
@@ -128,7 +129,7 @@ def voucher_for(session: Session, offer: Offer, funds: rest.Account, time_ms: in
 
 
 def _verify_owed(session: Session, claimed: int) -> Flow[int]:
-    """Return the wei that the account has spent and reserved, given a node's claim `claimed`.
+    """Return the wei that the account has spent and reserved, given the amount that a node `claimed`.
 
     A claim above the session's own bound is checked against a certified proof, and capped at the proven amount.
     """

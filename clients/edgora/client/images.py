@@ -136,7 +136,8 @@ class Strips:
 
         Raises WireError if the output does not have the strip's size.
         """
-        part, (top, bottom) = Raster.from_octets(output), self._row_ranges[number]
+        part = Raster.from_octets(output)
+        top, bottom = self._row_ranges[number]
         if (part.width, part.height) != (self._picture.width, bottom - top):
             wanted = f"{self._picture.width} x {bottom - top}"
             raise WireError(f"part {number + 1} is {part.width} x {part.height}, not {wanted}")
@@ -173,9 +174,9 @@ def _is_truncated(file: bytes, error: str) -> bool:
     """Return whether an unreadable picture file is truncated, judging by Pillow's error and the file's headers."""
     if "truncated" in error.lower():
         return True
-    if file[:4] == b"RIFF":
+    if file[:4] == b"RIFF":  # WebP: the header holds the file's length
         return int.from_bytes(file[4:8], "little") + 8 > len(file)
-    if file[:4] in {b"II*\0", b"MM\0*"}:
+    if file[:4] in {b"II*\0", b"MM\0*"}:  # TIFF: the header holds the offset of the first directory
         return int.from_bytes(file[4:8], "little" if file[:1] == b"I" else "big") + 2 > len(file)
     if file[4:8] in {b"ftyp", b"jP  "}:  # a sequence of length-prefixed boxes; length 0 means "to the end"
         offset = 0
@@ -217,6 +218,8 @@ def _to_eight_bits(image: Image.Image, *, signed: bool) -> Image.Image:
         factor = 255.0
     elif high < 2**8:
         factor = 1.0
+    elif high < 2**16:
+        factor = 2.0**-8
     else:
-        factor = 2.0**-8 if high < 2**16 else 2.0**-23 if signed else 2.0**-24
+        factor = 2.0**-23 if signed else 2.0**-24
     return image.convert("F").point(lambda value: value * factor + 0.0).convert("L")

@@ -46,7 +46,8 @@ def bring(session: Session, state: rest.Task) -> Flow[None]:
 
     A failure is reported as progress, not raised.
     """
-    cached, executor = session.inputs.get(unhex(state.id)), state.executor
+    cached = session.inputs.get(unhex(state.id))
+    executor = state.executor
     input_missing = state.state == "ASSIGNED" and state.reason is not None and state.reason.code == "UNAVAILABLE"
     if cached is None or executor is None or not input_missing or (state.id, executor) in session.brought:
         return

@@ -43,10 +43,13 @@ def _decode_output(kernel: str, output: bytes) -> dict[str, object]:
         values = struct.unpack("<" + "".join(_OUTPUT_FIELDS[kernel].values()), output)
     except struct.error:
         raise WireError(f"{len(output)} octets are not a result of {kernel}") from None
-    return {
-        name: value.hex() if isinstance(value, bytes) else bool(value) if name in {"found", "valid"} else value
-        for name, value in zip(_OUTPUT_FIELDS[kernel], values, strict=True)
-    }
+    fields: dict[str, object] = {}
+    for name, value in zip(_OUTPUT_FIELDS[kernel], values, strict=True):
+        if isinstance(value, bytes):
+            fields[name] = value.hex()
+        else:
+            fields[name] = bool(value) if name in {"found", "valid"} else value
+    return fields
 
 
 def to_kernel_output(kernel: str, file: bytes) -> bytes:

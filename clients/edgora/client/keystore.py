@@ -43,10 +43,9 @@ def import_wallet(path: Path, passphrase: Callable[[], str], *, foreign: bool = 
         )
     phrase = passphrase()
     signing = _decrypt_key(path, document, phrase)
-    return Wallet(
-        signing,
-        SealingKey.generate() if sealing_pem is None else SealingKey.from_pem(sealing_pem.encode(), phrase.encode()),
-    )
+    if sealing_pem is None:
+        return Wallet(signing, SealingKey.generate())
+    return Wallet(signing, SealingKey.from_pem(sealing_pem.encode(), phrase.encode()))
 
 
 def is_keystore(path: Path) -> bool:

@@ -1,7 +1,7 @@
 """Send requests to the nodes that a client knows, with failover and retries.
 
 If a node is late, unreachable or sends an answer that fails verification, the next node is asked. An unreachable node,
-or one that fails verification, then "rests": for a while it is asked last.
+or one that fails verification, is then demoted (`Nodes.resting`): for a while it is asked last.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -104,7 +104,7 @@ class Nodes:
 
     def pass_on(self) -> None:
         """Make the next node the preferred one."""
-        self.preferred = [*self.in_turn(), self.preferred][1]
+        self.preferred = [*self.in_turn(), self.preferred][1]  # a single node stays the preferred one
 
 
 def ask(
@@ -164,7 +164,8 @@ def several(
         urls = among or [nodes.nodes[index] for index in nodes.in_turn()]
         if first is not None:
             urls = list(dict.fromkeys((first, *urls)))
-        began_ms, short_ms = (yield Now()), max(_SILENCE_MS, 8 * nodes.usual_ms)
+        began_ms = yield Now()
+        short_ms = max(_SILENCE_MS, 8 * nodes.usual_ms)
         use_short = request.method == "GET" and not (attempt or held_ms or once) and short_ms < request.timeout_ms
         timed_request = request._replace(timeout_ms=short_ms) if use_short else request
         accepted, problems = yield from _run_pass(nodes, timed_request, accept, urls, enough, held_ms)
@@ -176,9 +177,8 @@ def several(
         error = _best_error(problems)
         busy = next((problem for problem in problems if isinstance(problem, errors.TooMany)), None)
         transient = isinstance(error, errors.Unavailable | errors.TooMany)
-        if busy is not None and busy_ms < (
-            _BUSY_BUDGET_MS if transient else 1
-        ):  # the busy node may yet accept the request
+        may_wait = busy_ms < (_BUSY_BUDGET_MS if transient else 1)  # after another node's refusal, wait only once
+        if busy is not None and may_wait:  # the busy node may yet accept the request
             wait_ms = min(busy.retry_after_s * 1000, _BUSY_BUDGET_MS // 2 if transient else _BUSY_RETRY_MS)
             busy_ms += wait_ms
             yield Pause(wait_ms)
@@ -195,7 +195,7 @@ def several(
 def _run_pass(
     nodes: Nodes, request: Http, accept: Callable[[Reply], T], urls: Sequence[str], enough: int, held_ms: int
 ) -> Flow[tuple[list[tuple[str, T]], list[errors.EdgoraError]]]:
-    """Make one pass over the URLs in `urls`. Return the accepted (URL, value) pairs and the other nodes' errors."""
+    """Make one pass over `urls`. Return the accepted (URL, value) pairs and the other nodes' errors."""
     accepted: list[tuple[str, T]] = []
     problems: list[errors.EdgoraError] = []
     headers = {**nodes.headers, **request.headers}
@@ -209,7 +209,8 @@ def _run_pass(
         if isinstance(answers.get(0), Reply) and request.method in {"GET", "POST"} and not held_ms:
             nodes.usual_ms = (3 * nodes.usual_ms + took_ms) // 4  # excludes uploads, long polls and dead nodes
         for index, reply in answers.items():
-            base, request_line = urls[index], f"{request.method} {requests[index].url}"
+            base = urls[index]
+            request_line = f"{request.method} {requests[index].url}"
             if reply is None:  # late but perhaps healthy, so it keeps its place in the order
                 continue
             if isinstance(reply, Unreachable):
@@ -278,7 +279,7 @@ def rest_node(nodes: Nodes, base: str) -> Flow[None]:
 
 
 def _restore_demoted(nodes: Nodes) -> Flow[None]:
-    """Restore the nodes whose rest is over to their normal place in the order."""
+    """Restore the nodes whose demotion is over to their normal place in the order."""
     if nodes.resting:
         now_ms = yield Now()
         nodes.resting = {base: until_ms for base, until_ms in nodes.resting.items() if until_ms > now_ms}

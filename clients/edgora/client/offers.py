@@ -78,10 +78,12 @@ def _choose_quote(
 ) -> Flow[Quote]:
     """Return the agreed quote, with another source if its own does not answer. Without one, return a current quote."""
     if agreed is None:
-        return (yield from terms(session, order, FRESH_MS) if use_cache else quote(session, order, patience_ms))
-    settling_of(
-        order, agreed.price, session.known()[0].genesis
-    )  # refuses a lock where gas has a price; the quote may be for an order without a lock
+        if use_cache:
+            return (yield from terms(session, order, FRESH_MS))
+        return (yield from quote(session, order, patience_ms))
+    trust, _ = session.known()
+    # Called only to refuse a lock where gas has a price: the quote may be for an order without a lock.
+    settling_of(order, agreed.price, trust.genesis)
     yield from listing(session, FRESH_MS)  # a refresh clears `answering`, so the source is probed again
     if agreed.source_url not in session.resting and (yield from answers(session, agreed.source_url)):
         return agreed
@@ -140,7 +142,7 @@ def _seal_offer(session: Session, order: Order, bid: Quote) -> Flow[tuple[Offer,
     deadline_ms = bid.deadline_ms
     if bid.patience_ms:
         deadline_ms = platform.time_ms((yield UnixTime())) + bid.patience_ms
-    entropy = BytesIO((yield Entropy(8 + 32 + 12)))
+    entropy = BytesIO((yield Entropy(8 + 32 + 12)))  # the nonce, the content key and its IV
     nonce = int.from_bytes(entropy.read(8), "big") >> 1  # REST integers have 63 bits
     module = module_digest(order)
     context = Context(trust.genesis.chain_id, trust.id, session.wallet.address, nonce, module)

@@ -163,10 +163,9 @@ def most_fuel(session: Session, patience_ms: int = 30_000) -> Flow[int]:
     def compute_limit() -> Flow[int]:
         platform = yield from listing(session, FRESH_MS)
         speeds, needed = _auditor_speeds(platform.servers, platform.info)
-        return min(
-            speeds[needed - 1] * platform.info.params.audit_max_ms // 1000,
-            max(map(_room, _live_servers(platform.servers))),
-        )
+        auditable_fuel = speeds[needed - 1] * platform.info.params.audit_max_ms // 1000
+        max_room = max(map(_room, _live_servers(platform.servers)))
+        return min(auditable_fuel, max_room)
 
     return (yield from patiently(session, compute_limit, patience_ms))
 
@@ -191,7 +190,9 @@ def _choose_price(
         return order.price, order.price
 
     def total_price(ask: int, forward: int) -> int:
-        return ask + -(-forward * -(-len(order.plaintext) // 1024) // (1000 * order.fuel_limit))
+        """Return an ask plus the fee for forwarding the input, in gwei per Mfuel. Both divisions round up."""
+        input_kib = -(-len(order.plaintext) // 1024)
+        return ask + -(-forward * input_kib // (1000 * order.fuel_limit))
 
     adverts = [s.advert for s in live if s.advert is not None]
     ceiling = order.max_price
@@ -322,7 +323,8 @@ def _auditor_speeds(listed: Sequence[rest.Server], info: rest.Info) -> tuple[Seq
 
 def _check_auditable(order: Order, listed: Sequence[rest.Server], info: rest.Info) -> None:
     """Raise RuleRefused unless enough servers could recompute the task within the time limit of an audit."""
-    max_ms, (speeds, needed) = info.params.audit_max_ms, _auditor_speeds(listed, info)
+    max_ms = info.params.audit_max_ms
+    speeds, needed = _auditor_speeds(listed, info)
     fast_enough = sum(-(-1000 * order.fuel_limit // speed) <= max_ms for speed in speeds)
     if fast_enough < needed:
         raise RuleRefused(
@@ -371,7 +373,8 @@ def _choose_source(session: Session, live: Sequence[rest.Server], order: Order) 
             field="source",
             fix="check the public URLs that GET /v1/servers shows, or ask again in a few seconds",
         ) from None
-    return next(server for server in ranked if urls[server.id] == answers[0][0])
+    answering_url, _ = answers[0]
+    return next(server for server in ranked if urls[server.id] == answering_url)
 
 
 _cached_digest = lru_cache(8)(keccak)  # consecutive orders usually have the same module

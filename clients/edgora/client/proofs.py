@@ -189,14 +189,13 @@ def _verify_proofs(trust: Trust, document: ProofDocument) -> dict[str, tuple[Rec
         else:
             tx_proof = decode(unhex(item.proof), TxProof)
             trust.transaction(tx_proof)
-            if recover(tx_proof.tx.tx.digest(trust.domain), tx_proof.tx.signature) != tx_proof.tx.tx.sender:
+            tx = tx_proof.tx.tx
+            if recover(tx.digest(trust.domain), tx_proof.tx.signature) != tx.sender:
                 raise Untrusted(f"the {item.name} transaction is not signed by its sender", field="proof")
-            txs[key] = tx_proof.tx.tx
-            proven_hash = tx_proof.tx.tx.digest(trust.domain)
-            if tx_proof.tx.tx.kind != Kind[item.name]:
-                raise Untrusted(
-                    f"a transaction of kind {tx_proof.tx.tx.kind} is presented as {item.name}", field="proof"
-                )
+            txs[key] = tx
+            proven_hash = tx.digest(trust.domain)
+            if tx.kind != Kind[item.name]:
+                raise Untrusted(f"a transaction of kind {tx.kind} is presented as {item.name}", field="proof")
         if hex0x(proven_hash) != item.tx_hash:
             raise Untrusted(f"the proof of {item.name} is about transaction {hex0x(proven_hash)}", field="proof")
     if receipts.keys() != txs.keys():

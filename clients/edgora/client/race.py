@@ -16,7 +16,7 @@ _GRACE_MS = 500
 
 
 class Running:
-    """The state of a race in progress. A request is identified by its index ("place") in `Race.requests`."""
+    """The state of a race in progress. A request is identified by its index in `Race.requests`."""
 
     def __init__(self, race: Race, now_ms: int) -> None:
         self._race = race
@@ -53,11 +53,9 @@ class Running:
 
     def wait_ms(self, now_ms: int) -> int:
         """Return how long the caller may wait for an answer before it must call `begin` again."""
-        deadlines = [
-            self._grace_end_ms,
-            *self._deadlines.values(),
-            *([self._next_hedge_ms] if self._sent_count < len(self._race.requests) else []),
-        ]
+        deadlines = [self._grace_end_ms, *self._deadlines.values()]
+        if self._sent_count < len(self._race.requests):
+            deadlines.append(self._next_hedge_ms)
         return max(0, min(deadlines) - now_ms)
 
     def answered(self, index: int, answer: Reply | Unreachable) -> None:

@@ -94,7 +94,8 @@ class Session(Nodes):
 
 def listing(session: Session, max_age_ms: int = 0) -> Flow[Listing]:
     """Return the platform's description and servers, from the cache if that is younger than `max_age_ms`."""
-    now_ms, current = (yield UnixTime()), session.listing
+    now_ms = yield UnixTime()
+    current = session.listing
     if current is None or not 0 <= now_ms - current.at_ms < max_age_ms:
         if session.trust is None:
             yield from connect(session)
@@ -103,9 +104,8 @@ def listing(session: Session, max_age_ms: int = 0) -> Flow[Listing]:
             session, Http("GET", "/v1/info"), partial(read, kind=rest.Info), enough=honest(session)
         )
         at_ms = yield UnixTime()
-        info = min(
-            (info for _, info in infos), key=lambda info: abs(info.time_ms - at_ms)
-        )  # one node's clock may be off
+        # One node's clock may be off, so take the answer whose time is closest to ours.
+        info = min((info for _, info in infos), key=lambda info: abs(info.time_ms - at_ms))
         certified = yield from _certified_servers(session, info.time_ms)
         current = session.listing = Listing(at_ms, info, certified)
     return current
@@ -115,6 +115,7 @@ def _certified_servers(session: Session, now_ms: int) -> Flow[Sequence[rest.Serv
     trust, _ = session.known()
 
     def check(reply: Reply) -> tuple[int, Sequence[rest.Server], bool]:
+        """Return the list's height, its servers, and whether a proof came with it."""
         listed = read(reply, rest.ServerList)
         if listed.proof is None:
             return 0, listed.items, False
@@ -169,7 +170,8 @@ def patiently(session: Session, steps: Callable[[], Flow[T]], patience_ms: int) 
     After `patience_ms`, raise the lack of a quorum if that is the cause, and otherwise the last error. If no node has
     ever answered, raise at once.
     """
-    deadline_ms, last_message = (yield Now()) + patience_ms, ""
+    deadline_ms = (yield Now()) + patience_ms
+    last_message = ""
     while True:
         try:
             return (yield from steps())
@@ -181,7 +183,8 @@ def patiently(session: Session, steps: Callable[[], Flow[T]], patience_ms: int) 
         try:
             yield from quorum(session)
         except errors.Unavailable as quorum_error:
-            cause = quorum_error if quorum_error.field == "consensus" else cause
+            if quorum_error.field == "consensus":
+                cause = quorum_error
         if (yield Now()) >= deadline_ms:
             raise cause
         message = _wait_message(cause)

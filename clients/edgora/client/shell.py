@@ -118,7 +118,7 @@ def now_ms() -> int:
 def node_urls(nodes: str | Sequence[str]) -> list[str]:
     """Return the base URLs without trailing slashes. Raises Refused for anything but http(s) URLs."""
     urls = [u.rstrip("/") for u in ([nodes] if isinstance(nodes, str) else nodes)]
-    for url in urls or [""]:
+    for url in urls or [""]:  # an empty list is refused like an empty URL
         if not url.startswith(("http://", "https://")):
             raise Refused(f"node {url!r} is not a URL", field="node", fix="give it as http://127.0.0.1:8100")
     return urls
@@ -126,7 +126,9 @@ def node_urls(nodes: str | Sequence[str]) -> list[str]:
 
 def request_of(step: Http) -> dict[str, Any]:
     """Convert an `Http` step to keyword arguments for httpx2's `request`."""
-    headers = {**step.headers, **({"Content-Type": step.content_type} if step.body is not None else {})}
+    headers = dict(step.headers)
+    if step.body is not None:
+        headers["Content-Type"] = step.content_type
     return {
         "method": step.method,
         "url": step.url,

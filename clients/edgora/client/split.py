@@ -83,9 +83,8 @@ def _split_matmul(manifest: Manifest, values: Mapping[str, int], data: bytes, cu
 
 def _split_picture(manifest: Manifest, values: Mapping[str, int], data: bytes, cut: int) -> Halves:
     height = values["height"]
-    strips = Strips(
-        Raster(values["width"], height, values["channels"], data), [0, cut, height], values.get("radius", 1)
-    )
+    picture = Raster(values["width"], height, values["channels"], data)
+    strips = Strips(picture, [0, cut, height], halo=values.get("radius", 1))
     remote, local = (_pack_input(manifest, {**values, "height": part.height}, part.samples) for part in strips)
     return Halves(remote, local, cut / height, lambda remote, local: strips.merge([remote, local]))
 

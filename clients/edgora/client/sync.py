@@ -115,7 +115,8 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
 
     def _race(self, race: Race) -> Mapping[int, Reply | Unreachable | None]:
         """Send each request in its own thread. The thread of an abandoned request stops when more bytes arrive."""
-        schedule, race_over = Running(race, now_ms()), threading.Event()
+        schedule = Running(race, now_ms())
+        race_over = threading.Event()
         answers = SimpleQueue[tuple[int, Reply | Unreachable | Exception]]()
 
         def send(index: int) -> None:

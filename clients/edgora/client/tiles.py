@@ -87,7 +87,8 @@ class Tiles(TileResults):
                 f"a row of {raster.width} pixels is too long for tiles", field="FILE", fix="scale it down first"
             )
         count = 1 if max_rows >= raster.height else -(-raster.height // (max_rows - 2 * halo))
-        self._cuts, self._halo = tuple(raster.height * i // count for i in range(count + 1)), halo
+        self._cuts = tuple(raster.height * i // count for i in range(count + 1))
+        self._halo = halo
         self._strips = Strips(raster, self._cuts, halo)
 
     def _order(self, part: Raster) -> Order:

@@ -146,15 +146,15 @@ class Trust:
             raise LaterEpoch(epoch)
         if epoch < self.epoch and height > self.handovers[epoch].header.height:
             raise Untrusted(f"epoch {epoch} ended before height {height}", field="proof")
-        return self.handovers[epoch - 1].addresses if epoch else self.genesis.addresses, self.domain, epoch
+        validators = self.handovers[epoch - 1].addresses if epoch else self.genesis.addresses
+        return validators, self.domain, epoch
 
     def server_key(self, server: rest.Server) -> SealingPublicKey:
         """Return a server's RSA key. Raises Untrusted unless the hash of its key document is certified."""
         if server.keys is None:
             raise Refused(f"server {server.id} has published no key document yet", field="source")
-        return public_key(
-            _verify_key_document(server.id, server.keys, self._server_terms(server.id).meta_hash).rsa_spki
-        )
+        document = _verify_key_document(server.id, server.keys, self._server_terms(server.id).meta_hash)
+        return public_key(document.rsa_spki)
 
     def signer(self, server: int) -> bytes:
         """Return the address that a server signs with."""
@@ -231,12 +231,8 @@ class Trust:
             tx_proof = _decode_proof(transactions[item.tx_hash], TxProof)
             self.receipt(receipt_proof)
             self.transaction(tx_proof)
-            tx = tx_proof.tx.tx
-            if (
-                tx.digest(self.domain) != receipt_proof.receipt.tx_hash
-                or receipt_proof.receipt.code
-                or tx.kind != Kind.RESULT_HASH
-            ):
+            tx, receipt = tx_proof.tx.tx, receipt_proof.receipt
+            if tx.digest(self.domain) != receipt.tx_hash or receipt.code or tx.kind != Kind.RESULT_HASH:
                 continue
             filed = decode(tx.payload, ResultHash)
             if filed.offer_id != task or filed.cipher_digest != cipher_digest:

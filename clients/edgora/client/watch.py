@@ -88,8 +88,11 @@ def watch(session: Session, task: bytes, until_states: frozenset[str], patience_
 
     After a second without an event another node is asked, so that no single node can hide the task's progress.
     """
-    path, after, last_why = f"/v1/tasks/{hex0x(task)}", 0, ""
-    start_ms, event_node, end_reports = (yield Now()), session.first, Hearsay(session)
+    path = f"/v1/tasks/{hex0x(task)}"
+    last_event_id, last_why = 0, ""
+    start_ms = yield Now()
+    event_node = session.first
+    end_reports = Hearsay(session)
     while True:
         state = yield from acknowledged(lambda: get(session, path, rest.Task), patience_ms)
         if state.why != last_why:
@@ -104,12 +107,12 @@ def watch(session: Session, task: bytes, until_states: frozenset[str], patience_
         if (yield Now()) - start_ms > patience_ms:
             raise too_late(state, patience_ms)
         yield from bring(session, state)
-        event = yield Follow(f"{event_node}{path}/events", after, 1_000)
+        event = yield Follow(f"{event_node}{path}/events", last_event_id, 1_000)
         if event is None or isinstance(event, Unreachable):
             session.pass_on()
             if event is not None or event_node in session.resting:
                 event_node = session.first
                 yield Pause(200)
         else:
-            after = event.id
+            last_event_id = event.id
             yield Tell(event.type, "", event)

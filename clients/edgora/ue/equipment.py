@@ -167,7 +167,8 @@ class Equipment:
             ticket = await self._submit(arrival, order)
             record.source = ticket.offer.source
             record.task = hex0x(ticket.task)
-            genesis = self.client.session.known()[0].genesis
+            trust, _ = self.client.session.known()
+            genesis = trust.genesis
             max_cost = amount(ticket.offer.fuel_limit, ticket.offer.price)
             record.maximum = max_cost + max_settlement_fee(genesis.market, len(genesis.validators))
             active.see("ordered", "OPEN")
@@ -177,7 +178,8 @@ class Equipment:
             if arrival.fate == "settle":
                 delivery = await self._retry(partial(self.client.deliver, ticket))
                 record.executor, record.fuel_used = delivery.executor, delivery.fuel_used
-                record.code, output = delivery.code.name, delivery.output
+                record.code = delivery.code.name
+                output = delivery.output
                 if parts is not None and delivery.code is ResultCode.OK:
                     output = await parts.whole(output)
                 active.see("delivered", "DONE")

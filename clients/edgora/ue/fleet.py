@@ -73,7 +73,8 @@ async def run_fleet(
         keys.append(await asyncio.to_thread(Wallet.generate))
     addresses = [hex0x(wallet.address) for wallet in keys]
     miner = await asyncio.to_thread(_load_policy, fleet)
-    works, devices = Works(arrivals), _make_devices(fleet)
+    works = Works(arrivals)
+    devices = _make_devices(fleet)
     ues = [
         Equipment(
             fleet,

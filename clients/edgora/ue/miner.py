@@ -154,12 +154,16 @@ async def mine(
     decided. Once `enough` is set, no further slot begins.
     """
     rng = np.random.default_rng([seed, ue, 11])
-    good, waiting_kb = bool(rng.integers(0, 2)), 0.0
-    start, slots, solving = time.monotonic(), list[MinedSlot](), list[asyncio.Task[None]]()
+    good = bool(rng.integers(0, 2))
+    waiting_kb = 0.0
+    start = time.monotonic()
+    slots: list[MinedSlot] = []
+    solving: list[asyncio.Task[None]] = []
     for number in range(mining.slots):
         if number:
+            slot_start = start + number * mining.slot_ms / 1000.0
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(max(0.0, start + number * mining.slot_ms / 1000.0 - time.monotonic())):
+                async with asyncio.timeout(max(0.0, slot_start - time.monotonic())):
                     await enough.wait()
         if enough.is_set():
             break
@@ -177,7 +181,7 @@ async def mine(
             work = puzzle(slot.puzzle_kb, mining.bits, seed * 1_000_003 + ue * 1_009 + number)
             solving.append(asyncio.create_task(_solve(slot, site, work)))
         waiting_kb = left_kb
-        good ^= miner.turns(rng)
+        good ^= miner.turns(rng)  # the channel may flip between good and bad
     try:
         await asyncio.gather(*solving)
     finally:
@@ -202,7 +206,7 @@ async def _solve(slot: MinedSlot, site: Site, work: Puzzle) -> None:
 
 
 def _model_slot(miner: Miner, observation: Seen, *, sent: bool) -> tuple[MinedSlot, float]:
-    """Return a slot record with the model's figures for a decision, and the kb that stay queued."""
+    """Return a slot record with the model's metrics for a decision, and the kb that stay queued."""
     outcome = miner.outcome(observation, sent=sent)
     slot = MinedSlot(
         ue=0,
@@ -230,7 +234,8 @@ def beside(mining: Mining, slots: Sequence[MinedSlot]) -> list[Means]:
     miners, _ = _find_miners(mining.policy)
     means = [_means(mining.policy, slots)]
     for name in miners.compared:
-        miner, replayed = miners.miner(name, mining.beta), list[MinedSlot]()
+        miner = miners.miner(name, mining.beta)
+        replayed: list[MinedSlot] = []
         for ue in sorted({slot.ue for slot in slots}):
             waiting_kb = 0.0
             for slot in (slot for slot in slots if slot.ue == ue):

@@ -34,16 +34,12 @@ async def tell_positions(
     `parts` returns a summary of what each paper's policy has done so far.
     """
     positions = [rest.Position(ue=ue, x_m=x, y_m=y) for ue, (x, y) in zip(addresses, places_m, strict=True)]
+    chunks = [positions[i : i + _POSITIONS_PER_REPORT] for i in range(0, len(positions), _POSITIONS_PER_REPORT)]
     targets = set(urls.values())
     async with httpx2.AsyncClient(transport=transport, timeout=_TIMEOUT_S) as http:
         while True:
             summaries = parts()
-            reports = [
-                msgspec.json.encode(
-                    rest.PositionReport(items=positions[start : start + _POSITIONS_PER_REPORT], parts=summaries)
-                )
-                for start in range(0, len(positions), _POSITIONS_PER_REPORT)
-            ]
+            reports = [msgspec.json.encode(rest.PositionReport(items=chunk, parts=summaries)) for chunk in chunks]
             results = await asyncio.gather(*(_send_reports(http, url, reports) for url in sorted(targets)))
             targets -= {url for url, accepts in zip(sorted(targets), results, strict=True) if not accepts}
             if once or not targets:

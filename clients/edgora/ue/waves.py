@@ -139,9 +139,9 @@ class Waves:
         """Start planning a new wave from this arrival if one is due. Earlier tasks keep their plan."""
         planning = self.fleet.planning
         expired = time.monotonic() - self._requested_s >= planning.every_s
-        if (
-            number - self._first_arrival >= planning.tasks or (expired and number > self._first_arrival)
-        ) and self._making is None:
+        arrived_since = number - self._first_arrival
+        due = arrived_since >= planning.tasks or (expired and arrived_since > 0)
+        if due and self._making is None:
             self._making = asyncio.ensure_future(self._replan(number))
 
     async def end(self) -> None:
