@@ -66,7 +66,8 @@ def bill_of_materials(source: Path, wheel: Path, version: str) -> dict[str, Any]
     bill["components"] += npm_bill["components"]
     npm_refs = [part["bom-ref"] for part in npm_bill["components"]]
     bill["dependencies"] += [part for part in npm_bill["dependencies"] if part["ref"] in npm_refs]
-    next(part for part in bill["dependencies"] if part["ref"] == root["bom-ref"])["dependsOn"] += npm_refs
+    root_entry = next(part for part in bill["dependencies"] if part["ref"] == root["bom-ref"])
+    root_entry["dependsOn"] += npm_refs
     return bill
 
 
@@ -142,9 +143,8 @@ def main() -> None:
         pack(source / "run/manual/site", f"edgora-{version}-manual", out / f"edgora-{version}-manual.tar.gz", timestamp)
         pack(source / "deploy/helm/edgora", "edgora", out / f"edgora-chart-{version}.tgz", timestamp)
         if options.no_images or not engine_answers():
-            print(
-                "no images: " + ("not asked for" if options.no_images else "no container engine answers `docker info`")
-            )
+            reason = "not asked for" if options.no_images else "no container engine answers `docker info`"
+            print(f"no images: {reason}")
         else:
             print("images", flush=True)
             save_images(source, out, version)

@@ -1,4 +1,4 @@
-"""Draws docs/images/house.svg: the rooms of the source tree and who imports whom, read from the imports themselves.
+"""Draws docs/images/house.svg: the packages ("rooms") of the source tree and the imports between them.
 
 `make house` writes the picture, `make check` compares it. A room stands above every room that it imports. An arrow that
 follows from two others is left out. The run fails if rooms import each other in a circle.
@@ -17,7 +17,8 @@ PICTURE = ROOT / "docs/images/house.svg"
 FOLDERS = {"cli": "#e8e0f5", "deploy": "#fde8cf", "clients": "#d9edf7", "allocator": "#fff3bf"}
 FOLDERS |= {"services": "#dff0d8", "contracts": "#f5dcdc"}
 PAPERS = ("mta", "tcr", "dpe", "baas", "privacy")
-WIDTH, BOX, HIGH, GAP = 960, 116, 40, 44
+WIDTH, GAP = 960, 44
+BOX, HIGH = 116, 40
 
 Imports = Mapping[str, set[str]]
 
@@ -42,7 +43,7 @@ def read_imports() -> Imports:
 
 
 def layers(rooms: Imports) -> list[list[str]]:
-    """Top first. Raises CycleError where rooms import each other."""
+    """Group the rooms into layers, top first. Raises CycleError if rooms import each other."""
     height: dict[str, int] = {}
     for room in TopologicalSorter(rooms).static_order():
         height[room] = 1 + max((height[below] for below in rooms[room]), default=-1)
@@ -50,7 +51,7 @@ def layers(rooms: Imports) -> list[list[str]]:
 
 
 def direct(rooms: Imports) -> list[tuple[str, str]]:
-    """The imports that do not follow from others."""
+    """Return the imports that no chain of other imports implies (the transitive reduction)."""
 
     def reachable(room: str) -> set[str]:
         return rooms[room].union(*(reachable(name) for name in rooms[room]))
@@ -72,10 +73,10 @@ def draw(rooms: Imports) -> str:
     arrows = direct(rooms)
     positions: dict[str, tuple[float, int]] = {}
     for level, row in enumerate(rows):
-        # Each room as near below its importers as the row allows, so that arrows cross seldom.
+        # Sort the row by the mean x of each room's importers, so that few arrows cross.
         importer_xs = {room: [positions[source][0] for source, target in arrows if target == room] for room in row}
         row.sort(key=lambda room: (sum(importer_xs[room]) / max(1, len(importer_xs[room])), room))
-        shift = 0 if len(row) > 1 else (level % 3 - 1) * WIDTH / 8
+        shift = 0 if len(row) > 1 else (level % 3 - 1) * WIDTH / 8  # stagger rows of a single room
         for column, room in enumerate(row):
             positions[room] = (column + 0.5) * WIDTH / len(row) + shift, 30 + level * (HIGH + GAP)
     height = 60 + len(rows) * (HIGH + GAP)

@@ -1,4 +1,4 @@
-"""Runs the code of docs/notebooks in a folder: `python docs/notebooks.py DIR`. Whatever raises in a cell ends it."""
+"""Runs the code cells of docs/notebooks in a folder: `python docs/notebooks.py DIR`. Stops at the first exception."""
 
 import json
 import os
@@ -13,7 +13,8 @@ def main(folder: Path) -> None:
     folder.mkdir(parents=True, exist_ok=True)
     os.chdir(folder)
     for notebook in NOTEBOOKS:
-        started, namespace = time.monotonic(), dict[str, object]()
+        started = time.monotonic()
+        namespace: dict[str, object] = {}
         for cell in json.loads(notebook.read_text())["cells"]:
             if cell["cell_type"] == "code":
                 exec("".join(cell["source"]), namespace)  # noqa: S102  # our own notebooks

@@ -1,7 +1,7 @@
 """Writes the pages of docs/reference from the code: configuration, command line, SDK, REST, reasons.
 
-`python docs/reference.py` writes them, `--check` compares them. A sentence about a setting, verb, method or route is
-its docstring or help text: it is changed there.
+`python docs/reference.py` writes them, `--check` compares them. The description of a setting, command, method or route
+comes from its docstring or help text, so change it there.
 """
 
 import ast
@@ -57,8 +57,6 @@ COMPOSE = {
     "EDGORA_TRACE": "traces of nodes, allocators and fleet",
     "EDGORA_TRACE_ENDPOINT": "collector for traces",
 }
-
-
 MEANT = {
     "Scenario.name": "names the deployment in reports",
     "Scenario.seed": "draws places, arrivals and inputs",
@@ -94,7 +92,7 @@ MEANT = {
     "NodeSettings.chain_rpc": "JSON-RPC of the chain",
     "NodeSettings.log_level": "",
 }
-"""Keys whose name says nearly everything, so that their class has no sentence on them."""
+"""Descriptions of the fields that have no docstring in their class."""
 
 
 def table(head: Iterable[str], rows: Iterable[Iterable[object]]) -> str:
@@ -104,7 +102,7 @@ def table(head: Iterable[str], rows: Iterable[Iterable[object]]) -> str:
 
 
 def value(default: object) -> str:
-    """A default as one would write it in TOML."""
+    """Format a default value as TOML, with underscores between the thousands of an integer."""
     if default is None or default == "":
         return "-"
     text = json.dumps(msgspec.to_builtins(default, enc_hook=str), ensure_ascii=False)
@@ -112,7 +110,7 @@ def value(default: object) -> str:
 
 
 def written(kind: type) -> ast.ClassDef:
-    """A class as its source has it: without what it inherits."""
+    """Parse the source of a class, which leaves out what it inherits."""
     [body] = ast.parse(dedent(inspect.getsource(kind))).body
     assert isinstance(body, ast.ClassDef)
     return body
@@ -123,21 +121,22 @@ def about(kind: type) -> str:
 
 
 def listed(text: str | None) -> str:
-    """A docstring, with its lines on arguments as a list."""
+    """Turn the `name: description` lines of a docstring into a Markdown list."""
     return re.sub(r"^([a-z_]+): ", r"- `\1`: ", text or "", flags=re.MULTILINE)
 
 
 def notes(kind: type) -> dict[str, str]:
     """The docstring below each field of a class."""
-    body, docstrings = written(kind), {}
-    for field, text in zip(body.body, body.body[1:], strict=False):
+    node = written(kind)
+    docstrings = {}
+    for field, text in zip(node.body, node.body[1:], strict=False):
         if isinstance(field, ast.AnnAssign) and isinstance(text, ast.Expr) and isinstance(text.value, ast.Constant):
             docstrings[ast.unparse(field.target)] = inspect.cleandoc(str(text.value.value))
     return docstrings
 
 
 def fields(kind: type[msgspec.Struct], skip: Iterable[str] = ()) -> str:
-    """A table of the struct's fields; those that are tables themselves have their own."""
+    """Return a table of the struct's fields, except nested structs, which get their own tables."""
     docs: dict[str, str] = {}
     rows = []
     for base in reversed(kind.__mro__):
@@ -221,13 +220,14 @@ def compose() -> Iterator[tuple[str, str, str]]:
     defaults: dict[str, str] = {}
     for name, default in re.findall(r"\$\{(EDGORA_\w+):?-?([^}]*)\}", text):
         general = re.sub(r"NODE\d", "NODE<i>", name)
-        defaults[general] = default if general == name else "81<i>0" if name.endswith("PORT") else "<i>"
+        per_node_default = "81<i>0" if name.endswith("PORT") else "<i>"
+        defaults[general] = default if general == name else per_node_default
     for name in sorted(defaults):
         yield f"`{name}`", value(defaults[name]), COMPOSE[name]
 
 
 def verbs(command: Any, context: typer.Context) -> Iterator[tuple[str, Any]]:
-    """Every verb below a command, by its whole name."""
+    """Yield every leaf command below `command`, with its full name."""
     if not hasattr(command, "list_commands"):
         yield context.command_path, command
         return
@@ -368,7 +368,7 @@ PAGES = {"configuration": configuration, "cli": command_line, "sdk": sdk, "rest"
 
 
 def link(citation: re.Match[str]) -> str:
-    """`ledger.md 10`, as comments cite a page, as a link to that section."""
+    """Turn a citation such as `ledger.md 10` into a Markdown link to that section."""
     name, number = citation.groups()
     [page] = (ROOT / "docs").rglob(f"{name}.md")
     path = f"../{page.relative_to(ROOT / 'docs')}"

@@ -1,8 +1,8 @@
 """Builds the manual as a site with search, in run/manual/site. Needs the extra `docs`.
 
-Pages link to each other as they lie in the repository. The site has README as its first page, and a copy of the
-drawings that pages show from elsewhere; so links are written anew in a copy of the pages. Formulas become MathML there,
-which browsers draw by themselves.
+The site is built from a copy of the pages, with README as its home page and a copy of the experiments' plots. Links in
+the pages follow the repository's layout, so they are rewritten in the copy. Formulas are converted to MathML, which
+browsers render natively.
 """
 
 import re

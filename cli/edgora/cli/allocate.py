@@ -89,7 +89,8 @@ def draw(problem: ProblemName, out: OutFile, seed: Seed = 0, settings: Settings 
         document = write_table(msgspec.json.decode(document)).encode()
     files.write_whole(out, document)
     summary = {"problem": problem, "seed": seed, "settings": overrides, "out": str(out)}
-    summary |= {"data": places.sources} if places else {}
+    if places:
+        summary |= {"data": places.sources}
     return Answer(summary, f"{problem} instance of seed {seed} written to {out}")
 
 
@@ -146,8 +147,8 @@ def solve(
     summary = {key: value for key, value in msgspec.to_builtins(solution).items() if not isinstance(value, list)}
     objective = "breaks a constraint" if summary["objective"] is None else f"objective {summary['objective']:.6f}"
     bound = "" if summary["bound"] is None else f", bound {summary['bound']:.6f}"
-    bound += "" if summary.get("gap") is None else f", gap {100.0 * summary['gap']:.4f} %"
-    line = f"{solver}: {objective}{bound}, {summary['wall_s']:.2f} s; written to {out}"
+    gap = "" if summary.get("gap") is None else f", gap {100.0 * summary['gap']:.4f} %"
+    line = f"{solver}: {objective}{bound}{gap}, {summary['wall_s']:.2f} s; written to {out}"
     return Answer({**summary, "out": str(out)}, line)
 
 
@@ -232,7 +233,8 @@ def seldom() -> Callable[..., bool]:
 
 
 def _progress_reporter() -> Callable[[float, float | None], None]:
-    is_due, started = seldom(), time.monotonic()
+    is_due = seldom()
+    started = time.monotonic()
 
     def report(objective: float, bound: float | None) -> None:
         if is_due():

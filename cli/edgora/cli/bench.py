@@ -43,7 +43,7 @@ def gas(
     """Measure the gas cost of each contract function on a temporary chain."""
     from edgora.gas.measure import measure_on_fresh_anvil
 
-    if compare + profile + least_task > 1:
+    if [compare, profile, least_task].count(True) > 1:
         raise Refused(
             "--compare, --profile and --least-task are tables of their own",
             field="--least-task" if least_task else "--profile",

@@ -139,16 +139,14 @@ def _members_answer(membership: "Validators") -> Answer:
         return ", ".join(map(str, servers))
 
     lines = [f"epoch {membership.epoch}: {len(membership.validators)} validators, {membership.quorum} of them decide"]
-    if membership.upcoming is not None:
-        next_servers = join_numbers(validator.server for validator in membership.upcoming.validators)
-        lines.append(
-            f"epoch {membership.upcoming.epoch} begins with block {membership.upcoming.first_height:,}: servers {next_servers}"
-        )
+    upcoming = membership.upcoming
+    if upcoming is not None:
+        next_servers = join_numbers(validator.server for validator in upcoming.validators)
+        lines.append(f"epoch {upcoming.epoch} begins with block {upcoming.first_height:,}: servers {next_servers}")
     for proposal in membership.proposed:
         next_servers = join_numbers(validator.server for validator in proposal.validators)
-        lines.append(
-            f"servers {next_servers}: approved by {join_numbers(proposal.approved_by)}; {membership.quorum} approvals are needed"
-        )
+        approvers = join_numbers(proposal.approved_by)
+        lines.append(f"servers {next_servers}: approved by {approvers}; {membership.quorum} approvals are needed")
     rows = [(member.server, member.address, member.endpoint or "as at the start") for member in membership.validators]
     return Answer(membership, *lines, grid("validators", "server | signer | links", rows))
 

@@ -49,7 +49,8 @@ def demo(
         report = run_demo(scenario, settings or [], keep, progress)
         return Answer({**msgspec.structs.asdict(report), "good": report.good}, *shown(report), good=report.good)
     run = run_serving(scenario, settings or [], keep, progress, SERVED_PER_MINUTE if rate is None else rate, lan_host)
-    states, tasks = Counter(record.state for record in run.records), len(run.records)
+    states = Counter(record.state for record in run.records)
+    tasks = len(run.records)
     ended = states["SETTLED"] + states["REFUNDED"]
     document = {"tasks": tasks, "settled": states["SETTLED"], "refunded": states["REFUNDED"], "wall_ms": run.wall_ms}
     summary = f"{ended} of {tasks} tasks settled or refunded in {run.wall_ms / 1000:.0f} s"

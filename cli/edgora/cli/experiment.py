@@ -221,7 +221,10 @@ def _command_line(
         ("--data", [str(file) for file in data or []]),
         ("--on", [on] if on != "here" else None),
     )
-    arguments = [word for option, values in repeated for value in values or [] for word in (option, value)]
+    arguments: list[str] = []
+    for option, values in repeated:
+        for value in values or []:
+            arguments += [option, value]
     return shlex.join(["edgora", "experiment", name, *arguments, "--seeds", seeds, "--out", str(out)])
 
 
@@ -247,4 +250,6 @@ def _progress_reporter(status: Status) -> "Callable[[SweepProgress], None]":
 def _format_duration(seconds: float) -> str:
     minutes, remainder_s = divmod(round(seconds), 60)
     hours, minutes = divmod(minutes, 60)
-    return f"{hours} h {minutes} min" if hours else f"{minutes} min {remainder_s} s" if minutes else f"{remainder_s} s"
+    if hours:
+        return f"{hours} h {minutes} min"
+    return f"{minutes} min {remainder_s} s" if minutes else f"{remainder_s} s"

@@ -75,7 +75,8 @@ def fleet(
         config = load(scenario, settings or [])
         ues = config.fleet
         if rate is not None or minutes is not None:
-            ues = lasting(ues, 60 * ues.rate_per_s if rate is None else rate, minutes)
+            per_minute = 60 * ues.rate_per_s if rate is None else rate
+            ues = lasting(ues, per_minute, minutes)
         urls = dict(enumerate(on_localhost(node)))
         async with AsyncClient(list(urls.values()), genesis_id=genesis_id, inside=inside) as client:
             positions = await until_available(partial(fetch_positions, client))

@@ -45,10 +45,11 @@ def doctor(
     engine = read_genesis(folder).engine if has_genesis else None
     members = founders(folder) if has_genesis and not node else []
     scenario = read_scenario(folder) if (folder / "scenario.json").exists() else None
+    default_ports = () if node or rpc or members else _LOCAL_PORTS
     with progress.status("examining"):
         findings = asyncio.run(
             examine(
-                ports=port if port is not None else [] if node or rpc or members else _LOCAL_PORTS,
+                ports=default_ports if port is None else port,
                 folder=folder,
                 nodes=node or [member.public_url for member in members],
                 links=[member.links for member in members],
@@ -80,16 +81,11 @@ def status(node: Nodes = None, timeout: Timeout = TIMEOUT_S) -> Answer:
     views = asyncio.run(fetch_views())
     entries, rows = [], []
     for view in views:
-        node_status, why = view.status, view.problem if view.status is None else view.status.sentence
-        entries.append({"url": view.url, "status": node_status, "sentence": why})
-        rows.append(
-            (
-                view.url,
-                node_status.committed_height if node_status else "-",
-                node_status.view if node_status else "-",
-                why,
-            )
-        )
+        why = view.problem if view.status is None else view.status.sentence
+        entries.append({"url": view.url, "status": view.status, "sentence": why})
+        height = view.status.committed_height if view.status else "-"
+        view_number = view.status.view if view.status else "-"
+        rows.append((view.url, height, view_number, why))
     good = any(view.status is not None for view in views)
     return Answer({"nodes": entries}, grid("consensus", "node | height | view | why", rows), good=good)
 

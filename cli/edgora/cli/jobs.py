@@ -328,11 +328,10 @@ def _watch(allocator: str, job: str) -> Answer:
             for event in _stream_events(allocator, job, last_event_id):
                 last_event_id, failures = event["id"], 0
                 step = event.get("progress")
-                line = (
-                    f"{event['state']}: {event['why']}"
-                    if step is None
-                    else _format_progress(step) + _format_metrics(step)
-                )
+                if step is None:
+                    line = f"{event['state']}: {event['why']}"
+                else:
+                    line = _format_progress(step) + _format_metrics(step)
                 progress.print(line, highlight=False, soft_wrap=True)
             record = _request(allocator, "GET", f"/jobs/{job}")
         except Unavailable:
@@ -347,12 +346,11 @@ def _watch(allocator: str, job: str) -> Answer:
 
 def _stream_events(allocator: str, job: str, last_event_id: int) -> Iterator[Document]:
     headers = {"Accept": "text/event-stream", "Last-Event-ID": str(last_event_id)}
-    with _stream_request(
-        allocator, "GET", f"/jobs/{job}/events", timeout_s=_STREAM_TIMEOUT_S, headers=headers
-    ) as reply:
+    path = f"/jobs/{job}/events"
+    with _stream_request(allocator, "GET", path, timeout_s=_STREAM_TIMEOUT_S, headers=headers) as reply:
         for line in reply.iter_lines():
             if line.startswith("data:"):
-                yield msgspec.json.decode(line[5:], type=Document)
+                yield msgspec.json.decode(line.removeprefix("data:"), type=Document)
 
 
 def _format_metrics(step: Document) -> str:

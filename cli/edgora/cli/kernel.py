@@ -45,7 +45,8 @@ def kernel_check(
     from edgora.compute.limits import Limits
     from edgora.compute.sandbox import Sandbox
 
-    module, content = read_module(file), b"" if data is None else read_input(data, "input")
+    module = read_module(file)
+    content = b"" if data is None else read_input(data, "input")
     order = order_for_module(
         module, content, {"args": args}, fuel_limit=MAX_FUEL, output_octets=MAX_OUTPUT, memory_pages=memory_pages
     )
@@ -92,7 +93,7 @@ def _print_result(file: Path, data: Path | None, info: ModuleInfo, result: "RunR
     table(f"module {file}", "what | value", rows)
     tell_log(result.reason, result.log.stderr.decode(errors="replace"))
     if not result.code:
-        fuel = -(-result.fuel_used * 5 // 4_000_000) * 1_000_000
+        fuel = -(-result.fuel_used * 5 // 4_000_000) * 1_000_000  # 25 % more, rounded up to whole Mfuel
         input_argument = "" if data is None else f" {data}"
         console.print(f"have it run: edgora submit{input_argument} --module {file} --fuel-limit {fuel}", soft_wrap=True)
 

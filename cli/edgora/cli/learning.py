@@ -57,7 +57,8 @@ def train(
     from edgora.allocator import registry
     from edgora.allocator.learn import card as carded
 
-    learning, overrides = registry.learning(problem), settings_of(settings)
+    learning = registry.learning(problem)
+    overrides = settings_of(settings)
     with interruptible(stoppable=True) as stop:
         trained, card = carded.train(learning, algo, out, seed, overrides, _progress_reporter(), stop.is_set)
     metrics = ", ".join(f"{name} {value:.4g}" for name, value in trained.figures.items())
@@ -90,7 +91,8 @@ def evaluate(
     from edgora.allocator import papers, registry
 
     papers.add_cwd_to_path()
-    seed_numbers, overrides = seed_range(seeds), settings_of(settings)
+    seed_numbers = seed_range(seeds)
+    overrides = settings_of(settings)
     result = registry.evaluate(
         problem, policy, seed_numbers, settings=overrides, trace=trace, note=_progress_reporter()
     )
@@ -102,11 +104,14 @@ def evaluate(
     rows += [(name, f"{value:.4f}", "") for name, value in result.scale.items()]
     first, last = result.seeds
     table = grid(
-        f"{problem} {result.policy}, seeds {first}..{last}, {result.slots} slots each, {result.decision_ms:.3f} ms CPU a decision",
+        f"{problem} {result.policy}, seeds {first}..{last}, {result.slots} slots each, "
+        f"{result.decision_ms:.3f} ms CPU a decision",
         " | mean | 95 % interval",
         rows,
     )
-    return Answer(result, table, *([] if result.trace is None else [f"trace written to {result.trace}"]))
+    if result.trace is None:
+        return Answer(result, table)
+    return Answer(result, table, f"trace written to {result.trace}")
 
 
 @verb("solve")
@@ -150,7 +155,9 @@ def policies(
 def _format_score(result: "Judged") -> str:
     """Format the policy's name and score. If the problem defines no score, use its first metric."""
     name, value = next(iter(result.metrics.items()))
-    return f"{result.policy} {f'{name} {value:.4f}' if result.score is None else result.score}"
+    if result.score is None:
+        return f"{result.policy} {name} {value:.4f}"
+    return f"{result.policy} {result.score}"
 
 
 def seed_range(text: str) -> range:

@@ -86,41 +86,38 @@ def judge(nodes: Sequence[NodeView]) -> Verdict:
     rows = validator_rows(nodes)
     statuses = [view.status for view in nodes if view.status is not None]
     newest = max(statuses, key=lambda status: status.committed_height)
-    quorum, voting = newest.quorum, [row for row in rows if row.votes]
+    quorum = newest.quorum
+    voting = [row for row in rows if row.votes]
     max_links = max((row.links for row in voting if row.links is not None), default=0)
     alarmed = [status.server for status in statuses if status.alarm is not None]
     unreachable = [row.index for row in rows if not row.votes and row.links is None]
-    last_block, stalled = f"Block {newest.committed_height:,} is the last one.", "No block can be ordered"
+    partitioned = len(voting) >= quorum and max_links < quorum
+    last_block = f"Block {newest.committed_height:,} is the last one."
+    stalled = "No block can be ordered"
     if newest.pool_txs:
         stalled += f", and transactions have been waiting for {span(newest.waiting_since_ms)}"
     if len(voting) < quorum:
         sentence = f"{stalled}: {len(voting)} of {len(rows)} validators can vote, {quorum} are needed. {last_block}"
         fix = _suggested_fix(unreachable, alarmed, quorum - len(voting))
-    elif max_links < quorum:
+    elif partitioned:
         sentence = (
-            f"{stalled}: {len(voting)} validators run, but none of them is connected with {quorum}, itself included, as a"
-            f" decision needs. {last_block}"
+            f"{stalled}: {len(voting)} validators run, but none of them is connected with {quorum}, itself included,"
+            f" as a decision needs. {last_block}"
         )
         fix = "look at the network between the nodes: each must reach the others' links, not only their REST"
     elif newest.waiting == "IDLE":
         sentence, fix = f"Blocks can be ordered, and nothing waits for it. {last_block}", None
     else:
         sentence, fix = f"Blocks can be ordered. Now: {plain(newest.sentence)}", None
+    chain_problems = [problem for status in statuses for problem in (status.chain_trouble, status.chain_missing)]
     return Verdict(
         commits=len(voting) >= quorum and max_links >= quorum,
         sentence=sentence,
-        causes=[_describe_cause(row) for row in rows if not row.votes or (len(voting) >= quorum > max_links)],
+        causes=[_describe_cause(row) for row in rows if not row.votes or partitioned],
         fix=fix,
         quorum=quorum,
         validators=rows,
-        chain=sorted(
-            {
-                plain(problem)
-                for status in statuses
-                for problem in (status.chain_trouble, status.chain_missing)
-                if problem
-            }
-        ),
+        chain=sorted({plain(problem) for problem in chain_problems if problem}),
     )
 
 

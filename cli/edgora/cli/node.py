@@ -64,7 +64,8 @@ def node_run(
     from edgora.deploy.supervise import NodePlan, node_children, run_children
 
     index = _find_server_number(home, folder, rpc) if index is None else index
-    scenario, default_binds = read_scenario(folder), listens_of(home)
+    scenario = read_scenario(folder)
+    default_binds = listens_of(home)
     listen = listen or default_binds.api
     plan = NodePlan(
         home=home,
@@ -97,11 +98,9 @@ def _find_server_number(home: Path, folder: Path, rpc: str) -> int:
     from edgora.deploy.chain import server_number
     from edgora.deploy.run_folder import read_genesis, read_node_keys
 
-    genesis, signer, consensus_config = (
-        read_genesis(folder),
-        read_node_keys(home).signing.address,
-        home / "consensus.toml",
-    )
+    genesis = read_genesis(folder)
+    signer = read_node_keys(home).signing.address
+    consensus_config = home / "consensus.toml"
     if signer in genesis.addresses:
         return genesis.addresses.index(signer)
 

@@ -67,10 +67,10 @@ def genesis(
             members, folder, homes, load(scenario, [*(settings or []), f"consortium.nodes={len(members)}"])
         )
     config = load(scenario, settings or [])
-    urls = zip(
-        _node_urls("network-url", network_url, config), _node_urls("public-url", public_url, config), strict=True
-    )
-    setup = lay_out(config, [Endpoint(*pair) for pair in urls], folder, time.time_ns() // 1_000_000, homes)
+    network_urls = _node_urls("network-url", network_url, config)
+    public_urls = _node_urls("public-url", public_url, config)
+    endpoints = [Endpoint(*pair) for pair in zip(network_urls, public_urls, strict=True)]
+    setup = lay_out(config, endpoints, folder, time.time_ns() // 1_000_000, homes)
     document = {
         "genesis_id": "0x" + setup.genesis.id.hex(),
         "market_address": "0x" + setup.genesis.market_address.hex(),
@@ -88,8 +88,9 @@ def _genesis_from_members(members: list[Path], folder: Path, homes: Path | None,
     if homes is None:
         raise Refused("the deployer's key needs a folder of its own, since all members get --folder", field="homes")
     document = found_consortium(scenario, members, folder, homes, time.time_ns() // 1_000_000)
-    summary = f"consortium 0x{document.id.hex()} of {len(members)} members in {folder}; each of them signs it: edgora keys sign"
-    return Answer({"genesis_id": "0x" + document.id.hex(), "folder": str(folder)}, summary)
+    genesis_id = "0x" + document.id.hex()
+    summary = f"consortium {genesis_id} of {len(members)} members in {folder}; each of them signs it: edgora keys sign"
+    return Answer({"genesis_id": genesis_id, "folder": str(folder)}, summary)
 
 
 def _node_urls(option: str, values: list[str] | None, scenario: "Scenario") -> list[str]:
@@ -148,7 +149,8 @@ async def until_available(ask: Callable[[], Coroutine[Any, Any, T]], seconds: fl
 
     This lets the services of a deployment start in any order. The reason for waiting is printed whenever it changes.
     """
-    deadline, last_reason = time.monotonic() + seconds, ""
+    deadline = time.monotonic() + seconds
+    last_reason = ""
     while True:
         try:
             return await ask()

@@ -87,7 +87,7 @@ def lan_address(lan: bool, address: str | None) -> str | None:
     """Return the address given with --lan, "" if it should be detected, or None without --lan."""
     if address is not None and not lan:
         raise Refused(f"{address!r} needs --lan", field="ADDRESS")
-    return address or "" if lan else None
+    return (address or "") if lan else None
 
 
 def on_localhost(nodes: list[str] | None) -> list[str]:

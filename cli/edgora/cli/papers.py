@@ -72,7 +72,8 @@ def _reproduce_live(items: list[str], out: Path, setting: "Setting") -> Answer:
     for live in results:
         parts.append(f"{live.item}: {live.summary()}")
         rows = [(row.at, *("-" if v is None else shown(v.mean) for v in row.values)) for row in live.rows]
-        parts += [grid(live.item, [live.across, *live.columns], rows), live.differs, *live.problems] if rows else []
+        if rows:
+            parts += [grid(live.item, [live.across, *live.columns], rows), live.differs, *live.problems]
     return Answer({"items": results, "out": str(out)}, *parts, f"written to {out}")
 
 

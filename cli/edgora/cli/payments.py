@@ -58,7 +58,9 @@ class Teller:
     def __init__(self, runner: asyncio.Runner, chain: "RpcChain", key: SigningKey) -> None:
         from edgora.adapters.purse import Purse
 
-        self._runner, self.chain, self._purse = runner, chain, Purse(chain, key, home() / "sending", _print_progress)
+        self._runner = runner
+        self.chain = chain
+        self._purse = Purse(chain, key, home() / "sending", _print_progress)
 
     def ask(self, question: Coroutine[Any, Any, T]) -> T:
         return self._runner.run(question)
@@ -81,7 +83,8 @@ class Teller:
                 f"{what}: {amount}at most {ether(bill.fee)} for {bill.fields['gas']:,} gas, "
                 f"from the {ether(bill.before)} of 0x{self._purse.address.hex()}"
             )
-        if not yes and (bill.sent is None or bill.dearer) and not typer.confirm("sign and send?", err=True):
+        needs_consent = bill.sent is None or bill.dearer
+        if not yes and needs_consent and not typer.confirm("sign and send?", err=True):
             raise typer.Exit(1)
         try:
             with progress.status("waiting for the block"):
@@ -140,7 +143,8 @@ def teller(rpc: str, contract: bytes, chain_id: int, key: SigningKey) -> Iterato
             actual_id = runner.run(chain.chain_id())
             if actual_id != chain_id or runner.run(chain.code_hash(contract)) is None:
                 raise Refused(
-                    f"the chain at {rpc} (id {actual_id}) has no contract 0x{contract.hex()}; its chain has id {chain_id}",
+                    f"the chain at {rpc} (id {actual_id}) has no contract 0x{contract.hex()}; "
+                    f"its chain has id {chain_id}",
                     field="rpc",
                     fix="give the URL of the chain that the consortium uses: --rpc, or ETH_RPC_URL",
                 )

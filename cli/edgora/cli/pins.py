@@ -100,7 +100,7 @@ def pins_forget(
 ) -> Answer:
     """Forget a node's pin, and trust the next consortium that the node names."""
     pins = Pins()
-    if everything == bool(node):
+    if everything == bool(node):  # both or neither
         raise Refused("name a node or give --all", field="node", fix="`edgora pins list` shows them")
     forgotten = [url.rstrip("/") for url in node or pins.ids]
     for url in forgotten:

@@ -83,6 +83,7 @@ def _plan_tables(report: Report) -> Iterator[Table]:
             _planned_and_measured(plan.planned_ms, plan.met_ms, part)
             for part in ("upload", "run", "download", "local", "total")
         )
+        measured_phi = "-" if plan.phi_met is None else f"{plan.phi_met:.3f}"
         measured_speed = "-" if plan.speed_met is None else f"{plan.speed_met / 1e6:.1f}"
         rows.append(
             (
@@ -90,7 +91,7 @@ def _plan_tables(report: Report) -> Iterator[Table]:
                 plan.ue,
                 plan.server,
                 f"{plan.tasks} ({plan.at_source} there)",
-                f"{plan.phi:.3f} / {'-' if plan.phi_met is None else f'{plan.phi_met:.3f}'}",
+                f"{plan.phi:.3f} / {measured_phi}",
                 f"{plan.bandwidth_hz / 1e6:.2f}",
                 f"{plan.power_up_uw / 1e3:.1f}, {plan.power_down_uw / 1e3:.0f}",
                 f"{plan.rate_up / 1e6:.1f}, {plan.rate_down / 1e6:.1f}",
@@ -144,7 +145,8 @@ def _mining_tables(report: Report) -> Iterator[Table]:
     """Yield tables of the mining UEs' decisions, and of how other policies would have done on the same data."""
     rows: list[tuple[object, ...]] = []
     for slot in report.mined:
-        channel, decision = "good" if slot.good else "bad", "sent" if slot.sent else "kept"
+        channel = "good" if slot.good else "bad"
+        decision = "sent" if slot.sent else "kept"
         metrics = (f"{slot.privacy:.3f}", f"{slot.cost:.1f}", f"{slot.energy_mj:.1f}", f"{slot.latency_ms:.1f}")
         measured_ms = "-" if slot.met_ms is None else f"{slot.met_ms:.0f}"
         rows.append(

@@ -62,7 +62,8 @@ def _open_server(
     """Look up the server of `home` on the contract. If `owner` is true, raise Refused unless the key is its owner's."""
     from edgora.node.process import read_signing_key
 
-    genesis, signer = _load_genesis(home, folder), read_signing_key(home / "signer.key", "home")
+    genesis = _load_genesis(home, folder)
+    signer = read_signing_key(home / "signer.key", "home")
     signing_key = signer if key is None else key_in(key)
     with teller(rpc, genesis.market_address, genesis.chain_id, signing_key) as contract:
         number = contract.ask(contract.chain.server_of(signer.address))
@@ -109,11 +110,9 @@ def server_register(
     """
     from edgora.node.process import read_signing_key
 
-    genesis, signer, meta_hash = (
-        _load_genesis(home, folder),
-        read_signing_key(home / "signer.key", "home"),
-        _key_document_hash(home),
-    )
+    genesis = _load_genesis(home, folder)
+    signer = read_signing_key(home / "signer.key", "home")
+    meta_hash = _key_document_hash(home)
     owner_address = signer.address if owner is None else parse_address(owner, "owner")
     stake = genesis.min_stake_gwei * 10**9
     with teller(rpc, genesis.market_address, genesis.chain_id, signer) as contract:
@@ -157,7 +156,8 @@ def server_meta(home: _Home, folder: _Folder = None, key: _Owner = None, rpc: Rp
 def server_earnings(home: _Home, folder: _Folder = None, rpc: Rpc = RPC) -> Answer:
     """Show a server's earnings, stake, owner, and coins for gas."""
     with _open_server(home, folder, None, rpc, owner=False) as (contract, number, view):
-        earned, coins = contract.ask(contract.chain.earned(number)), contract.ask(contract.chain.balance(view.signer))
+        earned = contract.ask(contract.chain.earned(number))
+        coins = contract.ask(contract.chain.balance(view.signer))
         amounts = (("earnings", earned.balance), ("stake", view.stake), ("coins of the node's key, for gas", coins))
         summary = f"of {earned.tasks} tasks; owner 0x{view.owner.hex()}"
         standing = f"unbonding until {moment(view.unbond_at_s)}" if view.unbond_at_s else "in service"

@@ -135,7 +135,8 @@ def _run_parallel(work: "list[Job]", workers: int) -> "list[SeedResult]":
     from edgora.simulation import campaign as lab
 
     outcomes: list[SeedResult] = []
-    shown, last_printed = 0, time.monotonic()
+    shown = 0
+    last_printed = time.monotonic()
     for outcome in lab.campaign(work, min(workers, len(work))):
         outcomes.append(outcome)
         if outcome.rule and shown < _MAX_PRINTED_FAILURES:
@@ -165,13 +166,16 @@ def _report(outcomes: "list[SeedResult]", seconds: float) -> Answer:
     for kind, name in (("seed", "seeds"), ("scenario", "scenarios"), ("members", "members")):
         part = [outcome for outcome in outcomes if outcome.job.generator == kind]
         if part:
+            # The schedules ran in parallel, so each kind gets its share of the total wall time.
             part_s = seconds * sum(o.seconds for o in part) / max(sum(o.seconds for o in outcomes), 1e-9)
-            summary = document[name] = lab.summarise(part, part_s)
+            summary = lab.summarise(part, part_s)
+            document[name] = summary
             lines.append(
-                f"{summary.schedules} {name}: {summary.events_median} events in the median (least {summary.events_min}), "
+                f"{summary.schedules} {name}: {summary.events_median} events in the median "
+                f"(least {summary.events_min}), "
                 f"{summary.blocks_total} blocks, {summary.views_total} view changes, {summary.answered_total} answers; "
-                f"{summary.forks} forks, {summary.lost_commits} lost commits, {summary.stuck} stuck, {summary.other} other; "
-                f"{summary.seconds:.1f} s, {summary.rate_per_minute:.0f} a minute"
+                f"{summary.forks} forks, {summary.lost_commits} lost commits, {summary.stuck} stuck, "
+                f"{summary.other} other; {summary.seconds:.1f} s, {summary.rate_per_minute:.0f} a minute"
             )
     document["failures"] = [
         {"rule": o.rule, "detail": o.detail, "options": o.options, "states": o.states, "repeat": o.job.command()}

@@ -182,29 +182,28 @@ def submit(
             console.print(_quote_table(kernel, orders, terms))
         if not yes and not as_json and not typer.confirm("sign and submit?", err=True):
             raise typer.Exit(1)
-        tickets, wait_options, picture_id = [], patience(timeout), token_hex(8)
+        tickets = []
+        wait_options = patience(timeout)
+        picture_id = token_hex(8)
         for number, order in enumerate(orders):
             # A single task uses the quote that was shown. Tiles may have to wait, so they keep only its price.
             agreed_quote = quotes[0] if orders.tiles is None else None
             journal_fields = {} if out is None else {"out": str(out.resolve())}
             if orders.tiles is not None:
                 journal_fields["tile"] = msgspec.json.encode(orders.tiles.place(picture_id, number)).decode()
-            tickets.append(
-                client.submit(
-                    replace(order, max_price=terms.price, lock=pay == "lock"),
-                    agreed_quote,
-                    journal_fields,
-                    **wait_options,
-                )
-            )
+            priced_order = replace(order, max_price=terms.price, lock=pay == "lock")
+            tickets.append(client.submit(priced_order, agreed_quote, journal_fields, **wait_options))
             progress.print(f"{'task':>12}  ", style="cyan", end="")
             progress.print(hex0x(tickets[-1].task))
         deliveries = [client.deliver(ticket, **wait_options) for ticket in tickets]
         document = keep_results(client, tickets, deliveries, out, proof, raw=raw, tiles=orders.tiles)
         if wait_settled:
             final_tasks = [client.finish(ticket.task, **wait_options) for ticket in tickets]
-            paid = {name: str(sum(int(getattr(task, name)) for task in final_tasks)) for name in ("amount", "settling")}
-            document |= {"state": final_tasks[-1].state, **{f"{name}_wei": wei for name, wei in paid.items()}}
+            document |= {
+                "state": final_tasks[-1].state,
+                "amount_wei": str(sum(int(task.amount) for task in final_tasks)),
+                "settling_wei": str(sum(int(task.settling) for task in final_tasks)),
+            }
     tell_result(document, as_json=as_json)
     if any(delivery.code for delivery in deliveries):
         raise typer.Exit(1)
@@ -237,7 +236,7 @@ def keep_results(
     """Write the result and proof files, merging the tiles of a picture. Return a summary for `tell_result`."""
     parts = [_summarise_delivery(ticket, delivery) for ticket, delivery in zip(tickets, deliveries, strict=True)]
     failed = [part for part in parts if part["code"] != "OK"]
-    document = (failed or parts)[0]
+    document = failed[0] if failed else parts[0]
     if tiles is not None:
         document = {
             **document,

@@ -60,7 +60,7 @@ def tasks_list(node: Nodes = None, key: Key = None, genesis_id: Pin = None) -> A
             except EdgoraError as error:
                 status = {"state": fields["stage"].upper(), "amount_wei": "0", "why": error.detail}
             rows.append({"task": hex0x(task), "label": fields.get("label", ""), **status})
-    lines = [(row["task"][:14], *list(row.values())[1:]) for row in rows]
+    lines = [(row["task"][:14], row["label"], row["state"], row["amount_wei"], row["why"]) for row in rows]
     return Answer({"tasks": rows}, grid("tasks", "task | what | state | wei | why", lines))
 
 
@@ -77,8 +77,9 @@ def tasks_show(task: TaskId, node: Nodes = None, key: Key = None, genesis_id: Pi
         ("executor", state.executor),
         ("maximum", f"{state.maximum} wei"),
         ("amount", f"{state.amount} wei"),
-        *([("for gas", f"{state.settling} wei")] if int(state.settling) else []),
     ]
+    if int(state.settling):
+        rows.append(("for gas", f"{state.settling} wei"))
     if why.choice is not None:
         rows += [(f"not server {other.server}", other.reason.sentence) for other in why.choice.alternatives]
     return Answer({"task": state, "why": why}, grid(f"task {state.id}", "what | value", rows))
@@ -136,7 +137,8 @@ def _tickets_and_tiles(
     """
     if "tile" not in fields:
         return [ticket_of(task, fields)], None
-    place, tickets = _tile_place(fields), dict[int, Ticket]()
+    place = _tile_place(fields)
+    tickets: dict[int, Ticket] = {}
     for other, other_fields in client.journal.tasks().items():
         if "tile" in other_fields and other_fields["stage"] != "refused":
             other_place = _tile_place(other_fields)
@@ -171,6 +173,7 @@ def verify(
     documents = read_documents(read_input(proof, "proof"))
     anchor = None if genesis_id is None else unhex(genesis_id)
     readings = [[None] * len(documents)] if output is None else _readings(documents, read_input(output, "output"))
+    # Take the first reading that passes all checks or, if none does, the first reading.
     best_checks = max(
         (_check_documents(documents, anchor, outputs) for outputs in readings),
         key=lambda checks: all(c.ok for c in checks),
@@ -186,7 +189,8 @@ def _readings(documents: Sequence[ProofDocument], content: bytes) -> Sequence[Se
 
     The file holds either the raw output, or the PNG or JSON that `submit` converted a kernel's output to.
     """
-    candidates, module = [content], unhex(documents[0].offer.module_digest)
+    candidates = [content]
+    module = unhex(documents[0].offer.module_digest)
     with suppress(EdgoraError):
         candidates += [to_kernel_output(name, content) for name in names() if load(name).digest == module]
     strips = [document.strip for document in documents if document.strip is not None]

@@ -78,7 +78,8 @@ def top(
             else:
                 await _run_live(watch, Screen(visible, whole=False), every)
 
-    with contextlib.suppress(KeyboardInterrupt) if terminal and not once and not as_json else contextlib.nullcontext():
+    interactive = terminal and not once and not as_json  # then Ctrl-C is a normal way to quit
+    with contextlib.suppress(KeyboardInterrupt) if interactive else contextlib.nullcontext():
         asyncio.run(run())
 
 

@@ -92,7 +92,7 @@ class Picture(msgspec.Struct, frozen=True, kw_only=True):
         return plain(view.status.sentence if view.status is not None else view.problem or "no status")
 
 
-# ---- words and figures -----------------------------------------------------------------------------------------------
+# ---- formatting ------------------------------------------------------------------------------------------------------
 
 
 def short(hexadecimal: str) -> str:
@@ -205,7 +205,8 @@ def round_rows(rounds: Iterable[rest.Allocation]) -> list[RoundRow]:
             verdict=plain(allocation.verdict.sentence) if allocation.verdict is not None else "open",
             refused=[
                 plain(
-                    f"{proposal.policy} of validator {proposal.validator}: {proposal.reason.sentence if proposal.reason else 'refused'}"
+                    f"{proposal.policy} of validator {proposal.validator}: "
+                    f"{proposal.reason.sentence if proposal.reason else 'refused'}"
                 )
                 for proposal in allocation.proposals
                 if not proposal.accepted
@@ -241,9 +242,12 @@ def voter_rows(picture: Picture) -> list[VoterRow]:
     rows = []
     for voter in status.voters:
         view = views.get(voter.index)
-        waits_for = "no URL of its REST is known" if view is None else ""
-        if view is not None:
-            waits_for = view.status.sentence if view.status is not None else view.problem or ""
+        if view is None:
+            waits_for = "no URL of its REST is known"
+        elif view.status is None:
+            waits_for = view.problem or ""
+        else:
+            waits_for = view.status.sentence
         rows.append(
             VoterRow(
                 index=voter.index,

@@ -61,6 +61,7 @@ class Screen:
             groups = [Group(*_PANELS[panel](self.picture, narrow)) for panel in visible]
             parts = [console.render_lines(part, options.update(height=None), pad=False) for part in groups]
         foot = [] if self.whole else console.render_lines(self._footer(), options.update(height=None), pad=False)[:1]
+        # One blank line goes above each panel.
         free_lines = None if self.whole else max(0, options.size.height - len(head) - len(foot) - len(parts))
         lines = list(head)
         for part, count in zip(parts, _panel_heights([len(part) for part in parts], free_lines), strict=True):
@@ -79,8 +80,8 @@ class Screen:
             answering = sum(view.status is not None for view in picture.nodes)
             title = Text(f"edgora top  server {picture.info.server} at {plain(picture.node)}  ", style="bold")
             title.append(
-                f"height {picture.info.height:,}  ledger {_format_clock(picture.info.header_time_ms)}  here {_format_clock(_now_ms())}  "
-                f"{answering} of {len(picture.nodes)} nodes answer",
+                f"height {picture.info.height:,}  ledger {_format_clock(picture.info.header_time_ms)}  "
+                f"here {_format_clock(_now_ms())}  {answering} of {len(picture.nodes)} nodes answer",
                 style="not bold",
             )
             yield title
@@ -101,7 +102,7 @@ class Screen:
 
 
 def _panel_heights(wanted: Sequence[int], free_lines: int | None) -> list[int]:
-    """Return the height of each panel, shrinking the longest panels first to fit `free_lines` lines (None: no limit)."""
+    """Return the height of each panel, shrinking the longest panels first to fit `free_lines` (None: no limit)."""
     heights = list(wanted)
     if free_lines is None or not heights:
         return heights
@@ -224,7 +225,8 @@ def _rounds_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
 
 
 def _ledger_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
-    status, prefix = picture.status, ""
+    status = picture.status
+    prefix = ""
     if status is not None:
         prefix = f"height {status.committed_height:,}, view {status.view}, primary {status.primary}, "
         prefix += f"{status.votes} of {status.quorum} votes for {status.next_height:,}: "
@@ -251,6 +253,12 @@ def _ledger_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
         )
 
 
+def _format_load(used: int, room: int | None) -> str:
+    if room is None:
+        return "no advert"
+    return f"{100 * used // room} %" if room else "full"
+
+
 def _servers_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
     rows = server_rows(picture.servers.items)
     yield _title(Panel.SERVERS, f"{sum(row.live for row in rows)} of {len(rows)} take work")
@@ -259,7 +267,7 @@ def _servers_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
             str(row.id),
             "yes" if row.live else "no",
             str(row.tasks) if row.slots is None else f"{row.tasks}/{row.slots}",
-            "no advert" if row.room is None else f"{100 * row.used // row.room} %" if row.room else "full",
+            _format_load(row.used, row.room),
             str(row.ask or "-"),
             token(row.earned_wei),
             "-" if row.score is None else f"{row.score:.2f}",

@@ -156,7 +156,8 @@ class Watch:
 
         A server that is already known under another URL is skipped.
         """
-        new_urls, known_ids = [], set(self._server_ids.values())
+        new_urls = []
+        known_ids = set(self._server_ids.values())
         for server in servers.items:
             if server.keys is None or len(self._nodes) >= MOST_NODES:
                 continue

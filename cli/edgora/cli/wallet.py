@@ -101,7 +101,8 @@ def wallet_deposit(
     with _client_and_teller(node, key, genesis_id, rpc) as (client, contract):
         ue = client.session.wallet.address if to is None else parse_address(to, "for")
         payment = contract.pay(f"deposit for 0x{ue.hex()}", "depositFor", ue, wei=wei, yes=yes, keep=True)
-        account, lag_s = contract.ask(contract.chain.account(ue)), client.get("/v1/info", rest.Info).chain_lag_s
+        account = contract.ask(contract.chain.account(ue))
+        lag_s = client.get("/v1/info", rest.Info).chain_lag_s
         progress.print(f"it counts once its block is deep enough: on this chain after {span(1000 * lag_s)}")
         try:
             with progress.status("waiting until the servers know of it"):
@@ -123,9 +124,11 @@ def wallet_balance(rpc: Rpc = RPC, node: Nodes = None, key: Key = None, genesis_
     """Show your coins, your deposit, and how much of the deposit is free."""
     with _client_and_teller(node, key, genesis_id, rpc) as (client, contract):
         address = client.session.wallet.address
-        coins, account = contract.ask(contract.chain.balance(address)), contract.ask(contract.chain.account(address))
+        coins = contract.ask(contract.chain.balance(address))
+        account = contract.ask(contract.chain.account(address))
         ledger = client.account()
-    reserved, unpaid = int(ledger.reserved), int(ledger.spent) - account.spent
+    reserved = int(ledger.reserved)
+    unpaid = int(ledger.spent) - account.spent  # spent on the ledger, but not yet settled on the chain
     amounts = {"coins": coins, "deposit": account.balance, "unpaid": unpaid, "reserved": reserved}
     amounts["free"] = max(0, account.balance - unpaid - reserved)
     labels = ("coins of the address", "deposit", "of that, for tasks that are done", "for tasks under way", "free")
@@ -214,8 +217,9 @@ def wallet_withdraw(
             if not account.exit_at_s:
                 raise Refused("no exit is under way", field="exit", fix="run `edgora wallet exit` first") from None
             raise contract.locked("the deposit", account.exit_at_s, "exit") from None
-        moved = account.balance and not payment.gained
-        return contract.told(payment, *(["the deposit is in the other region now"] if moved else []))
+        if account.balance and not payment.gained:
+            return contract.told(payment, "the deposit is in the other region now")
+        return contract.told(payment)
 
 
 _File = Annotated[
