@@ -22,23 +22,23 @@ export function unhex(text) {
   const digits = text.startsWith("0x") ? text.slice(2) : text;
   if (digits.length % 2 || !/^[0-9a-fA-F]*$/.test(digits)) throw badEncoding(`'${text.slice(0, 20)}' is not 0x-hex`);
   const octets = new Uint8Array(digits.length / 2);
-  for (let at = 0; at < octets.length; at += 1) octets[at] = Number.parseInt(digits.slice(2 * at, 2 * at + 2), 16);
+  for (let index = 0; index < octets.length; index += 1) octets[index] = Number.parseInt(digits.slice(2 * index, 2 * index + 2), 16);
   return octets;
 }
 
 /** @param {Uint8Array[]} parts @returns {Octets} */
 export function concat(...parts) {
-  const whole = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
-  let at = 0;
+  const joined = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
+  let offset = 0;
   for (const part of parts) {
-    whole.set(part, at);
-    at += part.length;
+    joined.set(part, offset);
+    offset += part.length;
   }
-  return whole;
+  return joined;
 }
 
-/** @param {Uint8Array} one @param {Uint8Array} other */
-export const same = (one, other) => one.length === other.length && one.every((octet, at) => octet === other[at]);
+/** @param {Uint8Array} a @param {Uint8Array} b */
+export const same = (a, b) => a.length === b.length && a.every((octet, index) => octet === b[index]);
 
 /** @param {string} text @returns {Octets} */
 export const utf8 = (text) => new TextEncoder().encode(text);
@@ -51,26 +51,26 @@ export const utf8 = (text) => new TextEncoder().encode(text);
  */
 export function bigEndian(value, length) {
   const octets = new Uint8Array(length);
-  let left = BigInt(value);
-  for (let at = length - 1; at >= 0; at -= 1) {
-    octets[at] = Number(left & 0xffn);
-    left >>= 8n;
+  let remaining = BigInt(value);
+  for (let index = length - 1; index >= 0; index -= 1) {
+    octets[index] = Number(remaining & 0xffn);
+    remaining >>= 8n;
   }
-  if (left) throw new RangeError(`${value} does not fit ${length} octets`);
+  if (remaining) throw new RangeError(`${value} does not fit ${length} octets`);
   return octets;
 }
 
 /** @param {Uint8Array} octets */
 export const fromBigEndian = (octets) => BigInt(octets.length ? hex0x(octets) : 0);
 
-const CHUNK = 0x8000 * 3; // a multiple of three, so that chunks of base64 join without padding
+const BASE64_CHUNK = 0x8000 * 3; // a multiple of three, so that chunks of base64 join without padding
 
 /** @param {Uint8Array} octets */
 export function base64(octets) {
   if (typeof octets.toBase64 === "function") return octets.toBase64(); // newer engines
   const chunks = [];
-  for (let at = 0; at < octets.length; at += CHUNK) {
-    chunks.push(btoa(String.fromCharCode.apply(null, /** @type {any} */ (octets.subarray(at, at + CHUNK)))));
+  for (let offset = 0; offset < octets.length; offset += BASE64_CHUNK) {
+    chunks.push(btoa(String.fromCharCode.apply(null, /** @type {any} */ (octets.subarray(offset, offset + BASE64_CHUNK)))));
   }
   return chunks.join("");
 }
@@ -80,7 +80,7 @@ export function fromBase64(text) {
   if (typeof Uint8Array.fromBase64 === "function") return Uint8Array.fromBase64(text);
   const binary = atob(text);
   const octets = new Uint8Array(binary.length);
-  for (let at = 0; at < octets.length; at += 1) octets[at] = binary.charCodeAt(at);
+  for (let index = 0; index < octets.length; index += 1) octets[index] = binary.charCodeAt(index);
   return octets;
 }
 

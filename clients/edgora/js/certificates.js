@@ -26,15 +26,15 @@ export const quorum = (n) => Math.floor((n + faulty(n)) / 2) + 1;
  */
 function wrongCertificate({ vote, bitmap, signatures }, validators, domain) {
   const signers = bitmap.toString(2).split("").reverse().flatMap((bit, index) => (bit === "1" ? [index] : []));
-  const need = quorum(validators.length);
+  const needed = quorum(validators.length);
   if (signers.some((index) => index >= validators.length)) {
     return `the certificate names signer ${signers.at(-1)}, the epoch has ${validators.length} validators`;
   }
   if (signers.length !== signatures.length) return `${signatures.length} signatures for ${signers.length} signers`;
-  if (signers.length < need) return `${signers.length} of ${need} needed signatures`;
+  if (signers.length < needed) return `${signers.length} of ${needed} needed signatures`;
   const digest = Vote.digest(vote, domain);
-  const wrong = signers.find((index, place) => !signedBy(digest, signatures[place], validators[index]));
-  return wrong === undefined ? null : `signature of validator ${wrong} is not by ${hex0x(validators[wrong]).slice(2)}`;
+  const badSigner = signers.find((index, position) => !signedBy(digest, signatures[position], validators[index]));
+  return badSigner === undefined ? null : `signature of validator ${badSigner} is not by ${hex0x(validators[badSigner]).slice(2)}`;
 }
 
 /**
@@ -47,8 +47,8 @@ function wrongCertificate({ vote, bitmap, signatures }, validators, domain) {
 function wrongChain({ headers, certificate }, validators, domain, epoch) {
   if (!headers.length) return "the proof holds no header";
   const hashes = headers.map(Header.hash);
-  for (let at = 1; at < headers.length; at += 1) {
-    const follows = same(headers[at].parent, hashes[at - 1]) && headers[at].height === headers[at - 1].height + 1n;
+  for (let index = 1; index < headers.length; index += 1) {
+    const follows = same(headers[index].parent, hashes[index - 1]) && headers[index].height === headers[index - 1].height + 1n;
     if (!follows) return "the proof's headers do not form a chain";
   }
   const [last, { vote }] = [headers[headers.length - 1], certificate];
@@ -70,11 +70,11 @@ function wrongChain({ headers, certificate }, validators, domain, epoch) {
  * @param {bigint} epoch
  */
 export function wrongHandover({ header, certificate, members }, validators, domain, epoch) {
-  const wrong = wrongChain({ headers: [header], certificate }, validators, domain, epoch);
-  if (wrong) return wrong;
+  const failure = wrongChain({ headers: [header], certificate }, validators, domain, epoch);
+  if (failure) return failure;
   const validatorsHash = keccak(...members.map(({ address }) => address));
-  const next = Epoch.hash({ epoch: epoch + 1n, firstHeight: header.height + 1n, validatorsHash, paramsHash: keccak(encode(Members, members)) });
-  return same(next, header.nextEpoch) ? null : "the header names other validators for the next epoch";
+  const nextEpochHash = Epoch.hash({ epoch: epoch + 1n, firstHeight: header.height + 1n, validatorsHash, paramsHash: keccak(encode(Members, members)) });
+  return same(nextEpochHash, header.nextEpoch) ? null : "the header names other validators for the next epoch";
 }
 
 /**
@@ -85,8 +85,8 @@ export function wrongHandover({ header, certificate, members }, validators, doma
  * @param {bigint} epoch
  */
 export function wrongReceipt(proof, validators, domain, epoch) {
-  const wrong = wrongChain(proof, validators, domain, epoch);
-  if (wrong) return wrong;
+  const failure = wrongChain(proof, validators, domain, epoch);
+  if (failure) return failure;
   const [first] = proof.headers;
   const included = merkleVerify(Receipt.hash(proof.receipt), proof.leaf, first.receiptCount, proof.path, first.receiptRoot);
   return included ? null : "the receipt is not under the first header's receipt root";
@@ -100,25 +100,25 @@ export function wrongReceipt(proof, validators, domain, epoch) {
  * @param {bigint} epoch
  */
 export function wrongTransaction(proof, validators, domain, epoch) {
-  const wrong = wrongChain(proof, validators, domain, epoch);
-  if (wrong) return wrong;
+  const failure = wrongChain(proof, validators, domain, epoch);
+  if (failure) return failure;
   const [first] = proof.headers;
   const leaf = concat(Tx.digest(proof.tx.tx, domain), proof.tx.signature);
   const included = merkleVerify(leaf, proof.index, first.txCount, proof.path, first.txRoot);
   return included ? null : "the transaction is not under the first header's transaction root";
 }
 
-const DEPTH = 12; // levels of the state's Merkle tree above its buckets
+const STATE_DEPTH = 12; // levels of the state's Merkle tree above its buckets
 
 /**
  * Compute the state root from a bucket and its Merkle path.
  * @param {StateProofsFields["values"][number]} value
  */
 function stateRoot({ key, pairs, path }) {
-  const sized = (/** @type {Uint8Array} */ octets) => [bigEndian(octets.length, 4), octets];
+  const lengthPrefixed = (/** @type {Uint8Array} */ octets) => [bigEndian(octets.length, 4), octets];
   const [high, low] = keccak(key);
   let index = (high * 256 + low) >> 4;
-  let node = keccak(Uint8Array.of(2), ...pairs.flat().flatMap(sized));
+  let node = keccak(Uint8Array.of(2), ...pairs.flat().flatMap(lengthPrefixed));
   for (const sibling of path) {
     node = index % 2 ? keccak(Uint8Array.of(1), sibling, node) : keccak(Uint8Array.of(1), node, sibling);
     index >>= 1;
@@ -134,13 +134,13 @@ function stateRoot({ key, pairs, path }) {
  * @param {bigint} epoch
  */
 export function wrongState(proof, validators, domain, epoch) {
-  const wrong = wrongChain(proof, validators, domain, epoch);
-  if (wrong) return wrong;
+  const failure = wrongChain(proof, validators, domain, epoch);
+  if (failure) return failure;
   const [first] = proof.headers;
   const included = proof.values.every((value) => {
     const keys = value.pairs.map(([key]) => hex0x(key));
-    const sound = value.path.length === DEPTH && value.pairs.every((pair) => pair.length === 2) && new Set(keys).size === keys.length;
-    return sound && same(stateRoot(value), first.stateRoot);
+    const wellFormed = value.path.length === STATE_DEPTH && value.pairs.every((pair) => pair.length === 2) && new Set(keys).size === keys.length;
+    return wellFormed && same(stateRoot(value), first.stateRoot);
   });
   return included && first.execHeight === proof.height ? null : "bucket and path do not lead to the first header's state root";
 }

@@ -21,9 +21,9 @@ import { isPicture, readable, requestOf, workOf } from "./work.js";
 /** @import { Options, Settings, Source, UE as Interface } from "./types/index.d.ts" */
 /** @import { Request } from "./work.js" */
 
-const USUAL_WEI = 10n ** 16n;
-const PATIENCE_MS = 120_000;
-const KEPT_MS = 3_600_000; // how long nodes keep ended tasks; `resume` gives up on tickets older than this
+const DEFAULT_DEPOSIT_WEI = 10n ** 16n;
+const MAX_WAIT_MS = 120_000;
+const RETENTION_MS = 3_600_000; // how long nodes keep ended tasks; `resume` gives up on tickets older than this
 
 /** @implements {Interface} */
 class UE {
@@ -37,7 +37,7 @@ class UE {
     this.readPicture = settings.readPicture;
     this.onEvent = settings.onEvent ?? (() => {});
     /** @type {Tell} */
-    this.tell = (stage, sentence, more) => this.onEvent({ stage, sentence, ...more });
+    this.tell = (stage, sentence, extra) => this.onEvent({ stage, sentence, ...extra });
   }
 
   get address() {
@@ -60,17 +60,17 @@ class UE {
   async quote(kernel, file, options = {}) {
     const request = await requestOf(kernel, file, options, this.readPicture);
     workOf(request); // throws early if the request is invalid, before any node is asked
-    const all = await this.session.patiently(async () => {
+    const quotes = await this.session.patiently(async () => {
       const work = workOf(request, isPicture(request) ? await mostFuel(this.session) : undefined);
       const orders = Array.from({ length: work.count }, (_, number) => work.order(number));
       return quote(this.session, orders, wishesOf(options));
     }, 30_000, this.tell);
-    const sum = (/** @type {"fuelLimit" | "expectedMs"} */ name) => all.reduce((total, terms) => total + terms[name], 0);
-    const { source, sourceUrl, servers, refusals } = all[0];
+    const sum = (/** @type {"fuelLimit" | "expectedMs"} */ name) => quotes.reduce((total, terms) => total + terms[name], 0);
+    const { source, sourceUrl, servers, refusals } = quotes[0];
     return {
-      price: Math.max(...all.map(({ price }) => price)), maxPrice: all[0].maxPrice, maximum: all.reduce((total, { maximum }) => total + maximum, 0n),
-      settling: all.reduce((total, { settling }) => total + settling, 0n),
-      expectedMs: sum("expectedMs"), fuelLimit: sum("fuelLimit"), tasks: all.length, servers, source, sourceUrl, refusals,
+      price: Math.max(...quotes.map(({ price }) => price)), maxPrice: quotes[0].maxPrice, maximum: quotes.reduce((total, { maximum }) => total + maximum, 0n),
+      settling: quotes.reduce((total, { settling }) => total + settling, 0n),
+      expectedMs: sum("expectedMs"), fuelLimit: sum("fuelLimit"), tasks: quotes.length, servers, source, sourceUrl, refusals,
     };
   }
 
@@ -82,12 +82,12 @@ class UE {
       kernel: typeof kernel === "string" ? kernel : "", remark: options.remark ?? "", beganMs: Date.now(), count: 1, strips: null,
       wishes: wishesOf(options), stage: "open", why: "",
     };
-    const request = requestOf(kernel, file, options, this.readPicture).then(async (read) => {
-      this.journal.keepInput(entry.id, read);
+    const request = requestOf(kernel, file, options, this.readPicture).then(async (loaded) => {
+      this.journal.keepInput(entry.id, loaded);
       await this.journal.keep(entry);
-      return read;
+      return loaded;
     });
-    return this.#follow(entry, request);
+    return this.#openTicket(entry, request);
   }
 
   /** @param {string | Octets} kernel @param {Source} [file] @param {Options} [options] */
@@ -105,7 +105,7 @@ class UE {
   }
 
   /** @param {Entry} entry @param {Promise<Request | undefined>} request */
-  #follow(entry, request) {
+  #openTicket(entry, request) {
     // Drop ended tickets to free the memory of their pictures.
     for (const [id, other] of this.#tickets) if (other.entry.stage !== "open") this.#tickets.delete(id);
     const ticket = new Ticket(this.session, this.journal, entry, request, this.onEvent);
@@ -117,18 +117,18 @@ class UE {
     const tickets = [];
     for (const entry of (await this.journal.entries(this.address)).reverse()) {
       if (entry.stage !== "open" || entry.genesisId !== this.genesisId) continue;
-      const known = this.#tickets.get(entry.id);
-      if (known) tickets.push(known);
-      else if (Date.now() - entry.beganMs < KEPT_MS) tickets.push(this.#follow(entry, this.journal.input(entry.id)));
-      else await this.#close(entry);
+      const ticket = this.#tickets.get(entry.id);
+      if (ticket) tickets.push(ticket);
+      else if (Date.now() - entry.beganMs < RETENTION_MS) tickets.push(this.#openTicket(entry, this.journal.input(entry.id)));
+      else await this.#expire(entry);
     }
     return tickets;
   }
 
   /** Close a ticket that is too old to resume: the nodes no longer have its result. @param {Entry} entry */
-  async #close(entry) {
-    const noted = await this.journal.noted(entry);
-    const delivered = noted.every((each) => each?.stage === "delivered");
+  async #expire(entry) {
+    const records = await this.journal.noted(entry);
+    const delivered = records.every((record) => record?.stage === "delivered");
     Object.assign(entry, delivered ? { stage: "delivered" } : { stage: "refused", why: "it was not finished within an hour" });
     await this.journal.keep(entry);
     await this.journal.dropInput(entry.id);
@@ -137,11 +137,11 @@ class UE {
   async tasks() {
     const entries = (await this.journal.entries(this.address)).filter((entry) => entry.genesisId === this.genesisId);
     return Promise.all(entries.map(async (entry) => {
-      const noted = await this.journal.noted(entry);
-      const delivered = noted.every((each) => each?.stage === "delivered");
+      const records = await this.journal.noted(entry);
+      const delivered = records.every((record) => record?.stage === "delivered");
       const { id, kernel, remark, beganMs, why } = entry;
       const stage = entry.stage === "open" && delivered ? "delivered" : entry.stage;
-      return { id, kernel, remark, beganMs, why, stage, tasks: noted.flatMap((each) => (each ? [each.task] : [])) };
+      return { id, kernel, remark, beganMs, why, stage, tasks: records.flatMap((record) => (record ? [record.task] : [])) };
     }));
   }
 
@@ -155,9 +155,9 @@ class UE {
   }
 
   /** @param {bigint} [wei] @param {import("./types/index.d.ts").Wallet} [wallet] */
-  async deposit(wei = USUAL_WEI, wallet) {
-    const goal = deposited(await this.session.account()) + wei;
-    return balanceOf(await deposit(this.session, wei, (account) => deposited(account) >= goal, wallet, PATIENCE_MS, this.tell));
+  async deposit(wei = DEFAULT_DEPOSIT_WEI, wallet) {
+    const target = deposited(await this.session.account()) + wei;
+    return balanceOf(await deposit(this.session, wei, (account) => deposited(account) >= target, wallet, MAX_WAIT_MS, this.tell));
   }
 
   standing() {
@@ -166,11 +166,11 @@ class UE {
 
   /** @param {Interface} [into] */
   leave(into) {
-    return leave(this.session, PATIENCE_MS, this.tell, /** @type {UE | undefined} */ (into)?.session.trust);
+    return leave(this.session, MAX_WAIT_MS, this.tell, /** @type {UE | undefined} */ (into)?.session.trust);
   }
 
   withdraw() {
-    return withdraw(this.session, PATIENCE_MS, this.tell);
+    return withdraw(this.session, MAX_WAIT_MS, this.tell);
   }
 }
 
@@ -184,12 +184,12 @@ const wishesOf = ({ agreed, maxPrice, deadlineMs }) => ({ price: agreed?.price, 
  * Return the wallet from the given key file, else from storage, else a new one. Every key is stored, so that none is
  * ever lost.
  * @param {Journal} journal
- * @param {string | undefined} given
+ * @param {string | undefined} keyFile
  */
-const walletOf = (journal, given) =>
+const loadWallet = (journal, keyFile) =>
   journal.exclusively(async () => {
-    const kept = given ?? (await journal.storage.get("key"));
-    const wallet = typeof kept === "string" ? await Wallet.load(kept) : await Wallet.generate();
+    const keyText = keyFile ?? (await journal.storage.get("key"));
+    const wallet = typeof keyText === "string" ? await Wallet.load(keyText) : await Wallet.generate();
     await journal.storage.set(`key/${hex0x(wallet.address)}`, wallet.file);
     await journal.storage.set("key", wallet.file);
     return wallet;
@@ -199,7 +199,7 @@ const walletOf = (journal, given) =>
 export async function connect(nodes, settings = {}) {
   const journal = new Journal(settings.storage ?? new Map());
   const urls = nodeUrls(nodes);
-  const session = new Session(urls, await walletOf(journal, settings.key), settings.genesisId ?? null, settings.urls ?? {});
+  const session = new Session(urls, await loadWallet(journal, settings.key), settings.genesisId ?? null, settings.urls ?? {});
   session.listened = Boolean(settings.onEvent);
   const ue = new UE(session, journal, settings);
   session.tell = ue.tell;

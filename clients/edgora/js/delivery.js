@@ -22,8 +22,8 @@ import { RunLog } from "./wire.js";
 /** @import { Session, Tell } from "./session.js" */
 /** @import { OfferFields } from "./trust.js" */
 
-const HELD_MS = 600; // the first long-poll timeout if there are several nodes; halved for a node that may be dead
-const HELD_ALONE_MS = 10_000;
+const FIRST_HOLD_MS = 600; // the first long-poll timeout if there are several nodes; halved for a node that may be dead
+const MAX_HOLD_MS = 10_000;
 
 /** A certified result fails to decrypt or to match its digest, which means that its executor lied. */
 class Unopenable extends EdgoraError {
@@ -39,60 +39,60 @@ class Unopenable extends EdgoraError {
  * If the task ended without a result, return `why` (the reason) and `again` (whether to resubmit). `again` is true only
  * if more nodes report the end than may be Byzantine. Resubmitting after a false report could pay twice.
  * @param {Session} session
- * @param {Noted} noted
- * @param {boolean} own whether the module is the user's own; if so, the run's log is fetched too
- * @param {boolean} listened whether the caller wants the ledger's events
- * @param {Tell} tell
- * @param {number} patienceMs
+ * @param {Noted} record
+ * @param {boolean} ownModule whether the module is the user's own; if so, the run's log is fetched too
+ * @param {boolean} wantsEvents whether the caller wants the ledger's events
+ * @param {Tell} report
+ * @param {number} maxWaitMs
  */
-export async function deliver(session, noted, own, listened, tell, patienceMs) {
-  const { task } = noted;
+export async function deliver(session, record, ownModule, wantsEvents, report, maxWaitMs) {
+  const { task } = record;
   const start = now();
-  const ended = new Hearsay(session);
-  let disputed = !noted.secret; // without the secret we cannot tell who is at fault, so we never dispute
-  let said = listened ? (await watch(session, task, FILED, 1_000, patienceMs, tell)).why : "";
-  let insisted = false;
-  let looks = 0;
-  const tellers = new Set();
+  const endReports = new Hearsay(session);
+  let disputed = !record.secret; // without the secret we cannot tell who is at fault, so we never dispute
+  let lastWhy = wantsEvents ? (await watch(session, task, FILED, 1_000, maxWaitMs, report)).why : "";
+  let resubmitted = false;
+  let polls = 0;
+  const informedNodes = new Set();
   // Fetch the task. If at most one node knows it, resend it to several nodes (only once) and fetch it again.
-  const look = async () => {
+  const poll = async () => {
     try {
-      const found = await whole(session, task, looks);
-      const alone = tellers.has(session.first) && tellers.size < session.honest;
-      tellers.add(session.first);
-      if (insisted || found.result || !alone) return found;
+      const answer = await pollDelivery(session, task, polls);
+      const onlyOneKnows = informedNodes.has(session.first) && informedNodes.size < session.honest;
+      informedNodes.add(session.first);
+      if (resubmitted || answer.result || !onlyOneKnows) return answer;
     } catch (error) {
-      if (insisted || !(error instanceof EdgoraError) || error.code !== "not_found") throw error;
+      if (resubmitted || !(error instanceof EdgoraError) || error.code !== "not_found") throw error;
     }
-    insisted = true;
-    await insist(session, noted.submission);
-    return whole(session, task, looks);
+    resubmitted = true;
+    await resubmit(session, record.submission);
+    return pollDelivery(session, task, polls);
   };
-  for (let doubts = 0; ; looks += 1, session.passOn()) {
-    const { task: state, proofs, result } = await acknowledged(look, patienceMs);
-    if (state.why !== said) tell(state.state.toLowerCase(), (said = state.why), { task });
+  for (let failures = 0; ; polls += 1, session.passOn()) {
+    const { task: state, proofs, result } = await acknowledged(poll, maxWaitMs);
+    if (state.why !== lastWhy) report(state.state.toLowerCase(), (lastWhy = state.why), { task });
     if (result) {
       try {
-        const delivery = await opened(session, noted, result, proofs, own);
+        const delivery = await verifyAndOpen(session, record, result, proofs, ownModule);
         session.inputs.delete(task);
         const { height, executor } = delivery.certified;
-        tell("verified", `certified by a quorum at height ${height}, run by server ${executor}`, { task });
+        report("verified", `certified by a quorum at height ${height}, run by server ${executor}`, { task });
         return delivery;
       } catch (error) {
         if (error instanceof Unopenable && !disputed) {
           disputed = true;
-          await contest(session, task, error, tell, patienceMs);
+          await disputeAndWait(session, task, error, report, maxWaitMs);
           continue;
         }
-        doubts += 1;
-        if (!isRefusal(error) || doubts === session.nodes.length) throw error;
+        failures += 1;
+        if (!isRefusal(error) || failures === session.nodes.length) throw error;
       }
     } else if (WITHOUT_RESULT.includes(state.state) || (FILED.includes(state.state) && !hasResult(state))) {
-      if (ended.believed()) return { why: said, again: ended.certain && state.reason?.code !== "CANCELLED" };
+      if (endReports.believed()) return { why: lastWhy, again: endReports.certain && state.reason?.code !== "CANCELLED" };
     } else {
-      ended.denied();
-      if (now() - start > patienceMs) throw tooLate(state, patienceMs);
-      await bring(session, state, tell);
+      endReports.denied();
+      if (now() - start > maxWaitMs) throw tooLate(state, maxWaitMs);
+      await bring(session, state, report);
       if (FILED.includes(state.state)) await pause(100); // this node cannot reach the servers that hold the result
     }
   }
@@ -103,36 +103,36 @@ export async function deliver(session, noted, own, listened, tell, patienceMs) {
  * @param {Session} session
  * @param {string} body
  */
-async function insist(session, body) {
-  const how = { body, enough: session.honest, once: true };
-  await session.several("POST", `/v1/tasks?timeout_ms=${HELD_MS}`, () => null, how).catch(() => null);
+async function resubmit(session, body) {
+  const options = { body, enough: session.honest, once: true };
+  await session.several("POST", `/v1/tasks?timeout_ms=${FIRST_HOLD_MS}`, () => null, options).catch(() => null);
 }
 
 /**
  * Fetch task, proofs and result in one long poll, which returns when the result is certified or the timeout expires.
- * The timeout doubles with each poll (`looks`), so that busy nodes are polled less often.
+ * The timeout doubles with each poll, so that busy nodes are polled less often.
  * @param {Session} session
  * @param {string} task
- * @param {number} looks
+ * @param {number} polls
  */
-async function whole(session, task, looks) {
-  const firstMs = session.answering.has(session.first) ? HELD_MS : HELD_MS / 2;
-  const heldMs = session.nodes.length > 1 ? Math.min(firstMs * 2 ** looks, HELD_ALONE_MS) : HELD_ALONE_MS;
+async function pollDelivery(session, task, polls) {
+  const firstMs = session.answering.has(session.first) ? FIRST_HOLD_MS : FIRST_HOLD_MS / 2;
+  const heldMs = session.nodes.length > 1 ? Math.min(firstMs * 2 ** polls, MAX_HOLD_MS) : MAX_HOLD_MS;
   try {
-    const [[, found]] = await session.several("GET", `/v1/tasks/${task}/delivery?timeout_ms=${heldMs}`, JSON.parse, { heldMs });
-    return found;
+    const [[, answer]] = await session.several("GET", `/v1/tasks/${task}/delivery?timeout_ms=${heldMs}`, JSON.parse, { heldMs });
+    return answer;
   } catch (error) {
     if (!(error instanceof EdgoraError) || error.code !== "not_found" || error.field) throw error;
-    return inParts(session, task);
+    return fetchInParts(session, task);
   }
 }
 
 /**
- * Like `whole`, in separate requests. Nodes of release 398c6e2 have no delivery route and no long polling.
+ * Like `pollDelivery`, in separate requests. Nodes of release 398c6e2 have no delivery route and no long polling.
  * @param {Session} session
  * @param {string} task
  */
-async function inParts(session, task) {
+async function fetchInParts(session, task) {
   const state = await session.get(`/v1/tasks/${task}`);
   const proofs = await session.get(`/v1/tasks/${task}/proof`);
   const filed = proofs.items.some((/** @type {any} */ { name }) => name === "RESULT_HASH");
@@ -146,12 +146,12 @@ async function inParts(session, task) {
 /**
  * Verify and decrypt the result. Throws if it is forged.
  * @param {Session} session
- * @param {Noted} noted
+ * @param {Noted} record
  * @param {any} result
  * @param {any} proofs
- * @param {boolean} own
+ * @param {boolean} ownModule
  */
-async function opened(session, { task, salt, secret, submission }, { envelope }, { items }, own) {
+async function verifyAndOpen(session, { task, salt, secret, submission }, { envelope }, { items }, ownModule) {
   const { trust, wallet } = session;
   const offer = offerOf(JSON.parse(submission).offer);
   await session.learn(newestEpoch(items));
@@ -164,7 +164,7 @@ async function opened(session, { task, salt, secret, submission }, { envelope },
   if (!same(keccak(unhex(salt), Uint8Array.of(0, code), output), resultDigest)) {
     throw new Unopenable(`server ${executor} sealed another result than it filed`);
   }
-  const log = certified.code || own ? await runLog(session, task, certified.executor, offer) : null;
+  const log = certified.code || ownModule ? await fetchRunLog(session, task, certified.executor, offer) : null;
   return { task, certified, output, cost: amount(certified.fuelUsed, offer.price), offer, proofs: items, log };
 }
 
@@ -173,22 +173,22 @@ async function opened(session, { task, salt, secret, submission }, { envelope },
  * @param {Session} session
  * @param {string} task
  * @param {Unopenable} fault
- * @param {Tell} tell
- * @param {number} patienceMs
+ * @param {Tell} report
+ * @param {number} maxWaitMs
  */
-async function contest(session, task, fault, tell, patienceMs) {
-  const undisputed = (/** @type {string} */ why) => untrusted(`${fault.detail}; it cannot be disputed: ${why}`, { field: "result" });
-  let late = "";
-  tell("disputed", `${fault.detail}; auditors compute it again before anything is paid`, { task });
+async function disputeAndWait(session, task, fault, report, maxWaitMs) {
+  const cannotDispute = (/** @type {string} */ why) => untrusted(`${fault.detail}; it cannot be disputed: ${why}`, { field: "result" });
+  let refusal = "";
+  report("disputed", `${fault.detail}; auditors compute it again before anything is paid`, { task });
   try {
     await dispute(session, task);
   } catch (error) {
     if (!(error instanceof EdgoraError)) throw error;
-    if (error.rule !== "NOT_DISPUTABLE") throw undisputed(error.detail);
-    late = error.detail; // another page with our key, or an auditor, may have disputed it already
+    if (error.rule !== "NOT_DISPUTABLE") throw cannotDispute(error.detail);
+    refusal = error.detail; // another page with our key, or an auditor, may have disputed it already
   }
-  const { state } = await watch(session, task, FILED.filter((each) => each !== "DONE"), 1_000, patienceMs, tell);
-  if (late && !WITHOUT_RESULT.includes(state)) throw undisputed(late);
+  const { state } = await watch(session, task, FILED.filter((name) => name !== "DONE"), 1_000, maxWaitMs, report);
+  if (refusal && !WITHOUT_RESULT.includes(state)) throw cannotDispute(refusal);
 }
 
 /**
@@ -198,7 +198,7 @@ async function contest(session, task, fault, tell, patienceMs) {
  * @param {number} executor
  * @param {OfferFields} offer
  */
-async function runLog(session, task, executor, offer) {
+async function fetchRunLog(session, task, executor, offer) {
   try {
     const { servers } = await session.listing(FRESH_MS);
     const node = session.reach(servers.find((/** @type {any} */ { id }) => id === executor)) ?? undefined;

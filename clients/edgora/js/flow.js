@@ -40,11 +40,11 @@ import { KIND, Offer, TaskPayload } from "./wire.js";
 
 /** @typedef {(noted: Noted) => Promise<void>} Note stores a record; resolves once it is durable */
 
-const ORDER_MS = 5_000; // how long a node waits for the ledger to execute a task
+const ORDER_TIMEOUT_MS = 5_000; // how long a node waits for the ledger to execute a task
 // Rules that refuse an offer made from outdated adverts or an outdated clock.
-const OUTDATED = ["DEADLINE_TOO_FAR", "DEADLINE_TOO_SOON", "FUEL_TOO_LARGE", "NOT_AUDITABLE", "PRICE_TOO_LOW", "VOUCHER_TOO_LATE"];
+const OUTDATED_RULES = ["DEADLINE_TOO_FAR", "DEADLINE_TOO_SOON", "FUEL_TOO_LARGE", "NOT_AUDITABLE", "PRICE_TOO_LOW", "VOUCHER_TOO_LATE"];
 // Rules that refuse a submission signed from outdated account data, or sent to a node that is behind.
-const NOT_YET = ["LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SHORT"];
+const NOT_YET_RULES = ["LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SHORT"];
 
 /**
  * Put an order on the ledger. Only one submission per key may run at a time: each transaction takes the next sequence
@@ -55,42 +55,42 @@ const NOT_YET = ["LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SH
  * @param {Session} session
  * @param {Order} order
  * @param {Wishes} wishes
- * @param {Note} note
- * @param {Tell} tell
- * @param {number} patienceMs
+ * @param {Note} save
+ * @param {Tell} report
+ * @param {number} maxWaitMs
  * @param {Noted} [earlier]
- * @param {boolean} [again] whether another source has failed already
+ * @param {boolean} [sourceFailed] whether another source has failed already
  * @returns {Promise<Noted>}
  */
-export async function submit(session, order, wishes, note, tell, patienceMs, earlier, again = false) {
+export async function submit(session, order, wishes, save, report, maxWaitMs, earlier, sourceFailed = false) {
   const { relies } = session;
-  const anew = (/** @type {Noted | undefined} */ refused, /** @type {boolean} */ failed) => {
+  const retryUncached = (/** @type {Noted | undefined} */ refusedRecord, /** @type {boolean} */ failed) => {
     session.forget();
-    return submit(session, order, wishes, note, tell, patienceMs, refused, failed);
+    return submit(session, order, wishes, save, report, maxWaitMs, refusedRecord, failed);
   };
   let placed;
-  const at = { source: "" }; // the URL of the source while an upload to it is in progress
+  const uploading = { source: "" }; // the URL of the source while an upload to it is in progress
   try {
-    placed = await place(session, order, wishes, tell, patienceMs, relies, again, at);
+    placed = await place(session, order, wishes, report, maxWaitMs, relies, sourceFailed, uploading);
   } catch (error) {
-    if (at.source) session.rest(at.source);
-    if (again || !(relies || at.source) || !(error instanceof EdgoraError)) throw error;
-    return anew(earlier, Boolean(at.source));
+    if (uploading.source) session.rest(uploading.source);
+    if (sourceFailed || !(relies || uploading.source) || !(error instanceof EdgoraError)) throw error;
+    return retryUncached(earlier, Boolean(uploading.source));
   }
   const { terms, offer, secrets, stored } = placed;
-  const account = await funded(session, terms.maximum, placed.account ?? (await session.account()), patienceMs, tell);
-  let noted = await signed(session, offer, stored, { ...secrets, earlier }, account);
-  const noting = async (/** @type {Noted} */ newest) => {
-    noted = newest;
-    await note(newest);
+  const account = await funded(session, terms.maximum, placed.account ?? (await session.account()), maxWaitMs, report);
+  let record = await signSubmission(session, offer, stored, { ...secrets, earlier }, account);
+  const saveLatest = async (/** @type {Noted} */ newest) => {
+    record = newest;
+    await save(newest);
   };
-  await noting(noted);
+  await saveLatest(record);
   try {
-    return await post(session, noted, noting, tell, patienceMs, terms.sourceUrl);
+    return await post(session, record, saveLatest, report, maxWaitMs, terms.sourceUrl);
   } catch (error) {
-    if (!relies || !(error instanceof EdgoraError) || !OUTDATED.includes(error.rule ?? "")) throw error;
+    if (!relies || !(error instanceof EdgoraError) || !OUTDATED_RULES.includes(error.rule ?? "")) throw error;
     session.passOn(); // this node's clock may be wrong, so try the next node
-    return anew(noted, again);
+    return retryUncached(record, sourceFailed);
   }
 }
 
@@ -99,28 +99,28 @@ export async function submit(session, order, wishes, note, tell, patienceMs, ear
  *
  * If another task has taken its sequence number in the meantime, the same offer is signed again.
  * @param {Session} session
- * @param {Noted} noted
- * @param {Note} note
- * @param {Tell} tell
- * @param {number} patienceMs
+ * @param {Noted} record
+ * @param {Note} save
+ * @param {Tell} report
+ * @param {number} maxWaitMs
  * @param {string} [first] the node to ask first
  * @returns {Promise<Noted>}
  */
-export async function post(session, noted, note, tell, patienceMs, first) {
-  const until = now() + patienceMs;
+export async function post(session, record, save, report, maxWaitMs, first) {
+  const deadline = now() + maxWaitMs;
   for (let attempt = 0; ; attempt += 1) {
     try {
-      await postAgain(session, noted, tell, patienceMs, first);
+      await sendSubmission(session, record, report, maxWaitMs, first);
       break;
     } catch (error) {
       const rule = error instanceof EdgoraError ? (error.rule ?? "") : "";
-      if (rule === "DUPLICATE" && noted.earlier) {
-        if (await ordered(session, noted.earlier, tell, patienceMs)) {
-          noted = noted.earlier;
+      if (rule === "DUPLICATE" && record.earlier) {
+        if (await resendAndCheck(session, record.earlier, report, maxWaitMs)) {
+          record = record.earlier;
           break;
         }
-        noted = { ...noted, earlier: undefined }; // its sequence number is used, so it can never be ordered
-      } else if (!((rule === "DEPOSIT_SHORT" && attempt < 4) || ((NOT_YET.includes(rule) || taken(error)) && now() < until))) {
+        record = { ...record, earlier: undefined }; // its sequence number is used, so it can never be ordered
+      } else if (!((rule === "DEPOSIT_SHORT" && attempt < 4) || ((NOT_YET_RULES.includes(rule) || taken(error)) && now() < deadline))) {
         if (rule) await session.quorum(); // throws if the real cause is that the ledger has no quorum
         throw error;
       }
@@ -128,52 +128,52 @@ export async function post(session, noted, note, tell, patienceMs, first) {
         session.passOn(); // re-signing with this node's account data did not help, so the node is behind
         await pause(250);
       }
-      const { offer, stored } = JSON.parse(noted.submission);
-      await note((noted = await signed(session, offerOf(offer), unhex(stored), noted, await session.account())));
+      const { offer, stored } = JSON.parse(record.submission);
+      await save((record = await signSubmission(session, offerOf(offer), unhex(stored), record, await session.account())));
     }
   }
-  const accepted = { ...noted, stage: "accepted", earlier: undefined };
-  await note(accepted);
+  const accepted = { ...record, stage: "accepted", earlier: undefined };
+  await save(accepted);
   return accepted;
 }
 
 /**
  * Send the stored submission byte for byte, with retries. The ledger executes it at most once.
  * @param {Session} session
- * @param {Noted} noted
- * @param {Tell} tell
- * @param {number} patienceMs
+ * @param {Noted} record
+ * @param {Tell} report
+ * @param {number} maxWaitMs
  * @param {string} [first]
  */
-async function postAgain(session, { task, submission: body }, tell, patienceMs, first) {
-  const send = () => session.several("POST", `/v1/tasks?timeout_ms=${ORDER_MS}`, (text) => {
+async function sendSubmission(session, { task, submission: body }, report, maxWaitMs, first) {
+  const send = () => session.several("POST", `/v1/tasks?timeout_ms=${ORDER_TIMEOUT_MS}`, (text) => {
     const { height, task: state } = JSON.parse(text);
     return { height, why: String(state.why) };
-  }, { body, first, timeoutMs: 2 * ORDER_MS, once: true }).catch((error) => {
+  }, { body, first, timeoutMs: 2 * ORDER_TIMEOUT_MS, once: true }).catch((error) => {
     throw error.code === "conflict" ? unavailable(error.detail, error) : error; // another process with our key was faster
   });
   try {
-    const [[, { height, why }]] = await session.patiently(send, patienceMs, tell);
+    const [[, { height, why }]] = await session.patiently(send, maxWaitMs, report);
     const { fuel_limit: fuel, price } = JSON.parse(body).offer;
     session.ordered();
     session.owed += amount(fuel, price) + mostShare(session.trust);
-    tell("ordered", `on the ledger at height ${height}: ${why}`, { task });
+    report("ordered", `on the ledger at height ${height}: ${why}`, { task });
   } catch (error) {
     if (!(error instanceof EdgoraError) || error.rule !== "OFFER_SEEN") throw error;
-    tell("ordered", "on the ledger by an earlier signature, whose answer was lost", { task });
+    report("ordered", "on the ledger by an earlier signature, whose answer was lost", { task });
   }
 }
 
 /**
  * Resend a submission that may have arrived before, and return whether the ledger accepted it. A refusal is final.
  * @param {Session} session
- * @param {Noted} noted
- * @param {Tell} tell
- * @param {number} patienceMs
+ * @param {Noted} record
+ * @param {Tell} report
+ * @param {number} maxWaitMs
  */
-async function ordered(session, noted, tell, patienceMs) {
+async function resendAndCheck(session, record, report, maxWaitMs) {
   try {
-    await postAgain(session, noted, tell, patienceMs);
+    await sendSubmission(session, record, report, maxWaitMs);
     return true;
   } catch (error) {
     if (error instanceof EdgoraError && error.rule) return false;
@@ -185,11 +185,11 @@ async function ordered(session, noted, tell, patienceMs) {
  * @param {Session} session
  * @param {OfferFields} offer
  * @param {Octets} stored
- * @param {{salt: string, secret?: string, earlier?: Noted}} kept
+ * @param {{salt: string, secret?: string, earlier?: Noted}} carriedOver
  * @param {any} account
  * @returns {Promise<Noted>}
  */
-async function signed(session, offer, stored, { salt, secret, earlier }, account) {
+async function signSubmission(session, offer, stored, { salt, secret, earlier }, account) {
   const seq = earlier && JSON.parse(earlier.submission).seq;
   const voucher = await voucherFor(session, offer, account, await session.timeMs());
   const payload = encode(TaskPayload, { offer, stored, voucher });

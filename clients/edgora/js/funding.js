@@ -13,7 +13,7 @@ import { AccountTotals, Voucher } from "./wire.js";
 /** @typedef {{request: (call: {method: string, params?: unknown[]}) => Promise<any>}} Provider a browser's wallet (EIP-1193) */
 
 const CLOCK_SLACK_S = 5;
-const DEPOSIT_FOR = keccak(utf8("depositFor(address)")).slice(0, 4);
+const DEPOSIT_FOR_SELECTOR = keccak(utf8("depositFor(address)")).slice(0, 4);
 
 /**
  * The balance plus all that was spent. Unlike the balance alone, this sum does not fall when earlier tasks are paid.
@@ -22,52 +22,52 @@ const DEPOSIT_FOR = keccak(utf8("depositFor(address)")).slice(0, 4);
 export const deposited = ({ balance, spent }) => BigInt(balance) + BigInt(spent);
 
 /**
- * Deposit from `wallet`, or without one from the development faucet. Then wait until `enough(account)` is true.
+ * Deposit from `wallet`, or without one from the development faucet. Then wait until `isEnough(account)` is true.
  * @param {Session} session
  * @param {bigint} wei
- * @param {(account: any) => boolean} enough
+ * @param {(account: any) => boolean} isEnough
  * @param {Provider | undefined} wallet
- * @param {number} patienceMs
- * @param {Tell} tell
+ * @param {number} maxWaitMs
+ * @param {Tell} report
  */
-export async function deposit(session, wei, enough, wallet, patienceMs, tell) {
-  await (wallet ? fromWallet(session, wei, wallet, tell) : fromFaucet(session, wei, patienceMs, tell));
+export async function deposit(session, wei, isEnough, wallet, maxWaitMs, report) {
+  await (wallet ? depositFromWallet(session, wei, wallet, report) : depositFromFaucet(session, wei, maxWaitMs, report));
   return session.patiently(async () => {
     const account = await session.account();
-    if (enough(account)) return account;
+    if (isEnough(account)) return account;
     throw unknown("the deposit is on the chain, and a quorum has not attested it yet", { field: "balance" });
-  }, patienceMs, tell);
+  }, maxWaitMs, report);
 }
 
-/** @param {Session} session @param {bigint} wei @param {number} patienceMs @param {Tell} tell */
-async function fromFaucet(session, wei, patienceMs, tell) {
-  const node = await faucet(session);
+/** @param {Session} session @param {bigint} wei @param {number} maxWaitMs @param {Tell} report */
+async function depositFromFaucet(session, wei, maxWaitMs, report) {
+  const node = await findFaucet(session);
   if (!node) {
     throw refused(`the account ${session.address} holds too little and this chain has no faucet`, {
       field: "balance", fix: `deposit with depositFor(${session.address}) on ${hex0x(session.trust.contract)}`,
     });
   }
-  tell("deposit", `asking the development faucet for ${wei} wei`);
+  report("deposit", `asking the development faucet for ${wei} wei`);
   const body = JSON.stringify({ address: session.address, wei: String(wei) });
-  await session.patiently(() => session.ask("POST", "/v1/dev/faucet", { body, node, timeoutMs: 30_000 }), patienceMs, tell);
+  await session.patiently(() => session.ask("POST", "/v1/dev/faucet", { body, node, timeoutMs: 30_000 }), maxWaitMs, report);
 }
 
 /** URL of a node with an open faucet; null if no node has one. @param {Session} session */
-async function faucet(session) {
-  const silent = [];
+async function findFaucet(session) {
+  const unreachable = [];
   const { items } = await session.get("/v1/servers");
   for (const url of new Set([session.first, ...session.nodes, ...items.map((/** @type {any} */ server) => session.reach(server))])) {
     if (!url) continue;
     const reply = await send("GET", `${url}/v1/info`, 5_000);
-    if ("reason" in reply) silent.push(url);
+    if ("reason" in reply) unreachable.push(url);
     else if (reply.status === 200 && JSON.parse(reply.text).development) return url;
   }
-  if (silent.length) throw unavailable(`no reachable node has a faucet; silent: ${silent.join(", ")}`, { field: "balance" });
+  if (unreachable.length) throw unavailable(`no reachable node has a faucet; silent: ${unreachable.join(", ")}`, { field: "balance" });
   return null;
 }
 
-/** @param {Session} session @param {bigint} wei @param {Provider} wallet @param {Tell} tell */
-async function fromWallet(session, wei, wallet, tell) {
+/** @param {Session} session @param {bigint} wei @param {Provider} wallet @param {Tell} report */
+async function depositFromWallet(session, wei, wallet, report) {
   const { genesis, contract } = session.trust;
   const chainId = `0x${genesis.chainId.toString(16)}`;
   try {
@@ -75,9 +75,9 @@ async function fromWallet(session, wei, wallet, tell) {
     if (BigInt(await wallet.request({ method: "eth_chainId" })) !== genesis.chainId) {
       await wallet.request({ method: "wallet_switchEthereumChain", params: [{ chainId }] });
     }
-    const data = hex0x(concat(DEPOSIT_FOR, new Uint8Array(12), session.wallet.address));
+    const data = hex0x(concat(DEPOSIT_FOR_SELECTOR, new Uint8Array(12), session.wallet.address));
     const value = `0x${wei.toString(16)}`;
-    tell("deposit", `asking your wallet for ${wei} wei`);
+    report("deposit", `asking your wallet for ${wei} wei`);
     await wallet.request({ method: "eth_sendTransaction", params: [{ from, to: hex0x(contract), value, data }] });
   } catch (error) {
     const { message = String(error) } = /** @type {Error} */ (error);
@@ -98,27 +98,27 @@ async function fromWallet(session, wei, wallet, tell) {
  */
 export async function voucherFor(session, offer, account, timeMs) {
   const { market, exitDelayS, marginMs } = session.trust;
-  const before = await owed(session, BigInt(account.spent) + BigInt(account.reserved));
-  const cap = before + amount(offer.fuelLimit, offer.price) + mostShare(session.trust);
-  const latest = Math.floor((timeMs + 1000 * exitDelayS - marginMs) / 1000);
-  const validUntil = Math.max(latest - CLOCK_SLACK_S, Math.min(latest, account.voucher?.valid_until_s ?? 0));
+  const owedBefore = await verifiedOwed(session, BigInt(account.spent) + BigInt(account.reserved));
+  const cap = owedBefore + amount(offer.fuelLimit, offer.price) + mostShare(session.trust);
+  const latestExpiry = Math.floor((timeMs + 1000 * exitDelayS - marginMs) / 1000);
+  const validUntil = Math.max(latestExpiry - CLOCK_SLACK_S, Math.min(latestExpiry, account.voucher?.valid_until_s ?? 0));
   const signature = await session.wallet.sign(Voucher.digest({ cap, validUntil }, market));
   return { cap: bigEndian(cap, 12), validUntil, signature };
 }
 
 /**
- * Return what the account has spent and reserved. `told` is a node's claim; if it exceeds our own total, a state proof
- * decides.
+ * Return what the account has spent and reserved. `claimed` is a node's claim; if it exceeds our own total, a state
+ * proof decides.
  * @param {Session} session
- * @param {bigint} told
+ * @param {bigint} claimed
  */
-async function owed(session, told) {
-  if (told > session.owed) {
+async function verifiedOwed(session, claimed) {
+  if (claimed > session.owed) {
     const { value } = await session.state(hex0x(concat(utf8("m/a/"), session.wallet.address)));
     if (value) {
       const { spent, reserved } = decode(AccountTotals, value);
       session.owed = fromBigEndian(spent) + fromBigEndian(reserved);
     }
   }
-  return told < session.owed ? told : session.owed;
+  return claimed < session.owed ? claimed : session.owed;
 }

@@ -12,8 +12,8 @@ export function keccak(...parts) {
   return new Uint8Array(hash.digest());
 }
 
-const LEAF = Uint8Array.of(0);
-const NODE = Uint8Array.of(1);
+const LEAF_PREFIX = Uint8Array.of(0);
+const NODE_PREFIX = Uint8Array.of(1);
 
 /**
  * Whether data is leaf `index` of `count` under this root.
@@ -25,13 +25,13 @@ const NODE = Uint8Array.of(1);
  */
 export function merkleVerify(data, index, count, path, root) {
   if (index < 0 || index >= count) return false;
-  const rest = [...path];
-  let node = keccak(LEAF, data);
+  const siblings = [...path];
+  let node = keccak(LEAF_PREFIX, data);
   for (; count > 1; index = Math.floor(index / 2), count = Math.ceil(count / 2)) {
     if (index % 2 === 0 && index + 1 === count) continue; // it has no sibling
-    const sibling = rest.shift();
+    const sibling = siblings.shift();
     if (!sibling) return false;
-    node = index % 2 ? keccak(NODE, sibling, node) : keccak(NODE, node, sibling);
+    node = index % 2 ? keccak(NODE_PREFIX, sibling, node) : keccak(NODE_PREFIX, node, sibling);
   }
-  return rest.length === 0 && same(node, root);
+  return siblings.length === 0 && same(node, root);
 }

@@ -12,10 +12,10 @@ import { limitsOf, shipped } from "./manifest.js";
 /** @typedef {{width: number, height: number, channels: 1 | 3, data: Octets}} Picture samples row by row */
 /** @typedef {{width: number, height: number, channels?: number, data: Uint8Array | Uint8ClampedArray}} Pixels an ImageData, or a Picture */
 
-const HEAD = 12;
-const MOST_SAMPLES = 16 * 1024 * 1024 - 1024; // per task
-const MOST_PICTURE = 3 * 80_000_000;
-const MOST_FUEL = 300_000_000; // per strip; the servers of the shipped scenarios can audit this much fuel in time
+const HEADER_OCTETS = 12;
+const MAX_TASK_SAMPLES = 16 * 1024 * 1024 - 1024; // per task
+const MAX_PICTURE_SAMPLES = 3 * 80_000_000;
+const MAX_STRIP_FUEL = 300_000_000; // per strip; the servers of the shipped scenarios can audit this much fuel in time
 
 /** @param {unknown} value @returns {value is Pixels} */
 export const arePixels = (value) => typeof value === "object" && value !== null && "width" in value && "height" in value && "data" in value;
@@ -26,18 +26,18 @@ export const arePixels = (value) => typeof value === "object" && value !== null 
  * @returns {Picture}
  */
 export function pictureOf({ width, height, data }) {
-  const count = width * height;
-  const each = data.length / count;
-  if (![1, 3, 4].includes(each)) {
+  const pixelCount = width * height;
+  const channels = data.length / pixelCount;
+  if (![1, 3, 4].includes(channels)) {
     throw refused(`${data.length} octets are not a picture of ${width} x ${height}`, { field: "FILE", fix: "give 1, 3 or 4 octets a pixel" });
   }
-  if (count * Math.min(each, 3) > MOST_PICTURE) {
-    throw tooLarge(`the picture is ${width} x ${height}: ${count * Math.min(each, 3)} samples; at most ${MOST_PICTURE} fit`, {
+  if (pixelCount * Math.min(channels, 3) > MAX_PICTURE_SAMPLES) {
+    throw tooLarge(`the picture is ${width} x ${height}: ${pixelCount * Math.min(channels, 3)} samples; at most ${MAX_PICTURE_SAMPLES} fit`, {
       field: "FILE", fix: "scale it down first",
     });
   }
-  if (each !== 4) return { width, height, channels: each === 1 ? 1 : 3, data: new Uint8Array(data) };
-  const samples = new Uint8Array(3 * count);
+  if (channels !== 4) return { width, height, channels: channels === 1 ? 1 : 3, data: new Uint8Array(data) };
+  const samples = new Uint8Array(3 * pixelCount);
   for (let from = 0, to = 0; to < samples.length; from += 4) {
     const alpha = data[from + 3];
     for (let channel = 0; channel < 3; channel += 1, to += 1) {
@@ -59,13 +59,13 @@ function overWhite(value, alpha) {
 
 /** Parse a raster, such as the output of an image kernel. @param {Octets} octets @returns {Picture} */
 export function readRaster(octets) {
-  if (octets.length < HEAD) throw badEncoding("the raster has no header");
+  if (octets.length < HEADER_OCTETS) throw badEncoding("the raster has no header");
   const view = new DataView(octets.buffer, octets.byteOffset);
   const [width, height, channels] = [view.getUint32(0, true), view.getUint32(4, true), view.getUint32(8, true)];
-  if ((channels !== 1 && channels !== 3) || !width || !height || width * height * channels + HEAD !== octets.length) {
+  if ((channels !== 1 && channels !== 3) || !width || !height || width * height * channels + HEADER_OCTETS !== octets.length) {
     throw badEncoding(`${octets.length} octets are not a raster of ${width} x ${height} x ${channels}`);
   }
-  return { width, height, channels, data: octets.subarray(HEAD) };
+  return { width, height, channels, data: octets.subarray(HEADER_OCTETS) };
 }
 
 /** Encode a picture in the raster format. @param {Picture} picture */
@@ -75,7 +75,7 @@ export function writeRaster({ width, height, channels, data }) {
 }
 
 /** @param {Picture} picture @param {number} top @param {number} bottom @returns {Picture} */
-const rows = ({ width, channels, data }, top, bottom) => ({
+const sliceRows = ({ width, channels, data }, top, bottom) => ({
   width, height: bottom - top, channels, data: data.subarray(top * width * channels, bottom * width * channels),
 });
 
@@ -91,19 +91,19 @@ const rows = ({ width, channels, data }, top, bottom) => ({
  * @param {string} kernel
  * @param {Picture} picture
  * @param {Record<string, bigint>} options
- * @param {number} [mostFuel] the fuel limit of one task
+ * @param {number} [maxFuel] the fuel limit of one task
  * @returns {Strips}
  */
-export function stripsOf(kernel, { width, height, channels }, options, mostFuel = MOST_FUEL) {
+export function stripsOf(kernel, { width, height, channels }, options, maxFuel = MAX_STRIP_FUEL) {
   const halo = Number(options.radius ?? 1n);
-  const sample = Math.min(height, 2 * halo + 64);
-  const values = { ...options, width: BigInt(width), height: BigInt(sample), channels: BigInt(channels) };
-  const fuel = Math.ceil(limitsOf(shipped(kernel), values, sample * width * channels).fuelLimit / sample);
-  const room = Math.min(Math.floor(MOST_SAMPLES / (width * channels)), Math.floor(Math.min(mostFuel, MOST_FUEL) / fuel));
-  if (room < height && room <= 2 * halo) {
+  const probeRows = Math.min(height, 2 * halo + 64);
+  const values = { ...options, width: BigInt(width), height: BigInt(probeRows), channels: BigInt(channels) };
+  const fuelPerRow = Math.ceil(limitsOf(shipped(kernel), values, probeRows * width * channels).fuelLimit / probeRows);
+  const maxRows = Math.min(Math.floor(MAX_TASK_SAMPLES / (width * channels)), Math.floor(Math.min(maxFuel, MAX_STRIP_FUEL) / fuelPerRow));
+  if (maxRows < height && maxRows <= 2 * halo) {
     throw tooLarge(`a row of ${width} pixels is too long for tiles`, { field: "FILE", fix: "scale it down first" });
   }
-  return { width, height, halo, count: room >= height ? 1 : Math.ceil(height / (room - 2 * halo)) };
+  return { width, height, halo, count: maxRows >= height ? 1 : Math.ceil(height / (maxRows - 2 * halo)) };
 }
 
 /**
@@ -111,15 +111,15 @@ export function stripsOf(kernel, { width, height, channels }, options, mostFuel 
  * @param {Strips} strips
  * @param {number} number
  */
-function rowsOf({ height, halo, count }, number) {
+function stripBounds({ height, halo, count }, number) {
   const [from, to] = [number, number + 1].map((cut) => Math.floor((height * cut) / count));
   return { from, to, top: Math.max(from - halo, 0), bottom: Math.min(to + halo, height) };
 }
 
 /** @param {Picture} picture @param {Strips} strips @param {number} number */
 export function strip(picture, strips, number) {
-  const { top, bottom } = rowsOf(strips, number);
-  return rows(picture, top, bottom);
+  const { top, bottom } = stripBounds(strips, number);
+  return sliceRows(picture, top, bottom);
 }
 
 /**
@@ -128,9 +128,9 @@ export function strip(picture, strips, number) {
  * @param {number} number
  * @param {Octets} output
  */
-function partOf(strips, number, output) {
+function parseStrip(strips, number, output) {
   const part = readRaster(output);
-  const { from, to, top, bottom } = rowsOf(strips, number);
+  const { from, to, top, bottom } = stripBounds(strips, number);
   if (part.width !== strips.width || part.height !== bottom - top) {
     throw badEncoding(`tile ${number + 1} is ${part.width} x ${part.height}, not ${strips.width} x ${bottom - top}`);
   }
@@ -144,8 +144,8 @@ function partOf(strips, number, output) {
  */
 export function merged(strips, outputs) {
   const parts = outputs.map((output, number) => {
-    const { part, start, end } = partOf(strips, number, output);
-    return rows(part, start, end);
+    const { part, start, end } = parseStrip(strips, number, output);
+    return sliceRows(part, start, end);
   });
   const { width, height } = strips;
   return writeRaster({ width, height, channels: parts[0].channels, data: concat(...parts.map(({ data }) => data)) });
@@ -158,6 +158,6 @@ export function merged(strips, outputs) {
  * @param {Octets} output
  */
 export function around(strips, number, output) {
-  const { part, start, end } = partOf(strips, number, output);
-  return { rows: end - start, above: base64(rows(part, 0, start).data), below: base64(rows(part, end, part.height).data) };
+  const { part, start, end } = parseStrip(strips, number, output);
+  return { rows: end - start, above: base64(sliceRows(part, 0, start).data), below: base64(sliceRows(part, end, part.height).data) };
 }

@@ -13,7 +13,7 @@ import { Offer, Upload } from "./wire.js";
 /** @import { OfferFields } from "./trust.js" */
 
 export const UPLOAD_MS = 60_000;
-const KEPT_OCTETS = 64 * 1024 * 1024; // the most bytes of sealed inputs to keep in memory
+const MAX_KEPT_OCTETS = 64 * 1024 * 1024; // the most bytes of sealed inputs to keep in memory
 
 /**
  * Return the query parameter with the uploader's signature. `content` is a module's digest or an offer's id. Nodes
@@ -32,24 +32,24 @@ export async function uploadQuery(session, content) {
  * @param {OfferFields} offer
  * @param {Jwe} envelope
  * @param {(text: string) => T} accept
- * @param {{node: string, timeoutMs: number, once?: boolean}} how
+ * @param {{node: string, timeoutMs: number, once?: boolean}} options
  */
-export async function upload(session, offer, envelope, accept, how) {
+export async function upload(session, offer, envelope, accept, options) {
   const id = Offer.digest(offer, session.trust.market);
-  const signed = `offer=${hex0x(id)}&${await uploadQuery(session, id)}`;
+  const query = `offer=${hex0x(id)}&${await uploadQuery(session, id)}`;
   const body = JSON.stringify({ offer: offerBody(offer), envelope, result_key: hex0x(session.wallet.spki) });
-  return session.several("PUT", `/v1/inputs/${hex0x(offer.inputDigest)}?${signed}`, accept, { body, ...how });
+  return session.several("PUT", `/v1/inputs/${hex0x(offer.inputDigest)}?${query}`, accept, { body, ...options });
 }
 
 /**
- * Keep a sealed input in memory until its result arrives. Beyond KEPT_OCTETS, the oldest inputs are evicted.
+ * Keep a sealed input in memory until its result arrives. Beyond MAX_KEPT_OCTETS, the oldest inputs are evicted.
  * @param {Session} session
  * @param {{offer: OfferFields, envelope: Jwe, key: Octets}} input
  */
 export function keep({ inputs, trust }, input) {
   inputs.set(hex0x(Offer.digest(input.offer, trust.market)), input);
   let octets = 0;
-  for (const [task, { offer }] of [...inputs].reverse()) if ((octets += offer.inputOctets) > KEPT_OCTETS) inputs.delete(task);
+  for (const [task, { offer }] of [...inputs].reverse()) if ((octets += offer.inputOctets) > MAX_KEPT_OCTETS) inputs.delete(task);
 }
 
 /**
@@ -57,21 +57,21 @@ export function keep({ inputs, trust }, input) {
  * upload is ignored; the task may then end without a result.
  * @param {Session} session
  * @param {any} state
- * @param {Tell} tell
+ * @param {Tell} report
  */
-export async function bring(session, state, tell) {
-  const kept = session.inputs.get(state.id);
-  const to = `${state.id} ${state.executor}`;
-  if (!kept || state.state !== "ASSIGNED" || state.reason?.code !== "UNAVAILABLE" || session.brought.has(to)) return;
+export async function bring(session, state, report) {
+  const input = session.inputs.get(state.id);
+  const uploadKey = `${state.id} ${state.executor}`;
+  if (!input || state.state !== "ASSIGNED" || state.reason?.code !== "UNAVAILABLE" || session.brought.has(uploadKey)) return;
   try {
     const { servers } = await session.listing(FRESH_MS);
     const executor = servers.find(({ id }) => id === state.executor);
     const node = executor && session.reach(executor);
     if (!node) return;
-    const envelope = await reseal(kept.envelope, kept.key, session.trust.serverKey(executor));
-    await upload(session, kept.offer, envelope, (text) => text, { node, timeoutMs: UPLOAD_MS, once: true });
-    session.brought.add(to);
-    tell("brought", `server ${kept.offer.source} forwarded no input; server ${executor.id} has it from here`, { task: state.id });
+    const envelope = await reseal(input.envelope, input.key, session.trust.serverKey(executor));
+    await upload(session, input.offer, envelope, (text) => text, { node, timeoutMs: UPLOAD_MS, once: true });
+    session.brought.add(uploadKey);
+    report("brought", `server ${input.offer.source} forwarded no input; server ${executor.id} has it from here`, { task: state.id });
   } catch (error) {
     if (!(error instanceof EdgoraError)) throw error;
   }

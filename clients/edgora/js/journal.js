@@ -31,9 +31,9 @@
 
 export class Journal {
   /** @type {Promise<unknown>} */
-  #last = Promise.resolve();
+  #queueTail = Promise.resolve();
   /** @type {Map<string, Promise<unknown>>} input writes in progress, by ticket id */
-  #keeping = new Map();
+  #inputWrites = new Map();
 
   /** @param {Storage} storage */
   constructor(storage) {
@@ -47,8 +47,8 @@ export class Journal {
    * @returns {Promise<T>}
    */
   exclusively(work) {
-    const next = this.#last.then(() => (this.storage.exclusively ? this.storage.exclusively(work) : work()));
-    this.#last = next.catch(() => {});
+    const next = this.#queueTail.then(() => (this.storage.exclusively ? this.storage.exclusively(work) : work()));
+    this.#queueTail = next.catch(() => {});
     return next;
   }
 
@@ -57,9 +57,9 @@ export class Journal {
     await this.storage.set(`ticket/${entry.id}`, entry);
   }
 
-  /** @param {string} id @param {number} number @param {Noted} noted */
-  async note(id, number, noted) {
-    await this.storage.set(`ticket/${id}/${number}`, noted);
+  /** @param {string} id @param {number} number @param {Noted} record */
+  async note(id, number, record) {
+    await this.storage.set(`ticket/${id}/${number}`, record);
   }
 
   /**
@@ -82,8 +82,8 @@ export class Journal {
    * @param {Request} request
    */
   keepInput(id, request) {
-    const kept = Promise.resolve(this.storage.set(`input/${id}`, request)).catch(() => {});
-    this.#keeping.set(id, kept);
+    const write = Promise.resolve(this.storage.set(`input/${id}`, request)).catch(() => {});
+    this.#inputWrites.set(id, write);
   }
 
   /** @param {string} id @returns {Promise<Request | undefined>} */
@@ -93,8 +93,8 @@ export class Journal {
 
   /** @param {string} id */
   async dropInput(id) {
-    await this.#keeping.get(id);
-    this.#keeping.delete(id);
+    await this.#inputWrites.get(id);
+    this.#inputWrites.delete(id);
     await this.storage.delete(`input/${id}`);
   }
 
@@ -102,6 +102,6 @@ export class Journal {
   async entries(ue) {
     const keys = [...(await this.storage.keys())].filter((key) => /^ticket\/[^/]+$/.test(key));
     const entries = /** @type {Entry[]} */ (await Promise.all(keys.map((key) => this.storage.get(key))));
-    return entries.filter((entry) => entry?.ue === ue).sort((one, other) => other.beganMs - one.beganMs);
+    return entries.filter((entry) => entry?.ue === ue).sort((a, b) => b.beganMs - a.beganMs);
   }
 }

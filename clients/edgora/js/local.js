@@ -21,9 +21,9 @@ export async function runHere({ label, module, plaintext }) {
     });
   });
   const { memory, alloc, run } = /** @type {Bare} */ (/** @type {unknown} */ (instance.exports));
-  const at = alloc(input.length) >>> 0;
-  if (!at) throw unavailable("this device has too little memory for it", { field: "FILE", fix: "send it to a server" });
-  new Uint8Array(memory.buffer).set(input, at);
-  const result = BigInt.asUintN(64, run(at, input.length));
+  const pointer = alloc(input.length) >>> 0;
+  if (!pointer) throw unavailable("this device has too little memory for it", { field: "FILE", fix: "send it to a server" });
+  new Uint8Array(memory.buffer).set(input, pointer);
+  const result = BigInt.asUintN(64, run(pointer, input.length));
   return new Uint8Array(memory.buffer).slice(Number(result >> 32n), Number(result >> 32n) + Number(result & 0xffffffffn));
 }

@@ -29,7 +29,7 @@ import { SHIPPED } from "./shipped.js";
  */
 
 const WIDTHS = /** @type {Record<string, number>} */ ({ u32: 4, u64: 8, bytes20: 20, bytes32: 32 });
-const PAGE = 65_536;
+const PAGE_OCTETS = 65_536;
 
 /** Look up a shipped kernel by name. Throws if there is none. @param {string} name */
 export function shipped(name) {
@@ -38,31 +38,31 @@ export function shipped(name) {
 }
 
 /** @param {Argument} argument @param {bigint | Uint8Array} value */
-function octetsOf({ name, type, least = 0, most }, value) {
+function packArgument({ name, type, least = 0, most }, value) {
   const width = WIDTHS[type];
   if (value instanceof Uint8Array) {
     if (value.length !== width) throw refused(`${name} must be ${width} octets`, { field: name });
     return value;
   }
-  const end = most === undefined ? (1n << BigInt(8 * width)) - 1n : BigInt(most);
-  if (value < BigInt(least) || value > end) throw refused(`${name} is ${value}; ${least} to ${end} are allowed`, { field: name });
+  const max = most === undefined ? (1n << BigInt(8 * width)) - 1n : BigInt(most);
+  if (value < BigInt(least) || value > max) throw refused(`${name} is ${value}; ${least} to ${max} are allowed`, { field: name });
   const octets = new Uint8Array(width);
-  for (let at = 0, left = value; at < width; at += 1, left >>= 8n) octets[at] = Number(left & 0xffn);
+  for (let index = 0, remaining = value; index < width; index += 1, remaining >>= 8n) octets[index] = Number(remaining & 0xffn);
   return octets;
 }
 
 /**
  * Fill in the defaults. Throws on an unknown or missing argument.
  * @param {Manifest} manifest
- * @param {Values} given
+ * @param {Values} args
  * @returns {Values}
  */
-function complete(manifest, given) {
-  const known = manifest.arguments.map(({ name }) => name).sort();
-  const strange = Object.keys(given).find((name) => !known.includes(name));
-  if (strange) throw refused(`${manifest.name} has no argument ${strange}; it has ${known.join(", ")}`, { field: strange });
+function withDefaults(manifest, args) {
+  const names = manifest.arguments.map(({ name }) => name).sort();
+  const unknownName = Object.keys(args).find((name) => !names.includes(name));
+  if (unknownName) throw refused(`${manifest.name} has no argument ${unknownName}; it has ${names.join(", ")}`, { field: unknownName });
   return Object.fromEntries(manifest.arguments.map((argument) => {
-    const value = given[argument.name] ?? (argument.default === undefined ? undefined : BigInt(argument.default));
+    const value = args[argument.name] ?? (argument.default === undefined ? undefined : BigInt(argument.default));
     if (value === undefined) throw refused(`${manifest.name} needs ${argument.name}: ${argument.meaning}`, { field: argument.name });
     return [argument.name, value];
   }));
@@ -71,33 +71,33 @@ function complete(manifest, given) {
 /**
  * Pack the arguments in the kernel's binary layout.
  * @param {Manifest} manifest
- * @param {Values} given
+ * @param {Values} args
  * @returns {Octets}
  */
-export function packed(manifest, given) {
-  const values = complete(manifest, given);
-  return concat(...manifest.arguments.map((argument) => octetsOf(argument, values[argument.name])));
+export function packed(manifest, args) {
+  const values = withDefaults(manifest, args);
+  return concat(...manifest.arguments.map((argument) => packArgument(argument, values[argument.name])));
 }
 
 /** @param {Bound} bound @param {number} octets @param {Values} values */
-function at({ base, per_octet, terms }, octets, values) {
-  const sums = terms.map(({ factor, of }) => of.reduce((product, name) => product * /** @type {bigint} */ (values[name]), BigInt(factor)));
-  return Number(sums.reduce((sum, term) => sum + term, BigInt(base) + BigInt(per_octet) * BigInt(octets)));
+function evaluateBound({ base, per_octet, terms }, octets, values) {
+  const termValues = terms.map(({ factor, of }) => of.reduce((product, name) => product * /** @type {bigint} */ (values[name]), BigInt(factor)));
+  return Number(termValues.reduce((sum, term) => sum + term, BigInt(base) + BigInt(per_octet) * BigInt(octets)));
 }
 
 /**
  * Return fuel, output and memory limits that are large enough for this call.
  * @param {Manifest} manifest
- * @param {Values} given
+ * @param {Values} args
  * @param {number} dataOctets
  */
-export function limitsOf(manifest, given, dataOctets) {
-  const values = complete(manifest, given);
+export function limitsOf(manifest, args, dataOctets) {
+  const values = withDefaults(manifest, args);
   const octets = dataOctets + manifest.arguments.reduce((sum, { type }) => sum + WIDTHS[type], 0);
   return {
-    fuelLimit: at(manifest.fuel, octets, values),
-    outputOctets: at(manifest.output, octets, values),
-    memoryPages: Math.ceil(at(manifest.memory, octets, values) / PAGE),
+    fuelLimit: evaluateBound(manifest.fuel, octets, values),
+    outputOctets: evaluateBound(manifest.output, octets, values),
+    memoryPages: Math.ceil(evaluateBound(manifest.memory, octets, values) / PAGE_OCTETS),
   };
 }
 

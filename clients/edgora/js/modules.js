@@ -4,10 +4,10 @@ import { concat } from "./bytes.js";
 import { EdgoraError, refused } from "./errors.js";
 
 const MAGIC = [0x00, 0x61, 0x73, 0x6d, 1, 0, 0, 0];
-const [CUSTOM, MEMORY] = [0, 5];
-const MOST_OCTETS = 4 * 1024 * 1024;
-const MOST_PAGES = 1024;
-const GROWTH = 256;
+const [CUSTOM_SECTION, MEMORY_SECTION] = [0, 5];
+const MAX_MODULE_OCTETS = 4 * 1024 * 1024;
+const MAX_PAGES = 1024;
+const EXTRA_PAGES = 256;
 
 /** @param {string} detail */
 const badModule = (detail) => new EdgoraError("bad_module", detail, { field: "module" });
@@ -18,7 +18,7 @@ const badModule = (detail) => new EdgoraError("bad_module", detail, { field: "mo
  * @param {number} at
  * @returns {[number, number]}
  */
-function number(octets, at) {
+function readLeb128(octets, at) {
   let value = 0;
   for (let factor = 1; at < octets.length && factor <= 2 ** 28; factor *= 128) {
     const octet = octets[at++];
@@ -34,7 +34,7 @@ function number(octets, at) {
  */
 function* sections(wasm) {
   for (let at = MAGIC.length; at < wasm.length; ) {
-    const [size, start] = number(wasm, at + 1);
+    const [size, start] = readLeb128(wasm, at + 1);
     if (start + size > wasm.length) throw badModule("the module ends in the middle of a section");
     yield { kind: wasm[at], at, start, end: start + size };
     at = start + size;
@@ -47,21 +47,21 @@ function* sections(wasm) {
  * @param {number} [memoryPages] the default is the module's initial memory plus 16 MiB, at most 64 MiB in all
  */
 export function ownModule(wasm, memoryPages) {
-  if (!MAGIC.slice(0, 4).every((octet, place) => wasm[place] === octet)) {
+  if (!MAGIC.slice(0, 4).every((octet, index) => wasm[index] === octet)) {
     throw refused("the module is not a WebAssembly binary", { field: "module", fix: "assemble text to .wasm first" });
   }
-  let least = 0;
-  const kept = [wasm.slice(0, MAGIC.length)];
+  let initialPages = 0;
+  const keptSections = [wasm.slice(0, MAGIC.length)];
   for (const { kind, at, start, end } of sections(wasm)) {
-    if (kind !== CUSTOM) kept.push(wasm.slice(at, end));
+    if (kind !== CUSTOM_SECTION) keptSections.push(wasm.slice(at, end));
     // Skip the memory count and the first memory's flags.
-    if (kind === MEMORY && wasm[start]) [least] = number(wasm, start + 2);
+    if (kind === MEMORY_SECTION && wasm[start]) [initialPages] = readLeb128(wasm, start + 2);
   }
-  if (memoryPages !== undefined && memoryPages < least) {
-    throw refused(`the module starts with ${least} pages of memory, ${memoryPages} are offered`, {
-      field: "memory-pages", fix: `offer ${least} or more, or leave it out`,
+  if (memoryPages !== undefined && memoryPages < initialPages) {
+    throw refused(`the module starts with ${initialPages} pages of memory, ${memoryPages} are offered`, {
+      field: "memory-pages", fix: `offer ${initialPages} or more, or leave it out`,
     });
   }
-  const module = wasm.length > MOST_OCTETS ? concat(...kept) : concat(wasm);
-  return { module, memoryPages: memoryPages ?? Math.min(least + GROWTH, MOST_PAGES) };
+  const module = wasm.length > MAX_MODULE_OCTETS ? concat(...keptSections) : concat(wasm);
+  return { module, memoryPages: memoryPages ?? Math.min(initialPages + EXTRA_PAGES, MAX_PAGES) };
 }

@@ -7,35 +7,35 @@ import { badEncoding } from "./errors.js";
 /** @typedef {null | boolean | number | bigint | string | Uint8Array | Packed[]} Packed */
 
 /** @param {number[]} head @param {number | bigint} value @param {number} length */
-const headed = (head, value, length) => concat(Uint8Array.from(head), bigEndian(value, length));
+const withHead = (head, value, length) => concat(Uint8Array.from(head), bigEndian(value, length));
 
 /** @param {number} length @param {[number, number][]} forms each form's lead byte and the width of its length field */
-function counted(length, ...forms) {
+function lengthHeader(length, ...forms) {
   const form = forms.find(([, width]) => length < 2 ** (8 * width));
   if (!form) throw new RangeError(`${length} is too long`);
-  return headed([form[0]], length, form[1]);
+  return withHead([form[0]], length, form[1]);
 }
 
 /** @param {number | bigint} value */
-function whole(value) {
+function packInteger(value) {
   if (value < 0) throw new RangeError(`${value} is below 0`);
   if (value < 128) return Uint8Array.of(Number(value));
-  const form = [0xcc, 0xcd, 0xce, 0xcf].findIndex((_, place) => BigInt(value) < 1n << BigInt(8 << place));
-  return headed([0xcc + form], value, 1 << form);
+  const form = [0xcc, 0xcd, 0xce, 0xcf].findIndex((_, index) => BigInt(value) < 1n << BigInt(8 << index));
+  return withHead([0xcc + form], value, 1 << form);
 }
 
 /** @param {Packed} value @param {Uint8Array[]} parts */
 function write(value, parts) {
   if (value === null) parts.push(Uint8Array.of(0xc0));
   else if (typeof value === "boolean") parts.push(Uint8Array.of(value ? 0xc3 : 0xc2));
-  else if (typeof value === "number" || typeof value === "bigint") parts.push(whole(value));
+  else if (typeof value === "number" || typeof value === "bigint") parts.push(packInteger(value));
   else if (typeof value === "string") {
     const text = utf8(value);
-    parts.push(text.length < 32 ? Uint8Array.of(0xa0 | text.length) : counted(text.length, [0xd9, 1], [0xda, 2], [0xdb, 4]), text);
+    parts.push(text.length < 32 ? Uint8Array.of(0xa0 | text.length) : lengthHeader(text.length, [0xd9, 1], [0xda, 2], [0xdb, 4]), text);
   } else if (value instanceof Uint8Array) {
-    parts.push(counted(value.length, [0xc4, 1], [0xc5, 2], [0xc6, 4]), value);
+    parts.push(lengthHeader(value.length, [0xc4, 1], [0xc5, 2], [0xc6, 4]), value);
   } else {
-    parts.push(value.length < 16 ? Uint8Array.of(0x90 | value.length) : counted(value.length, [0xdc, 2], [0xdd, 4]));
+    parts.push(value.length < 16 ? Uint8Array.of(0x90 | value.length) : lengthHeader(value.length, [0xdc, 2], [0xdd, 4]));
     for (const item of value) write(item, parts);
   }
 }
@@ -63,19 +63,19 @@ class Reader {
   }
 
   /**
-   * Read an integer of `width` bytes. A value below `least` has a shorter form and is refused.
+   * Read an integer of `width` bytes. A value below `min` has a shorter form and is refused.
    * @param {number} width
-   * @param {number} least
+   * @param {number} min
    */
-  wide(width, least) {
+  wide(width, min) {
     const value = fromBigEndian(this.take(width));
-    if (value < least) throw badEncoding("not in canonical form");
+    if (value < min) throw badEncoding("not in canonical form");
     return value <= Number.MAX_SAFE_INTEGER ? Number(value) : value;
   }
 
-  /** Read a length field. @param {number} place 0, 1 or 2 for a field of 1, 2 or 4 bytes @param {number} least */
-  length(place, least) {
-    return Number(this.wide(1 << place, place ? 2 ** (8 << (place - 1)) : least));
+  /** Read a length field. @param {number} sizeClass 0, 1 or 2 for a field of 1, 2 or 4 bytes @param {number} min */
+  length(sizeClass, min) {
+    return Number(this.wide(1 << sizeClass, sizeClass ? 2 ** (8 << (sizeClass - 1)) : min));
   }
 
   /** @param {number} count @returns {Packed[]} */

@@ -10,27 +10,27 @@ export * from "./index.js";
 /** @type {typeof import("./types/node.d.ts").folderStorage} */
 export function folderStorage(path) {
   mkdirSync(path, { recursive: true, mode: 0o700 });
-  const place = (/** @type {string} */ key) => join(path, encodeURIComponent(key));
+  const fileOf = (/** @type {string} */ key) => join(path, encodeURIComponent(key));
   return {
     async get(key) {
       try {
-        return deserialize(await readFile(place(key)));
+        return deserialize(await readFile(fileOf(key)));
       } catch (error) {
         if (/** @type {NodeJS.ErrnoException} */ (error).code === "ENOENT") return undefined;
         throw error;
       }
     },
     async set(key, value) {
-      const file = await open(`${place(key)}~`, "w", 0o600); // a crash leaves the old value or the new one
+      const file = await open(`${fileOf(key)}~`, "w", 0o600); // a crash leaves the old value or the new one
       try {
         await file.writeFile(serialize(value));
         await file.sync();
       } finally {
         await file.close();
       }
-      await rename(`${place(key)}~`, place(key));
+      await rename(`${fileOf(key)}~`, fileOf(key));
     },
-    delete: (key) => rm(place(key), { force: true }),
+    delete: (key) => rm(fileOf(key), { force: true }),
     keys: () => readdirSync(path).filter((name) => !name.endsWith("~")).map(decodeURIComponent),
   };
 }

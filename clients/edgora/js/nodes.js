@@ -14,17 +14,17 @@ import { LaterEpoch, Trust } from "./trust.js";
 
 /** @typedef {{body?: BodyInit, type?: string, node?: string, first?: string, timeoutMs?: number, heldMs?: number, once?: boolean}} How */
 
-const FIX = "check the URL, and that the node runs";
-const ROUNDS = 4;
+const UNREACHABLE_FIX = "check the URL, and that the node runs";
+const MAX_ATTEMPTS = 4;
 const TIMEOUT_MS = 15_000;
-const PAUSE_MS = 300;
+const BACKOFF_MS = 300;
 // Lower and upper bound of the delay before the next node is asked too.
-const [APART_MS, LONGEST_APART_MS] = [300, 10_000];
-const REST_MS = 30_000; // how long a node that did not answer is asked last
+const [MIN_HEDGE_MS, MAX_HEDGE_MS] = [300, 10_000];
+const DEMOTION_MS = 30_000; // how long a node that did not answer is asked last
 // The least timeout of a GET's first attempt. After it the user is told, and the retry gets the full timeout.
 const SILENT_MS = 4_000;
-const BUSY_MS = 60_000; // how long to keep retrying a request that nodes refuse because they are busy
-const HEARD_MS = 5_000; // the longest wait for a busy node if other nodes refused for another reason
+const MAX_BUSY_MS = 60_000; // how long to keep retrying a request that nodes refuse because they are busy
+const BUSY_RETRY_MS = 5_000; // the longest wait for a busy node if other nodes refused for another reason
 
 /** The message for the user when no node answers. */
 export const SILENCE = "no node answers; it goes on by itself once one does";
@@ -32,13 +32,13 @@ export const SILENCE = "no node answers; it goes on by itself once one does";
 /** Validate the node URLs and strip trailing slashes. @param {string | string[]} nodes */
 export function nodeUrls(nodes) {
   const urls = [nodes].flat().map((url) => url.replace(/\/+$/, ""));
-  const wrong = urls.length ? urls.find((url) => !/^https?:\/\//.test(url)) : "";
-  if (wrong !== undefined) throw refused(`node '${wrong}' is not a URL`, { field: "node", fix: "give it as http://127.0.0.1:8100" });
+  const invalid = urls.length ? urls.find((url) => !/^https?:\/\//.test(url)) : "";
+  if (invalid !== undefined) throw refused(`node '${invalid}' is not a URL`, { field: "node", fix: "give it as http://127.0.0.1:8100" });
   return urls;
 }
 
-/** @param {Reply} reply @param {string} what */
-function problemOf({ status, text }, what) {
+/** @param {Reply} reply @param {string} request */
+function problemOf({ status, text }, request) {
   let problem;
   try {
     problem = JSON.parse(text);
@@ -46,7 +46,7 @@ function problemOf({ status, text }, what) {
     problem = null; // HEAD has no body; a proxy does not send problem+json
   }
   if (!problem?.code) {
-    return new EdgoraError(status === 404 ? "not_found" : status < 500 ? "bad_request" : "unavailable", `${what}: HTTP ${status}`);
+    return new EdgoraError(status === 404 ? "not_found" : status < 500 ? "bad_request" : "unavailable", `${request}: HTTP ${status}`);
   }
   return new EdgoraError(problem.code, problem.detail, { ...problem, retryAfterS: problem.retry_after_s ?? null });
 }
@@ -55,7 +55,7 @@ export class Nodes {
   /** @type {Trust | null} */
   #trust = null;
   /** @type {Map<string, number>} nodes that are asked last for now, and until when */
-  #resting = new Map();
+  #demoted = new Map();
   #preferred = 0; // index of the node that answered last; it is asked first
   // Moving average of recent latency. Under load all nodes are slow, so asking more of them early would not help.
   usualMs = 0;
@@ -83,28 +83,28 @@ export class Nodes {
 
   /** The node to ask first. */
   get first() {
-    return this.nodes[this.#inTurn()[0]];
+    return this.nodes[this.#askOrder()[0]];
   }
 
-  #inTurn() {
-    const turn = this.nodes.map((_, step) => (this.#preferred + step) % this.nodes.length);
-    return turn.sort((one, other) => Number(this.#resting.has(this.nodes[one])) - Number(this.#resting.has(this.nodes[other])));
+  #askOrder() {
+    const order = this.nodes.map((_, step) => (this.#preferred + step) % this.nodes.length);
+    return order.sort((a, b) => Number(this.#demoted.has(this.nodes[a])) - Number(this.#demoted.has(this.nodes[b])));
   }
 
   /** Make the next node the one that is asked first. */
   passOn() {
-    this.#preferred = [...this.#inTurn(), this.#preferred][1];
+    this.#preferred = [...this.#askOrder(), this.#preferred][1];
   }
 
   /** Ask a node last for a while. @param {string} base */
   rest(base) {
     this.answering.delete(base);
-    this.#resting.set(base, now() + REST_MS);
+    this.#demoted.set(base, now() + DEMOTION_MS);
   }
 
   /** @param {string} base */
   rests(base) {
-    return this.#resting.has(base);
+    return this.#demoted.has(base);
   }
 
   /**
@@ -114,15 +114,16 @@ export class Nodes {
    * 503 or 504, the request is retried a few times. Any other error is thrown only when no node gives a good answer,
    * because a single node may be behind or lie.
    *
-   * With `how.once`, the nodes are tried in a single pass. `how.first` is the node to ask first. `how.heldMs` is how
-   * long a node may hold the request open (long polling); the next node is asked that much later.
+   * With `options.once`, the nodes are tried in a single pass. `options.first` is the node to ask first.
+   * `options.heldMs` is how long a node may hold the request open (long polling); the next node is asked that much
+   * later.
    * @param {string} method
    * @param {string} path
-   * @param {How} [how]
+   * @param {How} [options]
    * @returns {Promise<string>}
    */
-  async ask(method, path, how) {
-    const [[, text]] = await this.several(method, path, (/** @type {string} */ text) => text, how);
+  async ask(method, path, options) {
+    const [[, text]] = await this.several(method, path, (/** @type {string} */ text) => text, options);
     return text;
   }
 
@@ -132,17 +133,17 @@ export class Nodes {
    * @param {string} method
    * @param {string} path
    * @param {(text: string) => T} accept parses an answer; throws if it is malformed or its proof fails
-   * @param {How & {enough?: number, among?: string[]}} [how] `among` lists the nodes to ask, in order, instead of the
-   *   known nodes
+   * @param {How & {enough?: number, among?: string[]}} [options] `among` lists the nodes to ask, in order, instead of
+   *   the known nodes
    * @returns {Promise<[string, T][]>}
    */
-  async several(method, path, accept, { node, among = node ? [node] : undefined, first, once = false, ...how } = {}) {
+  async several(method, path, accept, { node, among = node ? [node] : undefined, first, once = false, ...options } = {}) {
     for (let attempt = 0, busyMs = 0; ; ) {
-      for (const [base, until] of this.#resting) if (until <= now()) this.#resting.delete(base);
-      const turn = [...new Set([...(first ? [first] : []), ...(among ?? this.#inTurn().map((index) => this.nodes[index]))])];
+      for (const [base, until] of this.#demoted) if (until <= now()) this.#demoted.delete(base);
+      const order = [...new Set([...(first ? [first] : []), ...(among ?? this.#askOrder().map((index) => this.nodes[index]))])];
       const [beganMs, firstMs] = [now(), Math.max(SILENT_MS, 8 * this.usualMs)];
-      const brief = method === "GET" && !attempt && !how.heldMs && !once && firstMs < (how.timeoutMs ?? TIMEOUT_MS);
-      const { accepted, problems } = await this.#round(method, path, accept, turn, brief ? { ...how, timeoutMs: firstMs } : how);
+      const useShortTimeout = method === "GET" && !attempt && !options.heldMs && !once && firstMs < (options.timeoutMs ?? TIMEOUT_MS);
+      const { accepted, problems } = await this.#askOnce(method, path, accept, order, useShortTimeout ? { ...options, timeoutMs: firstMs } : options);
       if (accepted.length) {
         this.silent = false;
         const index = this.nodes.indexOf(accepted[accepted.length - 1][0]);
@@ -150,73 +151,73 @@ export class Nodes {
         return accepted;
       }
       const refusals = problems.filter(isRefusal);
-      const last = refusals.find(({ code }) => code !== "not_found") ?? refusals[0] ?? problems[0];
-      const noAnswer = last.field === "node";
+      const bestError = refusals.find(({ code }) => code !== "not_found") ?? refusals[0] ?? problems[0];
+      const noAnswer = bestError.field === "node";
       const busy = problems.find(({ code }) => code === "too_many");
-      if (busy && busyMs < (isRefusal(last) ? 1 : BUSY_MS)) { // A busy node may accept what the others refused.
-        const waitMs = Math.min((busy.retryAfterS ?? 1) * 1000, isRefusal(last) ? HEARD_MS : BUSY_MS / 2);
+      if (busy && busyMs < (isRefusal(bestError) ? 1 : MAX_BUSY_MS)) { // A busy node may accept what the others refused.
+        const waitMs = Math.min((busy.retryAfterS ?? 1) * 1000, isRefusal(bestError) ? BUSY_RETRY_MS : MAX_BUSY_MS / 2);
         busyMs += waitMs;
         await pause(waitMs);
         continue;
       }
       attempt += 1;
-      if (once || isRefusal(last) || attempt === ROUNDS) throw last;
+      if (once || isRefusal(bestError) || attempt === MAX_ATTEMPTS) throw bestError;
       if (noAnswer && !this.silent && now() - beganMs >= SILENT_MS) {
         this.silent = true;
         this.tell("waiting", SILENCE);
       }
-      await pause(PAUSE_MS * attempt);
+      await pause(BACKOFF_MS * attempt);
     }
   }
 
   /**
-   * Ask each node of `turn` at most once. Return the accepted answers with their nodes, and the other nodes' errors.
+   * Ask each node of `order` at most once. Return the accepted answers with their nodes, and the other nodes' errors.
    * @template T
    * @param {string} method
    * @param {string} path
    * @param {(text: string) => T} accept
-   * @param {string[]} turn
-   * @param {How & {enough?: number}} how
+   * @param {string[]} order
+   * @param {How & {enough?: number}} options
    */
-  async #round(method, path, accept, turn, { body, type = "application/json", timeoutMs = TIMEOUT_MS, heldMs = 0, enough = 1 }) {
+  async #askOnce(method, path, accept, order, { body, type = "application/json", timeoutMs = TIMEOUT_MS, heldMs = 0, enough = 1 }) {
     /** @type {[string, T][]} */
     const accepted = [];
     /** @type {EdgoraError[]} */
     const problems = [];
     /** @type {Record<string, string>} */
     const headers = body === undefined ? {} : { "Content-Type": type };
-    while (turn.length && accepted.length < enough) {
-      const requests = turn.map((base) => (/** @type {AbortSignal} */ over) => send(method, base + path, timeoutMs, body, headers, over));
+    while (order.length && accepted.length < enough) {
+      const requests = order.map((base) => (/** @type {AbortSignal} */ signal) => send(method, base + path, timeoutMs, body, headers, signal));
       const beganMs = now();
-      const apartMs = Math.min(heldMs + Math.max(APART_MS, 2 * this.usualMs), LONGEST_APART_MS);
-      const answers = await race(requests, Math.min(enough - accepted.length, turn.length), apartMs);
-      const answered = answers.some(([place, reply]) => !place && reply && "status" in reply);
-      if (answered && method !== "PUT" && !heldMs) { // ignore uploads, long polls and dead nodes
+      const hedgeMs = Math.min(heldMs + Math.max(MIN_HEDGE_MS, 2 * this.usualMs), MAX_HEDGE_MS);
+      const answers = await race(requests, Math.min(enough - accepted.length, order.length), hedgeMs);
+      const firstAnswered = answers.some(([index, reply]) => !index && reply && "status" in reply);
+      if (firstAnswered && method !== "PUT" && !heldMs) { // ignore uploads, long polls and dead nodes
         this.usualMs = (3 * this.usualMs + now() - beganMs) / 4;
       }
-      for (const [place, reply] of answers) {
-        const base = turn[place];
+      for (const [index, reply] of answers) {
+        const base = order[index];
         if (!reply) continue; // slow but perhaps healthy, so it keeps its place in the order
         if ("reason" in reply) {
-          problems.push(unavailable(`${method} ${base}${path}: ${reply.reason}`, { field: "node", fix: FIX }));
+          problems.push(unavailable(`${method} ${base}${path}: ${reply.reason}`, { field: "node", fix: UNREACHABLE_FIX }));
           this.rest(base);
         } else if (reply.status >= 300) {
-          this.#resting.delete(base);
+          this.#demoted.delete(base);
           problems.push(problemOf(reply, `${method} ${base}${path}`));
         } else {
           try {
-            accepted.push([base, await this.#judged(base, accept, reply.text)]);
-            this.#resting.delete(base);
+            accepted.push([base, await this.#acceptAnswer(base, accept, reply.text)]);
+            this.#demoted.delete(base);
             this.answering.add(base);
           } catch (error) {
-            const nonsense = unavailable(`the answer of ${base} to ${path} is invalid: ${error}`, { field: "node" });
-            problems.push(error instanceof EdgoraError ? error : nonsense);
+            const invalidAnswer = unavailable(`the answer of ${base} to ${path} is invalid: ${error}`, { field: "node" });
+            problems.push(error instanceof EdgoraError ? error : invalidAnswer);
             this.rest(base);
           }
         }
       }
-      const asked = new Set(answers.map(([place]) => place));
-      turn = turn.filter((_, place) => !asked.has(place));
+      const asked = new Set(answers.map(([index]) => index));
+      order = order.filter((_, index) => !asked.has(index));
     }
     return { accepted, problems };
   }
@@ -228,7 +229,7 @@ export class Nodes {
    * @param {(text: string) => T} accept
    * @param {string} text
    */
-  async #judged(base, accept, text) {
+  async #acceptAnswer(base, accept, text) {
     for (;;) {
       try {
         return accept(text);
@@ -247,10 +248,10 @@ export class Nodes {
   async learn(epoch, first) {
     const { trust } = this;
     while (trust.epoch < epoch) {
-      const wanted = trust.epoch + 1n;
-      await this.several("GET", `/v1/epochs/${wanted}`, (text) => {
+      const nextEpoch = trust.epoch + 1n;
+      await this.several("GET", `/v1/epochs/${nextEpoch}`, (text) => {
         // A concurrent call may have learnt this epoch already.
-        if (trust.epoch < wanted) trust.learn(JSON.parse(text).handover ?? "");
+        if (trust.epoch < nextEpoch) trust.learn(JSON.parse(text).handover ?? "");
       }, { first, once: true }).catch((error) => {
         throw error instanceof EdgoraError && error.code === "not_found" ? new LaterEpoch(epoch) : error;
       });
@@ -264,8 +265,8 @@ export class Nodes {
    * @returns {Promise<any>}
    */
   async get(path, node) {
-    const [[, found]] = await this.several("GET", path, JSON.parse, { node });
-    return found;
+    const [[, answer]] = await this.several("GET", path, JSON.parse, { node });
+    return answer;
   }
 
   /**
@@ -275,8 +276,8 @@ export class Nodes {
     return faulty(this.trust.validators.length) + 1;
   }
 
-  /** Fetch the genesis document and pin its id. From then on no other consortium is accepted. @param {Tell} tell */
-  async connect(tell) {
+  /** Fetch the genesis document and pin its id. From then on no other consortium is accepted. @param {Tell} report */
+  async connect(report) {
     for (;;) {
       const info = await this.get("/v1/info");
       try {
@@ -289,7 +290,7 @@ export class Nodes {
         this.#preferred = 0;
       }
     }
-    if (this.pinned === null) tell("trust", `first use: trusting consortium ${this.#trust.id} on the node's word`);
+    if (this.pinned === null) report("trust", `first use: trusting consortium ${this.#trust.id} on the node's word`);
     this.pinned = this.#trust.id;
   }
 }

@@ -16,46 +16,46 @@ import { AUDITABLE, Offer } from "./wire.js";
 /** @import { OfferFields } from "./trust.js" */
 
 // Upload timeout for the first source. Twice the usual latency and one second per megabyte are added.
-const SOURCE_MS = 500;
+const FIRST_UPLOAD_MS = 500;
 
 /**
  * Quote the order, and upload its module and sealed input to a source. The offer is not signed yet.
  * @param {Session} session
  * @param {Order} order
  * @param {Wishes} wishes
- * @param {Tell} tell
- * @param {number} patienceMs
- * @param {boolean} relies whether to use the session's cached data
- * @param {boolean} again whether another source has failed already
- * @param {{source: string}} at its `source` is set to the source's URL while an upload is in progress
+ * @param {Tell} report
+ * @param {number} maxWaitMs
+ * @param {boolean} useCache whether to use the session's cached data
+ * @param {boolean} sourceFailed whether another source has failed already
+ * @param {{source: string}} uploading its `source` is set to the source's URL while an upload is in progress
  */
-export async function place(session, order, wishes, tell, patienceMs, relies, again, at) {
-  if (!relies) {
+export async function place(session, order, wishes, report, maxWaitMs, useCache, sourceFailed, uploading) {
+  if (!useCache) {
     session.modules.clear();
-    await session.patiently(() => session.quorum(), patienceMs, tell);
+    await session.patiently(() => session.quorum(), maxWaitMs, report);
   }
-  const [terms] = relies
+  const [terms] = useCache
     ? await quote(session, [order], wishes, FRESH_MS)
-    : await session.patiently(() => quote(session, [order], wishes), patienceMs, tell);
+    : await session.patiently(() => quote(session, [order], wishes), maxWaitMs, report);
   // The first source gets a short timeout, because another source can be tried.
-  const limit = (/** @type {number} */ octets) => ({ timeoutMs: again ? UPLOAD_MS : SOURCE_MS + 2 * session.usualMs + Math.ceil(octets / 1_000), once: !again });
-  at.source = terms.sourceUrl;
+  const uploadOptions = (/** @type {number} */ octets) => ({ timeoutMs: sourceFailed ? UPLOAD_MS : FIRST_UPLOAD_MS + 2 * session.usualMs + Math.ceil(octets / 1_000), once: !sourceFailed });
+  uploading.source = terms.sourceUrl;
   // Upload the module before any deposit is made, because the source refuses invalid modules.
-  await uploadModule(session, order.module, terms.sourceUrl, limit(order.module.length));
-  at.source = "";
-  const before = relies ? null : await funded(session, terms.maximum, await session.account(), patienceMs, tell);
-  const { offer, envelope, key, secrets } = await sealed(session, order, terms);
-  at.source = terms.sourceUrl;
+  await uploadModule(session, order.module, terms.sourceUrl, uploadOptions(order.module.length));
+  uploading.source = "";
+  const fundedAccount = useCache ? null : await funded(session, terms.maximum, await session.account(), maxWaitMs, report);
+  const { offer, envelope, key, secrets } = await sealOffer(session, order, terms);
+  uploading.source = terms.sourceUrl;
   const [[, { reply, stored }]] = await upload(session, offer, envelope, (text) => {
-    const told = JSON.parse(text);
-    const word = unhex(told.stored);
-    session.trust.checkStored(offer, word);
-    return { reply: told, stored: word };
-  }, { node: terms.sourceUrl, ...limit(offer.inputOctets) });
-  at.source = "";
+    const answer = JSON.parse(text);
+    const signature = unhex(answer.stored);
+    session.trust.checkStored(offer, signature);
+    return { reply: answer, stored: signature };
+  }, { node: terms.sourceUrl, ...uploadOptions(offer.inputOctets) });
+  uploading.source = "";
   keep(session, { offer, envelope, key });
-  tell("stored", `server ${offer.source} keeps the sealed input, ${offer.inputOctets} octets`);
-  const account = reply.account && reply.account.height >= (before?.height ?? 0) ? reply.account : before;
+  report("stored", `server ${offer.source} keeps the sealed input, ${offer.inputOctets} octets`);
+  const account = reply.account && reply.account.height >= (fundedAccount?.height ?? 0) ? reply.account : fundedAccount;
   return { terms, offer, secrets, stored, account };
 }
 
@@ -63,13 +63,13 @@ export async function place(session, order, wishes, tell, patienceMs, relies, ag
  * @param {Session} session
  * @param {Octets} module
  * @param {string} node
- * @param {{timeoutMs: number, once: boolean}} limit
+ * @param {{timeoutMs: number, once: boolean}} options
  */
-async function uploadModule(session, module, node, limit) {
+async function uploadModule(session, module, node, options) {
   const digest = keccak(module);
   const path = `/v1/modules/${hex0x(digest)}`;
   if (session.modules.has(node + path)) return;
-  await session.ask("PUT", `${path}?${await uploadQuery(session, digest)}`, { body: module, type: "application/wasm", node, ...limit });
+  await session.ask("PUT", `${path}?${await uploadQuery(session, digest)}`, { body: module, type: "application/wasm", node, ...options });
   session.modules.add(node + path);
 }
 
@@ -78,27 +78,27 @@ async function uploadModule(session, module, node, limit) {
  * @param {Session} session
  * @param {bigint} maximum the most that the task may cost
  * @param {any} account
- * @param {number} patienceMs
- * @param {Tell} tell
+ * @param {number} maxWaitMs
+ * @param {Tell} report
  */
-export async function funded(session, maximum, account, patienceMs, tell) {
+export async function funded(session, maximum, account, maxWaitMs, report) {
   const missing = maximum - BigInt(account.free);
   if (missing <= 0n) return account;
   const wei = missing > 10n * maximum ? missing : 10n * maximum;
-  return deposit(session, wei, ({ free }) => BigInt(free) >= maximum, undefined, patienceMs, tell);
+  return deposit(session, wei, ({ free }) => BigInt(free) >= maximum, undefined, maxWaitMs, report);
 }
 
 /** @param {Session} session @param {Order} order @param {Terms} terms */
-async function sealed(session, order, terms) {
+async function sealOffer(session, order, terms) {
   const { trust, wallet } = session;
   const { servers } = await session.listing(FRESH_MS);
   const recipient = trust.serverKey(servers.find(({ id }) => id === terms.source) ?? { id: terms.source });
   const nonce = fromBigEndian(crypto.getRandomValues(new Uint8Array(8))) >> 11n; // 53 bits, so exact in JSON
-  const about = { ue: wallet.address, nonce, moduleDigest: keccak(order.module) };
-  const { envelope, key, octets, digest, commit, salt, secret } = await seal(order.plaintext, recipient, contextOf(trust, about));
+  const binding = { ue: wallet.address, nonce, moduleDigest: keccak(order.module) };
+  const { envelope, key, octets, digest, commit, salt, secret } = await seal(order.plaintext, recipient, contextOf(trust, binding));
   /** @type {OfferFields} */
   const offer = {
-    ...about, inputDigest: digest, inputOctets: octets, outputOctets: order.outputOctets, memoryPages: order.memoryPages,
+    ...binding, inputDigest: digest, inputOctets: octets, outputOctets: order.outputOctets, memoryPages: order.memoryPages,
     fuelLimit: order.fuelLimit, price: terms.price, desiredMs: terms.desiredMs, deadlineMs: (await session.timeMs()) + terms.patienceMs,
     resultKey: wallet.sealing, keyCommit: commit, source: terms.source, flags: AUDITABLE,
   };

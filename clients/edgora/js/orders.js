@@ -36,12 +36,12 @@ import { FRESH_MS } from "./session.js";
  * @property {string[]} refusals why each other live server would not
  */
 
-const DEAR = 2; // the default maximum price, as a multiple of the median ask plus forwarding cost
-const HASTE = 2; // the desired time, as a multiple of the expected time; a server that takes longer counts as slow
-const PATIENCE_MS = 60_000;
+const MAX_PRICE_FACTOR = 2; // the default maximum price, as a multiple of the median ask plus forwarding cost
+const DESIRED_FACTOR = 2; // the desired time, as a multiple of the expected time; a server that takes longer counts as slow
+const DEFAULT_DEADLINE_MS = 60_000;
 
-/** @param {number} value @param {number} by */
-const up = (value, by) => Math.ceil(value / by);
+/** @param {number} value @param {number} divisor */
+const ceilDiv = (value, divisor) => Math.ceil(value / divisor);
 
 /** The most fuel that this server can take in one task. @param {any} server */
 const room = ({ advert, credit }) => (advert ? Math.min(advert.capacity, credit) : 0);
@@ -56,9 +56,9 @@ const room = ({ advert, credit }) => (advert ? Math.min(advert.capacity, credit)
  */
 export async function quote(session, orders, wishes, maxAgeMs) {
   const { info, servers } = await session.listing(maxAgeMs);
-  for (const order of orders) withinLimits(order, info.limits);
-  const live = liveOf(servers);
-  const source = await nearest(session, live);
+  for (const order of orders) checkLimits(order, info.limits);
+  const live = liveServers(servers);
+  const source = await chooseSource(session, live);
   return orders.map((order) => termsOf(session, order, wishes, info, servers, live, source));
 }
 
@@ -69,12 +69,12 @@ export async function quote(session, orders, wishes, maxAgeMs) {
 export async function mostFuel(session) {
   const { info, servers } = await session.listing(FRESH_MS);
   const { speeds, needed } = auditors(servers, info);
-  const audited = Math.floor((speeds[needed - 1] * info.params.audit_max_ms) / 1000);
-  return Math.min(audited, Math.max(...liveOf(servers).map(room)));
+  const auditableFuel = Math.floor((speeds[needed - 1] * info.params.audit_max_ms) / 1000);
+  return Math.min(auditableFuel, Math.max(...liveServers(servers).map(room)));
 }
 
 /** Return the servers that take tasks now. Throws if there are none. @param {any[]} listed */
-function liveOf(listed) {
+function liveServers(listed) {
   const live = listed.filter((server) => server.live && server.advert?.capacity);
   if (!live.length) throw unavailable("no server has a live advert now", { field: "servers", fix: "ask again in a few seconds" });
   return live;
@@ -93,31 +93,31 @@ function liveOf(listed) {
 function termsOf(session, order, wishes, info, listed, live, source) {
   const { fuelLimit, plaintext, outputOctets } = order;
   // time to forward the input, compute, and return the output (market.md 4, without the slack)
-  const takes = (/** @type {any} */ { id, advert }) => {
-    const there = id === source.id ? 0 : up(1000 * plaintext.length, source.advert.uplink);
-    return there + up(1000 * fuelLimit, advert.speed) + up(1000 * outputOctets, advert.uplink);
+  const durationMs = (/** @type {any} */ { id, advert }) => {
+    const forwardMs = id === source.id ? 0 : ceilDiv(1000 * plaintext.length, source.advert.uplink);
+    return forwardMs + ceilDiv(1000 * fuelLimit, advert.speed) + ceilDiv(1000 * outputOctets, advert.uplink);
   };
-  const inTime = live.filter((server) => takes(server) + info.params.slack_ms <= (wishes.deadlineMs ?? Infinity));
+  const inTime = live.filter((server) => durationMs(server) + info.params.slack_ms <= (wishes.deadlineMs ?? Infinity));
   const { price, maxPrice } = priceOf(order, wishes, live, inTime, source, faulty(session.trust.validators.length));
   const refusals = live.flatMap((server) => {
     if (fuelLimit > room(server)) return [`server ${server.id} may hold ${room(server)} fuel at once, ${fuelLimit} are needed`];
     return server.advert.ask > price ? [`server ${server.id} asks ${server.advert.ask} gwei/Mfuel, above ${price}`] : [];
   });
   const takers = live.filter((server) => fuelLimit <= room(server) && server.advert.ask <= price);
-  if (!takers.length) throw nobody(fuelLimit, live, refusals);
+  if (!takers.length) throw noTakerError(fuelLimit, live, refusals);
   const settling = settlingOf(session.trust, fuelLimit, price);
-  auditable(fuelLimit, listed, info);
-  const expectedMs = Math.min(...takers.map(takes));
-  const desiredMs = Math.min(Math.max(HASTE * expectedMs, 1_000), info.limits.desired_ms);
-  const patienceMs = wishes.deadlineMs ?? Math.max(PATIENCE_MS, 4 * desiredMs);
+  checkAuditable(fuelLimit, listed, info);
+  const expectedMs = Math.min(...takers.map(durationMs));
+  const desiredMs = Math.min(Math.max(DESIRED_FACTOR * expectedMs, 1_000), info.limits.desired_ms);
+  const patienceMs = wishes.deadlineMs ?? Math.max(DEFAULT_DEADLINE_MS, 4 * desiredMs);
   if (patienceMs > info.limits.deadline_ms) {
     throw refused(`the deadline is ${patienceMs} ms ahead, at most ${info.limits.deadline_ms} are allowed`, {
       field: "deadline", fix: "ask for less fuel or set an earlier deadline",
     });
   }
-  const least = Math.min(...listed.filter(({ advert }) => advert).map(takes)) + info.params.slack_ms;
-  if (patienceMs < least) {
-    throw new EdgoraError("rule_refused", `the deadline is ${patienceMs} ms ahead, the quickest server needs ${least} ms`, {
+  const quickestMs = Math.min(...listed.filter(({ advert }) => advert).map(durationMs)) + info.params.slack_ms;
+  if (patienceMs < quickestMs) {
+    throw new EdgoraError("rule_refused", `the deadline is ${patienceMs} ms ahead, the quickest server needs ${quickestMs} ms`, {
       rule: "DEADLINE_TOO_SOON", field: "deadline", fix: "ask for less fuel or set a later deadline",
     });
   }
@@ -130,26 +130,26 @@ function termsOf(session, order, wishes, info, listed, live, source) {
 /**
  * Return the price to offer and the maximum price.
  *
- * The price is the lowest at which `liars` + 1 servers would take the task, as far as the maximum allows. If the client
- * offered only the lowest ask, one dishonest server could win every task and compute none.
+ * The price is the lowest at which `maxFaulty` + 1 servers would take the task, as far as the maximum allows. If the
+ * client offered only the lowest ask, one dishonest server could win every task and compute none.
  * @param {Order} order
  * @param {Wishes} wishes
  * @param {any[]} live
  * @param {any[]} inTime
  * @param {any} source
- * @param {number} liars
+ * @param {number} maxFaulty
  */
-function priceOf({ fuelLimit, plaintext }, wishes, live, inTime, source, liars) {
+function priceOf({ fuelLimit, plaintext }, wishes, live, inTime, source, maxFaulty) {
   if (wishes.price !== undefined) return { price: wishes.price, maxPrice: wishes.price };
   const cost = (/** @type {number} */ ask, /** @type {number} */ forward) =>
-    ask + up(forward * up(plaintext.length, 1024), 1000 * fuelLimit);
-  const median = (/** @type {number[]} */ values) => values.sort((one, other) => one - other)[(values.length - 1) >> 1];
-  const usual = cost(median(live.map(({ advert }) => advert.ask)), median(live.map(({ advert }) => Number(advert.forward))));
-  const maxPrice = wishes.maxPrice ?? DEAR * usual;
-  const fitting = inTime.filter((server) => fuelLimit <= room(server));
-  const costs = fitting.map(({ id, advert }) => cost(advert.ask, id === source.id ? 0 : Number(source.advert.forward)));
-  const fair = costs.sort((one, other) => one - other).slice(0, liars + 1).filter((price) => price <= maxPrice);
-  return { price: fair.at(-1) ?? maxPrice, maxPrice };
+    ask + ceilDiv(forward * ceilDiv(plaintext.length, 1024), 1000 * fuelLimit);
+  const median = (/** @type {number[]} */ values) => values.sort((a, b) => a - b)[(values.length - 1) >> 1];
+  const medianCost = cost(median(live.map(({ advert }) => advert.ask)), median(live.map(({ advert }) => Number(advert.forward))));
+  const maxPrice = wishes.maxPrice ?? MAX_PRICE_FACTOR * medianCost;
+  const candidates = inTime.filter((server) => fuelLimit <= room(server));
+  const costs = candidates.map(({ id, advert }) => cost(advert.ask, id === source.id ? 0 : Number(source.advert.forward)));
+  const lowestCosts = costs.sort((a, b) => a - b).slice(0, maxFaulty + 1).filter((price) => price <= maxPrice);
+  return { price: lowestCosts.at(-1) ?? maxPrice, maxPrice };
 }
 
 /**
@@ -159,31 +159,31 @@ function priceOf({ fuelLimit, plaintext }, wishes, live, inTime, source, liars) 
  * @param {number} price
  */
 function settlingOf(trust, fuelLimit, price) {
-  const [most, least] = [amount(fuelLimit, price), leastPay(trust)];
-  if (most >= least) return mostShare(trust);
-  const needed = (least + 1000n * BigInt(fuelLimit) - 1n) / (1000n * BigInt(fuelLimit));
-  throw new EdgoraError("rule_refused", `the task pays ${most} wei at most, and settling it takes ${least} wei even in a full batch`, {
-    rule: "TASK_TOO_SMALL", field: "price", fix: `offer at least ${needed} gwei/Mfuel, or put more work into one task`,
+  const [maxPay, minPay] = [amount(fuelLimit, price), leastPay(trust)];
+  if (maxPay >= minPay) return mostShare(trust);
+  const minPrice = (minPay + 1000n * BigInt(fuelLimit) - 1n) / (1000n * BigInt(fuelLimit));
+  throw new EdgoraError("rule_refused", `the task pays ${maxPay} wei at most, and settling it takes ${minPay} wei even in a full batch`, {
+    rule: "TASK_TOO_SMALL", field: "price", fix: `offer at least ${minPrice} gwei/Mfuel, or put more work into one task`,
   });
 }
 
 /** Throw if the order is outside the ledger's fixed limits. @param {Order} order @param {any} limits */
-function withinLimits({ plaintext, module, fuelLimit, outputOctets, memoryPages }, limits) {
+function checkLimits({ plaintext, module, fuelLimit, outputOctets, memoryPages }, limits) {
   /** @type {[string, number, number][]} */
-  const given = [["fuel_limit", fuelLimit, 1], ["output_octets", outputOctets, 0], ["memory_pages", memoryPages, 0]];
-  for (const [field, value, least] of given) {
-    if (value < least) throw refused(`${field} is ${value}; ${least} or more are allowed`, { field });
+  const minimums = [["fuel_limit", fuelLimit, 1], ["output_octets", outputOctets, 0], ["memory_pages", memoryPages, 0]];
+  for (const [field, value, min] of minimums) {
+    if (value < min) throw refused(`${field} is ${value}; ${min} or more are allowed`, { field });
   }
   /** @type {[string, (count: string) => string, number, number][]} */
-  const rows = [
+  const maximums = [
     ["input", (count) => `the input has ${count} octets`, plaintext.length, limits.input_octets],
     ["module", (count) => `the module has ${count} octets`, module.length, limits.module_octets],
     ["output_octets", (count) => `the output may have ${count} octets`, outputOctets, limits.output_octets],
     ["memory_pages", (count) => `${count} pages of memory are asked for`, memoryPages, limits.memory_pages],
   ];
-  for (const [field, words, asked, most] of rows) {
-    const counted = (/** @type {number} */ count) => count.toLocaleString("en-US");
-    if (asked > most) throw tooLarge(`${words(counted(asked))}; at most ${counted(most)} are allowed`, { field, fix: "ask for less" });
+  for (const [field, describe, value, max] of maximums) {
+    const format = (/** @type {number} */ count) => count.toLocaleString("en-US");
+    if (value > max) throw tooLarge(`${describe(format(value))}; at most ${format(max)} are allowed`, { field, fix: "ask for less" });
   }
 }
 
@@ -193,14 +193,14 @@ function withinLimits({ plaintext, module, fuelLimit, outputOctets, memoryPages 
  * @param {any[]} live
  * @param {string[]} refusals
  */
-function nobody(fuelLimit, live, refusals) {
-  const largest = Math.max(...live.map(room));
+function noTakerError(fuelLimit, live, refusals) {
+  const largestRoom = Math.max(...live.map(room));
   const detail = `no live server takes it: ${refusals.join("; ")}`;
-  if (fuelLimit > largest) {
-    return refused(detail, { field: "fuel_limit", fix: `no price helps: ask for at most ${largest} fuel, or split the work` });
+  if (fuelLimit > largestRoom) {
+    return refused(detail, { field: "fuel_limit", fix: `no price helps: ask for at most ${largestRoom} fuel, or split the work` });
   }
-  const least = Math.min(...live.filter((server) => fuelLimit <= room(server)).map(({ advert }) => advert.ask));
-  return refused(detail, { field: "price", fix: `offer at least ${least} gwei/Mfuel` });
+  const lowestAsk = Math.min(...live.filter((server) => fuelLimit <= room(server)).map(({ advert }) => advert.ask));
+  return refused(detail, { field: "price", fix: `offer at least ${lowestAsk} gwei/Mfuel` });
 }
 
 /**
@@ -210,7 +210,7 @@ function nobody(fuelLimit, live, refusals) {
  */
 function auditors(listed, info) {
   const needed = faulty(info.validators.length) + 1;
-  const speeds = listed.flatMap(({ advert }) => (advert ? [advert.speed] : [])).sort((one, other) => other - one);
+  const speeds = listed.flatMap(({ advert }) => (advert ? [advert.speed] : [])).sort((a, b) => b - a);
   if (speeds.length >= needed) return { speeds, needed };
   throw unavailable(`${speeds.length} servers have an advert, ${needed} are needed for audits`, { field: "servers" });
 }
@@ -221,14 +221,14 @@ function auditors(listed, info) {
  * @param {any[]} listed
  * @param {any} info
  */
-function auditable(fuelLimit, listed, info) {
-  const mostMs = info.params.audit_max_ms;
+function checkAuditable(fuelLimit, listed, info) {
+  const maxMs = info.params.audit_max_ms;
   const { speeds, needed } = auditors(listed, info);
-  const able = speeds.filter((speed) => up(1000 * fuelLimit, speed) <= mostMs).length;
-  if (able >= needed) return;
-  throw new EdgoraError("rule_refused", `${able} servers could audit ${fuelLimit} fuel in time, ${needed} are needed`, {
+  const ableCount = speeds.filter((speed) => ceilDiv(1000 * fuelLimit, speed) <= maxMs).length;
+  if (ableCount >= needed) return;
+  throw new EdgoraError("rule_refused", `${ableCount} servers could audit ${fuelLimit} fuel in time, ${needed} are needed`, {
     rule: "NOT_AUDITABLE", field: "fuel_limit",
-    fix: `ask for at most ${Math.floor((speeds[needed - 1] * mostMs) / 1000)} fuel`,
+    fix: `ask for at most ${Math.floor((speeds[needed - 1] * maxMs) / 1000)} fuel`,
   });
 }
 
@@ -240,20 +240,20 @@ function auditable(fuelLimit, listed, info) {
  * @param {Session} session
  * @param {any[]} live
  */
-async function nearest(session, live) {
+async function chooseSource(session, live) {
   const reachable = live.filter((server) => session.reach(server));
   if (!reachable.length) throw unavailable("no live server has published its key document yet", { field: "source" });
   const url = (/** @type {any} */ server) => /** @type {string} */ (session.reach(server));
-  const order = (/** @type {any} */ server) =>
+  const sortKey = (/** @type {any} */ server) =>
     [Number(session.rests(url(server))), Number(url(server) !== session.nodes[0]), server.tasks, server.id];
-  const best = [...reachable].sort((one, other) => {
-    const [left, right] = [order(one), order(other)];
-    return left.map((value, at) => value - right[at]).find((difference) => difference) ?? 0;
+  const ranked = [...reachable].sort((a, b) => {
+    const [left, right] = [sortKey(a), sortKey(b)];
+    return left.map((value, index) => value - right[index]).find((difference) => difference) ?? 0;
   });
-  if (session.answering.has(url(best[0]))) return best[0];
+  if (session.answering.has(url(ranked[0]))) return ranked[0];
   try {
-    const [[base]] = await session.several("GET", "/v1/info", () => null, { among: best.map(url), once: true });
-    return best.find((server) => url(server) === base);
+    const [[base]] = await session.several("GET", "/v1/info", () => null, { among: ranked.map(url), once: true });
+    return ranked.find((server) => url(server) === base);
   } catch {
     throw unavailable(`none of the ${reachable.length} live servers answers from here`, {
       field: "source", fix: "check the public URLs that GET /v1/servers shows, or ask again in a few seconds",

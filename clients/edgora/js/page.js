@@ -6,10 +6,10 @@ import { refused } from "./errors.js";
 export * from "./index.js";
 
 const STORE = "edgora";
-const BAND = 512; // rows drawn at a time, because phones refuse a canvas as large as a whole photo
+const BAND_ROWS = 512; // rows drawn at a time, because phones refuse a canvas as large as a whole photo
 
 /** @template T @param {IDBRequest<T>} request @returns {Promise<T>} */
-const answer = (request) =>
+const toPromise = (request) =>
   new Promise((resolve, reject) => {
     request.onsuccess = () => resolve(request.result);
     request.onerror = () => reject(request.error);
@@ -17,13 +17,13 @@ const answer = (request) =>
 
 /** @type {typeof import("./types/page.d.ts").pageStorage} */
 export function pageStorage(name = STORE) {
-  const asked = indexedDB.open(name, 1);
-  asked.onupgradeneeded = () => asked.result.createObjectStore(STORE);
-  const opened = answer(asked);
-  /** @template T @param {IDBTransactionMode} mode @param {(store: IDBObjectStore) => IDBRequest<T>} act */
-  const within = async (mode, act) => {
-    const transaction = (await opened).transaction(STORE, mode, { durability: "strict" });
-    const request = act(transaction.objectStore(STORE));
+  const openRequest = indexedDB.open(name, 1);
+  openRequest.onupgradeneeded = () => openRequest.result.createObjectStore(STORE);
+  const database = toPromise(openRequest);
+  /** @template T @param {IDBTransactionMode} mode @param {(store: IDBObjectStore) => IDBRequest<T>} operation */
+  const transact = async (mode, operation) => {
+    const transaction = (await database).transaction(STORE, mode, { durability: "strict" });
+    const request = operation(transaction.objectStore(STORE));
     await new Promise((resolve, reject) => {
       transaction.oncomplete = resolve;
       transaction.onabort = () => reject(transaction.error);
@@ -31,10 +31,10 @@ export function pageStorage(name = STORE) {
     return request.result;
   };
   return {
-    get: (key) => within("readonly", (store) => store.get(key)),
-    set: (key, value) => within("readwrite", (store) => store.put(value, key)),
-    delete: (key) => within("readwrite", (store) => store.delete(key)),
-    keys: async () => /** @type {string[]} */ (await within("readonly", (store) => store.getAllKeys())),
+    get: (key) => transact("readonly", (store) => store.get(key)),
+    set: (key, value) => transact("readwrite", (store) => store.put(value, key)),
+    delete: (key) => transact("readwrite", (store) => store.delete(key)),
+    keys: async () => /** @type {string[]} */ (await transact("readonly", (store) => store.getAllKeys())),
     exclusively: (work) => (navigator.locks ? navigator.locks.request(`edgora ${name}`, work) : work()),
   };
 }
@@ -46,9 +46,9 @@ export function pageStorage(name = STORE) {
 function isGray(file) {
   if (file[0] === 0x89 && file[1] === 0x50) return file[25] === 0 || file[25] === 4; // PNG: its colour type
   if (file[0] !== 0xff || file[1] !== 0xd8) return false;
-  for (let at = 2; at + 9 < file.length && file[at] === 0xff; at += 2 + file[at + 2] * 256 + file[at + 3]) {
-    const marker = file[at + 1]; // JPEG: the number of components in its frame header
-    if (marker >= 0xc0 && marker <= 0xcf && ![0xc4, 0xc8, 0xcc].includes(marker)) return file[at + 9] === 1;
+  for (let offset = 2; offset + 9 < file.length && file[offset] === 0xff; offset += 2 + file[offset + 2] * 256 + file[offset + 3]) {
+    const marker = file[offset + 1]; // JPEG: the number of components in its frame header
+    if (marker >= 0xc0 && marker <= 0xcf && ![0xc4, 0xc8, 0xcc].includes(marker)) return file[offset + 9] === 1;
   }
   return false;
 }
@@ -62,18 +62,18 @@ export async function readPicture(file) {
     throw refused("not a picture that this browser can read", { field: "FILE", fix: "save it as PNG or JPEG" });
   }
   const { width, height } = image;
-  const each = isGray(new Uint8Array(await file.arrayBuffer())) ? 1 : 3;
-  const data = new Uint8Array(width * height * each);
-  const canvas = new OffscreenCanvas(width, Math.min(height, BAND));
+  const channels = isGray(new Uint8Array(await file.arrayBuffer())) ? 1 : 3;
+  const data = new Uint8Array(width * height * channels);
+  const canvas = new OffscreenCanvas(width, Math.min(height, BAND_ROWS));
   const context = /** @type {OffscreenCanvasRenderingContext2D} */ (canvas.getContext("2d", { willReadFrequently: true }));
   context.fillStyle = "white";
-  for (let top = 0, to = 0; top < height; top += BAND) {
-    const rows = Math.min(BAND, height - top);
+  for (let top = 0, to = 0; top < height; top += BAND_ROWS) {
+    const rows = Math.min(BAND_ROWS, height - top);
     context.fillRect(0, 0, width, rows);
     context.drawImage(image, 0, -top);
-    const drawn = context.getImageData(0, 0, width, rows).data;
-    for (let from = 0; from < drawn.length; from += 4) {
-      for (let channel = 0; channel < each; channel += 1) data[to++] = drawn[from + channel];
+    const rgba = context.getImageData(0, 0, width, rows).data;
+    for (let from = 0; from < rgba.length; from += 4) {
+      for (let channel = 0; channel < channels; channel += 1) data[to++] = rgba[from + channel];
     }
   }
   image.close();

@@ -8,7 +8,7 @@ import { Genesis, RegionGenesis } from "./wire.js";
 /** @import { Octets } from "./bytes.js" */
 /** @import { GenesisFields } from "./wire.js" */
 
-const REGION = 0x90 + 14; // first byte of a region's genesis document: a MessagePack array of 14 fields
+const REGION_FIRST_BYTE = 0x90 + 14; // first byte of a region's genesis document: a MessagePack array of 14 fields
 
 /**
  * The address of a consortium's own contract, which the deployer's first transaction (nonce 0) creates.
@@ -17,7 +17,7 @@ const REGION = 0x90 + 14; // first byte of a region's genesis document: a Messag
 const ownContract = (deployer) => keccak(Uint8Array.of(0xd6, 0x94), deployer, Uint8Array.of(0x80)).slice(12);
 
 /** @param {Uint8Array} shared the shared contract's address @param {GenesisFields} genesis @param {Uint8Array} id */
-function regionOf(shared, genesis, id) {
+function regionContract(shared, genesis, id) {
   const [lambdaBps, , exitDelayS] = genesis.market.slice(16);
   const stake = BigInt(genesis.minStakeGwei) * 10n ** 9n;
   const numbers = [Number(lambdaBps), Number(exitDelayS), stake, genesis.unbondDelayS];
@@ -26,8 +26,8 @@ function regionOf(shared, genesis, id) {
     bigEndian(genesis.consortiumId, 32), id, ...numbers.map((number) => bigEndian(number, 32)),
     domain("EdgeLedger", genesis.consortiumId, id), keccak(...genesis.validators.map(({ address }) => address)),
   );
-  const creation = keccak(Uint8Array.of(0x61), bigEndian(code.length, 2), unhex("3d81600a3d39f3"), code);
-  return keccak(Uint8Array.of(0xff), shared, new Uint8Array(32), creation).slice(12);
+  const initCodeHash = keccak(Uint8Array.of(0x61), bigEndian(code.length, 2), unhex("3d81600a3d39f3"), code);
+  return keccak(Uint8Array.of(0xff), shared, new Uint8Array(32), initCodeHash).slice(12);
 }
 
 /**
@@ -36,7 +36,7 @@ function regionOf(shared, genesis, id) {
  * @returns {{contract: Octets, shared: Octets | null}}
  */
 export function contractsOf(document, id) {
-  if (document[0] !== REGION) return { contract: ownContract(decode(Genesis, document).deployer), shared: null };
+  if (document[0] !== REGION_FIRST_BYTE) return { contract: ownContract(decode(Genesis, document).deployer), shared: null };
   const genesis = decode(RegionGenesis, document);
-  return { contract: regionOf(genesis.regions, genesis, id), shared: genesis.regions };
+  return { contract: regionContract(genesis.regions, genesis, id), shared: genesis.regions };
 }

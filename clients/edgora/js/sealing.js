@@ -16,8 +16,8 @@ import { OAEP, subtle } from "./wallet.js";
 /** @typedef {{header: {alg: string, kid: string}, encrypted_key: string}} Recipient */
 /** @typedef {{protected: string, aad: string, iv: string, ciphertext: string, tag: string, recipients: Recipient[]}} Jwe */
 
-const MOST = 16 * 1024 * 1024;
-const TAG = 16;
+const MAX_PLAINTEXT_OCTETS = 16 * 1024 * 1024;
+const TAG_OCTETS = 16;
 const PROTECTED = base64url(utf8('{"enc":"A256GCM"}'));
 
 /** @param {string} detail */
@@ -32,12 +32,12 @@ export const contextOf = (trust, { ue, nonce, moduleDigest }) =>
   concat(bigEndian(trust.genesis.chainId, 32), trust.digest, new Uint8Array(12), ue, bigEndian(nonce, 32), moduleDigest);
 
 /** @param {Uint8Array} aad */
-const associated = (aad) => utf8(`${PROTECTED}.${base64url(aad)}`);
+const jweAad = (aad) => utf8(`${PROTECTED}.${base64url(aad)}`);
 
 /** @param {Octets} key @param {string} label */
 async function hmac(key, label) {
-  const made = await subtle().importKey("raw", key, { name: "HMAC", hash: "SHA-256" }, false, ["sign"]);
-  return new Uint8Array(await subtle().sign("HMAC", made, utf8(label)));
+  const hmacKey = await subtle().importKey("raw", key, { name: "HMAC", hash: "SHA-256" }, false, ["sign"]);
+  return new Uint8Array(await subtle().sign("HMAC", hmacKey, utf8(label)));
 }
 
 /**
@@ -46,10 +46,10 @@ async function hmac(key, label) {
  * @param {Octets} recipient the server's RSA public key, as SPKI
  * @returns {Promise<Recipient[]>}
  */
-async function wrapped(key, recipient) {
+async function wrapKey(key, recipient) {
   const rsa = await subtle().importKey("spki", recipient, OAEP, false, ["encrypt"]);
-  const under = new Uint8Array(await subtle().encrypt(OAEP, rsa, key));
-  return [{ header: { alg: "RSA-OAEP-256", kid: hex0x(keccak(recipient)) }, encrypted_key: base64url(under) }];
+  const encryptedKey = new Uint8Array(await subtle().encrypt(OAEP, rsa, key));
+  return [{ header: { alg: "RSA-OAEP-256", kid: hex0x(keccak(recipient)) }, encrypted_key: base64url(encryptedKey) }];
 }
 
 /**
@@ -59,7 +59,7 @@ async function wrapped(key, recipient) {
  * @param {Octets} recipient
  * @returns {Promise<Jwe>}
  */
-export const reseal = async (jwe, key, recipient) => ({ ...jwe, recipients: await wrapped(key, recipient) });
+export const reseal = async (jwe, key, recipient) => ({ ...jwe, recipients: await wrapKey(key, recipient) });
 
 /**
  * Encrypt for one server.
@@ -69,21 +69,21 @@ export const reseal = async (jwe, key, recipient) => ({ ...jwe, recipients: awai
  * @param {(octets: Octets) => Octets} [random] fills a buffer with random bytes
  */
 export async function seal(plaintext, recipient, aad, random = (octets) => crypto.getRandomValues(octets)) {
-  if (plaintext.length > MOST) throw tooLarge(`${plaintext.length} octets to seal; at most ${MOST} are allowed`);
+  if (plaintext.length > MAX_PLAINTEXT_OCTETS) throw tooLarge(`${plaintext.length} octets to seal; at most ${MAX_PLAINTEXT_OCTETS} are allowed`);
   const key = random(new Uint8Array(32));
   const iv = random(new Uint8Array(12));
-  const content = await subtle().importKey("raw", key, "AES-GCM", false, ["encrypt"]);
-  const parameters = { name: "AES-GCM", iv, additionalData: associated(aad) };
-  const sealed = new Uint8Array(await subtle().encrypt(parameters, content, plaintext));
-  const ciphertext = sealed.subarray(0, -TAG);
+  const aesKey = await subtle().importKey("raw", key, "AES-GCM", false, ["encrypt"]);
+  const parameters = { name: "AES-GCM", iv, additionalData: jweAad(aad) };
+  const sealed = new Uint8Array(await subtle().encrypt(parameters, aesKey, plaintext));
+  const ciphertext = sealed.subarray(0, -TAG_OCTETS);
   /** @type {Jwe} */
   const envelope = {
     protected: PROTECTED,
     aad: base64url(aad),
     iv: base64url(iv),
     ciphertext: base64url(ciphertext),
-    tag: base64url(sealed.subarray(-TAG)),
-    recipients: await wrapped(key, recipient),
+    tag: base64url(sealed.subarray(-TAG_OCTETS)),
+    recipients: await wrapKey(key, recipient),
   };
   return {
     envelope,
@@ -105,7 +105,7 @@ export function partsOf(jwe) {
   if (jwe.protected !== PROTECTED) {
     throw badEncoding('the protected header must be {"enc":"A256GCM"} and nothing else', { field: "protected" });
   }
-  if (jwe.ciphertext.length > Math.ceil((MOST * 4) / 3)) throw tooLarge(`sealed content is over ${MOST} octets`, { field: "ciphertext" });
+  if (jwe.ciphertext.length > Math.ceil((MAX_PLAINTEXT_OCTETS * 4) / 3)) throw tooLarge(`sealed content is over ${MAX_PLAINTEXT_OCTETS} octets`, { field: "ciphertext" });
   const [aad, iv, ciphertext, tag] = [
     fromBase64url(jwe.aad, "aad"), fromBase64url(jwe.iv, "iv"), fromBase64url(jwe.ciphertext, "ciphertext"), fromBase64url(jwe.tag, "tag"),
   ];
@@ -126,8 +126,8 @@ export function partsOf(jwe) {
 export async function openResult(jwe, wallet, context, digest, task, secret) {
   if (!secret) return open(jwe, wallet, context);
   const info = concat(utf8("edgora sealed result"), digest);
-  const from = await subtle().importKey("raw", unhex(secret), "HKDF", false, ["deriveBits"]);
-  const derived = new Uint8Array(await subtle().deriveBits({ name: "HKDF", hash: "SHA-256", salt: unhex(task), info }, from, 352));
+  const hkdfKey = await subtle().importKey("raw", unhex(secret), "HKDF", false, ["deriveBits"]);
+  const derived = new Uint8Array(await subtle().deriveBits({ name: "HKDF", hash: "SHA-256", salt: unhex(task), info }, hkdfKey, 352));
   const parts = partsOf(jwe);
   // Only iv, ciphertext and tag are certified. The node may have changed the other fields, so use our own AAD.
   return same(parts.iv, derived.subarray(32)) ? openWith({ ...parts, aad: context }, derived.slice(0, 32), context) : open(jwe, wallet, context);
@@ -141,28 +141,28 @@ export async function openResult(jwe, wallet, context, digest, task, secret) {
  */
 export async function open(jwe, wallet, context) {
   const parts = partsOf(jwe);
-  const own = hex0x(wallet.sealing);
-  const mine = jwe.recipients.find(({ header }) => header.kid === own);
-  if (!mine) throw badSeal(`the envelope is not sealed to ${own}`);
+  const keyId = hex0x(wallet.sealing);
+  const recipient = jwe.recipients.find(({ header }) => header.kid === keyId);
+  if (!recipient) throw badSeal(`the envelope is not sealed to ${keyId}`);
   let key;
   try {
-    key = await subtle().decrypt(OAEP, wallet.opening, fromBase64url(mine.encrypted_key, "encrypted_key"));
+    key = await subtle().decrypt(OAEP, wallet.opening, fromBase64url(recipient.encrypted_key, "encrypted_key"));
   } catch {
-    throw badSeal(`the content key for ${own} does not unwrap`);
+    throw badSeal(`the content key for ${keyId} does not unwrap`);
   }
   return openWith(parts, key, context);
 }
 
 /**
  * @param {ReturnType<typeof partsOf>} parts
- * @param {BufferSource} octets the content key
+ * @param {BufferSource} rawKey the content key
  * @param {Octets} context
  */
-async function openWith({ aad, iv, sealed }, octets, context) {
+async function openWith({ aad, iv, sealed }, rawKey, context) {
   if (!same(aad, context)) throw badSeal("the envelope was sealed for another task, UE, module, chain or consortium");
   try {
-    const key = await subtle().importKey("raw", octets, "AES-GCM", false, ["decrypt"]);
-    return new Uint8Array(await subtle().decrypt({ name: "AES-GCM", iv, additionalData: associated(aad) }, key, sealed));
+    const key = await subtle().importKey("raw", rawKey, "AES-GCM", false, ["decrypt"]);
+    return new Uint8Array(await subtle().decrypt({ name: "AES-GCM", iv, additionalData: jweAad(aad) }, key, sealed));
   } catch {
     throw badSeal("the sealed content was changed: its tag does not match");
   }

@@ -22,7 +22,7 @@ import { serverKey } from "./trust.js";
  *   by a quorum
  */
 
-const PAUSE_MS = 300;
+const RETRY_MS = 300;
 export const FRESH_MS = 60_000; // how long cached data counts as fresh
 
 /** Return a sentence for the user that says why the client is waiting. @param {EdgoraError} error */
@@ -85,23 +85,23 @@ export class Session extends Nodes {
     const age = Date.now() - (this.#listing?.atMs ?? 0);
     if (this.#listing && age >= 0 && age < maxAgeMs) return this.#listing;
     this.answering.clear();
-    const told = await this.several("GET", "/v1/info", JSON.parse, { enough: this.honest });
+    const answers = await this.several("GET", "/v1/info", JSON.parse, { enough: this.honest });
     const atMs = Date.now();
-    const away = (/** @type {any} */ info) => Math.abs(info.time_ms - atMs);
+    const clockSkew = (/** @type {any} */ info) => Math.abs(info.time_ms - atMs);
     // A node may lie about the time, so take the answer closest to our own clock.
-    const info = told.map(([, each]) => each).reduce((one, other) => (away(one) <= away(other) ? one : other));
+    const info = answers.map(([, answer]) => answer).reduce((a, b) => (clockSkew(a) <= clockSkew(b) ? a : b));
     return (this.#listing = { atMs, info, servers: await this.#certifiedServers(info.time_ms) });
   }
 
   /** @param {number} nowMs @returns {Promise<any[]>} */
   async #certifiedServers(nowMs) {
-    const found = await this.several("GET", "/v1/servers?read=certified", (text) => {
+    const answers = await this.several("GET", "/v1/servers?read=certified", (text) => {
       const { items, height, proof } = JSON.parse(text);
       return proof
         ? { height, servers: this.trust.servers(items, this.trust.states(proof, true), nowMs), proven: true }
         : { height: 0, servers: items, proven: false };
     }, { enough: this.honest });
-    const { servers, proven } = found.map(([, each]) => each).reduce((one, other) => (one.height >= other.height ? one : other));
+    const { servers, proven } = answers.map(([, answer]) => answer).reduce((a, b) => (a.height >= b.height ? a : b));
     if (proven) return servers;
     const proofs = []; // nodes of release 398c6e2 prove one value at a time
     for (const { id } of this.trust.genesis.servers) proofs.push(await this.state(serverKey(id)));
@@ -114,12 +114,12 @@ export class Session extends Nodes {
    * @returns {Promise<Proven>}
    */
   async state(key) {
-    const found = await this.several("GET", `/v1/state/${key}?read=certified`, (text) => {
+    const answers = await this.several("GET", `/v1/state/${key}?read=certified`, (text) => {
       const [proven] = this.trust.states(JSON.parse(text).proof ?? "", false);
       if (proven.key !== key) throw untrusted(`the node proves another value than ${key}`, { field: "proof" });
       return proven;
     }, { enough: this.honest });
-    return found.map(([, each]) => each).reduce((one, other) => (one.height >= other.height ? one : other));
+    return answers.map(([, answer]) => answer).reduce((a, b) => (a.height >= b.height ? a : b));
   }
 
   /** Return the current time by the nodes' clock. */
@@ -142,16 +142,16 @@ export class Session extends Nodes {
   }
 
   /**
-   * Retry `work` after transient errors for up to `patienceMs`, and report the reason for the wait through `tell`.
+   * Retry `work` after transient errors for up to `maxWaitMs`, and `report` the reason for the wait.
    * @template T
    * @param {() => Promise<T>} work
-   * @param {number} patienceMs
-   * @param {Tell} tell
+   * @param {number} maxWaitMs
+   * @param {Tell} report
    * @returns {Promise<T>}
    */
-  async patiently(work, patienceMs, tell) {
-    const until = now() + patienceMs;
-    for (let told = ""; ; ) {
+  async patiently(work, maxWaitMs, report) {
+    const deadline = now() + maxWaitMs;
+    for (let lastSentence = ""; ; ) {
       let cause;
       try {
         return await work();
@@ -166,10 +166,10 @@ export class Session extends Nodes {
         if (!isPassing(error)) throw error;
         if (error.field === "consensus") cause = error;
       }
-      if (now() >= until) throw cause;
-      const words = waitingFor(cause);
-      if (words !== told) tell("waiting", (told = words));
-      await pause(PAUSE_MS);
+      if (now() >= deadline) throw cause;
+      const sentence = waitingFor(cause);
+      if (sentence !== lastSentence) report("waiting", (lastSentence = sentence));
+      await pause(RETRY_MS);
     }
   }
 

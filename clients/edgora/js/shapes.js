@@ -89,16 +89,16 @@ export const list = (shape) => ({
  * @template {Fields} F
  * @param {string} name
  * @param {F} fields
- * @param {boolean} [more] whether to allow and ignore extra fields at the end
+ * @param {boolean} [allowExtra] whether to allow and ignore extra fields at the end
  * @returns {Shape<Structure<F>>}
  */
-export function structure(name, fields, more = false) {
+export function structure(name, fields, allowExtra = false) {
   const shapes = Object.entries(fields);
   return {
     read: (value) => {
-      const fits = Array.isArray(value) && (more ? value.length >= shapes.length : value.length === shapes.length);
+      const fits = Array.isArray(value) && (allowExtra ? value.length >= shapes.length : value.length === shapes.length);
       if (!fits) throw badEncoding(`${name}: ${shapes.length} fields are needed`);
-      return /** @type {Structure<F>} */ (Object.fromEntries(shapes.map(([key, shape], place) => [key, shape.read(value[place])])));
+      return /** @type {Structure<F>} */ (Object.fromEntries(shapes.map(([key, shape], index) => [key, shape.read(value[index])])));
     },
     write: (value) => shapes.map(([key, shape]) => shape.write(value[key])),
   };
@@ -112,9 +112,9 @@ export function structure(name, fields, more = false) {
  */
 export function typed(name, fields) {
   const shapes = Object.entries(fields);
-  const type = keccak(utf8(`${name}(${shapes.map(([key, shape]) => `${shape.solidity} ${key}`).join(",")})`));
+  const typeHash = keccak(utf8(`${name}(${shapes.map(([key, shape]) => `${shape.solidity} ${key}`).join(",")})`));
   /** @param {Structure<F>} value @returns {Octets} */
-  const hash = (value) => keccak(type, ...shapes.map(([key, shape]) => /** @type {Required<Shape<any>>} */ (shape).word(value[key])));
+  const hash = (value) => keccak(typeHash, ...shapes.map(([key, shape]) => /** @type {Required<Shape<any>>} */ (shape).word(value[key])));
   return {
     ...structure(name, fields),
     hash,
@@ -136,9 +136,9 @@ export function typed(name, fields) {
  * @param {Uint8Array} [contract]
  */
 export function domain(name, chainId, salt, contract) {
-  const head = `EIP712Domain(string name,string version,uint256 chainId,${contract ? "address verifyingContract," : ""}bytes32 salt)`;
-  const place = contract ? [new Uint8Array(12), contract] : [];
-  return keccak(keccak(utf8(head)), keccak(utf8(name)), keccak(utf8("1")), bigEndian(chainId, 32), ...place, salt);
+  const typeString = `EIP712Domain(string name,string version,uint256 chainId,${contract ? "address verifyingContract," : ""}bytes32 salt)`;
+  const contractWord = contract ? [new Uint8Array(12), contract] : [];
+  return keccak(keccak(utf8(typeString)), keccak(utf8(name)), keccak(utf8("1")), bigEndian(chainId, 32), ...contractWord, salt);
 }
 
 /** @template T @param {Shape<T>} shape @param {T} value */

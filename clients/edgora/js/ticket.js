@@ -27,22 +27,22 @@ export const CHECKS = {
   opened: "the result that was opened is the certified one",
 };
 
-const ORDER_MS = 120_000; // how long to wait for the ledger
-const RESULT_MS = 600_000;
-const AGAIN_MS = 2_000;
+const ORDER_WAIT_MS = 120_000; // how long to wait for the ledger
+const RESULT_WAIT_MS = 600_000;
+const RETRY_MS = 2_000;
 
 /** @implements {Interface} */
 export class Ticket {
   /** @type {string[]} */
   tasks = [];
   /** @type {Progress[]} */
-  #told = [];
+  #history = [];
   /** @type {(() => void)[]} */
   #readers = [];
-  #over = false;
-  #listened = false;
+  #closed = false;
+  #hasListener = false;
   /** @type {unknown} the refusal after which no further task of this ticket is signed */
-  #stopped = null;
+  #refusal = null;
   /** @type {Promise<{state: string, amount: bigint}> | null} */
   #settled = null;
 
@@ -58,11 +58,11 @@ export class Ticket {
     this.journal = journal;
     this.entry = entry;
     this.onEvent = onEvent;
-    const placed = this.#place(request);
+    const placed = this.#placeTasks(request);
     this.accepted = placed.then(({ tasks }) => Promise.all(tasks)).then(() => {});
     this.outcome = placed.then(({ tasks, work }) => this.#collect(tasks, work));
     this.accepted.catch(() => {}); // avoids an unhandled rejection if the caller never awaits it
-    this.outcome.catch((error) => this.#failed(error)).catch(() => {});
+    this.outcome.catch((error) => this.#onFailure(error)).catch(() => {});
   }
 
   get id() {
@@ -90,100 +90,100 @@ export class Ticket {
   }
 
   get events() {
-    this.#listened = true;
+    this.#hasListener = true;
     this.settled().catch(() => {});
-    return this.#follow();
+    return this.#streamEvents();
   }
 
   /** @returns {AsyncGenerator<Progress, void>} */
-  async *#follow() {
-    for (let at = 0; ; ) {
-      while (at < this.#told.length) yield this.#told[at++];
-      if (this.#over) return;
+  async *#streamEvents() {
+    for (let index = 0; ; ) {
+      while (index < this.#history.length) yield this.#history[index++];
+      if (this.#closed) return;
       await new Promise((resolve) => this.#readers.push(() => resolve(null)));
     }
   }
 
-  #wake() {
+  #wakeReaders() {
     for (const reader of this.#readers.splice(0)) reader();
   }
 
   /** @type {Tell} */
-  #tell = (stage, sentence, more = {}) => {
-    const progress = { stage, sentence, ticket: this.id, ...more };
-    this.#told.push(progress);
+  #report = (stage, sentence, extra = {}) => {
+    const progress = { stage, sentence, ticket: this.id, ...extra };
+    this.#history.push(progress);
     this.onEvent(progress);
-    this.#wake();
+    this.#wakeReaders();
   };
 
   /**
-   * Retry `work` after transient errors, such as a network outage, for up to RESULT_MS.
+   * Retry `work` after transient errors, such as a network outage, for up to RESULT_WAIT_MS.
    * @template T
    * @param {() => Promise<T>} work
    * @returns {Promise<T>}
    */
-  async #insist(work) {
-    const until = now() + RESULT_MS;
-    for (let told = ""; ; ) {
+  async #retry(work) {
+    const deadline = now() + RESULT_WAIT_MS;
+    for (let lastSentence = ""; ; ) {
       try {
         return await work();
       } catch (error) {
-        if (!isPassing(error) || now() > until) throw error;
-        const words = waitingFor(error);
-        if (words !== told) this.#tell("waiting", (told = words));
-        await pause(AGAIN_MS);
+        if (!isPassing(error) || now() > deadline) throw error;
+        const sentence = waitingFor(error);
+        if (sentence !== lastSentence) this.#report("waiting", (lastSentence = sentence));
+        await pause(RETRY_MS);
       }
     }
   }
 
-  /** Sign and send the tasks that are not on the ledger yet. @param {Promise<Request | undefined>} given */
-  async #place(given) {
-    const noted = await this.journal.noted(this.entry);
-    this.tasks = noted.flatMap((each) => (each ? [each.task] : []));
-    const request = await given;
-    if (!request && noted.includes(undefined)) {
+  /** Sign and send the tasks that are not on the ledger yet. @param {Promise<Request | undefined>} pendingRequest */
+  async #placeTasks(pendingRequest) {
+    const records = await this.journal.noted(this.entry);
+    this.tasks = records.flatMap((record) => (record ? [record.task] : []));
+    const request = await pendingRequest;
+    if (!request && records.includes(undefined)) {
       throw refused("the file was lost before everything was signed", { field: "FILE", fix: "submit it again" });
     }
-    let most = this.entry.mostFuel;
+    let maxFuel = this.entry.mostFuel;
     if (request && isPicture(request) && !this.tasks.length) {
       workOf(request); // throws early if the request is invalid, before any node is asked
-      most = await this.#insist(() => mostFuel(this.session));
+      maxFuel = await this.#retry(() => mostFuel(this.session));
     }
-    const work = request ? workOf(request, most) : null;
+    const work = request ? workOf(request, maxFuel) : null;
     if (work && work.count !== this.entry.count) {
-      Object.assign(this.entry, { count: work.count, strips: work.strips, mostFuel: most });
+      Object.assign(this.entry, { count: work.count, strips: work.strips, mostFuel: maxFuel });
       await this.journal.keep(this.entry);
     }
-    const tasks = Array.from({ length: this.entry.count }, (_, number) => this.#insist(() => this.#one(number, work)));
+    const tasks = Array.from({ length: this.entry.count }, (_, number) => this.#retry(() => this.#placeTask(number, work)));
     for (const task of tasks) task.catch(() => {}); // `result()` reports the first failure
     return { tasks, work };
   }
 
-  /** @param {number} number @param {Work | null} work @param {string} [lost] the task that this one replaces */
-  #one(number, work, lost) {
+  /** @param {number} number @param {Work | null} work @param {string} [replacedTask] the task that this one replaces */
+  #placeTask(number, work, replacedTask) {
     return this.journal.exclusively(async () => {
-      if (this.#stopped) throw this.#stopped;
+      if (this.#refusal) throw this.#refusal;
       try {
-        return await this.#sent(number, work, lost);
+        return await this.#sendTask(number, work, replacedTask);
       } catch (error) {
-        if (isRefusal(error)) this.#stopped = error;
+        if (isRefusal(error)) this.#refusal = error;
         throw error;
       }
     });
   }
 
-  /** @param {number} number @param {Work | null} work @param {string} [lost] */
-  async #sent(number, work, lost) {
-    const noted = await this.journal.one(this.id, number); // another page may have continued this ticket
-    const known = noted?.task === lost ? undefined : noted;
-    if (known && known.stage !== "signed") return known;
-    const note = async (/** @type {Noted} */ noted) => {
-      await this.journal.note(this.id, number, noted);
-      if (!this.tasks.includes(noted.task)) this.tasks.push(noted.task);
+  /** @param {number} number @param {Work | null} work @param {string} [replacedTask] */
+  async #sendTask(number, work, replacedTask) {
+    const stored = await this.journal.one(this.id, number); // another page may have continued this ticket
+    const record = stored?.task === replacedTask ? undefined : stored;
+    if (record && record.stage !== "signed") return record;
+    const save = async (/** @type {Noted} */ newRecord) => {
+      await this.journal.note(this.id, number, newRecord);
+      if (!this.tasks.includes(newRecord.task)) this.tasks.push(newRecord.task);
     };
-    if (known) return post(this.session, known, note, this.#tell, ORDER_MS);
+    if (record) return post(this.session, record, save, this.#report, ORDER_WAIT_MS);
     const order = /** @type {Work} */ (work).order(number);
-    return submit(this.session, order, this.entry.wishes, note, this.#tell, ORDER_MS);
+    return submit(this.session, order, this.entry.wishes, save, this.#report, ORDER_WAIT_MS);
   }
 
   /**
@@ -193,41 +193,41 @@ export class Ticket {
    * @param {Promise<Noted>} task
    * @param {Work | null} work
    */
-  async #part(number, task, work) {
-    for (let left = work ? 1 : 0; ; left -= 1) {
-      const noted = await task;
-      const delivery = await this.#insist(() => {
-        const listened = this.#listened || this.session.listened;
-        return deliver(this.session, noted, this.kernel === "", listened, this.#tell, RESULT_MS);
+  async #taskResult(number, task, work) {
+    for (let retriesLeft = work ? 1 : 0; ; retriesLeft -= 1) {
+      const record = await task;
+      const delivery = await this.#retry(() => {
+        const wantsEvents = this.#hasListener || this.session.listened;
+        return deliver(this.session, record, this.kernel === "", wantsEvents, this.#report, RESULT_WAIT_MS);
       });
       if (!("why" in delivery)) {
-        await this.journal.note(this.id, number, { ...noted, stage: "delivered" });
-        return { ...delivery, salt: noted.salt };
+        await this.journal.note(this.id, number, { ...record, stage: "delivered" });
+        return { ...delivery, salt: record.salt };
       }
-      if (!left || !delivery.again) {
+      if (!retriesLeft || !delivery.again) {
         throw refused(`the task ended without a result: ${delivery.why}`, { field: "task", fix: "nothing was charged; submit it again" });
       }
-      this.#tell("again", `nothing was charged, and it is sent again: ${delivery.why}`);
-      task = this.#insist(() => this.#one(number, work, noted.task));
+      this.#report("again", `nothing was charged, and it is sent again: ${delivery.why}`);
+      task = this.#retry(() => this.#placeTask(number, work, record.task));
     }
   }
 
   /** @param {Promise<Noted>[]} tasks @param {Work | null} work @returns {Promise<Result>} */
   async #collect(tasks, work) {
-    const parts = await Promise.all(tasks.map((task, number) => this.#part(number, task, work)));
+    const parts = await Promise.all(tasks.map((task, number) => this.#taskResult(number, task, work)));
     this.journal.dropInput(this.id).catch(() => {});
     const failed = parts.find(({ certified }) => certified.code);
     const { certified, log, output } = failed ?? parts[0];
     const { strips } = this.entry;
-    const whole = failed || !strips ? output : merged(strips, parts.map((part) => part.output));
+    const fullOutput = failed || !strips ? output : merged(strips, parts.map((part) => part.output));
     const proofs = parts.map((part, number) => {
       const strip = strips && !part.certified.code ? around(strips, number, part.output) : null;
       return proofDocument(this.session.trust, part, part.salt, strip);
     });
     return {
       code: certified.codeName,
-      output: whole,
-      ...(failed ? {} : readable(this.kernel, whole)),
+      output: fullOutput,
+      ...(failed ? {} : readable(this.kernel, fullOutput)),
       log,
       cost: parts.reduce((sum, { cost }) => sum + cost, 0n),
       fuelUsed: parts.reduce((sum, part) => sum + part.certified.fuelUsed, 0),
@@ -240,21 +240,21 @@ export class Ticket {
 
   async #finish() {
     const { tasks } = await this.outcome;
-    const ended = await Promise.all(tasks.map((task) => this.#insist(() => finish(this.session, task, this.#tell, RESULT_MS))));
-    await this.#end(ended.some(({ state }) => state === "REFUNDED") ? "refunded" : "settled", "");
-    return { state: this.entry.stage.toUpperCase(), amount: ended.reduce((sum, task) => sum + BigInt(task.amount), 0n) };
+    const finalStates = await Promise.all(tasks.map((task) => this.#retry(() => finish(this.session, task, this.#report, RESULT_WAIT_MS))));
+    await this.#end(finalStates.some(({ state }) => state === "REFUNDED") ? "refunded" : "settled", "");
+    return { state: this.entry.stage.toUpperCase(), amount: finalStates.reduce((sum, task) => sum + BigInt(task.amount), 0n) };
   }
 
   /** End the ticket after a refusal. After any other error it stays open for `resume`. @param {unknown} error */
-  async #failed(error) {
+  async #onFailure(error) {
     if (isRefusal(error)) await this.#end("refused", error.detail);
     this.#close();
   }
 
   /** End the event stream. */
   #close() {
-    this.#over = true;
-    this.#wake();
+    this.#closed = true;
+    this.#wakeReaders();
   }
 
   /** @param {string} stage @param {string} why */

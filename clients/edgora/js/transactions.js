@@ -10,7 +10,7 @@ import { Cancel, Dispute, KIND, Tx } from "./wire.js";
 /** @import { Session } from "./session.js" */
 
 const VALID_BLOCKS = 2_000n; // how many ledger blocks a transaction stays valid
-const ATTEMPTS = 10; // how often to retry when another process has taken the sequence number
+const MAX_RETRIES = 10; // how often to retry when another process has taken the sequence number
 
 /**
  * Whether the error is a sequence number conflict, as when another process with our key used the number first.
@@ -30,7 +30,7 @@ export const taken = (error) =>
  */
 export async function transaction(session, kind, lane, payload, account, seq) {
   /** @type {number} */
-  const number = seq ?? account.lanes.find((/** @type {any} */ known) => known.lane === lane)?.next_seq ?? 0;
+  const number = seq ?? account.lanes.find((/** @type {any} */ entry) => entry.lane === lane)?.next_seq ?? 0;
   const validUntil = BigInt(account.height) + VALID_BLOCKS;
   const tx = { kind, sender: session.wallet.address, lane, seq: BigInt(number), validUntil, payload };
   const signature = await session.wallet.sign(Tx.digest(tx, session.trust.domain));
@@ -38,10 +38,10 @@ export async function transaction(session, kind, lane, payload, account, seq) {
 }
 
 /** Cancel a task that no server is computing yet. @param {Session} session @param {string} task */
-export const cancel = (session, task) => ownTask(session, task, "cancel", KIND.CANCEL, 1, encode(Cancel, { offerId: unhex(task) }));
+export const cancel = (session, task) => postAboutTask(session, task, "cancel", KIND.CANCEL, 1, encode(Cancel, { offerId: unhex(task) }));
 
 /** Request an audit of a task whose result fails to decrypt. @param {Session} session @param {string} task */
-export const dispute = (session, task) => ownTask(session, task, "dispute", KIND.DISPUTE, 2, encode(Dispute, { offerId: unhex(task) }));
+export const dispute = (session, task) => postAboutTask(session, task, "dispute", KIND.DISPUTE, 2, encode(Dispute, { offerId: unhex(task) }));
 
 /**
  * Sign and post a transaction about one of our tasks. Retry if its sequence number is taken.
@@ -52,13 +52,13 @@ export const dispute = (session, task) => ownTask(session, task, "dispute", KIND
  * @param {number} lane
  * @param {Octets} payload
  */
-async function ownTask(session, task, verb, kind, lane, payload) {
-  for (let left = ATTEMPTS; ; left -= 1) {
-    const order = await transaction(session, kind, lane, payload, await session.account());
+async function postAboutTask(session, task, verb, kind, lane, payload) {
+  for (let retriesLeft = MAX_RETRIES; ; retriesLeft -= 1) {
+    const signed = await transaction(session, kind, lane, payload, await session.account());
     try {
-      return JSON.parse(await session.ask("POST", `/v1/tasks/${task}/${verb}`, { body: JSON.stringify(order), timeoutMs: 30_000 }));
+      return JSON.parse(await session.ask("POST", `/v1/tasks/${task}/${verb}`, { body: JSON.stringify(signed), timeoutMs: 30_000 }));
     } catch (error) {
-      if (!left || !taken(error)) throw error;
+      if (!retriesLeft || !taken(error)) throw error;
     }
     session.passOn(); // the node that reported the sequence number may be behind
     await pause(250);

@@ -16,13 +16,13 @@ export const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
  * @param {number} timeoutMs
  * @param {BodyInit} [body]
  * @param {Record<string, string>} [headers]
- * @param {AbortSignal} [over] aborts the request when the answer is no longer needed
+ * @param {AbortSignal} [cancelled] aborts the request when the answer is no longer needed
  * @returns {Promise<Reply | Unreachable>}
  */
-export async function send(method, url, timeoutMs, body, headers, over) {
-  const limit = AbortSignal.timeout(Math.ceil(timeoutMs));
+export async function send(method, url, timeoutMs, body, headers, cancelled) {
+  const timeout = AbortSignal.timeout(Math.ceil(timeoutMs));
   try {
-    const signal = over && "any" in AbortSignal ? AbortSignal.any([limit, over]) : limit;
+    const signal = cancelled && "any" in AbortSignal ? AbortSignal.any([timeout, cancelled]) : timeout;
     const reply = await fetch(url, { method, body, headers, signal });
     if (reply.status === 502) return { reason: "the proxy says that the node does not answer" };
     return { status: reply.status, text: await reply.text() };
@@ -42,7 +42,7 @@ export class Feed {
   /** @type {Map<string, Set<(event: LedgerEvent) => void>>} */
   #listeners = new Map();
   /** @type {AbortController | null} */
-  #open = null;
+  #connection = null;
 
   /** @param {() => string} node returns the base URL for the next connection */
   constructor(node) {
@@ -50,50 +50,50 @@ export class Feed {
   }
 
   /**
-   * Call `told` with each event of the task from now on.
+   * Call `listener` with each event of the task from now on.
    * @param {string} task
-   * @param {(event: LedgerEvent) => void} told
+   * @param {(event: LedgerEvent) => void} listener
    * @returns {() => void} a function that unsubscribes
    */
-  listen(task, told) {
+  listen(task, listener) {
     const listeners = this.#listeners.get(task) ?? new Set();
-    this.#listeners.set(task, listeners.add(told));
-    if (!this.#open) this.#read((this.#open = new AbortController()));
+    this.#listeners.set(task, listeners.add(listener));
+    if (!this.#connection) this.#read((this.#connection = new AbortController()));
     return () => {
-      listeners.delete(told);
+      listeners.delete(listener);
       if (!listeners.size) this.#listeners.delete(task);
       if (!this.#listeners.size) {
-        this.#open?.abort();
-        this.#open = null;
+        this.#connection?.abort();
+        this.#connection = null;
       }
     };
   }
 
-  /** @param {AbortController} open */
-  async #read(open) {
-    while (!open.signal.aborted) {
+  /** @param {AbortController} connection */
+  async #read(connection) {
+    while (!connection.signal.aborted) {
       try {
-        const reply = await fetch(`${this.node()}/v1/events`, { signal: open.signal });
-        if (reply.ok && reply.body) await this.#pass(reply.body.pipeThrough(new TextDecoderStream()).getReader());
+        const reply = await fetch(`${this.node()}/v1/events`, { signal: connection.signal });
+        if (reply.ok && reply.body) await this.#dispatch(reply.body.pipeThrough(new TextDecoderStream()).getReader());
         else await reply.body?.cancel();
       } catch {
         // the node is gone, or the last listener has unsubscribed
       }
-      if (!open.signal.aborted) await pause(500);
+      if (!connection.signal.aborted) await pause(500);
     }
   }
 
   /** @param {ReadableStreamDefaultReader<string>} stream */
-  async #pass(stream) {
-    for (let left = ""; ; ) {
+  async #dispatch(stream) {
+    for (let partialLine = ""; ; ) {
       const { done, value } = await stream.read();
       if (done) return;
-      const lines = (left + value).split(/\r?\n/);
-      left = lines.pop() ?? "";
-      for (const line of lines.filter((each) => each.startsWith("data:"))) {
+      const lines = (partialLine + value).split(/\r?\n/);
+      partialLine = lines.pop() ?? "";
+      for (const dataLine of lines.filter((line) => line.startsWith("data:"))) {
         /** @type {LedgerEvent} */
-        const event = JSON.parse(line.slice(5));
-        for (const told of this.#listeners.get(event.task ?? "") ?? []) told(event);
+        const event = JSON.parse(dataLine.slice(5));
+        for (const listener of this.#listeners.get(event.task ?? "") ?? []) listener(event);
       }
     }
   }

@@ -39,7 +39,7 @@ import {
  */
 
 /** @template T @param {StatedProof} item @param {Shape<T>} shape */
-function proofOf(item, shape) {
+function decodeProof(item, shape) {
   try {
     return decode(shape, unhex(item.proof));
   } catch (error) {
@@ -59,8 +59,8 @@ export class LaterEpoch extends EdgoraError {
 
 /** Return the newest epoch among the certificates of these proofs. @param {StatedProof[]} proofs */
 export const newestEpoch = (proofs) =>
-  proofs.map((item) => (item.kind === "receipt" ? proofOf(item, ReceiptProof) : proofOf(item, TxProof)).certificate.vote.epoch)
-    .reduce((one, other) => (one > other ? one : other), 0n);
+  proofs.map((item) => (item.kind === "receipt" ? decodeProof(item, ReceiptProof) : decodeProof(item, TxProof)).certificate.vote.epoch)
+    .reduce((a, b) => (a > b ? a : b), 0n);
 
 /** @param {number} server */
 export const serverKey = (server) => hex0x(concat(utf8("m/s/"), bigEndian(server, 2)));
@@ -69,7 +69,7 @@ export class Trust {
   /** @type {Map<number, {height: bigint, terms: ServerTermsFields}>} the newest proven terms of each server */
   #terms = new Map();
   /** @type {HandoverFields[]} the verified handovers; entry i ended epoch i */
-  #ended = [];
+  #decodedHandovers = [];
   /** @type {string[]} the same handovers in 0x-hex */
   handovers = [];
 
@@ -104,7 +104,7 @@ export class Trust {
 
   /** The newest epoch whose validators are known. */
   get epoch() {
-    return BigInt(this.#ended.length);
+    return BigInt(this.#decodedHandovers.length);
   }
 
   /** Verify a handover in 0x-hex, and advance to the next epoch's validators. @param {string} proof */
@@ -112,7 +112,7 @@ export class Trust {
     const handover = decode(Handover, unhex(proof));
     const failure = wrongHandover(handover, this.validators, this.domain, this.epoch);
     if (failure) throw untrusted(`handover to epoch ${this.epoch + 1n}: ${failure}`, { field: "handover" });
-    this.#ended.push(handover);
+    this.#decodedHandovers.push(handover);
     this.handovers.push(proof);
     this.validators = handover.members.map(({ address }) => address);
   }
@@ -124,10 +124,10 @@ export class Trust {
    */
   #signers({ vote: { epoch, height } }) {
     if (epoch > this.epoch) throw new LaterEpoch(epoch);
-    if (epoch < this.epoch && height > this.#ended[Number(epoch)].header.height) {
+    if (epoch < this.epoch && height > this.#decodedHandovers[Number(epoch)].header.height) {
       throw untrusted(`epoch ${epoch} ended before height ${height}`, { field: "proof" });
     }
-    const validators = epoch ? this.#ended[Number(epoch) - 1].members : this.genesis.validators;
+    const validators = epoch ? this.#decodedHandovers[Number(epoch) - 1].members : this.genesis.validators;
     return [validators.map(({ address }) => address), this.domain, epoch];
   }
 
@@ -137,7 +137,7 @@ export class Trust {
    * @returns {number | undefined}
    */
   #serverOf(address) {
-    const members = this.#ended.flatMap((handover) => handover.members);
+    const members = this.#decodedHandovers.flatMap((handover) => handover.members);
     return this.genesis.servers.find(({ signer }) => same(signer, address))?.id
       ?? members.find((member) => same(member.address, address))?.server
       ?? [...this.#terms].find(([, { terms }]) => same(terms.signer, address))?.[0];
@@ -150,14 +150,14 @@ export class Trust {
    */
   serverKey(server) {
     if (!server.keys) throw refused(`server ${server.id} has published no key document yet`, { field: "source" });
-    return documentOf(server, this.#known(server.id)?.metaHash).rsaSpki;
+    return decodeKeyDocument(server, this.#serverRecord(server.id)?.metaHash).rsaSpki;
   }
 
   /**
    * Return a server's certified record: from a state proof if there is one, else from the genesis document.
    * @param {number} server
    */
-  #known(server) {
+  #serverRecord(server) {
     return this.#terms.get(server)?.terms ?? this.genesis.servers.find(({ id }) => id === server);
   }
 
@@ -169,13 +169,13 @@ export class Trust {
    */
   states(proof, several) {
     const octets = unhex(proof);
-    const one = several ? null : decode(StateProof, octets);
-    const found = one ? { ...one, values: [one] } : decode(StateProofs, octets);
-    const failure = wrongState(found, ...this.#signers(found.certificate));
+    const single = several ? null : decode(StateProof, octets);
+    const decoded = single ? { ...single, values: [single] } : decode(StateProofs, octets);
+    const failure = wrongState(decoded, ...this.#signers(decoded.certificate));
     if (failure) throw untrusted(`state proof: ${failure}`, { field: "proof" });
-    return found.values.map(({ key, pairs }) => {
-      const pair = pairs.find(([other]) => same(other, key));
-      return { key: hex0x(key), height: found.height, value: pair ? pair[1] : null };
+    return decoded.values.map(({ key, pairs }) => {
+      const pair = pairs.find(([pairKey]) => same(pairKey, key));
+      return { key: hex0x(key), height: decoded.height, value: pair ? pair[1] : null };
     });
   }
 
@@ -192,8 +192,8 @@ export class Trust {
     for (const id of new Set([...listed, ...this.genesis.servers].map((server) => server.id))) {
       const proof = proven.get(serverKey(id));
       if (!proof?.value) throw untrusted(`the node does not prove what server ${id} asks`, { field: "servers" });
-      const known = this.#terms.get(id);
-      if (!known || known.height <= proof.height) this.#terms.set(id, { height: proof.height, terms: decode(ServerTerms, proof.value) });
+      const cached = this.#terms.get(id);
+      if (!cached || cached.height <= proof.height) this.#terms.set(id, { height: proof.height, terms: decode(ServerTerms, proof.value) });
     }
     return listed.map((server) => asCertified(server, /** @type {ServerTermsFields} */ (this.#terms.get(server.id)?.terms), nowMs));
   }
@@ -204,7 +204,7 @@ export class Trust {
    * @param {Uint8Array} stored
    */
   checkStored(offer, stored) {
-    const source = this.#known(offer.source);
+    const source = this.#serverRecord(offer.source);
     const digest = Stored.digest({ offerId: Offer.digest(offer, this.market) }, this.domain);
     if (!source || !signedBy(digest, stored, source.signer)) {
       throw untrusted(`Stored is not signed by server ${offer.source}`, { field: "stored" });
@@ -226,14 +226,14 @@ export class Trust {
     for (const item of filings.filter(({ kind }) => kind === "receipt")) {
       const transaction = filings.find(({ kind, tx_hash }) => kind === "tx" && tx_hash === item.tx_hash);
       if (!transaction) continue;
-      const receipt = proofOf(item, ReceiptProof);
-      const held = proofOf(transaction, TxProof);
-      const doubt = wrongReceipt(receipt, ...this.#signers(receipt.certificate));
-      if (doubt) throw untrusted(`receipt proof: ${doubt}`, { field: "proof" });
-      const other = wrongTransaction(held, ...this.#signers(held.certificate));
-      if (other) throw untrusted(`transaction proof: ${other}`, { field: "proof" });
-      const { tx } = held.tx;
-      if (!same(Tx.digest(tx, this.domain), receipt.receipt.txHash) || receipt.receipt.code || tx.kind !== KIND.RESULT_HASH) continue;
+      const receiptProof = decodeProof(item, ReceiptProof);
+      const txProof = decodeProof(transaction, TxProof);
+      const receiptFailure = wrongReceipt(receiptProof, ...this.#signers(receiptProof.certificate));
+      if (receiptFailure) throw untrusted(`receipt proof: ${receiptFailure}`, { field: "proof" });
+      const txFailure = wrongTransaction(txProof, ...this.#signers(txProof.certificate));
+      if (txFailure) throw untrusted(`transaction proof: ${txFailure}`, { field: "proof" });
+      const { tx } = txProof.tx;
+      if (!same(Tx.digest(tx, this.domain), receiptProof.receipt.txHash) || receiptProof.receipt.code || tx.kind !== KIND.RESULT_HASH) continue;
       const filed = decode(ResultHash, tx.payload);
       if (hex0x(filed.offerId) !== task || !filed.cipherDigest || hex0x(filed.cipherDigest) !== cipherDigest) continue;
       const executor = this.#serverOf(tx.sender);
@@ -245,7 +245,7 @@ export class Trust {
         cipherDigest: filed.cipherDigest,
         fuelUsed: filed.fuelUsed,
         executor,
-        height: Number(held.headers[0].height),
+        height: Number(txProof.headers[0].height),
       };
     }
     return null;
@@ -257,7 +257,7 @@ export class Trust {
  * @param {any} server
  * @param {Octets | undefined} certified the certified hash
  */
-function documentOf({ id, keys }, certified) {
+function decodeKeyDocument({ id, keys }, certified) {
   const octets = unhex(keys.document);
   if (!certified || !same(keccak(octets), certified)) {
     throw untrusted(`the key document of server ${id} is not the certified one`, { field: "source" });
@@ -267,13 +267,13 @@ function documentOf({ id, keys }, certified) {
 
 /** @param {any} server @param {ServerTermsFields} terms @param {number} nowMs */
 function asCertified(server, { advert, credit, fit, leaving, metaHash, registered }, nowMs) {
-  const known = server.keys && documentOf(server, metaHash);
+  const metadata = server.keys && decodeKeyDocument(server, metaHash);
   return {
     ...server,
     live: Boolean(advert && advert.capacity > 0 && advert.untilMs > nowMs && fit && registered && !leaving),
     credit,
     advert: advert && { ...advert, forward: String(advert.forward), until_ms: advert.untilMs },
-    keys: known && { ...server.keys, public_url: known.publicUrl, network_url: known.endpoint },
+    keys: metadata && { ...server.keys, public_url: metadata.publicUrl, network_url: metadata.endpoint },
   };
 }
 

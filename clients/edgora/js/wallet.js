@@ -10,13 +10,13 @@ import * as secp from "./vendor/noble-secp256k1/index.js";
 
 export const OAEP = { name: "RSA-OAEP", hash: "SHA-256" };
 const HALF_ORDER = 0x7fffffffffffffffffffffffffffffff5d576e7357a4501ddfe92f46681b20a0n;
-const NOBODY = new Uint8Array(20);
+const ZERO_ADDRESS = new Uint8Array(20);
 const PEM = /^\s*-----BEGIN PRIVATE KEY-----([A-Za-z0-9+/=\s]+)-----END PRIVATE KEY-----\s*$/;
 
 /** Return WebCrypto. Throws on an insecure page, where browsers do not provide it. */
 export function subtle() {
-  const found = globalThis.crypto?.subtle;
-  if (found) return found;
+  const webCrypto = globalThis.crypto?.subtle;
+  if (webCrypto) return webCrypto;
   throw new EdgoraError("insecure_page", "this page was not loaded over a secure connection, so the browser offers no cryptography", {
     field: "page", fix: "open it with https, or on the machine itself as http://127.0.0.1",
   });
@@ -32,12 +32,12 @@ const addressOf = (point) => keccak(point.slice(1)).slice(12);
  */
 export function recover(digest, signature) {
   const version = signature[64];
-  if (signature.length !== 65 || (version !== 27 && version !== 28) || fromBigEndian(signature.slice(32, 64)) > HALF_ORDER) return NOBODY;
+  if (signature.length !== 65 || (version !== 27 && version !== 28) || fromBigEndian(signature.slice(32, 64)) > HALF_ORDER) return ZERO_ADDRESS;
   try {
     const recovered = concat(Uint8Array.of(version - 27), signature.slice(0, 64));
     return addressOf(secp.recoverPublicKey(recovered, digest, { prehash: false, isCompressed: false }));
   } catch {
-    return NOBODY;
+    return ZERO_ADDRESS;
   }
 }
 
@@ -49,7 +49,7 @@ export function recover(digest, signature) {
  */
 export const signedBy = (digest, signature, address) => {
   const signer = recover(digest, signature);
-  return !same(signer, NOBODY) && same(signer, address);
+  return !same(signer, ZERO_ADDRESS) && same(signer, address);
 };
 
 export class Wallet {
@@ -94,8 +94,8 @@ export class Wallet {
       if (!pem) throw new TypeError("its sealing key is not a PKCS #8 PEM");
       const opening = await subtle().importKey("pkcs8", fromBase64(pem[1].replace(/\s/g, "")), OAEP, true, ["decrypt"]);
       const { n, e } = await subtle().exportKey("jwk", opening);
-      const open = await subtle().importKey("jwk", { kty: "RSA", n, e }, OAEP, true, ["encrypt"]);
-      const spki = new Uint8Array(await subtle().exportKey("spki", open));
+      const publicKey = await subtle().importKey("jwk", { kty: "RSA", n, e }, OAEP, true, ["encrypt"]);
+      const spki = new Uint8Array(await subtle().exportKey("spki", publicKey));
       const wallet = new Wallet(unhex(file.signing_key), opening, spki, text);
       if (file.address !== hex0x(wallet.address)) throw new TypeError(`it names ${file.address}, its key is ${hex0x(wallet.address)}`);
       return wallet;
@@ -109,7 +109,7 @@ export class Wallet {
 
   /** Sign a digest. The signature is r || s || v. @param {Uint8Array} digest @returns {Promise<Octets>} */
   async sign(digest) {
-    const [recovery, ...rest] = await secp.signAsync(digest, this.secret, { prehash: false, format: "recovered" });
-    return Uint8Array.from([...rest, 27 + recovery]);
+    const [recovery, ...rs] = await secp.signAsync(digest, this.secret, { prehash: false, format: "recovered" });
+    return Uint8Array.from([...rs, 27 + recovery]);
   }
 }

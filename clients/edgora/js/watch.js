@@ -7,10 +7,10 @@ import { now, pause } from "./transport.js";
 
 /** @import { Session, Tell } from "./session.js" */
 
-const BEHIND_MS = 20_000; // how long to keep retrying while nodes answer that they do not know the task
+const NOT_FOUND_RETRY_MS = 20_000; // how long to keep retrying while nodes answer that they do not know the task
 export const FILED = ["DONE", "FINAL", "CERTIFIED", "SETTLED", "EXPIRED", "CANCELLED", "LATE", "FAILED", "DISPUTED", "UNPAYABLE", "REFUNDED"];
 export const WITHOUT_RESULT = ["LATE", "FAILED", "DISPUTED", "EXPIRED", "CANCELLED", "REFUNDED"];
-const ENDS = ["SETTLED", "REFUNDED"];
+const END_STATES = ["SETTLED", "REFUNDED"];
 
 /** @param {any} state */
 export const hasResult = (state) => Boolean(state.result?.cipher_digest);
@@ -22,8 +22,8 @@ export const hasResult = (state) => Boolean(state.result?.cipher_digest);
  * first case is `certain`.
  */
 export class Hearsay {
-  #said = new Set();
-  #allSay = false;
+  #reporters = new Set();
+  #undisputed = false;
 
   /** @param {Session} session */
   constructor(session) {
@@ -31,20 +31,20 @@ export class Hearsay {
   }
 
   get certain() {
-    return this.#said.size > faulty(this.session.trust.validators.length);
+    return this.#reporters.size > faulty(this.session.trust.validators.length);
   }
 
   denied() {
-    this.#allSay = false;
+    this.#undisputed = false;
   }
 
   /** Count the report of the node that was just asked. Return whether the report can now be believed. */
   believed() {
     const node = this.session.first;
-    const everybody = this.#allSay && this.#said.has(node);
-    this.#said.add(node);
-    this.#allSay = true;
-    return everybody || this.certain;
+    const unanimous = this.#undisputed && this.#reporters.has(node);
+    this.#reporters.add(node);
+    this.#undisputed = true;
+    return unanimous || this.certain;
   }
 }
 
@@ -53,72 +53,72 @@ export class Hearsay {
  * be down, and the others may be behind.
  * @template T
  * @param {() => Promise<T>} work
- * @param {number} patienceMs
+ * @param {number} maxWaitMs
  */
-export async function acknowledged(work, patienceMs) {
-  for (const since = now(); ; ) {
+export async function acknowledged(work, maxWaitMs) {
+  for (const start = now(); ; ) {
     try {
       return await work();
     } catch (error) {
-      const unheard = error instanceof EdgoraError && error.code === "not_found";
-      if (!unheard || now() - since > Math.min(BEHIND_MS, patienceMs)) throw error;
+      const notFound = error instanceof EdgoraError && error.code === "not_found";
+      if (!notFound || now() - start > Math.min(NOT_FOUND_RETRY_MS, maxWaitMs)) throw error;
       await pause(500);
     }
   }
 }
 
-/** @param {any} state @param {number} patienceMs */
-export const tooLate = (state, patienceMs) =>
-  unknown(`task ${state.id} is ${state.state} after ${patienceMs} ms: ${state.why}`, { field: "task" });
+/** @param {any} state @param {number} maxWaitMs */
+export const tooLate = (state, maxWaitMs) =>
+  unknown(`task ${state.id} is ${state.state} after ${maxWaitMs} ms: ${state.why}`, { field: "task" });
 
 /**
  * Wait until the task is SETTLED or REFUNDED.
  * @param {Session} session
  * @param {string} task
- * @param {Tell} tell
- * @param {number} patienceMs
+ * @param {Tell} report
+ * @param {number} maxWaitMs
  */
-export const finish = (session, task, tell, patienceMs) => watch(session, task, ENDS, 5_000, patienceMs, tell);
+export const finish = (session, task, report, maxWaitMs) => watch(session, task, END_STATES, 5_000, maxWaitMs, report);
 
 /**
- * Poll a task on each of its events until its state is one of `ends`. Report through `tell` why the task waits.
+ * Poll a task on each of its events until its state is one of `endStates`. `report` is told why the task waits.
  *
  * After `quietMs` without an event another node is asked, so that no single node can hide progress.
  * @param {Session} session
  * @param {string} task
- * @param {string[]} ends
+ * @param {string[]} endStates
  * @param {number} quietMs
- * @param {number} patienceMs
- * @param {Tell} tell
+ * @param {number} maxWaitMs
+ * @param {Tell} report
  */
-export async function watch(session, task, ends, quietMs, patienceMs, tell) {
+export async function watch(session, task, endStates, quietMs, maxWaitMs, report) {
   const start = now();
-  const ended = new Hearsay(session);
-  let said = "";
+  const endReports = new Hearsay(session);
+  let lastWhy = "";
   let wake = () => {};
-  let news = false;
-  const close = session.feed.listen(task, (event) => {
-    tell(event.type, "", { task, event });
-    news = true;
+  let gotEvent = false;
+  const unsubscribe = session.feed.listen(task, (event) => {
+    report(event.type, "", { task, event });
+    gotEvent = true;
     wake();
   });
   try {
     for (;;) {
-      news = false;
-      const state = await acknowledged(() => session.get(`/v1/tasks/${task}`), patienceMs);
-      if (state.why !== said) tell(state.state.toLowerCase(), (said = state.why), { task });
-      if (ends.includes(state.state)) {
-        if (hasResult(state) || ended.believed()) return state;
+      gotEvent = false;
+      const state = await acknowledged(() => session.get(`/v1/tasks/${task}`), maxWaitMs);
+      if (state.why !== lastWhy) report(state.state.toLowerCase(), (lastWhy = state.why), { task });
+      if (endStates.includes(state.state)) {
+        if (hasResult(state) || endReports.believed()) return state;
         session.passOn();
         continue;
       }
-      ended.denied();
-      if (now() - start > patienceMs) throw tooLate(state, patienceMs);
-      await bring(session, state, tell);
-      await Promise.race([pause(quietMs), new Promise((resolve) => (news ? resolve(null) : (wake = () => resolve(null))))]);
-      if (!news) session.passOn();
+      endReports.denied();
+      if (now() - start > maxWaitMs) throw tooLate(state, maxWaitMs);
+      await bring(session, state, report);
+      await Promise.race([pause(quietMs), new Promise((resolve) => (gotEvent ? resolve(null) : (wake = () => resolve(null))))]);
+      if (!gotEvent) session.passOn();
     }
   } finally {
-    close();
+    unsubscribe();
   }
 }

@@ -72,12 +72,12 @@ export const ResultHash = structure("ResultHash", {
 // ---- the ledger's state: the first fields of its records
 
 const pairs = list(list(octets()));
-const proven = { headers: list(Header), certificate: Certificate };
-export const StateProof = structure("StateProof", { key: octets(), height: wide(64), pairs, path: list(digest), ...proven });
+const certifiedChain = { headers: list(Header), certificate: Certificate };
+export const StateProof = structure("StateProof", { key: octets(), height: wide(64), pairs, path: list(digest), ...certifiedChain });
 
 /** @typedef {Of<typeof StateProofs>} StateProofsFields */
 export const StateProofs = structure("StateProofs", {
-  height: wide(64), values: list(structure("StateValue", { key: octets(), pairs, path: list(digest) })), ...proven,
+  height: wide(64), values: list(structure("StateValue", { key: octets(), pairs, path: list(digest) })), ...certifiedChain,
 });
 
 const Advert = structure("Advert", {

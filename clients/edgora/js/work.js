@@ -28,11 +28,11 @@ import { TaskInput } from "./wire.js";
 
 /** @typedef {{count: number, order: (number: number) => Order, strips: Strips | null}} Work */
 
-const PICTURES = ["sobel", "blur"];
-const OUTPUT_OCTETS = 1_048_576;
+const IMAGE_KERNELS = ["sobel", "blur"];
+const DEFAULT_OUTPUT_OCTETS = 1_048_576;
 
 /** @param {Source} file @returns {Promise<Octets>} */
-async function octetsOf(file) {
+async function readOctets(file) {
   if (typeof file === "string") return utf8(file);
   if (file instanceof Blob) return new Uint8Array(await file.arrayBuffer());
   if (file instanceof ArrayBuffer) return new Uint8Array(file);
@@ -49,8 +49,8 @@ async function octetsOf(file) {
  */
 export async function requestOf(kernel, file, { args = {}, fuelLimit, outputOctets, memoryPages }, readPicture) {
   const limits = { args, fuelLimit, outputOctets, memoryPages };
-  if (typeof kernel !== "string") return { kernel: "", module: kernel, input: await octetsOf(file ?? ""), ...limits };
-  if (!PICTURES.includes(kernel)) return { kernel, module: null, input: await octetsOf(file ?? ""), ...limits };
+  if (typeof kernel !== "string") return { kernel: "", module: kernel, input: await readOctets(file ?? ""), ...limits };
+  if (!IMAGE_KERNELS.includes(kernel)) return { kernel, module: null, input: await readOctets(file ?? ""), ...limits };
   if (!arePixels(file)) {
     if (!file) throw refused(`${kernel} needs a picture`, { field: "FILE" });
     if (!readPicture) {
@@ -58,13 +58,13 @@ export async function requestOf(kernel, file, { args = {}, fuelLimit, outputOcte
         field: "FILE", fix: "give pixels: {width, height, data}, with 1, 3 or 4 octets each",
       });
     }
-    file = await readPicture(file instanceof Blob ? file : new Blob([await octetsOf(file)]));
+    file = await readPicture(file instanceof Blob ? file : new Blob([await readOctets(file)]));
   }
   return { kernel, module: null, input: writeRaster(pictureOf(file)), ...limits };
 }
 
 /** Whether the request is for an image kernel, and so can be split into several tasks. @param {Request} request */
-export const isPicture = ({ kernel }) => PICTURES.includes(kernel);
+export const isPicture = ({ kernel }) => IMAGE_KERNELS.includes(kernel);
 
 /** @param {string} kernel @param {Values} values @param {Octets} data @returns {Order} */
 function orderOf(kernel, values, data) {
@@ -76,43 +76,43 @@ function orderOf(kernel, values, data) {
 /**
  * Return the orders for a request. Throws if the file or the options do not suit the kernel.
  * @param {Request} request
- * @param {number} [mostFuel] the fuel limit of one task; a picture is split to fit it
+ * @param {number} [maxFuel] the fuel limit of one task; a picture is split to fit it
  * @returns {Work}
  */
-export function workOf(request, mostFuel) {
+export function workOf(request, maxFuel) {
   const { kernel, module, input, args, fuelLimit } = request;
-  if (module) return { count: 1, order: () => own(request, module), strips: null };
+  if (module) return { count: 1, order: () => ownModuleOrder(request, module), strips: null };
   shipped(kernel);
   if (typeof args === "string") {
     throw refused(`${kernel} takes its arguments by name`, { field: "args", fix: "give them as {name: value}" });
   }
   const options = numbers(args);
-  const limited = (/** @type {Order} */ order) => ({ ...order, fuelLimit: fuelLimit ?? order.fuelLimit });
-  if (!PICTURES.includes(kernel)) {
+  const withFuelLimit = (/** @type {Order} */ order) => ({ ...order, fuelLimit: fuelLimit ?? order.fuelLimit });
+  if (!IMAGE_KERNELS.includes(kernel)) {
     const { values, data } = callOf(kernel, input, options);
-    const order = limited(orderOf(kernel, values, data));
+    const order = withFuelLimit(orderOf(kernel, values, data));
     return { count: 1, order: () => order, strips: null };
   }
   const picture = readRaster(input);
-  const taken = ["channels", "height", "width"].find((name) => name in options);
-  if (taken) throw refused(`${taken} follows from the picture`, { field: taken });
-  const shorter = Math.min(picture.width, picture.height);
+  const reservedName = ["channels", "height", "width"].find((name) => name in options);
+  if (reservedName) throw refused(`${reservedName} follows from the picture`, { field: reservedName });
+  const shorterSide = Math.min(picture.width, picture.height);
   if (kernel === "blur") {
-    options.radius ??= BigInt(Math.min(4, shorter - 1));
-    if (options.radius >= shorter) {
+    options.radius ??= BigInt(Math.min(4, shorterSide - 1));
+    if (options.radius >= shorterSide) {
       throw refused(`radius ${options.radius} needs a picture larger than that on both sides`, { field: "radius" });
     }
   }
   /** @param {Picture} part */
-  const call = ({ width, height, channels, data }) =>
+  const pictureOrder = ({ width, height, channels, data }) =>
     orderOf(kernel, { width: BigInt(width), height: BigInt(height), channels: BigInt(channels), ...options }, data);
-  const strips = stripsOf(kernel, picture, options, mostFuel);
-  const order = (/** @type {number} */ number) => limited(call(strip(picture, strips, number)));
+  const strips = stripsOf(kernel, picture, options, maxFuel);
+  const order = (/** @type {number} */ number) => withFuelLimit(pictureOrder(strip(picture, strips, number)));
   return { count: strips.count, order, strips: strips.count > 1 ? strips : null };
 }
 
 /** @param {Request} request @param {Octets} wasm @returns {Order} */
-function own({ args, input, fuelLimit, outputOctets = OUTPUT_OCTETS, memoryPages }, wasm) {
+function ownModuleOrder({ args, input, fuelLimit, outputOctets = DEFAULT_OUTPUT_OCTETS, memoryPages }, wasm) {
   if (fuelLimit === undefined) {
     throw refused("a module of your own needs fuelLimit: its cost is not known", {
       field: "fuel-limit", fix: "see what a run needs: edgora kernel check MODULE --input FILE",
@@ -121,8 +121,8 @@ function own({ args, input, fuelLimit, outputOctets = OUTPUT_OCTETS, memoryPages
   if (typeof args !== "string" && Object.keys(args).length) {
     throw refused("a module of one's own takes its arguments as one text", { field: "args" });
   }
-  const words = typeof args === "string" ? args.split(/\s+/).filter(Boolean).join("\0") : "";
-  const plaintext = encode(TaskInput, { args: utf8(words), data: input });
+  const packedArgs = typeof args === "string" ? args.split(/\s+/).filter(Boolean).join("\0") : "";
+  const plaintext = encode(TaskInput, { args: utf8(packedArgs), data: input });
   return { label: "", plaintext, fuelLimit, outputOctets, ...ownModule(wasm, memoryPages) };
 }
 
@@ -132,4 +132,4 @@ function own({ args, input, fuelLimit, outputOctets = OUTPUT_OCTETS, memoryPages
  * @param {Octets} output
  */
 export const readable = (kernel, output) =>
-  kernel === "" ? {} : PICTURES.includes(kernel) ? { picture: readRaster(output) } : { value: valueOf(kernel, output) };
+  kernel === "" ? {} : IMAGE_KERNELS.includes(kernel) ? { picture: readRaster(output) } : { value: valueOf(kernel, output) };

@@ -6,14 +6,14 @@ import { clockText, figure } from "./formats.js";
 import { legendSample, markers, readColours, seriesStyle } from "./series.js";
 import { onThemeChange } from "./shell/themes.js";
 
-const Y_AXIS = 68; // px, with its label
-const WIDEST_BAR = 48; // px
+const Y_AXIS_WIDTH = 68; // px, with its label
+const MAX_BAR_WIDTH = 48; // px
 // Steps between y ticks. uPlot would also take 2.5, which needs one more digit.
-const Y_STEPS = Array.from({ length: 30 }, (_, at) => [1, 2, 5].map((factor) => Number(`${factor}e${at - 12}`))).flat();
+const Y_STEPS = Array.from({ length: 30 }, (_, index) => [1, 2, 5].map((factor) => Number(`${factor}e${index - 12}`))).flat();
 
-function yRange(min, max, zero) {
+function yRange(min, max, includeZero) {
   if (!min && !max) return [0, 1];
-  if (zero) return uPlot.rangeNum(Math.min(0, min), Math.max(0, max), 0.05, true);
+  if (includeZero) return uPlot.rangeNum(Math.min(0, min), Math.max(0, max), 0.05, true);
   // The ticks of a narrower range would need more digits than `figure` prints.
   const margin = Math.abs(max) / (figure(min) === figure(max) ? 10 : 2000);
   return uPlot.rangeNum(min - margin, max + margin, 0.05, true);
@@ -34,16 +34,16 @@ function lineOptions({ series, time, step }, columns, styles) {
 }
 
 function barOptions({ names }, columns, styles, width) {
-  const xs = names.map((_, at) => at);
+  const xs = names.map((_, index) => index);
   const groupWidth = width / names.length;
-  const size = Math.min(0.8 / styles.length, WIDEST_BAR / groupWidth); // in x units: a group is 1 wide
-  const longest = Math.max(...names.map((name) => name.length));
-  const slanted = longest * 7.5 > groupWidth ? { rotate: 40, size: Math.min(92, 24 + longest * 5) } : {};
-  const disp = { x0: { unit: 1, values: (_, series) => xs.map((x) => x + (series - 1 - styles.length / 2) * size) }, size: { unit: 1, values: () => [size] } };
+  const barWidth = Math.min(0.8 / styles.length, MAX_BAR_WIDTH / groupWidth); // in x units: a group is 1 wide
+  const longestName = Math.max(...names.map((name) => name.length));
+  const labelRotation = longestName * 7.5 > groupWidth ? { rotate: 40, size: Math.min(92, 24 + longestName * 5) } : {};
+  const disp = { x0: { unit: 1, values: (_, series) => xs.map((x) => x + (series - 1 - styles.length / 2) * barWidth) }, size: { unit: 1, values: () => [barWidth] } };
   return {
     data: [xs, ...columns.slice(1).map((values) => xs.map((x) => values[x] || null))],
     xScale: { time: false, range: [-0.5, names.length - 0.5] },
-    xAxis: { space: 1, splits: xs, values: () => names, ...slanted },
+    xAxis: { space: 1, splits: xs, values: () => names, ...labelRotation },
     series: styles.map(({ colour, fill }) => ({ stroke: colour, fill, width: 1, paths: uPlot.paths.bars({ disp }), points: { show: false } })),
   };
 }
@@ -91,17 +91,17 @@ export class Chart extends HTMLElement {
 
   createPlot(spec, columns, styles, { ink, grid }) {
     const width = Math.max(240, this.width);
-    const right = this.bars ? 14 : 28; // room for half of the last tick's text
-    const { data, xScale, xAxis, series } = (this.bars ? barOptions : lineOptions)(spec, columns, styles, width - Y_AXIS - right);
+    const rightPadding = this.bars ? 14 : 28; // room for half of the last tick's text
+    const { data, xScale, xAxis, series } = (this.bars ? barOptions : lineOptions)(spec, columns, styles, width - Y_AXIS_WIDTH - rightPadding);
     const { fontFamily } = getComputedStyle(this);
     const line = { show: true, stroke: ink, width: 1, size: 4 };
     const axis = { stroke: ink, font: `12px ${fontFamily}`, labelFont: `600 12px ${fontFamily}`, labelSize: 18, gap: 3, border: line, ticks: line };
     return new uPlot({
-      width, height: 260, padding: [12, right, 0, 0], ms: 1, legend: { show: false }, series: [{}, ...series],
+      width, height: 260, padding: [12, rightPadding, 0, 0], ms: 1, legend: { show: false }, series: [{}, ...series],
       scales: { x: xScale, y: { range: (_, min, max) => yRange(min, max, spec.zero ?? true) } },
       axes: [
         { ...axis, label: spec.xLabel, size: 28, grid: { show: false }, ...xAxis },
-        { ...axis, label: spec.yLabel, size: Y_AXIS - 18, grid: { stroke: grid, width: 1 }, values: (_, ticks) => ticks.map(figure), incrs: Y_STEPS.filter((step) => step >= 1 || !spec.whole) },
+        { ...axis, label: spec.yLabel, size: Y_AXIS_WIDTH - 18, grid: { stroke: grid, width: 1 }, values: (_, ticks) => ticks.map(figure), incrs: Y_STEPS.filter((step) => step >= 1 || !spec.whole) },
       ],
       cursor: { y: false, dataIdx: (_, _series, index) => index, points: { size: 14, width: 2.5, fill: "transparent" } },
       hooks: { ready: [() => this.setCursor(this.cursorIndex)] },

@@ -6,11 +6,11 @@
 //   applied through the CSSOM.
 // Rule 3: money is exact. Amounts in wei are decimal strings or BigInt, never Number.
 
-const SVG = "http://www.w3.org/2000/svg";
+const SVG_NAMESPACE = "http://www.w3.org/2000/svg";
 
 // ---- elements
 
-function dress(element, attrs) {
+function setAttributes(element, attrs) {
   for (const [name, value] of Object.entries(attrs ?? {})) {
     if (value === null || value === undefined || value === false) continue;
     if (name.startsWith("on") && typeof value === "function") element.addEventListener(name.slice(2), value);
@@ -32,14 +32,14 @@ export function append(element, ...children) {
 // attribute, and false omits the attribute.
 export function h(tag, attrs, ...children) {
   const element = document.createElement(tag);
-  dress(element, attrs);
+  setAttributes(element, attrs);
   return append(element, ...children);
 }
 
 // Create an SVG element. The arguments are the same as for `h`.
 export function svg(tag, attrs, ...children) {
-  const element = document.createElementNS(SVG, tag);
-  dress(element, attrs);
+  const element = document.createElementNS(SVG_NAMESPACE, tag);
+  setAttributes(element, attrs);
   return append(element, ...children);
 }
 
@@ -51,8 +51,8 @@ export function clear(element, ...children) {
 
 // Set an element's text only if it differs, so that a text selection or a screen reader is not disturbed.
 export function say(element, text) {
-  const words = String(text);
-  if (element.textContent !== words) element.textContent = words;
+  const newText = String(text);
+  if (element.textContent !== newText) element.textContent = newText;
   return element;
 }
 
@@ -79,8 +79,8 @@ export function table(caption, headings, rows, attrs) {
 // Create one table row. `heads` are the headings as {text, class}; `row` is as for `table`.
 export function tableRow(heads, row) {
   return h("tr", {}, row.map((entry, column) => {
-    const whole = entry !== null && typeof entry === "object" && !(entry instanceof Node) && !Array.isArray(entry);
-    const { cell, ...attrs } = whole ? entry : { cell: entry };
+    const hasAttrs = entry !== null && typeof entry === "object" && !(entry instanceof Node) && !Array.isArray(entry);
+    const { cell, ...attrs } = hasAttrs ? entry : { cell: entry };
     const classes = [heads[column]?.class, attrs.class].filter(Boolean).join(" ");
     return h("td", { "data-label": heads[column]?.text, ...attrs, class: classes || null }, cell);
   }));
@@ -93,13 +93,13 @@ export function facts(pairs, attrs) {
 }
 
 // Create a button that copies `text` to the clipboard and confirms the copy.
-function copyButton(text, what = "text") {
-  const button = h("button", { type: "button", class: "quiet copy", "aria-label": `copy ${what}`, onclick: copy }, "copy");
+function copyButton(text, label = "text") {
+  const button = h("button", { type: "button", class: "quiet copy", "aria-label": `copy ${label}`, onclick: copy }, "copy");
   async function copy() {
     try {
       await navigator.clipboard.writeText(text);
       button.textContent = "copied";
-      announce(`${what} copied`);
+      announce(`${label} copied`);
     } catch {
       button.textContent = "press Ctrl-C";
       announce("this browser does not let the page copy: select the text and press Ctrl-C");
@@ -110,14 +110,14 @@ function copyButton(text, what = "text") {
 }
 
 // Show a digest, address or signature in short form, with the full value as tooltip and a button to copy it.
-export function digest(hex, what = "digest") {
+export function digest(hex, label = "digest") {
   if (hex === null || hex === undefined) return h("span", { class: "muted" }, "none");
-  return h("span", { class: "digest" }, h("code", { title: hex, "data-full": hex }, short(hex)), " ", copyButton(hex, what));
+  return h("span", { class: "digest" }, h("code", { title: hex, "data-full": hex }, short(hex)), " ", copyButton(hex, label));
 }
 
 // Show a shell command with a copy button.
-export function command(text, what = "command") {
-  return h("div", { class: "command" }, h("pre", {}, h("code", {}, text)), copyButton(text, what));
+export function command(text, label = "command") {
+  return h("div", { class: "command" }, h("pre", {}, h("code", {}, text)), copyButton(text, label));
 }
 
 // Make the browser save text or a Blob as the file `name`.
@@ -133,29 +133,29 @@ export function download(name, content, type = "application/json") {
 // Make a group of buttons a single tab stop (WAI-ARIA roving tabindex). Arrow keys, Home and End move within the group.
 export function roving(group) {
   const buttons = () => [...group.querySelectorAll("button")];
-  const rest = (chosen) => { for (const button of buttons()) button.tabIndex = button === chosen ? 0 : -1; };
-  group.addEventListener("focusin", (event) => rest(event.target.closest("button")));
+  const setTabStop = (active) => { for (const button of buttons()) button.tabIndex = button === active ? 0 : -1; };
+  group.addEventListener("focusin", (event) => setTabStop(event.target.closest("button")));
   group.addEventListener("keydown", (event) => {
     const all = buttons();
-    const at = all.indexOf(document.activeElement);
+    const index = all.indexOf(document.activeElement);
     const step = { ArrowDown: 1, ArrowRight: 1, ArrowUp: -1, ArrowLeft: -1 }[event.key];
-    const goal = step ? all[(at + step + all.length) % all.length] : { Home: all[0], End: all.at(-1) }[event.key];
-    if (at < 0 || !goal) return;
+    const target = step ? all[(index + step + all.length) % all.length] : { Home: all[0], End: all.at(-1) }[event.key];
+    if (index < 0 || !target) return;
     event.preventDefault();
-    goal.focus();
+    target.focus();
   });
-  rest(buttons()[0]);
+  setTabStop(buttons()[0]);
   return group;
 }
 
 // ---- text
 
-const grouped = (digits) => digits.replace(/\B(?=(\d{3})+(?!\d))/g, ",");
+const groupDigits = (digits) => digits.replace(/\B(?=(\d{3})+(?!\d))/g, ",");
 
 // Format a number, BigInt or decimal string as an integer with thousands separators.
 export function integer(value) {
   const text = String(value);
-  return text.startsWith("-") ? `-${grouped(text.slice(1))}` : grouped(text);
+  return text.startsWith("-") ? `-${groupDigits(text.slice(1))}` : groupDigits(text);
 }
 
 // Shorten a long hex value to its two ends: 0x123456..cdef.
@@ -165,54 +165,54 @@ export function short(hex, head = 6, tail = 4) {
 }
 
 // Format an amount in wei.
-export function wei(dec) {
-  return dec === null || dec === undefined ? "none" : `${integer(dec)} wei`;
+export function wei(amount) {
+  return amount === null || amount === undefined ? "none" : `${integer(amount)} wei`;
 }
 
 // Format an amount of wei in gwei, with as many decimals as it needs to be exact.
-export function gwei(dec) {
-  if (dec === null || dec === undefined) return "none";
-  const value = BigInt(dec);
-  const size = value < 0n ? -value : value;
-  const rest = String(size % 1_000_000_000n).padStart(9, "0").replace(/0+$/, "");
-  return `${value < 0n ? "-" : ""}${integer(size / 1_000_000_000n)}${rest ? `.${rest}` : ""} gwei`;
+export function gwei(amount) {
+  if (amount === null || amount === undefined) return "none";
+  const value = BigInt(amount);
+  const magnitude = value < 0n ? -value : value;
+  const decimals = String(magnitude % 1_000_000_000n).padStart(9, "0").replace(/0+$/, "");
+  return `${value < 0n ? "-" : ""}${integer(magnitude / 1_000_000_000n)}${decimals ? `.${decimals}` : ""} gwei`;
 }
 
 // Format an amount of wei as a price: exact below 100 gwei, otherwise rounded up to whole gwei.
-export function price(dec) {
-  const value = BigInt(dec);
+export function price(amount) {
+  const value = BigInt(amount);
   return value < 100_000_000_000n ? gwei(value) : `${integer((value + 999_999_999n) / 1_000_000_000n)} gwei`;
 }
 
 // Format a duration given in ms, in the unit that suits its length.
-export function ms(n) {
-  if (n === null || n === undefined) return "none";
-  const size = Math.abs(n);
-  const sign = n < 0 ? "-" : "";
-  if (size < 1000) return `${sign}${Math.round(size)} ms`;
-  if (size < 60_000) return `${sign}${(size / 1000).toFixed(size < 10_000 ? 2 : 1)} s`;
-  const minutes = Math.floor(size / 60_000);
-  if (minutes < 60) return `${sign}${minutes} min ${Math.floor((size % 60_000) / 1000)} s`;
+export function ms(duration) {
+  if (duration === null || duration === undefined) return "none";
+  const magnitude = Math.abs(duration);
+  const sign = duration < 0 ? "-" : "";
+  if (magnitude < 1000) return `${sign}${Math.round(magnitude)} ms`;
+  if (magnitude < 60_000) return `${sign}${(magnitude / 1000).toFixed(magnitude < 10_000 ? 2 : 1)} s`;
+  const minutes = Math.floor(magnitude / 60_000);
+  if (minutes < 60) return `${sign}${minutes} min ${Math.floor((magnitude % 60_000) / 1000)} s`;
   return `${sign}${Math.floor(minutes / 60)} h ${minutes % 60} min`;
 }
 
-export function fuel(n) {
-  return n === null || n === undefined ? "none" : `${integer(n)} fuel`;
+export function fuel(amount) {
+  return amount === null || amount === undefined ? "none" : `${integer(amount)} fuel`;
 }
 
-export function octets(n) {
-  if (n === null || n === undefined) return "none";
-  if (n < 1024) return `${n} B`;
-  return n < 1024 * 1024 ? `${(n / 1024).toFixed(1)} KiB` : `${(n / 1024 / 1024).toFixed(2)} MiB`;
+export function octets(count) {
+  if (count === null || count === undefined) return "none";
+  if (count < 1024) return `${count} B`;
+  return count < 1024 * 1024 ? `${(count / 1024).toFixed(1)} KiB` : `${(count / 1024 / 1024).toFixed(2)} MiB`;
 }
 
-const local = new Intl.DateTimeFormat(undefined, { hour: "2-digit", minute: "2-digit", second: "2-digit", fractionalSecondDigits: 3, hourCycle: "h23" });
-const localDay = new Intl.DateTimeFormat(undefined, { dateStyle: "medium" });
+const timeFormat = new Intl.DateTimeFormat(undefined, { hour: "2-digit", minute: "2-digit", second: "2-digit", fractionalSecondDigits: 3, hourCycle: "h23" });
+const dateFormat = new Intl.DateTimeFormat(undefined, { dateStyle: "medium" });
 
 export const zone = Intl.DateTimeFormat().resolvedOptions().timeZone;
 
 export function clock(at) {
-  return local.format(at);
+  return timeFormat.format(at);
 }
 
 // Format a ledger time in UTC, to the millisecond.
@@ -224,9 +224,9 @@ export function utc(at) {
 export function time(at) {
   if (at === null || at === undefined) return h("span", { class: "muted" }, "not yet");
   const date = new Date(at);
-  const today = date.toDateString() === new Date().toDateString();
+  const isToday = date.toDateString() === new Date().toDateString();
   return h("time", { datetime: date.toISOString(), "data-ms": at, title: `ledger time ${date.toISOString()} (${at} ms); your zone is ${zone}` },
-    today ? clock(at) : `${localDay.format(date)} ${clock(at)}`);
+    isToday ? clock(at) : `${dateFormat.format(date)} ${clock(at)}`);
 }
 
 // Whether the viewer's time zone equals UTC, the ledger's zone, at time `at`.
@@ -234,8 +234,8 @@ export const inUtc = (at) => new Date(at).getTimezoneOffset() === 0;
 
 // Show a time in the viewer's time zone, followed by the UTC time if that differs.
 export function times(at) {
-  const same = at === null || at === undefined || inUtc(at);
-  return h("span", { class: "times" }, time(at), same ? null : [" ", h("small", { class: "muted ledger-time" }, utc(at))]);
+  const omitUtc = at === null || at === undefined || inUtc(at);
+  return h("span", { class: "times" }, time(at), omitUtc ? null : [" ", h("small", { class: "muted ledger-time" }, utc(at))]);
 }
 
 // ---- screen readers

@@ -4,17 +4,17 @@ import { parse } from "./exact.js";
 import { Unreachable, isSilence } from "./platform.js";
 
 const TIMEOUT_MS = 2_500;
-const AGAIN_MS = 1_000;
-const UNSEEN = 5; // polling is this many times slower while the page is hidden
+const RETRY_MS = 1_000;
+const HIDDEN_SLOWDOWN = 5; // polling is this many times slower while the page is hidden
 
 // Fetch `path` from every node. Return [{index, value}] in node order, where `value` is the parsed JSON. Nodes that
 // time out or return an error are left out; `platform.statuses` shows which nodes are down.
 export async function askEach(platform, path, signal) {
-  const asked = platform.nodes.map(async ({ index, url }) => {
+  const requests = platform.nodes.map(async ({ index, url }) => {
     const response = await fetch(url + path, { signal: AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]), cache: "no-store" });
     return response.ok ? { index, value: parse(await response.text()) } : null;
   });
-  const answers = await Promise.allSettled(asked);
+  const answers = await Promise.allSettled(requests);
   return answers.flatMap(({ status, value }) => (status === "fulfilled" && value ? [value] : []));
 }
 
@@ -25,43 +25,43 @@ export async function insist(platform, path) {
       return await platform.get(path);
     } catch (error) {
       if (!(error instanceof Unreachable)) throw error;
-      await new Promise((done) => { setTimeout(done, AGAIN_MS); });
+      await new Promise((resolve) => { setTimeout(resolve, RETRY_MS); });
     }
   }
 }
 
-// A view's polling loop. It calls `work(signal)` at once, and again `every` ms after each call ends, so calls never
+// A view's polling loop. It calls `work(signal)` at once, and again `intervalMs` after each call ends, so calls never
 // overlap. A failed request is ignored: the banner reports unreachable nodes, and the next call tries again. `stop()`
 // ends the loop, and `now()` skips the wait.
 export class Repeat {
   #stop = new AbortController();
   #wake = null;
-  #again = false;
+  #skipWait = false;
 
-  constructor(every, work) {
-    this.#run(every, work);
+  constructor(intervalMs, work) {
+    this.#run(intervalMs, work);
   }
 
-  async #run(every, work) {
+  async #run(intervalMs, work) {
     const { signal } = this.#stop;
     while (!signal.aborted) {
-      this.#again = false;
+      this.#skipWait = false;
       try {
         await work(signal);
       } catch (error) {
         if (signal.aborted) return;
         if (!isSilence(error)) console.error(error);
       }
-      if (this.#again) continue;
+      if (this.#skipWait) continue;
       await new Promise((wake) => {
         this.#wake = wake;
-        setTimeout(wake, document.hidden ? every * UNSEEN : every);
+        setTimeout(wake, document.hidden ? intervalMs * HIDDEN_SLOWDOWN : intervalMs);
       });
     }
   }
 
   now() {
-    this.#again = true;
+    this.#skipWait = true;
     this.#wake?.();
   }
 

@@ -2,8 +2,8 @@
 
 // Strings and numbers are matched whole, so a run of digits inside either one is left unchanged.
 const TOKEN = /"(?:[^"\\]|\\.)*"|-?\d+(?:\.\d+)?(?:[eE][-+]?\d+)?/g;
-const LONG = /^-?\d{16,}$/;
+const LONG_INTEGER = /^-?\d{16,}$/;
 
 export function parse(text) {
-  return JSON.parse(text.replace(TOKEN, (token) => (LONG.test(token) && !Number.isSafeInteger(Number(token)) ? `"${token}"` : token)));
+  return JSON.parse(text.replace(TOKEN, (token) => (LONG_INTEGER.test(token) && !Number.isSafeInteger(Number(token)) ? `"${token}"` : token)));
 }

@@ -7,24 +7,24 @@
 import { parse } from "./exact.js";
 
 // The node sends a keep-alive comment every 15 s, so this much silence means a dead connection.
-const SILENT_MS = 40_000;
+const IDLE_TIMEOUT_MS = 40_000;
 
 // Read the stream until it ends. Call `onOpen` once it is connected, and `onEvent` with each parsed event. Throw on a
 // network failure or an HTTP error status.
 export async function readEvents(url, { after, signal, onOpen, onEvent }) {
   signal.throwIfAborted();
-  const stop = new AbortController();
-  const abort = () => stop.abort(signal.reason);
+  const controller = new AbortController();
+  const abort = () => controller.abort(signal.reason);
   signal.addEventListener("abort", abort, { once: true });
-  let silence = 0;
-  const alive = () => {
-    clearTimeout(silence);
-    silence = setTimeout(() => stop.abort(new Error("the stream fell silent")), SILENT_MS);
+  let idleTimer = 0;
+  const resetIdleTimer = () => {
+    clearTimeout(idleTimer);
+    idleTimer = setTimeout(() => controller.abort(new Error("the stream fell silent")), IDLE_TIMEOUT_MS);
   };
   try {
-    alive();
+    resetIdleTimer();
     const response = await fetch(after === null ? url : `${url}?after=${after}`, {
-      signal: stop.signal, cache: "no-store", headers: { accept: "text/event-stream" },
+      signal: controller.signal, cache: "no-store", headers: { accept: "text/event-stream" },
     });
     if (!response.ok) throw new Error(`the event stream answered ${response.status}`);
     onOpen?.();
@@ -33,7 +33,7 @@ export async function readEvents(url, { after, signal, onOpen, onEvent }) {
     for (;;) {
       const { done, value } = await reader.read();
       if (done) return;
-      alive();
+      resetIdleTimer();
       pending += value;
       const frames = pending.split("\n\n");
       pending = frames.pop();
@@ -43,9 +43,9 @@ export async function readEvents(url, { after, signal, onOpen, onEvent }) {
       }
     }
   } finally {
-    clearTimeout(silence);
+    clearTimeout(idleTimer);
     signal.removeEventListener("abort", abort);
-    stop.abort(); // close the connection, also if onEvent threw
+    controller.abort(); // close the connection, also if onEvent threw
   }
 }
 

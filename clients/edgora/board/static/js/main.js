@@ -25,9 +25,9 @@ const VIEWS = {
 };
 
 // The default view. A phone has a camera, so it starts on "Try it".
-const FIRST = matchMedia("(max-width: 46rem)").matches ? "try" : "city";
+const DEFAULT_ROUTE = matchMedia("(max-width: 46rem)").matches ? "try" : "city";
 
-function unescaped(text) {
+function decodeOrKeep(text) {
   try {
     return decodeURIComponent(text);
   } catch {
@@ -35,15 +35,15 @@ function unescaped(text) {
   }
 }
 
-function readAddress() {
+function parseFragment() {
   const [path, query] = location.hash.replace(/^#\/?/, "").split("?", 2);
-  const [route, ...rest] = path.split("/");
-  return { route: route || FIRST, id: unescaped(rest.join("/")) || null, query: new URLSearchParams(query ?? "") };
+  const [route, ...idParts] = path.split("/");
+  return { route: route || DEFAULT_ROUTE, id: decodeOrKeep(idParts.join("/")) || null, query: new URLSearchParams(query ?? "") };
 }
 
 // Store a view's settings in the URL, so that it can be shared. This adds no entry to the browser history.
 function setQuery(pairs) {
-  const { query } = readAddress();
+  const { query } = parseFragment();
   for (const [name, value] of Object.entries(pairs)) {
     if (value === null || value === "") query.delete(name);
     else query.set(name, value);
@@ -54,7 +54,7 @@ function setQuery(pairs) {
 
 class Router {
   #unmount = null;
-  #turn = 0;
+  #navigation = 0;
 
   constructor(platform, root, nav) {
     this.platform = platform;
@@ -64,24 +64,24 @@ class Router {
   }
 
   async show(moveFocus) {
-    const turn = ++this.#turn;
-    const params = { ...readAddress(), setQuery };
+    const navigation = ++this.#navigation;
+    const params = { ...parseFragment(), setQuery };
     const view = Object.hasOwn(VIEWS, params.route) ? VIEWS[params.route] : null;
-    this.#takeDown();
+    this.#unmountView();
     this.root.dataset.view = params.route;
     document.title = `${view ? view.title : "Not found"}${params.id ? ` ${params.id.slice(0, 10)}` : ""} - Edgora`;
-    this.#mark(view?.under ?? params.route);
+    this.#markCurrentLink(view?.under ?? params.route);
     clear(this.root, h("p", { class: "muted" }, "Loading the view."));
     try {
       if (!view) throw new Error(`there is no view named ${params.route} here`);
       const module = await view.load();
-      if (turn !== this.#turn) return; // the user navigated away while the view was loading
+      if (navigation !== this.#navigation) return; // the user navigated away while the view was loading
       clear(this.root);
       const unmount = await module.mount(this.root, this.platform, params);
-      if (turn === this.#turn) this.#unmount = unmount;
+      if (navigation === this.#navigation) this.#unmount = unmount;
       else unmount?.();
     } catch (error) {
-      if (turn !== this.#turn) return;
+      if (navigation !== this.#navigation) return;
       clear(this.root, h("h1", {}, "This view cannot be shown"), h("p", {}, error.message), h("p", {}, link("#/city", "Go to the city view")));
     }
     if (moveFocus) {
@@ -91,13 +91,13 @@ class Router {
     }
   }
 
-  #takeDown() {
+  #unmountView() {
     const unmount = this.#unmount;
     this.#unmount = null;
     unmount?.();
   }
 
-  #mark(route) {
+  #markCurrentLink(route) {
     for (const anchor of this.nav.querySelectorAll("a")) {
       if (anchor.dataset.route === route) {
         anchor.setAttribute("aria-current", "page");
@@ -115,22 +115,22 @@ async function start() {
     root.focus();
   });
   let config;
-  let unknown = false; // true if the server knew no node yet when it wrote this page's Content Security Policy
-  for (let shown = false; !config; ) {
+  let needsReload = false; // true if the server knew no node yet when it wrote this page's Content Security Policy
+  for (let errorShown = false; !config; ) {
     try {
-      const answer = await fetch("board.json", { cache: "no-store" });
-      if (!answer.ok) throw new Error(`the board's server answered ${answer.status}`);
-      config = await answer.json();
-      unknown ||= !config.nodes.length;
+      const response = await fetch("board.json", { cache: "no-store" });
+      if (!response.ok) throw new Error(`the board's server answered ${response.status}`);
+      config = await response.json();
+      needsReload ||= !config.nodes.length;
       if (!config.nodes.length) throw new Error("the board's server knows no node yet");
     } catch (error) {
       config = null;
-      if (!shown) clear(root, h("h1", {}, "Waiting for the board's server"), h("p", {}, `${error.message}; trying again each second.`));
-      shown = true;
-      await new Promise((done) => { setTimeout(done, 1_000); });
+      if (!errorShown) clear(root, h("h1", {}, "Waiting for the board's server"), h("p", {}, `${error.message}; trying again each second.`));
+      errorShown = true;
+      await new Promise((resolve) => { setTimeout(resolve, 1_000); });
     }
   }
-  if (unknown) return location.reload(); // get a Content Security Policy that allows the nodes
+  if (needsReload) return location.reload(); // get a Content Security Policy that allows the nodes
   document.getElementById("scenario").textContent = config.scenario;
   const nav = document.getElementById("nav");
   for (const [route, view] of Object.entries(VIEWS)) {

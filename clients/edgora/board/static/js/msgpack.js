@@ -22,40 +22,40 @@ class Reader {
     this.at = 0;
   }
 
-  #take(count) {
-    const from = this.at;
+  #advance(count) {
+    const start = this.at;
     this.at += count;
     if (this.at > this.octets.length) throw new Malformed("octets are missing");
-    return from;
+    return start;
   }
 
   #hex(count) {
-    const from = this.#take(count);
+    const start = this.#advance(count);
     let text = "0x";
-    for (let index = from; index < from + count; index += 1) text += HEX[this.octets[index]];
+    for (let index = start; index < start + count; index += 1) text += HEX[this.octets[index]];
     return text;
   }
 
   #text(count) {
-    const from = this.#take(count);
-    return new TextDecoder().decode(this.octets.subarray(from, from + count));
+    const start = this.#advance(count);
+    return new TextDecoder().decode(this.octets.subarray(start, start + count));
   }
 
   #unsigned(width) {
-    const from = this.#take(width);
-    if (width === 1) return this.view.getUint8(from);
-    if (width === 2) return this.view.getUint16(from);
-    if (width === 4) return this.view.getUint32(from);
-    const value = this.view.getBigUint64(from);
+    const start = this.#advance(width);
+    if (width === 1) return this.view.getUint8(start);
+    if (width === 2) return this.view.getUint16(start);
+    if (width === 4) return this.view.getUint32(start);
+    const value = this.view.getBigUint64(start);
     return value <= BigInt(Number.MAX_SAFE_INTEGER) ? Number(value) : value;
   }
 
   #signed(width) {
-    const from = this.#take(width);
-    if (width === 1) return this.view.getInt8(from);
-    if (width === 2) return this.view.getInt16(from);
-    if (width === 4) return this.view.getInt32(from);
-    const value = this.view.getBigInt64(from);
+    const start = this.#advance(width);
+    if (width === 1) return this.view.getInt8(start);
+    if (width === 2) return this.view.getInt16(start);
+    if (width === 4) return this.view.getInt32(start);
+    const value = this.view.getBigInt64(start);
     return value >= BigInt(Number.MIN_SAFE_INTEGER) ? Number(value) : value;
   }
 
@@ -65,7 +65,7 @@ class Reader {
   }
 
   value() {
-    const lead = this.view.getUint8(this.#take(1));
+    const lead = this.view.getUint8(this.#advance(1));
     if (lead < 0x80) return lead;
     if (lead >= 0xe0) return lead - 0x100;
     if (lead >= 0x90 && lead < 0xa0) return this.#array(lead & 0x0f);

@@ -21,9 +21,9 @@ const TIMEOUT_MS = 4_000;
 const POLL_MS = 1_000;
 const BEHIND_MS = 5_000; // the page leaves a node whose ledger time lags the best other node's by more than this
 const RETRY_MS = 500;
-const RETRY_MOST_MS = 4_000;
-const PAGE = 200;
-const PAGES = 10; // by default, `list` fetches at most this many pages
+const MAX_RETRY_MS = 4_000;
+const PAGE_SIZE = 200;
+const MAX_PAGES = 10; // by default, `list` fetches at most this many pages
 
 // An error response from a node, with its problem+json body.
 export class Problem extends Error {
@@ -44,8 +44,8 @@ export function isSilence(error) {
   return error instanceof Problem || error instanceof Unreachable || error.name === "AbortError";
 }
 
-const sleep = (delay) => new Promise((done) => { setTimeout(done, delay); });
-const turned = () => new Promise((done) => { document.addEventListener("visibilitychange", done, { once: true }); });
+const sleep = (delay) => new Promise((resolve) => { setTimeout(resolve, delay); });
+const visibilityChange = () => new Promise((resolve) => { document.addEventListener("visibilitychange", resolve, { once: true }); });
 
 export function connect(config) {
   return new Platform(config);
@@ -55,9 +55,9 @@ class Platform {
   #listeners = { event: new Set(), node: new Set(), status: new Set() };
   #stop = new AbortController();
   #stream = null;
-  #offset = 0;
-  #last = null;
-  #left = null;
+  #clockOffset = 0;
+  #lastEventId = null;
+  #previousNode = null;
 
   constructor(config) {
     this.config = config;
@@ -73,48 +73,48 @@ class Platform {
     this.#follow();
     // Browsers allow six connections per origin across all tabs, so a hidden tab closes its event stream.
     document.addEventListener("visibilitychange", () => document.hidden && this.#stream?.abort(), { signal: this.#stop.signal });
-    this.#keepTime();
+    this.#syncClock();
   }
 
   // Return the current time on the nodes' clock, in ms.
   now() {
-    return Date.now() + this.#offset;
+    return Date.now() + this.#clockOffset;
   }
 
   // Fetch JSON from the current node. Try the other nodes if it does not answer or returns 503.
   async get(path, { signal } = {}) {
-    const order = [this.node, ...this.#others()];
-    let last = null;
-    for (const node of order) {
+    const candidates = [this.node, ...this.#rankedOthers()];
+    let lastError = null;
+    for (const node of candidates) {
       try {
-        const found = await this.#ask(node, path, signal);
-        if (node !== this.node && !this.#isWell(this.node)) this.#switch(node);
-        return found;
+        const body = await this.#request(node, path, signal);
+        if (node !== this.node && !this.#isReachable(this.node)) this.#switch(node);
+        return body;
       } catch (error) {
         if (signal?.aborted) throw error;
         const noAnswer = error instanceof TypeError || error.name === "TimeoutError" || error.status === 503;
         if (!noAnswer) throw error;
-        last = error;
+        lastError = error;
       }
     }
-    if (last instanceof Problem) throw last;
-    throw new Unreachable(`no node answers: tried ${order.map((node) => `node ${node.index}`).join(", ")}`);
+    if (lastError instanceof Problem) throw lastError;
+    throw new Unreachable(`no node answers: tried ${candidates.map((node) => `node ${node.index}`).join(", ")}`);
   }
 
   // Fetch the items of a paged list, newest first. Stop after `most` items, or once `enough(item)` returns true.
-  async list(path, { enough = () => false, most = PAGE * PAGES, signal } = {}) {
-    const found = [];
+  async list(path, { enough = () => false, most = PAGE_SIZE * MAX_PAGES, signal } = {}) {
+    const items = [];
     let cursor = null;
     do {
-      const ask = new URLSearchParams({ limit: PAGE, ...(cursor === null ? {} : { cursor }) });
-      const page = await this.get(`${path}${path.includes("?") ? "&" : "?"}${ask}`, { signal });
+      const query = new URLSearchParams({ limit: PAGE_SIZE, ...(cursor === null ? {} : { cursor }) });
+      const page = await this.get(`${path}${path.includes("?") ? "&" : "?"}${query}`, { signal });
       for (const item of page.items) {
-        found.push(item);
-        if (enough(item) || found.length >= most) return found;
+        items.push(item);
+        if (enough(item) || items.length >= most) return items;
       }
       cursor = page.cursor;
     } while (cursor !== null && cursor !== undefined);
-    return found;
+    return items;
   }
 
   on(type, listener) {
@@ -129,7 +129,7 @@ class Platform {
 
   // ---- requests
 
-  async #ask(node, path, signal) {
+  async #request(node, path, signal) {
     const signals = [this.#stop.signal, AbortSignal.timeout(TIMEOUT_MS), ...(signal ? [signal] : [])];
     const response = await fetch(node.url + path, { signal: AbortSignal.any(signals), cache: "no-store" });
     // Phones reach the nodes through the board's proxy, which returns 502 for an unreachable node.
@@ -143,18 +143,18 @@ class Platform {
     throw new Problem(response.status, body);
   }
 
-  #others() {
+  #rankedOthers() {
     const rank = (node) => {
-      const known = this.statuses.get(node.index);
-      return [known.ok === false ? 1 : 0, -(known.status?.header_time_ms ?? 0)];
+      const entry = this.statuses.get(node.index);
+      return [entry.ok === false ? 1 : 0, -(entry.status?.header_time_ms ?? 0)];
     };
     return this.nodes.filter((node) => node !== this.node).sort((a, b) => {
-      const [one, other] = [rank(a), rank(b)];
-      return one[0] - other[0] || one[1] - other[1];
+      const [rankA, rankB] = [rank(a), rank(b)];
+      return rankA[0] - rankB[0] || rankA[1] - rankB[1];
     });
   }
 
-  #isWell(node) {
+  #isReachable(node) {
     return this.statuses.get(node.index).ok !== false;
   }
 
@@ -163,69 +163,69 @@ class Platform {
   async #watch(node) {
     while (!this.#stop.signal.aborted) {
       await this.#poll(node);
-      this.#judge(node);
+      this.#switchIfNeeded(node);
       await sleep(document.hidden ? POLL_MS * 5 : POLL_MS);
     }
   }
 
   async #poll(node) {
-    const known = this.statuses.get(node.index);
+    const entry = this.statuses.get(node.index);
     try {
-      const status = await this.#ask(node, "/v1/status");
-      this.#mark(known, true, { status, error: null });
+      const status = await this.#request(node, "/v1/status");
+      this.#updateStatus(entry, true, { status, error: null });
     } catch (error) {
       if (this.#stop.signal.aborted) return;
       // An error response still counts as reachable: a node whose consensus half is down serves the data that it has.
-      if (error instanceof Problem) this.#mark(known, true, { status: null, error: error.message });
-      else this.#mark(known, false, { status: null, error: "it does not answer" });
+      if (error instanceof Problem) this.#updateStatus(entry, true, { status: null, error: error.message });
+      else this.#updateStatus(entry, false, { status: null, error: "it does not answer" });
     }
-    this.#tell("status", this.statuses);
+    this.#emit("status", this.statuses);
   }
 
-  #mark(known, ok, rest) {
-    if (known.ok !== ok) {
-      if (known.ok === false) {
-        known.back_ms = Date.now();
-        if (known.index !== this.node.index) this.#say("back", `node ${known.index} is back (gone ${clock(known.gone_ms)} to ${clock(known.back_ms)}); reading from node ${this.node.index}`);
+  #updateStatus(entry, ok, fields) {
+    if (entry.ok !== ok) {
+      if (entry.ok === false) {
+        entry.back_ms = Date.now();
+        if (entry.index !== this.node.index) this.#setNotice("back", `node ${entry.index} is back (gone ${clock(entry.gone_ms)} to ${clock(entry.back_ms)}); reading from node ${this.node.index}`);
       }
-      known.since_ms = Date.now();
-      if (ok === false) known.gone_ms = known.since_ms;
+      entry.since_ms = Date.now();
+      if (ok === false) entry.gone_ms = entry.since_ms;
     }
-    Object.assign(known, { ok }, rest);
+    Object.assign(entry, { ok }, fields);
   }
 
   // After a poll of `node`: switch to a better node if the current one is unreachable or behind.
-  #judge(node) {
-    if (node !== this.node) return this.#welcome(node);
-    const mine = this.statuses.get(node.index);
-    const best = this.#others().find((other) => this.statuses.get(other.index).ok === true);
-    if (mine.ok === false) {
+  #switchIfNeeded(node) {
+    if (node !== this.node) return this.#reportCatchUp(node);
+    const current = this.statuses.get(node.index);
+    const best = this.#rankedOthers().find((other) => this.statuses.get(other.index).ok === true);
+    if (current.ok === false) {
       if (best) this.#switch(best);
-      else this.#say("lost", `node ${node.index} has been gone since ${clock(mine.gone_ms)}${this.nodes.length > 1 ? ", and no other node answers" : ""}: trying again each second`);
+      else this.#setNotice("lost", `node ${node.index} has been gone since ${clock(current.gone_ms)}${this.nodes.length > 1 ? ", and no other node answers" : ""}: trying again each second`);
       return;
     }
-    const ahead = best && this.statuses.get(best.index).status;
-    if (mine.ok && !mine.status && ahead) {
+    const bestStatus = best && this.statuses.get(best.index).status;
+    if (current.ok && !current.status && bestStatus) {
       this.#switch(best, `node ${node.index} answers, but does not know where the ledger is: reading from node ${best.index}`);
-    } else if (mine.status && ahead && ahead.header_time_ms - mine.status.header_time_ms > BEHIND_MS) {
-      this.#switch(best, `node ${node.index} is ${ahead.committed_height - mine.status.committed_height} blocks behind: reading from node ${best.index}`);
+    } else if (current.status && bestStatus && bestStatus.header_time_ms - current.status.header_time_ms > BEHIND_MS) {
+      this.#switch(best, `node ${node.index} is ${bestStatus.committed_height - current.status.committed_height} blocks behind: reading from node ${best.index}`);
     }
   }
 
   // Report when the node that the page last switched away from has caught up.
-  #welcome(node) {
-    const [mine, theirs] = [this.statuses.get(this.node.index).status, this.statuses.get(node.index).status];
-    if (this.notice.kind !== "switched" || node !== this.#left || !mine || !theirs) return;
-    if (mine.header_time_ms - theirs.header_time_ms < BEHIND_MS / 2) this.#say("back", `node ${node.index} has caught up; reading from node ${this.node.index}`);
+  #reportCatchUp(node) {
+    const [currentStatus, previousStatus] = [this.statuses.get(this.node.index).status, this.statuses.get(node.index).status];
+    if (this.notice.kind !== "switched" || node !== this.#previousNode || !currentStatus || !previousStatus) return;
+    if (currentStatus.header_time_ms - previousStatus.header_time_ms < BEHIND_MS / 2) this.#setNotice("back", `node ${node.index} has caught up; reading from node ${this.node.index}`);
   }
 
   #switch(node, sentence) {
-    const left = this.node;
-    if (node === left) return;
-    this.#left = left;
+    const previous = this.node;
+    if (node === previous) return;
+    this.#previousNode = previous;
     this.node = node;
-    const gone = this.statuses.get(left.index).gone_ms ?? Date.now();
-    this.#say("switched", sentence ?? `node ${left.index} has been gone since ${clock(gone)}: reading from node ${node.index}`);
+    const goneMs = this.statuses.get(previous.index).gone_ms ?? Date.now();
+    this.#setNotice("switched", sentence ?? `node ${previous.index} has been gone since ${clock(goneMs)}: reading from node ${node.index}`);
     this.#stream?.abort();
   }
 
@@ -234,61 +234,61 @@ class Platform {
   async #follow() {
     let delay = RETRY_MS;
     while (!this.#stop.signal.aborted) {
-      while (document.hidden) await turned();
+      while (document.hidden) await visibilityChange();
       const node = this.node;
       this.#stream = new AbortController();
       try {
-        this.#last ??= await this.#beginning();
+        this.#lastEventId ??= await this.#historyStart();
         await readEvents(`${node.url}/v1/events`, {
-          after: this.#last, signal: this.#stream.signal,
-          onOpen: () => { delay = RETRY_MS; this.#connected(node); },
-          onEvent: (event) => this.#take(event),
+          after: this.#lastEventId, signal: this.#stream.signal,
+          onOpen: () => { delay = RETRY_MS; this.#onConnected(node); },
+          onEvent: (event) => this.#onEvent(event),
         });
       } catch { /* on any error the loop reconnects; #watch reports the problem */ }
       this.streaming = false;
       if (this.node !== node) continue;
       await sleep(delay);
-      delay = Math.min(delay * 2, RETRY_MOST_MS);
+      delay = Math.min(delay * 2, MAX_RETRY_MS);
     }
   }
 
-  #connected(node) {
+  #onConnected(node) {
     this.streaming = true;
-    const known = this.statuses.get(node.index);
-    if (this.notice.kind === "connecting") this.#say("connected", `connected to node ${node.index}`);
-    else if (this.notice.kind === "lost") this.#say("back", `node ${node.index} is back${known.gone_ms ? ` (gone since ${clock(known.gone_ms)})` : ""}: reading from it`);
+    const entry = this.statuses.get(node.index);
+    if (this.notice.kind === "connecting") this.#setNotice("connected", `connected to node ${node.index}`);
+    else if (this.notice.kind === "lost") this.#setNotice("back", `node ${node.index} is back${entry.gone_ms ? ` (gone since ${clock(entry.gone_ms)})` : ""}: reading from it`);
   }
 
-  #take(event) {
-    if (this.#last !== null && event.id <= this.#last) return;
-    this.#last = event.id;
+  #onEvent(event) {
+    if (this.#lastEventId !== null && event.id <= this.#lastEventId) return;
+    this.#lastEventId = event.id;
     this.history.add(event);
-    this.#tell("event", event);
+    this.#emit("event", event);
   }
 
   // Return the event id after which the page's history starts. No route maps a time to an event id, but a task's stream
   // begins with its opening event. So start just before the opening of the newest task that is older than five minutes,
   // or of the oldest task listed if none is that old.
-  async #beginning() {
+  async #historyStart() {
     const horizon = this.now() - History.SPAN_MS;
     const tasks = await this.list("/v1/tasks", { enough: (task) => task.opened_ms < horizon });
     const oldest = tasks.at(-1);
     if (!oldest) return 0;
-    let first = 0;
+    let firstId = 0;
     const stop = new AbortController();
     await readEvents(`${this.node.url}/v1/tasks/${oldest.id}/events`, {
-      after: 0, signal: stop.signal, onEvent: (event) => { first ||= event.id; stop.abort(); },
-    }).catch((error) => { if (!first) throw error; });
-    return Math.max(0, first - 1);
+      after: 0, signal: stop.signal, onEvent: (event) => { firstId ||= event.id; stop.abort(); },
+    }).catch((error) => { if (!firstId) throw error; });
+    return Math.max(0, firstId - 1);
   }
 
-  async #keepTime() {
+  async #syncClock() {
     while (!this.#stop.signal.aborted) {
-      const sent = Date.now();
+      const sentMs = Date.now();
       try {
         const info = await this.get("/v1/info");
         this.info = info;
-        this.#offset = info.time_ms - (sent + Date.now()) / 2;
+        this.#clockOffset = info.time_ms - (sentMs + Date.now()) / 2;
       } catch { /* #watch reports unreachable nodes */ }
       await sleep(this.info ? 15_000 : 1_000);
     }
@@ -296,13 +296,13 @@ class Platform {
 
   // ---- notifying listeners
 
-  #say(kind, sentence) {
+  #setNotice(kind, sentence) {
     if (this.notice.kind === kind && this.notice.sentence === sentence) return;
     this.notice = { kind, node: this.node, sentence, at_ms: Date.now() };
-    this.#tell("node", this.notice);
+    this.#emit("node", this.notice);
   }
 
-  #tell(type, value) {
+  #emit(type, value) {
     for (const listener of [...this.#listeners[type]]) {
       try {
         listener(value);

@@ -17,7 +17,7 @@ import { clear, h, say } from "./dom.js";
 import { clockText, csvText, figure } from "./formats.js";
 import { LiveTable } from "./rows.js";
 
-const TABLE_ROWS = 200;
+const MAX_TABLE_ROWS = 200;
 let plotCount = 0;
 
 // Return the table [x values, values of the first series, ...] of a line plot. A missing value is undefined.
@@ -77,7 +77,7 @@ class Plot {
 
   csv() {
     const { csv, xLabel, series } = this.spec;
-    const rows = () => this.columns[0].map((_, at) => this.columns.map((column) => column[at]));
+    const rows = () => this.columns[0].map((_, xIndex) => this.columns.map((column) => column[xIndex]));
     return csv ?? { name: "data.csv", headings: [xLabel, ...series.map(({ name }) => name)], rows };
   }
 
@@ -91,9 +91,9 @@ class Plot {
   updateTable() {
     if (!this.details.open) return;
     const { headings, rows } = this.csv();
-    const all = rows();
-    const shown = all.slice(-TABLE_ROWS);
-    const caption = shown.length < all.length ? `${this.spec.title}: the last ${shown.length} of ${all.length} rows` : this.spec.title;
+    const allRows = rows();
+    const shown = allRows.slice(-MAX_TABLE_ROWS);
+    const caption = shown.length < allRows.length ? `${this.spec.title}: the last ${shown.length} of ${allRows.length} rows` : this.spec.title;
     if (this.headings !== headings.join()) {
       this.headings = headings.join();
       this.table?.element.remove();
@@ -105,11 +105,11 @@ class Plot {
   }
 
   onKey(event) {
-    const now = this.selected ?? this.last;
-    const to = { ArrowLeft: now - 1, ArrowDown: now - 1, ArrowRight: now + 1, ArrowUp: now + 1, PageUp: now + 10, PageDown: now - 10, Home: 0, End: this.last }[event.key];
-    if (to === undefined || this.last < 0) return;
+    const current = this.selected ?? this.last;
+    const target = { ArrowLeft: current - 1, ArrowDown: current - 1, ArrowRight: current + 1, ArrowUp: current + 1, PageUp: current + 10, PageDown: current - 10, Home: 0, End: this.last }[event.key];
+    if (target === undefined || this.last < 0) return;
     event.preventDefault();
-    this.selectByKeyboard(Math.max(0, Math.min(this.last, to)));
+    this.selectByKeyboard(Math.max(0, Math.min(this.last, target)));
   }
 
   selectByKeyboard(index) {
@@ -120,20 +120,20 @@ class Plot {
   // Move the cursor and update the readout. With no selection it shows the last values or a usage hint.
   select(index) {
     this.selected = index === null || this.last < 0 ? null : Math.min(index, this.last);
-    const at = this.selected ?? this.last;
-    const text = at < 0 ? this.spec.empty : this.valueText(at);
+    const xIndex = this.selected ?? this.last;
+    const text = xIndex < 0 ? this.spec.empty : this.valueText(xIndex);
     const idleText = this.spec.bars ? "Point at a bar, or use the arrow keys, for its value." : `last: ${text}`;
-    this.slider.setAttribute("aria-valuenow", Math.max(0, at));
+    this.slider.setAttribute("aria-valuenow", Math.max(0, xIndex));
     this.slider.setAttribute("aria-valuetext", text);
     // Never let the readout shrink. The content below it could move between the press and the release of a click.
     if (this.readout.offsetHeight) this.readout.style.minHeight = `${this.readout.getBoundingClientRect().height}px`;
-    say(this.readout, at < 0 || this.selected !== null ? text : idleText);
+    say(this.readout, xIndex < 0 || this.selected !== null ? text : idleText);
     this.chart.setCursor(this.selected);
   }
 
-  valueText(at) {
+  valueText(xIndex) {
     const { bars, time, xLabel, unit, series } = this.spec;
-    const [x, ...ys] = this.columns.map((column) => column[at]);
+    const [x, ...ys] = this.columns.map((column) => column[xIndex]);
     const values = series.flatMap(({ name }, index) => (Number.isFinite(ys[index]) ? [`${name} ${figure(ys[index])}${unit ? ` ${unit}` : ""}`] : []));
     return `${bars ? x : time ? clockText(x) : `${xLabel} ${figure(x)}`}: ${values.join(", ") || "no value"}`;
   }

@@ -31,7 +31,7 @@ export class LiveTable {
       element.remove();
       this.#rows.delete(key);
     }
-    rows.forEach((row, index) => this.#place(row, index));
+    rows.forEach((row, index) => this.#placeRow(row, index));
   }
 
   titled(caption) {
@@ -39,16 +39,16 @@ export class LiveTable {
     this.element.setAttribute("aria-label", caption);
   }
 
-  #place({ key, sign, cells, attrs }, index) {
-    let kept = this.#rows.get(key);
-    if (!kept || kept.sign !== sign) {
+  #placeRow({ key, sign, cells, attrs }, index) {
+    let row = this.#rows.get(key);
+    if (!row || row.sign !== sign) {
       const element = tableRow(this.heads, cells());
       for (const [name, value] of Object.entries(attrs ?? {})) element.setAttribute(name, value);
-      kept?.element.replaceWith(element);
-      kept = { element, sign };
-      this.#rows.set(key, kept);
+      row?.element.replaceWith(element);
+      row = { element, sign };
+      this.#rows.set(key, row);
     }
-    const there = this.body.children[index] ?? null;
-    if (there !== kept.element) this.body.insertBefore(kept.element, there);
+    const rowAtIndex = this.body.children[index] ?? null;
+    if (rowAtIndex !== row.element) this.body.insertBefore(row.element, rowAtIndex);
   }
 }

@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 
-const MARKERS = 40; // maximum number of markers per line
+const MAX_MARKERS = 40; // maximum number of markers per line
 const STYLES = [
   { dash: [], shape: "M-4 0a4 4 0 1 0 8 0a4 4 0 1 0 -8 0" },
   { dash: [7, 4], shape: "M-3.5 -3.5h7v7h-7z", hatchAngle: 45 },
@@ -38,29 +38,29 @@ function hatching(colour, paper, angle) {
   return pattern;
 }
 
-function shapesAt(shape, places) {
+function shapesAt(shape, positions) {
   const path = new Path2D();
-  for (const [x, y] of places) path.addPath(shape, new DOMMatrix().translate(x, y).scale(devicePixelRatio));
+  for (const [x, y] of positions) path.addPath(shape, new DOMMatrix().translate(x, y).scale(devicePixelRatio));
   return path;
 }
 
 // Return the markers of a line as paths for uPlot. Of points with the same x, the last one counts.
 export function markers(plot, points, shape) {
-  const every = Math.ceil(points.length / MARKERS);
-  const marked = [...new Map(points)].reverse().filter((_, at) => at % every === 0);
-  const path = shapesAt(shape, marked.map(([x, y]) => [plot.valToPos(x, "x", true), plot.valToPos(y, "y", true)]));
+  const stride = Math.ceil(points.length / MAX_MARKERS);
+  const markedPoints = [...new Map(points)].reverse().filter((_, index) => index % stride === 0);
+  const path = shapesAt(shape, markedPoints.map(([x, y]) => [plot.valToPos(x, "x", true), plot.valToPos(y, "y", true)]));
   return { stroke: path, fill: path };
 }
 
 // Return a small canvas with a bar, or with a piece of line and its marker.
-export function legendSample({ colour, fill, dash, shape }, bar) {
+export function legendSample({ colour, fill, dash, shape }, isBar) {
   const [width, height] = [34 * devicePixelRatio, 12 * devicePixelRatio];
   const context = h("canvas", { width, height, "aria-hidden": "true" }).getContext("2d");
-  const path = bar ? new Path2D(`M0 0H${width}V${height}H0z`) : shapesAt(shape, [[width / 2, height / 2]]);
-  Object.assign(context, { strokeStyle: colour, fillStyle: bar ? fill : colour, lineWidth: 2 * devicePixelRatio });
+  const path = isBar ? new Path2D(`M0 0H${width}V${height}H0z`) : shapesAt(shape, [[width / 2, height / 2]]);
+  Object.assign(context, { strokeStyle: colour, fillStyle: isBar ? fill : colour, lineWidth: 2 * devicePixelRatio });
   context.fill(path);
   context.stroke(path);
   context.setLineDash(dash);
-  if (!bar) context.stroke(new Path2D(`M0 ${height / 2}H${width}`));
+  if (!isBar) context.stroke(new Path2D(`M0 ${height / 2}H${width}`));
   return context.canvas;
 }

@@ -17,9 +17,9 @@ export class Filters {
   // A predicate of (track, pose) for the current filters. A null pose skips the phase filter.
   get fits() {
     const { ue, server, kernel, state } = this.chosen;
-    const number = server === "" ? null : Number(server);
+    const serverId = server === "" ? null : Number(server);
     return (track, pose) => (ue === "" || track.ue === ue) && (kernel === "" || track.kernel === kernel)
-      && (number === null || track.source === number || track.executor === number)
+      && (serverId === null || track.source === serverId || track.executor === serverId)
       && (state === "" || pose === null || pose.phase === state);
   }
 
@@ -30,7 +30,7 @@ export class Filters {
   set(name, value) {
     this.chosen[name] = value;
     this.params.setQuery({ [name]: value });
-    this.#show();
+    this.#syncControls();
     this.onChange();
   }
 
@@ -41,42 +41,42 @@ export class Filters {
 
   // Update the options of the drop-down lists and the task count of each phase.
   offer({ ues, servers, kernels, counts }) {
-    this.#fill(this.selects.ue, "every UE", ues.map((ue) => [ue, short(ue)]));
-    this.#fill(this.selects.server, "every server", servers.map((id) => [String(id), `server ${id}`]));
-    this.#fill(this.selects.kernel, "every kernel", kernels.map((digest) => [digest, this.#kernelNames(digest)]));
+    this.#fillSelect(this.selects.ue, "every UE", ues.map((ue) => [ue, short(ue)]));
+    this.#fillSelect(this.selects.server, "every server", servers.map((id) => [String(id), `server ${id}`]));
+    this.#fillSelect(this.selects.kernel, "every kernel", kernels.map((digest) => [digest, this.#kernelNames(digest)]));
     for (const [name, { count, button }] of this.phases) {
-      const many = counts.get(name) ?? 0;
-      say(count, many);
-      button.dataset.none = String(many === 0);
+      const taskCount = counts.get(name) ?? 0;
+      say(count, taskCount);
+      button.dataset.none = String(taskCount === 0);
     }
   }
 
-  #fill(select, all, options) {
-    const wanted = [["", all], ...options];
+  #fillSelect(select, allLabel, options) {
+    const entries = [["", allLabel], ...options];
     const name = select.name;
-    if (this.chosen[name] !== "" && !wanted.some(([value]) => value === this.chosen[name])) wanted.push([this.chosen[name], short(this.chosen[name])]);
-    const key = wanted.map(([value]) => value).join();
+    if (this.chosen[name] !== "" && !entries.some(([value]) => value === this.chosen[name])) entries.push([this.chosen[name], short(this.chosen[name])]);
+    const key = entries.map(([value]) => value).join();
     if (select.dataset.options !== key && document.activeElement !== select) {
       select.dataset.options = key;
-      select.replaceChildren(...wanted.map(([value, text]) => h("option", { value }, text)));
+      select.replaceChildren(...entries.map(([value, text]) => h("option", { value }, text)));
     }
     select.value = this.chosen[name];
   }
 
-  #show() {
+  #syncControls() {
     for (const [name, select] of Object.entries(this.selects)) select.value = this.chosen[name];
     for (const [name, { button }] of this.phases) button.setAttribute("aria-pressed", String(this.chosen.state === name));
     this.all.disabled = !this.active;
   }
 
   #build() {
-    const select = (name, text) => {
+    const makeSelect = (name, text) => {
       const element = h("select", { name, id: `city-${name}`, onchange: () => this.set(name, element.value) });
       return [element, h("div", { class: "city-filter" }, h("label", { for: `city-${name}` }, text), element)];
     };
-    const [ue, ueBox] = select("ue", "UE");
-    const [server, serverBox] = select("server", "Server");
-    const [kernel, kernelBox] = select("kernel", "Kernel");
+    const [ue, ueBox] = makeSelect("ue", "UE");
+    const [server, serverBox] = makeSelect("server", "Server");
+    const [kernel, kernelBox] = makeSelect("kernel", "Kernel");
     this.selects = { ue, server, kernel };
     this.phases = new Map(PHASES.map((phase) => {
       const count = h("b", { class: "count" }, "0");
@@ -90,6 +90,6 @@ export class Filters {
       h("div", { class: "city-selects" }, ueBox, serverBox, kernelBox),
       roving(h("div", { class: "city-phases", role: "group", "aria-label": "Filter by state" }, [...this.phases.values()].map(({ button }) => button))),
       this.all);
-    this.#show();
+    this.#syncControls();
   }
 }

@@ -4,7 +4,7 @@ import { h, ms, say, short, taskLink } from "../dom.js";
 import { PHASE } from "./phases.js";
 
 const HEADINGS = ["Task", "State", "UE", "Kernel", "Source", "Executor", "For", "Why"];
-const MOST = 60;
+const MAX_ROWS = 60;
 
 export class TaskList {
   #rows = new Map();
@@ -19,8 +19,8 @@ export class TaskList {
 
   // Rows are updated in place, so a row keeps the reader's cursor.
   show(tasks, t, live) {
-    const newest = [...tasks].sort((one, other) => other.track.first - one.track.first);
-    const shown = newest.slice(0, MOST);
+    const newestFirst = [...tasks].sort((a, b) => b.track.first - a.track.first);
+    const shown = newestFirst.slice(0, MAX_ROWS);
     const ids = new Set(shown.map(({ track }) => track.id));
     for (const [id, row] of this.#rows) {
       if (ids.has(id)) continue;
@@ -33,8 +33,8 @@ export class TaskList {
         row = this.#newRow(track);
         this.#rows.set(track.id, row);
       }
-      const place = this.body.children[index] ?? null;
-      if (place !== row.element) this.body.insertBefore(row.element, place);
+      const rowAtIndex = this.body.children[index] ?? null;
+      if (rowAtIndex !== row.element) this.body.insertBefore(row.element, rowAtIndex);
       if (row.element.dataset.phase !== pose.phase) {
         row.element.dataset.phase = pose.phase;
         row.state.title = PHASE[pose.phase].words;
@@ -44,8 +44,8 @@ export class TaskList {
       say(row.since, ms(t - pose.since));
       say(row.why, live ? track.why || PHASE[pose.phase].words : PHASE[pose.phase].words);
     });
-    const more = newest.length - shown.length;
-    say(this.caption, `${newest.length} ${newest.length === 1 ? "task" : "tasks"} in view${more > 0 ? `, the newest ${MOST} listed` : ""}`);
+    const omitted = newestFirst.length - shown.length;
+    say(this.caption, `${newestFirst.length} ${newestFirst.length === 1 ? "task" : "tasks"} in view${omitted > 0 ? `, the newest ${MAX_ROWS} listed` : ""}`);
   }
 
   #newRow(track) {

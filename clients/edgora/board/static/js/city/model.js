@@ -10,9 +10,9 @@ import { OF_STATE, OVER, STATES } from "./phases.js";
 
 export const UPLOAD_MS = 900;
 const ALLOCATED_MS = 350;
-const HOME_MS = 900;
-const FORWARD_LEAST_MS = 500;
-const FORWARD_MOST_MS = 3_000;
+const RETURN_MS = 900;
+const MIN_FORWARD_MS = 500;
+const MAX_FORWARD_MS = 3_000;
 const LINGER_MS = 6_000; // how long a paid or ended task stays visible
 const KEEP_MS = 5 * 60_000;
 
@@ -30,13 +30,13 @@ export class Track {
     this.marks = [];
   }
 
-  mark(at, phase, rest = {}) {
-    this.marks.push({ at, phase, executor: this.executor, ...rest });
-    this.marks.sort((one, other) => one.at - other.at);
+  mark(at, phase, extra = {}) {
+    this.marks.push({ at, phase, executor: this.executor, ...extra });
+    this.marks.sort((a, b) => a.at - b.at);
   }
 
   // Drop the predicted marks that lie after `at`.
-  #cut(at) {
+  #dropPredictions(at) {
     this.marks = this.marks.filter((mark) => mark.at <= at || !mark.expected);
   }
 
@@ -51,10 +51,10 @@ export class Track {
     this.mark(at, "allocated");
     let start = at + ALLOCATED_MS;
     if (executor !== this.source) {
-      const transfer = uplink ? (1000 * this.octets) / uplink : 0;
-      const took = Math.min(FORWARD_MOST_MS, Math.max(FORWARD_LEAST_MS, transfer));
-      this.mark(start, "forwarded", { until: start + took, expected: true });
-      start += took;
+      const transferMs = uplink ? (1000 * this.octets) / uplink : 0;
+      const forwardMs = Math.min(MAX_FORWARD_MS, Math.max(MIN_FORWARD_MS, transferMs));
+      this.mark(start, "forwarded", { until: start + forwardMs, expected: true });
+      start += forwardMs;
     }
     this.mark(start, "running", { expected: true });
   }
@@ -62,31 +62,31 @@ export class Track {
   // Record that the result was filed. If that happened before the predicted start of the run, spread the predicted
   // marks evenly between allocation and filing.
   filed(at) {
-    const from = this.marks.findLast((mark) => mark.phase === "allocated");
-    const late = this.marks.filter((mark) => mark.expected && mark.at > from?.at);
-    if (from && late.some((mark) => mark.at >= at)) {
-      const share = (at - from.at) / (late.length + 1);
-      late.forEach((mark, index) => {
-        mark.at = from.at + share * (index + 1);
-        if (mark.until) mark.until = mark.at + share;
+    const allocation = this.marks.findLast((mark) => mark.phase === "allocated");
+    const predictions = this.marks.filter((mark) => mark.expected && mark.at > allocation?.at);
+    if (allocation && predictions.some((mark) => mark.at >= at)) {
+      const stepMs = (at - allocation.at) / (predictions.length + 1);
+      predictions.forEach((mark, index) => {
+        mark.at = allocation.at + stepMs * (index + 1);
+        if (mark.until) mark.until = mark.at + stepMs;
       });
     }
-    for (const mark of late) mark.expected = false;
+    for (const mark of predictions) mark.expected = false;
     this.mark(at, "filed");
   }
 
   final(at) {
-    this.mark(at, "final", { until: at + HOME_MS });
+    this.mark(at, "final", { until: at + RETURN_MS });
   }
 
   over(at, phase, end = null) {
-    this.#cut(at);
+    this.#dropPredictions(at);
     this.end = end;
-    this.mark(at, phase, { until: at + HOME_MS / 2 });
+    this.mark(at, phase, { until: at + RETURN_MS / 2 });
   }
 
   reopened(at) {
-    this.#cut(at);
+    this.#dropPredictions(at);
     this.executor = null;
     this.mark(at, "ordered");
   }
@@ -103,21 +103,21 @@ export class Track {
   // Return the task's pose at time `t`, {phase, since, progress, executor, before}, or null if the task is not visible.
   // `progress` runs from 0 to 1 while the task moves. `before` is the previous phase.
   at(t) {
-    let found = null;
-    let before = null;
+    let current = null;
+    let previous = null;
     for (const mark of this.marks) {
       if (mark.at > t) break;
-      before = found;
-      found = mark;
+      previous = current;
+      current = mark;
     }
-    if (found === null || (OVER.has(found.phase) && t > found.at + LINGER_MS)) return null;
-    const progress = found.until ? Math.min(1, (t - found.at) / Math.max(1, found.until - found.at)) : 1;
-    return { phase: found.phase, since: found.at, progress, executor: found.executor, before: before?.phase ?? null };
+    if (current === null || (OVER.has(current.phase) && t > current.at + LINGER_MS)) return null;
+    const progress = current.until ? Math.min(1, (t - current.at) / Math.max(1, current.until - current.at)) : 1;
+    return { phase: current.phase, since: current.at, progress, executor: current.executor, before: previous?.phase ?? null };
   }
 }
 
 export class CityModel {
-  #asked = new Set(); // ids of tasks already requested from a node; each is requested only once
+  #requested = new Set(); // ids of tasks already requested from a node; each is requested only once
   #certified = new Set();
 
   constructor(platform) {
@@ -137,19 +137,19 @@ export class CityModel {
     else {
       const track = this.tracks.get(event.task);
       if (track) fold.call(this, event, track);
-      else this.#fetch(event.task);
+      else this.#fetchTask(event.task);
     }
   }
 
   // Return the tasks visible at time `t` as [{track, pose}], oldest first.
-  at(t, fits = () => true) {
-    const found = [];
+  at(t, matches = () => true) {
+    const visible = [];
     for (const track of this.tracks.values()) {
       if (track.first > t) continue;
       const pose = track.at(t);
-      if (pose !== null && fits(track, pose)) found.push({ track, pose });
+      if (pose !== null && matches(track, pose)) visible.push({ track, pose });
     }
-    return found;
+    return visible;
   }
 
   roundAt(t) {
@@ -157,16 +157,16 @@ export class CityModel {
   }
 
   // Return the time of the nearest phase change before (`direction` -1) or after (+1) `t`, or null if there is none.
-  neighbour(t, direction, fits) {
-    let best = null;
+  neighbour(t, direction, matches) {
+    let nearest = null;
     for (const track of this.tracks.values()) {
-      if (!fits(track, null)) continue;
+      if (!matches(track, null)) continue;
       for (const mark of track.marks) {
-        const closer = direction < 0 ? mark.at < t && (best === null || mark.at > best) : mark.at > t && (best === null || mark.at < best);
-        if (closer) best = mark.at;
+        const closer = direction < 0 ? mark.at < t && (nearest === null || mark.at > nearest) : mark.at > t && (nearest === null || mark.at < nearest);
+        if (closer) nearest = mark.at;
       }
     }
-    return best;
+    return nearest;
   }
 
   prune(now) {
@@ -191,9 +191,9 @@ export class CityModel {
     this.tracks.set(task.id, track);
   }
 
-  async #fetch(id) {
-    if (this.#asked.has(id)) return;
-    this.#asked.add(id);
+  async #fetchTask(id) {
+    if (this.#requested.has(id)) return;
+    this.#requested.add(id);
     try {
       this.adopt(await this.platform.get(`/v1/tasks/${id}`));
     } catch (error) {
@@ -202,12 +202,12 @@ export class CityModel {
   }
 
   // Mark the tasks of a batch as certified. No event lists those tasks, so the batch is fetched.
-  async certify(batch, at) {
-    if (this.#certified.has(batch)) return;
-    this.#certified.add(batch);
+  async certify(batchId, at) {
+    if (this.#certified.has(batchId)) return;
+    this.#certified.add(batchId);
     try {
-      const found = await this.platform.get(`/v1/batches/${batch}`);
-      for (const id of found.tasks) {
+      const batch = await this.platform.get(`/v1/batches/${batchId}`);
+      for (const id of batch.tasks) {
         const track = this.tracks.get(id);
         if (track && !track.marks.some((mark) => mark.phase === "certified" || mark.phase === "paid" && mark.at <= at)) track.mark(at, "certified");
       }

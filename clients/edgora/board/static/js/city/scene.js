@@ -9,17 +9,17 @@ import { clear, fuel, h, say, short, svg } from "../dom.js";
 import { PHASE } from "./phases.js";
 
 const GLIDE_MS = 110; // time constant of gliding
-const SNAP = 0.4; // a gliding task snaps to its target within this distance, in points
+const SNAP_DISTANCE = 0.4; // a gliding task snaps to its target within this distance, in points
 
 export class Scene {
   #tokens = new Map(); // task id -> {element, x, y, phase, ...}
   #links = new Map();
   #servers = new Map();
   #ues = new Map();
-  #more = [];
-  #drawn = 0;
-  #base = "";
-  #scaled = "";
+  #overflowLabels = [];
+  #frame = 0;
+  #baseKey = "";
+  #scaleKey = "";
 
   constructor(places, { onPick, still }) {
     this.places = places;
@@ -52,23 +52,23 @@ export class Scene {
     this.#drawScale();
   }
 
-  // Draw the servers and UEs. `facts` maps a server's id to its REST record (`live`, `advert`) plus `reachable`.
-  stand(facts) {
+  // Draw the servers and UEs. `records` maps a server's id to its REST record (`live`, `advert`) plus `reachable`.
+  stand(records) {
     const { servers, ues } = this.places;
-    keep(this.#servers, servers, this.layers.servers, (id) => this.#newServer(id));
-    keep(this.#ues, ues, this.layers.ues, (ue) => this.#newUe(ue));
-    for (const [id, at] of servers) {
-      const known = this.#servers.get(id);
-      const fact = facts.get(id);
-      move(known.element, at);
-      const state = !fact ? "unknown" : fact.reachable === false ? "gone" : fact.live ? "live" : "idle";
-      set(known.element, "data-state", state);
-      say(known.state, state === "gone" ? "does not answer" : state === "idle" ? "sells nothing" : "");
-      say(known.title, fact?.advert
-        ? `server ${id}: ${fact.advert.slots} slots of ${fuel(fact.advert.speed)}/s, asks ${fact.advert.ask} gwei/Mfuel; pick to filter by it`
+    syncElements(this.#servers, servers, this.layers.servers, (id) => this.#newServer(id));
+    syncElements(this.#ues, ues, this.layers.ues, (ue) => this.#newUe(ue));
+    for (const [id, point] of servers) {
+      const marker = this.#servers.get(id);
+      const record = records.get(id);
+      move(marker.element, point);
+      const state = !record ? "unknown" : record.reachable === false ? "gone" : record.live ? "live" : "idle";
+      setAttr(marker.element, "data-state", state);
+      say(marker.state, state === "gone" ? "does not answer" : state === "idle" ? "sells nothing" : "");
+      say(marker.title, record?.advert
+        ? `server ${id}: ${record.advert.slots} slots of ${fuel(record.advert.speed)}/s, asks ${record.advert.ask} gwei/Mfuel; pick to filter by it`
         : `server ${id}: no advert; pick to filter by it`);
     }
-    for (const [ue, at] of ues) move(this.#ues.get(ue).element, at);
+    for (const [ue, point] of ues) move(this.#ues.get(ue).element, point);
     this.#drawBase();
     this.#drawScale();
   }
@@ -78,53 +78,53 @@ export class Scene {
   draw({ tasks, t, round, frame_ms }) {
     const { spots, more, links } = this.places.spots(tasks, t);
     const glide = this.still() || frame_ms > 400 ? 1 : 1 - Math.exp(-frame_ms / GLIDE_MS);
-    const seen = ++this.#drawn;
-    let moves = false;
-    for (const spot of spots) moves = this.#drawToken(spot, t, glide, seen) || moves;
+    const frame = ++this.#frame;
+    let animating = false;
+    for (const spot of spots) animating = this.#drawToken(spot, t, glide, frame) || animating;
     for (const [id, token] of this.#tokens) {
-      if (token.seen === seen) continue;
+      if (token.seen === frame) continue;
       token.element.remove();
       this.#tokens.delete(id);
     }
     this.#drawLinks(links);
-    this.#drawMore(more);
+    this.#drawOverflow(more);
     this.#drawLoads(tasks);
-    const words = round ? `round ${round.round}: ${round.winner === null ? "built-in greedy" : `${round.policy} of server ${round.winner}`} placed ${round.placed} of ${round.tasks} ${round.tasks === 1 ? "task" : "tasks"}` : "no round yet";
-    say(this.caption, words);
-    return moves;
+    const roundText = round ? `round ${round.round}: ${round.winner === null ? "built-in greedy" : `${round.policy} of server ${round.winner}`} placed ${round.placed} of ${round.tasks} ${round.tasks === 1 ? "task" : "tasks"}` : "no round yet";
+    say(this.caption, roundText);
+    return animating;
   }
 
   // Draw one task. Return true if it is moving or gliding.
-  #drawToken(spot, t, glide, seen) {
+  #drawToken(spot, t, glide, frame) {
     const { track, pose } = spot;
     let token = this.#tokens.get(track.id);
     if (!token) {
       token = this.#newToken(track);
       this.#tokens.set(track.id, token);
     }
-    token.seen = seen;
+    token.seen = frame;
     if (token.phase !== pose.phase) {
       token.phase = pose.phase;
       const phase = PHASE[pose.phase];
-      set(token.element, "class", `token tone-${phase.tone}${phase.solid ? " solid" : ""}${phase.bold ? " bold" : ""}`);
-      set(token.element, "data-phase", pose.phase);
-      set(token.shape, "d", phase.shape);
+      setAttr(token.element, "class", `token tone-${phase.tone}${phase.solid ? " solid" : ""}${phase.bold ? " bold" : ""}`);
+      setAttr(token.element, "data-phase", pose.phase);
+      setAttr(token.shape, "d", phase.shape);
       token.title.textContent = `task ${short(track.id)}: ${phase.words}${track.end ? ` (${track.end})` : ""}; pick to open`;
     }
     if (!token.placed || glide === 1) [token.x, token.y, token.placed] = [spot.x, spot.y, true];
     else if (spot.moving) { // follow closely, but do not jump onto the path
-      const near = Math.max(glide, 0.35);
-      token.x += (spot.x - token.x) * near;
-      token.y += (spot.y - token.y) * near;
+      const pull = Math.max(glide, 0.35);
+      token.x += (spot.x - token.x) * pull;
+      token.y += (spot.y - token.y) * pull;
     } else {
       token.x += (spot.x - token.x) * glide;
       token.y += (spot.y - token.y) * glide;
-      if (Math.abs(spot.x - token.x) + Math.abs(spot.y - token.y) < SNAP) [token.x, token.y] = [spot.x, spot.y];
+      if (Math.abs(spot.x - token.x) + Math.abs(spot.y - token.y) < SNAP_DISTANCE) [token.x, token.y] = [spot.x, spot.y];
     }
     move(token.element, token);
-    set(token.element, "opacity", spot.fade === 1 ? "1" : spot.fade.toFixed(2));
-    const share = pose.phase === "running" && track.expected ? Math.min(1, (t - pose.since) / track.expected) : 0;
-    set(token.ring, "stroke-dasharray", share ? `${(share * 56.5).toFixed(1)} 60` : "0 60");
+    setAttr(token.element, "opacity", spot.fade === 1 ? "1" : spot.fade.toFixed(2));
+    const progress = pose.phase === "running" && track.expected ? Math.min(1, (t - pose.since) / track.expected) : 0;
+    setAttr(token.ring, "stroke-dasharray", progress ? `${(progress * 56.5).toFixed(1)} 60` : "0 60");
     return spot.moving || token.x !== spot.x || token.y !== spot.y;
   }
 
@@ -154,60 +154,60 @@ export class Scene {
 
   // Draw the static lines. Node statuses arrive every second but seldom move anything, so redraw only after a change.
   #drawBase() {
-    const wanted = [];
+    const segments = [];
     const servers = [...this.places.servers.values()];
-    servers.forEach((one, index) => servers.slice(index + 1).forEach((other) => wanted.push([one, other, "backhaul"])));
+    servers.forEach((one, index) => servers.slice(index + 1).forEach((other) => segments.push([one, other, "backhaul"])));
     for (const [ue, source] of this.places.world.sources) {
       const [from, to] = [this.places.ues.get(ue), this.places.servers.get(source)];
-      if (from && to) wanted.push([from, to, "access"]);
+      if (from && to) segments.push([from, to, "access"]);
     }
-    const sign = JSON.stringify(wanted);
-    if (sign === this.#base) return;
-    this.#base = sign;
-    this.layers.base.replaceChildren(...wanted.map(([from, to, name]) => line(from, to, name)));
+    const key = JSON.stringify(segments);
+    if (key === this.#baseKey) return;
+    this.#baseKey = key;
+    this.layers.base.replaceChildren(...segments.map(([from, to, name]) => createLine(from, to, name)));
   }
 
   #drawLinks(links) {
     for (const [key, { from, to, phase }] of links) {
-      let known = this.#links.get(key);
-      if (!known) {
-        known = line(from, to, "used");
-        known.setAttribute("marker-end", "url(#city-arrow)");
-        this.#links.set(key, known);
-        this.layers.links.append(known);
+      let arrow = this.#links.get(key);
+      if (!arrow) {
+        arrow = createLine(from, to, "used");
+        arrow.setAttribute("marker-end", "url(#city-arrow)");
+        this.#links.set(key, arrow);
+        this.layers.links.append(arrow);
       }
-      ends(known, from, shorten(from, to));
-      set(known, "data-phase", phase);
+      setEnds(arrow, from, shorten(from, to));
+      setAttr(arrow, "data-phase", phase);
     }
-    for (const [key, known] of this.#links) {
+    for (const [key, arrow] of this.#links) {
       if (links.has(key)) continue;
-      known.remove();
+      arrow.remove();
       this.#links.delete(key);
     }
   }
 
-  #drawMore(more) {
-    while (this.#more.length < more.length) {
+  #drawOverflow(labels) {
+    while (this.#overflowLabels.length < labels.length) {
       const text = svg("text", {});
-      this.#more.push(text);
+      this.#overflowLabels.push(text);
       this.layers.more.append(text);
     }
-    this.#more.forEach((text, index) => {
-      const item = more[index];
-      set(text, "display", item ? "inline" : "none");
-      if (!item) return;
-      set(text, "x", item.x);
-      set(text, "y", item.y);
-      if (text.textContent !== `+${item.count}`) text.textContent = `+${item.count}`;
+    this.#overflowLabels.forEach((text, index) => {
+      const label = labels[index];
+      setAttr(text, "display", label ? "inline" : "none");
+      if (!label) return;
+      setAttr(text, "x", label.x);
+      setAttr(text, "y", label.y);
+      if (text.textContent !== `+${label.count}`) text.textContent = `+${label.count}`;
     });
   }
 
   #drawLoads(tasks) {
     const running = new Map();
     for (const { pose } of tasks) if (pose.phase === "running") running.set(pose.executor, (running.get(pose.executor) ?? 0) + 1);
-    for (const [id, known] of this.#servers) {
-      const words = running.has(id) ? `runs ${running.get(id)}` : "idle";
-      if (known.load.textContent !== words) known.load.textContent = words;
+    for (const [id, marker] of this.#servers) {
+      const loadText = running.has(id) ? `runs ${running.get(id)}` : "idle";
+      if (marker.load.textContent !== loadText) marker.load.textContent = loadText;
     }
   }
 
@@ -215,9 +215,9 @@ export class Scene {
   #drawScale() {
     if (!this.places.scale) return;
     const { scale: { x, y }, size: { height } } = this.places;
-    const sign = `${x} ${y} ${height}`;
-    if (sign === this.#scaled) return;
-    this.#scaled = sign;
+    const key = `${x} ${y} ${height}`;
+    if (key === this.#scaleKey) return;
+    this.#scaleKey = key;
     const metres = [2000, 1000, 500, 200, 100, 50, 20, 10].find((size) => size * x <= 130 && size * y <= 90) ?? 10;
     clear(this.scale,
       svg("path", { d: `M12 ${(height - 14 - metres * y).toFixed(1)}V${height - 14}H${(12 + metres * x).toFixed(1)}` }),
@@ -227,39 +227,39 @@ export class Scene {
 
 // ---- SVG helpers
 
-function keep(known, wanted, layer, make) {
-  for (const [id, item] of known) {
+function syncElements(items, wanted, layer, create) {
+  for (const [id, item] of items) {
     if (wanted.has(id)) continue;
     item.element.remove();
-    known.delete(id);
+    items.delete(id);
   }
   for (const id of wanted.keys()) {
-    if (known.has(id)) continue;
-    const item = make(id);
-    known.set(id, item);
+    if (items.has(id)) continue;
+    const item = create(id);
+    items.set(id, item);
     layer.append(item.element);
   }
 }
 
-function set(element, name, value) {
+function setAttr(element, name, value) {
   if (element.getAttribute(name) !== String(value)) element.setAttribute(name, value);
 }
 
 function move(element, { x, y }) {
-  set(element, "transform", `translate(${x.toFixed(1)} ${y.toFixed(1)})`);
+  setAttr(element, "transform", `translate(${x.toFixed(1)} ${y.toFixed(1)})`);
 }
 
-function line(from, to, name) {
+function createLine(from, to, name) {
   const element = svg("line", { class: name });
-  ends(element, from, to);
+  setEnds(element, from, to);
   return element;
 }
 
-function ends(element, from, to) {
-  set(element, "x1", from.x.toFixed(1));
-  set(element, "y1", from.y.toFixed(1));
-  set(element, "x2", to.x.toFixed(1));
-  set(element, "y2", to.y.toFixed(1));
+function setEnds(element, from, to) {
+  setAttr(element, "x1", from.x.toFixed(1));
+  setAttr(element, "y1", from.y.toFixed(1));
+  setAttr(element, "x2", to.x.toFixed(1));
+  setAttr(element, "y2", to.y.toFixed(1));
 }
 
 // Return an end point just short of `to`, so that the target does not hide the arrowhead.

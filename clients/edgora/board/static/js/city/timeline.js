@@ -9,7 +9,7 @@ export const DELAY_MS = 1_200;
 export const SPAN_MS = 5 * 60_000;
 
 export class Timeline {
-  #at = null; // null: live
+  #pausedAt = null; // null: live
 
   constructor(platform, { neighbour, onMove }) {
     this.platform = platform;
@@ -19,7 +19,7 @@ export class Timeline {
   }
 
   get live() {
-    return this.#at === null;
+    return this.#pausedAt === null;
   }
 
   get newest() {
@@ -28,71 +28,71 @@ export class Timeline {
 
   // Return the time to show now.
   at() {
-    if (this.#at === null) return this.newest;
-    this.#at = Math.max(this.#at, this.newest - SPAN_MS); // older data is dropped
-    return this.#at;
+    if (this.#pausedAt === null) return this.newest;
+    this.#pausedAt = Math.max(this.#pausedAt, this.newest - SPAN_MS); // older data is dropped
+    return this.#pausedAt;
   }
 
   pause() {
-    this.#go(this.at());
+    this.#seek(this.at());
     announce(`paused at ${clock(this.at())}`);
   }
 
   resume() {
-    this.#at = null;
-    this.#moved();
+    this.#pausedAt = null;
+    this.#showMove();
     announce("live");
   }
 
-  step(span) {
-    this.#go(this.at() + span);
+  step(deltaMs) {
+    this.#seek(this.at() + deltaMs);
     announce(clock(this.at()));
   }
 
   // Jump to the previous (`direction` -1) or next (+1) phase change of any task.
   hop(direction) {
     const from = this.at();
-    const found = this.neighbour(from, direction);
-    if (found === null || found > this.newest) {
-      this.#go(from);
+    const target = this.neighbour(from, direction);
+    if (target === null || target > this.newest) {
+      this.#seek(from);
       announce(direction < 0 ? "nothing before this in the last five minutes" : "nothing after this yet");
       return;
     }
-    this.#go(found);
-    announce(clock(found));
+    this.#seek(target);
+    announce(clock(target));
   }
 
   // Handle a key press. Return true if the key is one of the timeline's shortcuts.
   key(event) {
-    const act = {
+    const handler = {
       " ": () => (this.live ? this.pause() : this.resume()),
       ArrowLeft: () => (event.shiftKey ? this.hop(-1) : this.step(-1_000)),
       ArrowRight: () => (event.shiftKey ? this.hop(1) : this.step(1_000)),
       PageUp: () => this.step(-30_000), PageDown: () => this.step(30_000),
-      Home: () => this.#go(this.newest - SPAN_MS), End: () => this.resume(),
+      Home: () => this.#seek(this.newest - SPAN_MS), End: () => this.resume(),
     }[event.key];
-    act?.();
-    return act !== undefined;
+    handler?.();
+    return handler !== undefined;
   }
 
   // Update the slider and the clocks. The view calls this periodically, because they change without user input.
   tick() {
     const at = this.at();
-    const behind = this.newest - at;
-    this.slider.value = String(Math.round((SPAN_MS - behind) / 100) / 10);
-    const words = this.live ? "live" : `${ms(behind)} ago`;
-    this.slider.setAttribute("aria-valuetext", `${clock(at)}, ${words}`);
+    const lagMs = this.newest - at;
+    this.slider.value = String(Math.round((SPAN_MS - lagMs) / 100) / 10);
+    const lagText = this.live ? "live" : `${ms(lagMs)} ago`;
+    this.slider.setAttribute("aria-valuetext", `${clock(at)}, ${lagText}`);
     say(this.yours, inUtc(at) ? "" : clock(at).slice(0, 10));
     say(this.ledgers, utc(at).replace(/\.(\d)\d\d UTC$/, ".$1 UTC"));
-    say(this.words, words);
+    say(this.words, lagText);
   }
 
-  #go(at) {
-    this.#at = Math.min(this.newest, Math.max(this.newest - SPAN_MS, at));
-    this.#moved();
+  #seek(at) {
+    this.#pausedAt = Math.min(this.newest, Math.max(this.newest - SPAN_MS, at));
+    this.#showMove();
   }
 
-  #moved() {
+  #showMove() {
     say(this.toggle, this.live ? "Pause" : "Resume live");
     this.element.dataset.live = String(this.live);
     this.tick();
@@ -100,11 +100,11 @@ export class Timeline {
   }
 
   #build() {
-    const button = (text, label, act) => h("button", { type: "button", "aria-label": label, onclick: act }, text);
+    const button = (text, label, onclick) => h("button", { type: "button", "aria-label": label, onclick }, text);
     this.toggle = h("button", { type: "button", class: "primary city-toggle", onclick: () => (this.live ? this.pause() : this.resume()) }, "Pause");
     this.slider = h("input", {
       type: "range", min: 0, max: SPAN_MS / 1000, step: 0.1, value: SPAN_MS / 1000, id: "city-slider",
-      oninput: () => this.#go(this.newest - SPAN_MS + Number(this.slider.value) * 1000),
+      oninput: () => this.#seek(this.newest - SPAN_MS + Number(this.slider.value) * 1000),
     });
     this.yours = h("b", { id: "city-at" }, "");
     this.ledgers = h("span", { class: "muted", id: "city-at-ledger" }, "");

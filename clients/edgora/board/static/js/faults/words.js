@@ -26,7 +26,7 @@ export const LIES = {
   },
 };
 
-const ACTS = {
+const ACTION_TEXTS = {
   kill: (n) => `Node ${n} ends as in a crash: its REST, its votes and what it was running are gone. Its disk stays.`,
   pause: (n) => `Node ${n} stands still as a stopped process does: connections stay open, and nothing comes out of them.`,
   cut: (n) => `Node ${n} loses all connections to the other nodes. It keeps running, but can order nothing.`,
@@ -36,22 +36,22 @@ const ACTS = {
 export const ACT_NAMES = { kill: "Kill", pause: "Pause", cut: "Cut off", lie: "Make it lie", heal: "Heal" };
 
 // Return the confirmation dialog's paragraphs, which say what an action will do.
-export function consequences(index, act, lie, nodes) {
-  const first = act === "lie" ? `Node ${index} lies under its own key. ${LIES[lie].does}` : ACTS[act](index);
-  return [first, quorumForecast(index, act, nodes)];
+export function consequences(index, action, lie, nodes) {
+  const effect = action === "lie" ? `Node ${index} lies under its own key. ${LIES[lie].does}` : ACTION_TEXTS[action](index);
+  return [effect, quorumForecast(index, action, nodes)];
 }
 
 // Say how many nodes will be faulty after the action, and whether the rest still form a quorum.
-function quorumForecast(index, act, nodes) {
+function quorumForecast(index, action, nodes) {
   const n = nodes.length;
   const f = Math.floor((n - 1) / 3);
   const quorum = Math.floor((n + f) / 2) + 1;
-  const after = nodes.map((node) => (node.index === index ? act !== "heal" : isFaulty(node)));
-  const bad = after.filter(Boolean).length;
-  if (bad === 0) return `Then all ${n} nodes are correct.`;
-  const count = `Then ${bad} of ${n} ${bad === 1 ? "is" : "are"} faulty`;
-  if (bad <= f) return `${count}: the ${n - bad} others are enough for the ${quorum} votes that a block needs, so work goes on.`;
-  return `${count}, more than the ${f} that ${n} nodes tolerate: while fewer than ${quorum} vote alike nothing can be ordered. Nothing is lost; it goes on when one is healed.`;
+  const faultyAfter = nodes.map((node) => (node.index === index ? action !== "heal" : isFaulty(node)));
+  const faultyCount = faultyAfter.filter(Boolean).length;
+  if (faultyCount === 0) return `Then all ${n} nodes are correct.`;
+  const opening = `Then ${faultyCount} of ${n} ${faultyCount === 1 ? "is" : "are"} faulty`;
+  if (faultyCount <= f) return `${opening}: the ${n - faultyCount} others are enough for the ${quorum} votes that a block needs, so work goes on.`;
+  return `${opening}, more than the ${f} that ${n} nodes tolerate: while fewer than ${quorum} vote alike nothing can be ordered. Nothing is lost; it goes on when one is healed.`;
 }
 
 export function isFaulty(node) {
@@ -65,8 +65,8 @@ export function stateWords(node) {
   return node.state === "up" ? `up, and lying: ${lie}` : `${words}; it was lying: ${lie}`;
 }
 
-const DISPUTED = new Set(["LOST_DISPUTE", "NO_VERDICT", "NO_KEY"]);
-const nodesOf = (indexes) => `node${indexes.length === 1 ? "" : "s"} ${indexes.join(", ")}`;
+const DISPUTE_CODES = new Set(["LOST_DISPUTE", "NO_VERDICT", "NO_KEY"]);
+const nodeList = (indexes) => `node${indexes.length === 1 ? "" : "s"} ${indexes.join(", ")}`;
 
 // Describe a ledger event that points to a fault, as {text, task}. Return null for any other event.
 export function noticed(event) {
@@ -79,10 +79,10 @@ export function noticed(event) {
       if (!data.against.length) return null;
       return {
         task: data.offer_id,
-        text: `run again, ${nodesOf(data.agreeing)} agree, and ${nodesOf(data.against)} filed something else: the result ${data.upheld ? "stands" : "is void"}`,
+        text: `run again, ${nodeList(data.agreeing)} agree, and ${nodeList(data.against)} filed something else: the result ${data.upheld ? "stands" : "is void"}`,
       };
     case "TaskEnded":
-      return DISPUTED.has(data.reason.code) ? { task: data.offer_id, text: `ended without pay: ${data.reason.sentence}` } : null;
+      return DISPUTE_CODES.has(data.reason.code) ? { task: data.offer_id, text: `ended without pay: ${data.reason.sentence}` } : null;
     case "TaskReopened":
       return { task: data.offer_id, text: `open again: ${data.reason.sentence}` };
     case "AuditMissed":

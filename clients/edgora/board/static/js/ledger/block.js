@@ -4,8 +4,8 @@ import { append, clear, digest, facts, h, integer, link, table, times } from "..
 import { Repeat } from "../each.js";
 import { kindWords } from "./blocks.js";
 
-const AGAIN_MS = 1_000;
-const EXPLAINED = {
+const POLL_MS = 1_000;
+const KIND_DESCRIPTIONS = {
   ADVERT: "servers' speeds and prices", TASK: "tasks offered", ALLOCATION: "plans proposed for a round", RESULT_HASH: "results filed", SETTLEMENT: "batches to be paid",
   CHAIN_FACT: "what validators saw on the chain", RECONFIG: "changes of the validator set", EVIDENCE: "evidence of misbehaviour", NOOP: "nothing", DRAW: "audit draws", CANCEL: "tasks called off",
 };
@@ -20,19 +20,19 @@ export function mountBlock(root, platform, params) {
     return () => {};
   }
   append(root, h("p", { class: "tools" }, height > 1 ? link(`#/block/${height - 1}`, "block before") : null, " ", link(`#/block/${height + 1}`, "block after")), body);
-  let shown = "";
-  const repeat = new Repeat(AGAIN_MS, async (signal) => {
-    const [block, info] = await Promise.all([read(platform, height, signal), platform.get("/v1/info", { signal })]);
-    const sign = JSON.stringify([block.missing, block.certified, block.signers]);
-    if (sign === shown) return;
-    shown = sign;
-    clear(body, block.missing ? h("p", {}, block.missing) : content(block, info));
+  let shownKey = "";
+  const repeat = new Repeat(POLL_MS, async (signal) => {
+    const [block, info] = await Promise.all([fetchBlock(platform, height, signal), platform.get("/v1/info", { signal })]);
+    const key = JSON.stringify([block.missing, block.certified, block.signers]);
+    if (key === shownKey) return;
+    shownKey = key;
+    clear(body, block.missing ? h("p", {}, block.missing) : blockSections(block, info));
     if (block.signers?.length) repeat.stop(); // a block with its own certificate no longer changes
   });
   return () => repeat.stop();
 }
 
-async function read(platform, height, signal) {
+async function fetchBlock(platform, height, signal) {
   try {
     return await platform.get(`/v1/blocks/${height}`, { signal });
   } catch (error) {
@@ -41,7 +41,7 @@ async function read(platform, height, signal) {
   }
 }
 
-function content(block, info) {
+function blockSections(block, info) {
   const { header } = block;
   const nodes = info.validators.map((_, index) => index);
   const kinds = new Map();
@@ -52,7 +52,7 @@ function content(block, info) {
   const counts = Object.fromEntries([...kinds].map(([name, items]) => [name, items.length]));
   return [
     h("h2", {}, "Certificate"),
-    h("p", { class: "certificate" }, certificateWords(block, nodes, info.quorum)),
+    h("p", { class: "certificate" }, certificateText(block, nodes, info.quorum)),
     facts([
       ["committed", block.certified ? "certified" : "not certified yet"], ["ledger time", times(header.time_ms)], ["proposer", `node ${info.validators.indexOf(header.proposer)}`],
       ["transactions", kindWords(counts)], ["hash", digest(header.hash, "hash")], ["parent", header.height > 1 ? [link(`#/block/${header.height - 1}`, String(header.height - 1)), " ", digest(header.parent, "hash")] : digest(header.parent, "hash")],
@@ -60,27 +60,27 @@ function content(block, info) {
       ["state root after it", digest(block.state_root, "state root")], ["epoch", String(header.epoch)],
     ]),
     h("h2", {}, "Transactions by kind"),
-    kinds.size ? [...kinds].map(([name, items]) => transactions(name, items, info)) : h("p", {}, "None: the block certifies the results of earlier ones."),
+    kinds.size ? [...kinds].map(([name, items]) => transactionTable(name, items, info)) : h("p", {}, "None: the block certifies the results of earlier ones."),
   ];
 }
 
-function certificateWords(block, nodes, quorum) {
+function certificateText(block, nodes, quorum) {
   if (!block.signers.length) return block.certified ? "This block has no certificate of its own: that of a later block covers it, since blocks are linked by hash." : "No certificate covers this block yet.";
   const absent = nodes.filter((index) => !block.signers.includes(index));
-  const rest = absent.length ? `; the vote of ${absent.length === 1 ? "node" : "nodes"} ${absent.join(", ")} is not in it: late or silent` : "";
-  return `Voted in view ${block.view}: nodes ${block.signers.join(", ")} (${quorum} of ${nodes.length} are needed)${rest}.`;
+  const absentNote = absent.length ? `; the vote of ${absent.length === 1 ? "node" : "nodes"} ${absent.join(", ")} is not in it: late or silent` : "";
+  return `Voted in view ${block.view}: nodes ${block.signers.join(", ")} (${quorum} of ${nodes.length} are needed)${absentNote}.`;
 }
 
-function transactions(name, items, info) {
-  const sender = (address) => {
+function transactionTable(name, items, info) {
+  const senderCell = (address) => {
     const index = info.validators.indexOf(address);
     return index < 0 ? digest(address, "address") : `node ${index}`;
   };
-  const refused = items.filter(([, receipt]) => receipt.code !== 0).length;
+  const refusedCount = items.filter(([, receipt]) => receipt.code !== 0).length;
   return [
-    h("h3", {}, `${items.length} ${name}`, h("small", { class: "muted" }, ` ${EXPLAINED[name] ?? ""}${refused ? `; ${refused} refused` : ""}`)),
+    h("h3", {}, `${items.length} ${name}`, h("small", { class: "muted" }, ` ${KIND_DESCRIPTIONS[name] ?? ""}${refusedCount ? `; ${refusedCount} refused` : ""}`)),
     table(`${name} transactions of this block`, ["Hash", "Sender", { text: "Lane", class: "num" }, { text: "Sequence", class: "num" }, "Outcome", "In words"], items.map(([tx, receipt]) => [
-      digest(tx.hash, "transaction hash"), sender(tx.sender), integer(tx.lane), integer(tx.seq), receipt.code === 0 ? "accepted" : `refused: ${receipt.rule}`, receipt.code === 0 ? "" : receipt.sentence,
+      digest(tx.hash, "transaction hash"), senderCell(tx.sender), integer(tx.lane), integer(tx.seq), receipt.code === 0 ? "accepted" : `refused: ${receipt.rule}`, receipt.code === 0 ? "" : receipt.sentence,
     ])),
   ];
 }

@@ -8,9 +8,9 @@ import { insist } from "../each.js";
 import { bars } from "../plot.js";
 import { LiveTable } from "../rows.js";
 
-const NEWEST = 40;
-const OLDER = 100;
-const COUNTED = 200;
+const REFRESH_LIMIT = 40;
+const OLDER_PAGE_SIZE = 100;
+const PLOTTED_BLOCKS = 200;
 
 // Format transaction counts by kind: "3 TASK, 1 ALLOCATION".
 export function kindWords(kinds) {
@@ -20,83 +20,83 @@ export function kindWords(kinds) {
 export class BlockList {
   #blocks = new Map();
   #cursor = null;
-  #validators = 0;
-  #shown = -1;
-  #held = false;
-  #asking = false;
+  #validatorCount = 0;
+  #newestHeight = -1;
+  #paused = false;
+  #loading = false;
 
   constructor(platform) {
     this.platform = platform;
     this.table = new LiveTable("Blocks, newest first", [
       { text: "Height", class: "num" }, "Committed at", "Proposer", "Transactions", { text: "Refused", class: "num" }, "Votes in its certificate", "Not in it", { text: "View", class: "num" },
     ], { class: "blocks" });
-    this.hold = h("button", { type: "button", onclick: () => this.#toggle() }, "Hold the list");
-    this.older = h("button", { type: "button", onclick: () => this.#more() }, "Older blocks");
+    this.hold = h("button", { type: "button", onclick: () => this.#togglePause() }, "Hold the list");
+    this.older = h("button", { type: "button", onclick: () => this.#loadOlder() }, "Older blocks");
     this.note = h("p", { class: "muted" }, "A certificate holds the first votes that suffice: who is not in it was late or silent.");
     this.votes = bars({
       title: "Votes in certificates", xLabel: "node", yLabel: "certificates it is in", whole: true, names: [], series: [{ name: "votes", values: [] }], empty: "no certificate yet",
-      csv: { name: "votes.csv", headings: ["height", "time_ms", "view", "proposer", "signers", "not_in_it"], rows: () => this.#rows() },
+      csv: { name: "votes.csv", headings: ["height", "time_ms", "view", "proposer", "signers", "not_in_it"], rows: () => this.#csvRows() },
     });
     this.element = append(h("div", {}), h("div", { class: "tools" }, this.hold, this.older), this.note, this.table.element, this.votes.element);
   }
 
   // Fetch the blocks committed since the last refresh.
   async refresh(signal) {
-    const { items, cursor } = await this.platform.get(`/v1/blocks?limit=${NEWEST}`, { signal });
+    const { items, cursor } = await this.platform.get(`/v1/blocks?limit=${REFRESH_LIMIT}`, { signal });
     const newest = items[0]?.height ?? 0;
-    if (newest < this.#shown - NEWEST) this.#blocks.clear(); // a different ledger now runs at this URL
+    if (newest < this.#newestHeight - REFRESH_LIMIT) this.#blocks.clear(); // a different ledger now runs at this URL
     // Start over if blocks were missed since the last refresh.
     if (this.#blocks.size && items.length && items.at(-1).height > Math.max(...this.#blocks.keys()) + 1) this.#blocks.clear();
     if (!this.#blocks.size) this.#cursor = cursor;
     for (const block of items) this.#blocks.set(block.height, block);
-    this.#validators ||= (await this.platform.get("/v1/info", { signal })).validators.length;
-    this.#shown = newest;
-    if (!this.#held) this.#paint();
+    this.#validatorCount ||= (await this.platform.get("/v1/info", { signal })).validators.length;
+    this.#newestHeight = newest;
+    if (!this.#paused) this.#paint();
   }
 
-  async #more() {
-    if (this.#asking) return;
-    this.#asking = true; // a flag, because disabling the button would take its focus away
+  async #loadOlder() {
+    if (this.#loading) return;
+    this.#loading = true; // a flag, because disabling the button would take its focus away
     try {
-      const { items, cursor } = await insist(this.platform, `/v1/blocks?limit=${OLDER}${this.#cursor ? `&cursor=${this.#cursor}` : ""}`);
+      const { items, cursor } = await insist(this.platform, `/v1/blocks?limit=${OLDER_PAGE_SIZE}${this.#cursor ? `&cursor=${this.#cursor}` : ""}`);
       for (const block of items) this.#blocks.set(block.height, block);
       this.#cursor = cursor;
       this.#paint();
     } finally {
-      this.#asking = false;
+      this.#loading = false;
       this.older.disabled = this.#cursor === null;
       say(this.older, this.#cursor === null ? "No older blocks here" : "Older blocks");
     }
   }
 
-  #toggle() {
-    this.#held = !this.#held;
-    say(this.hold, this.#held ? "Let the list go on" : "Hold the list");
-    if (!this.#held) this.#paint();
+  #togglePause() {
+    this.#paused = !this.#paused;
+    say(this.hold, this.#paused ? "Let the list go on" : "Hold the list");
+    if (!this.#paused) this.#paint();
   }
 
-  #sorted() {
+  #newestFirst() {
     return [...this.#blocks.values()].sort((a, b) => b.height - a.height);
   }
 
-  #absent({ signers }) {
-    return Array.from({ length: this.#validators }, (_, index) => index).filter((index) => !signers.includes(index));
+  #absentVoters({ signers }) {
+    return Array.from({ length: this.#validatorCount }, (_, index) => index).filter((index) => !signers.includes(index));
   }
 
-  #rows() {
-    return this.#sorted().reverse().map((block) => [block.height, block.time_ms, block.view, block.proposer, block.signers.join(" "), block.signers.length ? this.#absent(block).join(" ") : ""]);
+  #csvRows() {
+    return this.#newestFirst().reverse().map((block) => [block.height, block.time_ms, block.view, block.proposer, block.signers.join(" "), block.signers.length ? this.#absentVoters(block).join(" ") : ""]);
   }
 
   #paint() {
-    const blocks = this.#sorted();
+    const blocks = this.#newestFirst();
     this.table.show(blocks.map((block) => ({
       key: block.height, sign: `${block.hash} ${block.certified} ${block.signers}`, cells: () => this.#cells(block), attrs: { "data-height": block.height },
     })));
-    const counted = blocks.filter(({ signers }) => signers.length).slice(0, COUNTED);
-    const nodes = Array.from({ length: this.#validators }, (_, index) => index);
+    const plotted = blocks.filter(({ signers }) => signers.length).slice(0, PLOTTED_BLOCKS);
+    const nodes = Array.from({ length: this.#validatorCount }, (_, index) => index);
     this.votes.update({
-      title: `Votes in the newest ${counted.length} certificates`, names: counted.length ? nodes.map((index) => `node ${index}`) : [],
-      series: [{ name: "votes", values: nodes.map((index) => counted.filter(({ signers }) => signers.includes(index)).length) }],
+      title: `Votes in the newest ${plotted.length} certificates`, names: plotted.length ? nodes.map((index) => `node ${index}`) : [],
+      series: [{ name: "votes", values: nodes.map((index) => plotted.filter(({ signers }) => signers.includes(index)).length) }],
     });
   }
 
@@ -105,7 +105,7 @@ export class BlockList {
     return [
       link(`#/block/${block.height}`, String(block.height)), times(block.time_ms), block.proposer < 0 ? "unknown" : `node ${block.proposer}`,
       kindWords(block.kinds), block.refused, signed ? block.signers.join(", ") : block.certified ? "covered by a later block's" : "not certified yet",
-      signed ? this.#absent(block).join(", ") || "nobody" : "", block.view ?? "",
+      signed ? this.#absentVoters(block).join(", ") || "nobody" : "", block.view ?? "",
     ];
   }
 }

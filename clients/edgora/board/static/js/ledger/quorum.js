@@ -13,65 +13,65 @@ const STALE_MS = 2_500; // older statuses are ignored
 
 // Keeps each node's last status with its arrival time, because the times in a status are relative ("n ms ago").
 export class Hearing {
-  #seen = new Map();
+  #latest = new Map();
 
   take(statuses) {
     for (const { index, status } of statuses.values()) {
-      const before = this.#seen.get(index);
-      if (status && before?.status !== status) this.#seen.set(index, { status, at: Date.now() });
-      if (!status) this.#seen.delete(index);
+      const previous = this.#latest.get(index);
+      if (status && previous?.status !== status) this.#latest.set(index, { status, at: Date.now() });
+      if (!status) this.#latest.delete(index);
     }
   }
 
   // Return the current state of consensus, or null if no node has a recent status.
   quorum(statuses, now = Date.now()) {
-    const witnesses = [...this.#seen].filter(([, { at }]) => now - at <= STALE_MS).map(([index, { status, at }]) => ({ index, status, age: now - at }));
+    const witnesses = [...this.#latest].filter(([, { at }]) => now - at <= STALE_MS).map(([index, { status, at }]) => ({ index, status, age: now - at }));
     if (!witnesses.length) return null;
-    const newest = witnesses.reduce((best, one) => (one.status.committed_height > best.status.committed_height ? one : best));
+    const newest = witnesses.reduce((best, witness) => (witness.status.committed_height > best.status.committed_height ? witness : best));
     const { quorum, voters } = newest.status;
-    const nodes = voters.map(({ index, address }) => hear(index, address, statuses.get(index), witnesses, now));
+    const nodes = voters.map(({ index, address }) => assessNode(index, address, statuses.get(index), witnesses, now));
     const silent = nodes.filter((node) => !node.heard);
     const heard = nodes.length - silent.length;
     return { nodes, silent, heard, quorum, validators: nodes.length, enough: heard >= quorum, newest: newest.status };
   }
 }
 
-function hear(index, address, known, witnesses, now) {
-  const own = witnesses.find((witness) => witness.index === index);
-  const words = witnesses.filter((witness) => witness.index !== index).map(({ status, age }) => {
-    const voter = status.voters.find((one) => one.index === index);
+function assessNode(index, address, pollState, witnesses, now) {
+  const selfReport = witnesses.find((witness) => witness.index === index);
+  const reports = witnesses.filter((witness) => witness.index !== index).map(({ status, age }) => {
+    const voter = status.voters.find((candidate) => candidate.index === index);
     return { connected: voter.connected, ago: voter.last_heard_ms === null ? null : voter.last_heard_ms + age, voter };
   });
-  const last = words.reduce((least, { ago }) => (ago !== null && (least === null || ago < least) ? ago : least), null);
-  const heard = words.length ? words.some(({ connected, ago }) => connected && ago !== null && ago < QUIET_MS) : Boolean(own);
-  const gone = known?.ok === false ? known.gone_ms : null;
+  const lastHeardAgo = reports.reduce((min, { ago }) => (ago !== null && (min === null || ago < min) ? ago : min), null);
+  const heard = reports.length ? reports.some(({ connected, ago }) => connected && ago !== null && ago < QUIET_MS) : Boolean(selfReport);
+  const goneMs = pollState?.ok === false ? pollState.gone_ms : null;
   return {
-    index, address, heard, answers: known?.ok ?? null, gone_ms: gone,
-    since_ms: heard ? null : last !== null ? now - last : gone,
-    height: own?.status.committed_height ?? Math.max(0, ...words.map(({ voter }) => voter.committed_height)),
-    view: own?.status.view ?? Math.max(0, ...words.map(({ voter }) => voter.view)),
-    sentence: own?.status.sentence ?? null, status: own?.status ?? null,
+    index, address, heard, answers: pollState?.ok ?? null, gone_ms: goneMs,
+    since_ms: heard ? null : lastHeardAgo !== null ? now - lastHeardAgo : goneMs,
+    height: selfReport?.status.committed_height ?? Math.max(0, ...reports.map(({ voter }) => voter.committed_height)),
+    view: selfReport?.status.view ?? Math.max(0, ...reports.map(({ voter }) => voter.view)),
+    sentence: selfReport?.status.sentence ?? null, status: selfReport?.status ?? null,
   };
 }
 
-const one = (count, word) => `${count} ${word}${count === 1 ? "" : "s"}`;
+const plural = (count, word) => `${count} ${word}${count === 1 ? "" : "s"}`;
 
 // "node 2 has been silent since 13:04:05.120"
-function silence({ index, since_ms }) {
+function silenceText({ index, since_ms }) {
   return since_ms === null ? `node ${index} is silent and was never heard` : `node ${index} has been silent since ${clock(since_ms)}`;
 }
 
 // Describe the quorum. The text has no running timers, so it changes only when the state does.
-export function quorumWords(found) {
-  const needed = `${found.quorum} of ${found.validators} votes are needed to commit a block`;
-  const silent = found.silent.map(silence).join(", ");
-  if (found.newest.alarm) return `Voting has stopped for good: ${found.newest.alarm}`;
-  if (!found.enough) return `The ledger stands still: ${needed}, and only ${found.heard} of ${found.validators} nodes are heard. ${capital(silent)}.`;
-  if (found.silent.length) return `The ledger goes on: ${needed}, and ${one(found.heard, "node")} are heard. ${capital(silent)}.`;
-  return `All ${found.validators} nodes are heard; ${needed}.`;
+export function quorumWords(consensus) {
+  const quorumText = `${consensus.quorum} of ${consensus.validators} votes are needed to commit a block`;
+  const silentText = consensus.silent.map(silenceText).join(", ");
+  if (consensus.newest.alarm) return `Voting has stopped for good: ${consensus.newest.alarm}`;
+  if (!consensus.enough) return `The ledger stands still: ${quorumText}, and only ${consensus.heard} of ${consensus.validators} nodes are heard. ${capitalize(silentText)}.`;
+  if (consensus.silent.length) return `The ledger goes on: ${quorumText}, and ${plural(consensus.heard, "node")} are heard. ${capitalize(silentText)}.`;
+  return `All ${consensus.validators} nodes are heard; ${quorumText}.`;
 }
 
-const capital = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+const capitalize = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 
 // Return a node's status sentence, with "since N ms" rewritten as a readable duration.
 export function nodeWords({ sentence, status }) {

@@ -33,9 +33,9 @@ export class CheckpointTable {
   }
 
   // found: rest.CheckpointList
-  show(found) {
-    say(this.now, `${found.stable ? `The stable checkpoint is height ${found.stable}` : "There is no stable checkpoint yet"}; the next is due at height ${found.next}, one every ${found.every} blocks. A node that was away for longer than its peers keep blocks starts from the newest.`);
-    this.table.show(found.items.map((item) => ({
+  show(checkpoints) {
+    say(this.now, `${checkpoints.stable ? `The stable checkpoint is height ${checkpoints.stable}` : "There is no stable checkpoint yet"}; the next is due at height ${checkpoints.next}, one every ${checkpoints.every} blocks. A node that was away for longer than its peers keep blocks starts from the newest.`);
+    this.table.show(checkpoints.items.map((item) => ({
       key: item.height, sign: item.state_root,
       cells: () => [link(`#/block/${item.height}`, String(item.height)), times(item.stable_ms), `nodes ${item.signers.join(", ")}`, digest(item.state_root, "state root"), digest(item.block_hash, "block hash")],
     })));
@@ -50,26 +50,26 @@ export class EvidenceTable {
   // lists: [{index, value: rest.EvidenceList}]
   show(lists) {
     if (!lists.length) return;
-    const held = new Map();
+    const heldEvidence = new Map();
     for (const { index, value } of lists) {
       for (const item of value.held) {
         const key = `${item.accused} ${item.offence}`;
-        if (!held.has(key)) held.set(key, { item, by: [] });
-        held.get(key).by.push(index);
+        if (!heldEvidence.has(key)) heldEvidence.set(key, { item, by: [] });
+        heldEvidence.get(key).by.push(index);
       }
     }
-    const ordered = lists[0].value.items;
-    const sign = JSON.stringify([[...held].map(([key, { by }]) => [key, by]), ordered]);
-    if (sign === this.sign) return;
-    this.sign = sign;
-    if (!held.size && !ordered.length) {
+    const onLedger = lists[0].value.items;
+    const contentKey = JSON.stringify([[...heldEvidence].map(([key, { by }]) => [key, by]), onLedger]);
+    if (contentKey === this.sign) return;
+    this.sign = contentKey;
+    if (!heldEvidence.size && !onLedger.length) {
       clear(this.element, h("p", {}, "None: no node holds two signed messages of one validator that contradict each other, and the ledger has none."));
       return;
     }
     clear(this.element,
-      held.size ? table("Held by the nodes: two signed items that no correct validator signs both; each proves itself", ["Accused", "Offence", "In words", "Held by", "Proof"],
-        [...held.values()].map(({ item, by }) => [`node ${item.accused}`, item.offence, item.sentence, `nodes ${by.join(", ")}`, digest(item.proof, "proof")])) : null,
-      ordered.length ? table("On the ledger", [{ text: "Height", class: "num" }, "Kind", "Accused", "Payload"],
-        ordered.map((item) => [link(`#/block/${item.height}`, String(item.height)), item.kind, item.accused === null ? "in the payload" : `node ${item.accused}`, digest(item.payload, "payload")])) : null);
+      heldEvidence.size ? table("Held by the nodes: two signed items that no correct validator signs both; each proves itself", ["Accused", "Offence", "In words", "Held by", "Proof"],
+        [...heldEvidence.values()].map(({ item, by }) => [`node ${item.accused}`, item.offence, item.sentence, `nodes ${by.join(", ")}`, digest(item.proof, "proof")])) : null,
+      onLedger.length ? table("On the ledger", [{ text: "Height", class: "num" }, "Kind", "Accused", "Payload"],
+        onLedger.map((item) => [link(`#/block/${item.height}`, String(item.height)), item.kind, item.accused === null ? "in the payload" : `node ${item.accused}`, digest(item.payload, "payload")])) : null);
   }
 }

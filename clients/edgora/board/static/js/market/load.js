@@ -1,26 +1,26 @@
 // The number of tasks that each server held over the last five minutes. It is reconstructed from the current counts by
 // undoing the ledger's events.
 
-const ENDS = new Set(["ResultFiled", "TaskReopened", "TaskEnded"]);
+const END_EVENTS = new Set(["ResultFiled", "TaskReopened", "TaskEnded"]);
 
 // Return [{id, points: [[ms, tasks], ...]}], one step function per server. `events` are in ledger order. `servers` is a
 // list of rest.Server as of block `height`. `now` is the ledger's time in ms.
 export function loadOver(events, servers, height, now) {
-  const held = new Map(); // task -> server
+  const executors = new Map(); // task -> server
   const ended = new Set(); // count each task's end once: a rejected result is followed by a second end event
   const changes = new Map(servers.map(({ id }) => [id, []]));
-  const change = (event, server, by) => changes.get(server)?.push({ at: event.time_ms, by, counted: event.height <= height });
+  const recordChange = (event, server, by) => changes.get(server)?.push({ at: event.time_ms, by, counted: event.height <= height });
   for (const event of events) {
     if (event.type === "TaskAssigned") {
-      held.set(event.task, event.data.executor);
+      executors.set(event.task, event.data.executor);
       ended.delete(event.task);
-      change(event, event.data.executor, 1);
-    } else if (ENDS.has(event.type) && !ended.has(event.task)) {
-      const server = held.get(event.task) ?? event.data.executor ?? event.data.server;
+      recordChange(event, event.data.executor, 1);
+    } else if (END_EVENTS.has(event.type) && !ended.has(event.task)) {
+      const server = executors.get(event.task) ?? event.data.executor ?? event.data.server;
       if (server === undefined) continue; // the task ended without being assigned
       ended.add(event.task);
-      held.delete(event.task);
-      change(event, server, -1);
+      executors.delete(event.task);
+      recordChange(event, server, -1);
     }
   }
   return servers.map(({ id, tasks }) => {

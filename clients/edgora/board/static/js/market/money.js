@@ -3,8 +3,8 @@
 const GWEI = 1_000_000_000;
 
 // Convert wei to gwei as a Number, for plotting. The exact amount belongs in the plot's CSV.
-export function asGwei(dec) {
-  return dec === null || dec === undefined ? undefined : Number(BigInt(dec)) / GWEI;
+export function asGwei(wei) {
+  return wei === null || wei === undefined ? undefined : Number(BigInt(wei)) / GWEI;
 }
 
 // Format part / whole as a percentage with two decimals, or return null if `whole` is 0. The value is truncated, not
@@ -16,11 +16,11 @@ export function percent(part, whole) {
   return `${hundredths / 100n}.${String(hundredths % 100n).padStart(2, "0")} %`;
 }
 
-// Format how far `value` is above `other`, which is greedy's value: "+2.50 %", "equal", "-0.10 %".
-export function above(value, other) {
-  const [mine, base] = [BigInt(value), BigInt(other)];
-  if (mine === base) return "equal";
+// Format how far `value` is above `greedyValue`: "+2.50 %", "equal", "-0.10 %".
+export function above(value, greedyValue) {
+  const [amount, base] = [BigInt(value), BigInt(greedyValue)];
+  if (amount === base) return "equal";
   if (base === 0n) return "greedy: nothing";
-  const difference = mine - base;
+  const difference = amount - base;
   return `${difference < 0n ? "-" : "+"}${percent(difference < 0n ? -difference : difference, base)}`;
 }

@@ -6,10 +6,10 @@ import { lines } from "../plot.js";
 import { LiveTable } from "../rows.js";
 import { above, asGwei, percent } from "./money.js";
 
-const KEPT = 300;
-const ASKED = 20;
-const LISTED = 50;
-const MOST_POLICIES = 4;
+const CACHE_SIZE = 300;
+const REFRESH_LIMIT = 20;
+const MAX_ROWS = 50;
+const MAX_POLICIES = 4;
 
 // The cache that the plots and tables share: rounds by number, and the allocators that made no proposal in them.
 export class Rounds {
@@ -21,25 +21,25 @@ export class Rounds {
   }
 
   async refresh(signal) {
-    const first = this.#rounds.size === 0;
-    const items = first ? await this.platform.list("/v1/allocations", { most: KEPT, signal }) : (await this.platform.get(`/v1/allocations?limit=${ASKED}`, { signal })).items;
+    const firstLoad = this.#rounds.size === 0;
+    const items = firstLoad ? await this.platform.list("/v1/allocations", { most: CACHE_SIZE, signal }) : (await this.platform.get(`/v1/allocations?limit=${REFRESH_LIMIT}`, { signal })).items;
     // Rounds were missed since the last refresh: fill the gap.
-    if (!first && items.length && items.at(-1).round > Math.max(...this.#rounds.keys()) + 1) {
-      items.push(...await this.platform.list("/v1/allocations", { most: KEPT, enough: ({ round }) => this.#rounds.has(round), signal }));
+    if (!firstLoad && items.length && items.at(-1).round > Math.max(...this.#rounds.keys()) + 1) {
+      items.push(...await this.platform.list("/v1/allocations", { most: CACHE_SIZE, enough: ({ round }) => this.#rounds.has(round), signal }));
     }
     for (const round of items) this.#rounds.set(round.round, round);
-    const stale = [...this.#rounds.keys()].sort((a, b) => b - a).slice(KEPT);
+    const stale = [...this.#rounds.keys()].sort((a, b) => b - a).slice(CACHE_SIZE);
     for (const number of stale) this.#rounds.delete(number);
   }
 
   // Fetch the allocators that made no proposal. A node reports only its own, so every node is queried.
   async askSkipped(signal) {
-    for (const { index, value } of await askEach(this.platform, `/v1/allocations?limit=${ASKED}`, signal)) {
+    for (const { index, value } of await askEach(this.platform, `/v1/allocations?limit=${REFRESH_LIMIT}`, signal)) {
       for (const { round, skipped } of value.items) {
         for (const { policy, reason } of skipped) this.skipped.set(`${round} ${index} ${policy}`, { round, node: index, policy, reason });
       }
     }
-    for (const key of [...this.skipped.keys()].slice(0, -KEPT)) this.skipped.delete(key);
+    for (const key of [...this.skipped.keys()].slice(0, -CACHE_SIZE)) this.skipped.delete(key);
   }
 
   // The closed rounds, oldest first.
@@ -52,19 +52,19 @@ export class Rounds {
   }
 }
 
-const accepted = ({ proposals }) => proposals.filter((proposal) => proposal.accepted);
+const acceptedProposals = ({ proposals }) => proposals.filter((proposal) => proposal.accepted);
 
-// Return the MOST_POLICIES policies with the most accepted proposals. The plot has no distinct line styles for more.
-function policiesOf(rounds) {
+// Return the MAX_POLICIES policies with the most accepted proposals. The plot has no distinct line styles for more.
+function topPolicies(rounds) {
   const counts = new Map();
-  for (const round of rounds) for (const { policy } of accepted(round)) counts.set(policy, (counts.get(policy) ?? 0) + 1);
-  return [...counts].sort((a, b) => b[1] - a[1] || (a[0] < b[0] ? -1 : 1)).slice(0, MOST_POLICIES).map(([policy]) => policy);
+  for (const round of rounds) for (const { policy } of acceptedProposals(round)) counts.set(policy, (counts.get(policy) ?? 0) + 1);
+  return [...counts].sort((a, b) => b[1] - a[1] || (a[0] < b[0] ? -1 : 1)).slice(0, MAX_POLICIES).map(([policy]) => policy);
 }
 
 // Return the value in wei of a policy's best accepted proposal in a round, or null if it had none.
-function best(round, policy) {
-  return accepted(round).filter((proposal) => proposal.policy === policy)
-    .reduce((most, { value }) => (most === null || BigInt(value) > BigInt(most) ? value : most), null);
+function bestValue(round, policy) {
+  return acceptedProposals(round).filter((proposal) => proposal.policy === policy)
+    .reduce((max, { value }) => (max === null || BigInt(value) > BigInt(max) ? value : max), null);
 }
 
 export class UtilityPlots {
@@ -76,34 +76,34 @@ export class UtilityPlots {
     });
     this.share = lines({
       title: "Share of the proven bound", xLabel: "time of the close", yLabel: "share of the bound, %", unit: "%", time: true, zero: false, series: [], empty: "no proposal with a proven bound yet",
-      csv: { name: "bound.csv", headings: ["round", "closed_ms", "winner", "value_wei", "greedy_wei", "bound_wei"], rows: () => this.#bounded().map((r) => [r.round, r.closed_ms, r.winner, r.value, r.greedy_value, r.bound]) },
+      csv: { name: "bound.csv", headings: ["round", "closed_ms", "winner", "value_wei", "greedy_wei", "bound_wei"], rows: () => this.#roundsWithBound().map((r) => [r.round, r.closed_ms, r.winner, r.value, r.greedy_value, r.bound]) },
     });
     this.elements = [this.utility.element, this.share.element];
   }
 
   paint() {
     const rounds = this.rounds.closed;
-    const policies = policiesOf(rounds);
-    const along = (pick) => rounds.flatMap((round) => {
+    const policies = topPolicies(rounds);
+    const valuePoints = (pick) => rounds.flatMap((round) => {
       const value = pick(round);
       return value === null || value === undefined ? [] : [[round.closed_ms, asGwei(value)]];
     });
     this.utility.update({
       series: [
-        { name: "proven bound", style: 0, points: along(({ bound }) => bound) }, { name: "greedy (built in)", style: 1, points: along(({ greedy_value }) => greedy_value) },
-        ...policies.map((policy, place) => ({ name: policy, style: 2 + place, points: along((round) => best(round, policy)) })),
+        { name: "proven bound", style: 0, points: valuePoints(({ bound }) => bound) }, { name: "greedy (built in)", style: 1, points: valuePoints(({ greedy_value }) => greedy_value) },
+        ...policies.map((policy, index) => ({ name: policy, style: 2 + index, points: valuePoints((round) => bestValue(round, policy)) })),
       ].filter(({ points }) => points.length),
       csv: {
         name: "utility.csv", headings: ["round", "closed_ms", "winner", "value_wei", "greedy_wei", "bound_wei", ...policies.map((policy) => `${policy}_wei`)],
-        rows: () => rounds.map((r) => [r.round, r.closed_ms, r.winner, r.value, r.greedy_value, r.bound, ...policies.map((policy) => best(r, policy))]),
+        rows: () => rounds.map((r) => [r.round, r.closed_ms, r.winner, r.value, r.greedy_value, r.bound, ...policies.map((policy) => bestValue(r, policy))]),
       },
     });
-    const bounded = this.#bounded();
-    const part = (pick) => bounded.map((round) => [round.closed_ms, (100 * asGwei(pick(round))) / asGwei(round.bound)]);
-    this.share.update({ series: bounded.length ? [{ name: "winner", style: 2, points: part(({ value }) => value) }, { name: "greedy (built in)", style: 1, points: part(({ greedy_value }) => greedy_value) }] : [] });
+    const bounded = this.#roundsWithBound();
+    const sharePoints = (pick) => bounded.map((round) => [round.closed_ms, (100 * asGwei(pick(round))) / asGwei(round.bound)]);
+    this.share.update({ series: bounded.length ? [{ name: "winner", style: 2, points: sharePoints(({ value }) => value) }, { name: "greedy (built in)", style: 1, points: sharePoints(({ greedy_value }) => greedy_value) }] : [] });
   }
 
-  #bounded() {
+  #roundsWithBound() {
     return this.rounds.closed.filter(({ bound }) => bound !== null && bound !== "0");
   }
 }
@@ -112,14 +112,14 @@ export class UtilityPlots {
 export class RoundTable {
   constructor(rounds) {
     this.rounds = rounds;
-    this.table = new LiveTable(`The newest ${LISTED} rounds`, [
+    this.table = new LiveTable(`The newest ${MAX_ROWS} rounds`, [
       { text: "Round", class: "num" }, "Closed", { text: "Tasks", class: "num" }, "Winner", { text: "Value", class: "num" }, { text: "Against greedy", class: "num" }, { text: "Of the proven bound", class: "num" }, "Proposals", "Why it won",
     ], { empty: "no round yet: one opens when an open task has a server that could take it", class: "rounds" });
     this.element = this.table.element;
   }
 
   paint() {
-    this.table.show(this.rounds.newest.slice(0, LISTED).map((round) => ({
+    this.table.show(this.rounds.newest.slice(0, MAX_ROWS).map((round) => ({
       key: round.round, sign: `${round.closed_ms} ${round.proposals.length}`, attrs: { "data-round": round.round }, cells: () => roundCells(round),
     })));
   }
@@ -130,16 +130,16 @@ export function winnerWords({ winner, winner_validator }) {
   return winner_validator === null ? "greedy (built in)" : `${winner}, by node ${winner_validator}`;
 }
 
-function proposalWords({ proposals }) {
-  const good = proposals.filter((proposal) => proposal.accepted).length;
-  return `${good} accepted, ${proposals.length - good} refused`;
+function proposalSummary({ proposals }) {
+  const acceptedCount = proposals.filter((proposal) => proposal.accepted).length;
+  return `${acceptedCount} accepted, ${proposals.length - acceptedCount} refused`;
 }
 
 function roundCells(round) {
   const open = round.closed_ms === null;
   return [
     link(`#/round/${round.round}`, String(round.round)), open ? "open" : times(round.closed_ms), round.tasks, winnerWords(round), open ? "" : gwei(round.value),
-    open ? "" : above(round.value, round.greedy_value), open ? "" : round.bound === null ? "no bound" : percent(round.value, round.bound) ?? "bound 0", proposalWords(round), round.verdict?.sentence ?? "",
+    open ? "" : above(round.value, round.greedy_value), open ? "" : round.bound === null ? "no bound" : percent(round.value, round.bound) ?? "bound 0", proposalSummary(round), round.verdict?.sentence ?? "",
   ];
 }
 
@@ -147,18 +147,18 @@ function roundCells(round) {
 export class RefusedTable {
   constructor(rounds) {
     this.rounds = rounds;
-    this.table = new LiveTable(`Refused proposals and allocators that made none (the newest ${LISTED})`, [
+    this.table = new LiveTable(`Refused proposals and allocators that made none (the newest ${MAX_ROWS})`, [
       { text: "Round", class: "num" }, "Node", "Policy", "What", "Why",
     ], { empty: "none: every allocator proposed, and every proposal was accepted", class: "refused" });
     this.element = this.table.element;
   }
 
   paint() {
-    const refused = this.rounds.newest.flatMap(({ round, proposals }) => proposals.flatMap((proposal, place) => (proposal.accepted ? [] : [{
-      key: `${round} refused ${place}`, round, node: proposal.validator, policy: proposal.policy, what: "proposal refused", reason: proposal.reason,
+    const refused = this.rounds.newest.flatMap(({ round, proposals }) => proposals.flatMap((proposal, index) => (proposal.accepted ? [] : [{
+      key: `${round} refused ${index}`, round, node: proposal.validator, policy: proposal.policy, what: "proposal refused", reason: proposal.reason,
     }])));
-    const skipped = [...this.rounds.skipped.entries()].map(([key, found]) => ({ key, ...found, what: "made no proposal" }));
-    const shown = [...refused, ...skipped].sort((a, b) => b.round - a.round || (a.key < b.key ? -1 : 1)).slice(0, LISTED);
+    const skipped = [...this.rounds.skipped.entries()].map(([key, entry]) => ({ key, ...entry, what: "made no proposal" }));
+    const shown = [...refused, ...skipped].sort((a, b) => b.round - a.round || (a.key < b.key ? -1 : 1)).slice(0, MAX_ROWS);
     this.table.show(shown.map(({ key, round, node, policy, what, reason }) => ({
       key, sign: reason.code, attrs: { "data-code": reason.code },
       cells: () => [link(`#/round/${round}`, String(round)), `node ${node}`, policy, what, h("span", { title: reason.code }, reason.sentence)],

@@ -5,11 +5,11 @@ import { askEach } from "../each.js";
 import { bars, lines } from "../plot.js";
 import { asGwei } from "./money.js";
 
-const TASKS = 2_000;
-const AGAIN = 200;
-const SHOWN = 8;
-const SPENDERS = 5;
-const BATCHES = 200;
+const INITIAL_TASKS = 2_000;
+const REFRESH_TASKS = 200;
+const MAX_BARS = 8;
+const MAX_LINES = 5;
+const INITIAL_BATCHES = 200;
 const PAID = new Set(["FINAL", "CERTIFIED", "SETTLED"]);
 const RUNNING = new Set(["OPEN", "ASSIGNED", "DONE"]);
 
@@ -21,42 +21,42 @@ export class Spending {
     this.platform = platform;
     this.bars = bars({
       title: "UEs' spending", xLabel: "UE", yLabel: "gwei", unit: "gwei", names: [], series: [{ name: "charged", values: [] }, { name: "reserved", values: [] }], empty: "no UE has offered a task yet",
-      csv: { name: "spending.csv", headings: ["ue", "tasks", "charged_wei", "reserved_wei"], rows: () => this.#ues().map(({ ue, tasks, charged, reserved }) => [ue, tasks, charged, reserved]) },
+      csv: { name: "spending.csv", headings: ["ue", "tasks", "charged_wei", "reserved_wei"], rows: () => this.#ueTotals().map(({ ue, tasks, charged, reserved }) => [ue, tasks, charged, reserved]) },
     });
     this.curve = lines({
-      title: `Charged so far, the ${SPENDERS} largest spenders`, xLabel: "time of the result", yLabel: "gwei", unit: "gwei", time: true, series: [], empty: "no task was charged yet",
-      csv: { name: "charges.csv", headings: ["done_ms", "ue", "task", "amount_wei"], rows: () => this.#charges().map((task) => [task.done_ms, task.offer.ue, task.id, task.amount]) },
+      title: `Charged so far, the ${MAX_LINES} largest spenders`, xLabel: "time of the result", yLabel: "gwei", unit: "gwei", time: true, series: [], empty: "no task was charged yet",
+      csv: { name: "charges.csv", headings: ["done_ms", "ue", "task", "amount_wei"], rows: () => this.#chargedTasks().map((task) => [task.done_ms, task.offer.ue, task.id, task.amount]) },
     });
     this.gas = lines({
       title: "Gas of settling, for each task", xLabel: "time of the batch", yLabel: "gas for each task", unit: "gas", time: true, series: [], empty: "no batch was settled yet",
-      csv: { name: "gas.csv", headings: ["batch", "frozen_ms", "state", "lines", "gas_by_model", "gas_used"], rows: () => this.#settled().map((b) => [b.id, b.frozen_ms, b.state, b.lines, b.gas, b.gas_used]) },
+      csv: { name: "gas.csv", headings: ["batch", "frozen_ms", "state", "lines", "gas_by_model", "gas_used"], rows: () => this.#nonEmptyBatches().map((b) => [b.id, b.frozen_ms, b.state, b.lines, b.gas, b.gas_used]) },
     });
     this.elements = [this.bars.element, this.curve.element, this.gas.element];
   }
 
   async refresh(signal) {
-    const tasks = this.#tasks.size ? (await this.platform.get(`/v1/tasks?limit=${AGAIN}`, { signal })).items : await this.platform.list("/v1/tasks", { most: TASKS, signal });
+    const tasks = this.#tasks.size ? (await this.platform.get(`/v1/tasks?limit=${REFRESH_TASKS}`, { signal })).items : await this.platform.list("/v1/tasks", { most: INITIAL_TASKS, signal });
     // Only the node that settled a batch knows the gas that it used, so query every node.
-    const lists = await askEach(this.platform, `/v1/batches?limit=${this.#batches.size ? 20 : BATCHES}`, signal);
+    const lists = await askEach(this.platform, `/v1/batches?limit=${this.#batches.size ? 20 : INITIAL_BATCHES}`, signal);
     // Store the data only after both requests are done, so that the CSV is never newer than the plot.
     for (const task of tasks) this.#tasks.set(task.id, task);
     for (const batch of lists.flatMap(({ value }) => value.items)) {
-      const known = this.#batches.get(batch.id);
-      const further = !known || known.state !== "SETTLED" || batch.state === "SETTLED" ? batch : known;
-      this.#batches.set(batch.id, { ...further, gas_used: batch.gas_used ?? known?.gas_used ?? null });
+      const cached = this.#batches.get(batch.id);
+      const latest = !cached || cached.state !== "SETTLED" || batch.state === "SETTLED" ? batch : cached;
+      this.#batches.set(batch.id, { ...latest, gas_used: batch.gas_used ?? cached?.gas_used ?? null });
     }
   }
 
   paint() {
-    const ues = this.#ues();
-    const shown = ues.slice(0, SHOWN);
+    const ues = this.#ueTotals();
+    const shown = ues.slice(0, MAX_BARS);
     this.bars.update({
-      title: ues.length > SHOWN ? `UEs' spending, the ${SHOWN} largest of ${ues.length}` : "UEs' spending", names: shown.map(({ ue }) => short(ue, 4, 2)),
+      title: ues.length > MAX_BARS ? `UEs' spending, the ${MAX_BARS} largest of ${ues.length}` : "UEs' spending", names: shown.map(({ ue }) => short(ue, 4, 2)),
       series: [{ name: "charged", values: shown.map(({ charged }) => asGwei(charged)) }, { name: "reserved", values: shown.map(({ reserved }) => asGwei(reserved)) }],
     });
-    const charges = this.#charges();
-    this.curve.update({ series: ues.filter(({ charged }) => charged > 0n).slice(0, SPENDERS).map(({ ue }) => ({ name: short(ue, 4, 4), points: summed(charges.filter(({ offer }) => offer.ue === ue)) })) });
-    const batches = this.#settled();
+    const charges = this.#chargedTasks();
+    this.curve.update({ series: ues.filter(({ charged }) => charged > 0n).slice(0, MAX_LINES).map(({ ue }) => ({ name: short(ue, 4, 4), points: cumulativePoints(charges.filter(({ offer }) => offer.ue === ue)) })) });
+    const batches = this.#nonEmptyBatches();
     this.gas.update({
       series: [
         { name: "by the model", points: batches.map((batch) => [batch.frozen_ms, batch.gas / batch.lines]) },
@@ -66,28 +66,28 @@ export class Spending {
   }
 
   // Return each UE's totals in wei as BigInt, largest charge first.
-  #ues() {
-    const found = new Map();
+  #ueTotals() {
+    const totals = new Map();
     for (const { offer, state, amount, maximum } of this.#tasks.values()) {
-      if (!found.has(offer.ue)) found.set(offer.ue, { ue: offer.ue, tasks: 0, charged: 0n, reserved: 0n });
-      const sums = found.get(offer.ue);
+      if (!totals.has(offer.ue)) totals.set(offer.ue, { ue: offer.ue, tasks: 0, charged: 0n, reserved: 0n });
+      const sums = totals.get(offer.ue);
       sums.tasks += 1;
       if (PAID.has(state)) sums.charged += BigInt(amount);
       if (RUNNING.has(state)) sums.reserved += BigInt(maximum);
     }
-    return [...found.values()].sort((a, b) => (a.charged === b.charged ? (a.ue < b.ue ? -1 : 1) : a.charged > b.charged ? -1 : 1));
+    return [...totals.values()].sort((a, b) => (a.charged === b.charged ? (a.ue < b.ue ? -1 : 1) : a.charged > b.charged ? -1 : 1));
   }
 
-  #charges() {
+  #chargedTasks() {
     return [...this.#tasks.values()].filter(({ state, done_ms }) => PAID.has(state) && done_ms !== null).sort((a, b) => a.done_ms - b.done_ms);
   }
 
-  #settled() {
+  #nonEmptyBatches() {
     return [...this.#batches.values()].filter(({ lines: count }) => count > 0).sort((a, b) => a.id - b.id);
   }
 }
 
-function summed(tasks) {
+function cumulativePoints(tasks) {
   let sum = 0n;
   return tasks.map(({ done_ms, amount }) => [done_ms, asGwei(sum += BigInt(amount))]);
 }

@@ -3,7 +3,7 @@
 import { gwei, h } from "../dom.js";
 import { LiveTable } from "../rows.js";
 
-const LISTED = 20;
+const MAX_ROWS = 20;
 
 export class WorkRounds {
   constructor(platform) {
@@ -12,7 +12,7 @@ export class WorkRounds {
       { text: "Server", class: "num" }, { text: "Reputation", class: "num" }, { text: "Hash power", class: "num" }, { text: "Wins", class: "num" }, { text: "Orphans", class: "num" },
       { text: "Batches published", class: "num" }, { text: "Reward", class: "num" }, "Its last tasks",
     ], { empty: "no server mines", class: "miners" });
-    this.rounds = new LiveTable(`The newest ${LISTED} work rounds`, [
+    this.rounds = new LiveTable(`The newest ${MAX_ROWS} work rounds`, [
       { text: "Round", class: "num" }, "Hash power by server", "Granted by", "Winner", { text: "Took", class: "num" }, "Orphans", { text: "Published batch", class: "num" },
     ], { empty: "none yet: one opens when a batch freezes", class: "work-rounds" });
     this.element = h("section", { "aria-labelledby": "work-title", hidden: true }, h("h2", { id: "work-title" }, "Work rounds"),
@@ -21,7 +21,7 @@ export class WorkRounds {
   }
 
   async refresh(signal) {
-    const { miners, items } = await this.platform.get(`/v1/work?limit=${LISTED}`, { signal });
+    const { miners, items } = await this.platform.get(`/v1/work?limit=${MAX_ROWS}`, { signal });
     this.element.hidden = !miners.length;
     this.miners.show(miners.map((miner) => ({ key: miner.server, sign: JSON.stringify(miner), attrs: { "data-server": miner.server }, cells: () => minerCells(miner) })));
     this.rounds.show(items.map((round) => ({ key: round.round, sign: `${round.winner} ${round.orphans.length} ${round.published}`, attrs: { "data-work-round": round.round }, cells: () => roundCells(round) })));
@@ -29,8 +29,8 @@ export class WorkRounds {
 }
 
 function minerCells({ server, reputation, power, limit, wins, orphans, published, reward, reasons }) {
-  const last = reasons.slice(-3).map(({ sentence }) => sentence).reverse().join("; ");
-  return [server, reputation.toFixed(2), `${power} of ${limit}`, wins, orphans, published, gwei(reward), last || "no task yet"];
+  const recentReasons = reasons.slice(-3).map(({ sentence }) => sentence).reverse().join("; ");
+  return [server, reputation.toFixed(2), `${power} of ${limit}`, wins, orphans, published, gwei(reward), recentReasons || "no task yet"];
 }
 
 function roundCells({ round, grants, policy, proposer, winner, took_ms, orphans, published }) {

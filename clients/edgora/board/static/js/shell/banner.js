@@ -6,33 +6,33 @@
 import { announce, clock, h, say } from "../dom.js";
 import { Hearing, quorumWords } from "../ledger/quorum.js";
 
-const GOOD_NEWS_MS = 8_000; // how long the "is back" notice stays
-const SAYS_IT_ITSELF = new Set(["ledger"]); // views that show the state of consensus themselves
-const WORTH_SAYING_MS = 3_000; // a shorter view change or catch-up is normal and is not reported
+const RECOVERY_NOTICE_MS = 8_000; // how long the "is back" notice stays
+const CONSENSUS_VIEWS = new Set(["ledger"]); // views that show the state of consensus themselves
+const MIN_REPORTED_WAIT_MS = 3_000; // a shorter view change or catch-up is normal and is not reported
 
 // Return a sentence on what is wrong with consensus, or null if nothing is. `quorum` comes from `Hearing.quorum`, and
 // `status` is the current node's status.
 function consensusTrouble(quorum, status, now) {
   if (quorum && (!quorum.enough || quorum.newest.alarm)) return quorumWords(quorum);
-  const waits = status !== null && (status.waiting === "VIEW_CHANGE" || status.waiting === "SYNCING");
-  if (!waits || status.waiting_since_ms < WORTH_SAYING_MS) return null;
+  const isWaiting = status !== null && (status.waiting === "VIEW_CHANGE" || status.waiting === "SYNCING");
+  if (!isWaiting || status.waiting_since_ms < MIN_REPORTED_WAIT_MS) return null;
   return `consensus waits since ${clock(now - status.waiting_since_ms).slice(0, 8)}: ${status.sentence.replace(/; since \d+ ms$/, "")}`;
 }
 
-export function connectionBanner(platform, mark, banner) {
-  let hide = 0;
+export function connectionBanner(platform, indicator, banner) {
+  let hideTimer = 0;
   let trouble = null;
   const hearing = new Hearing();
 
   const paint = () => {
     const { kind, sentence } = platform.notice;
-    mark.dataset.kind = kind;
-    say(mark, kind === "lost" ? "no node answers" : kind === "connecting" ? "connecting" : `node ${platform.node.index}`);
-    mark.title = sentence;
+    indicator.dataset.kind = kind;
+    say(indicator, kind === "lost" ? "no node answers" : kind === "connecting" ? "connecting" : `node ${platform.node.index}`);
+    indicator.title = sentence;
     const lines = [];
     if (kind === "lost" || kind === "switched") lines.push(sentence);
-    if (kind === "back" && hide) lines.push(sentence);
-    if (trouble && !SAYS_IT_ITSELF.has(document.getElementById("view").dataset.view)) lines.push(trouble);
+    if (kind === "back" && hideTimer) lines.push(sentence);
+    if (trouble && !CONSENSUS_VIEWS.has(document.getElementById("view").dataset.view)) lines.push(trouble);
     banner.hidden = lines.length === 0;
     banner.dataset.kind = trouble || kind === "lost" ? "bad" : kind === "switched" ? "warn" : "good";
     if (lines.join("\n") !== banner.dataset.lines) {
@@ -42,9 +42,9 @@ export function connectionBanner(platform, mark, banner) {
   };
 
   platform.on("node", (notice) => {
-    clearTimeout(hide);
-    hide = 0;
-    if (notice.kind === "back") hide = setTimeout(() => { hide = 0; paint(); }, GOOD_NEWS_MS);
+    clearTimeout(hideTimer);
+    hideTimer = 0;
+    if (notice.kind === "back") hideTimer = setTimeout(() => { hideTimer = 0; paint(); }, RECOVERY_NOTICE_MS);
     if (notice.kind === "connected") announce(notice.sentence);
     paint();
   });

@@ -3,7 +3,7 @@
 import { clear, h } from "../dom.js";
 
 // `phones` is {url, code} from /board.json, or null if phone access is off. `code` is the QR code as a data: URL.
-export function phoneButton(place, phones) {
+export function phoneButton(container, phones) {
   if (!phones) return;
   const dialog = h("dialog", { class: "phone", "aria-label": "Open on a phone" });
   const show = () => {
@@ -19,5 +19,5 @@ export function phoneButton(place, phones) {
       h("button", { type: "button", onclick: () => dialog.close() }, "Close"));
     dialog.showModal();
   };
-  place.prepend(h("button", { type: "button", class: "quiet phone-open", onclick: show }, "Open on a phone"), dialog);
+  container.prepend(h("button", { type: "button", class: "quiet phone-open", onclick: show }, "Open on a phone"), dialog);
 }

@@ -2,26 +2,26 @@
 
 import { announce, say } from "../dom.js";
 
-const dark = matchMedia("(prefers-color-scheme: dark)");
-const forced = matchMedia("(forced-colors: active)");
+const prefersDark = matchMedia("(prefers-color-scheme: dark)");
+const forcedColours = matchMedia("(forced-colors: active)");
 
 function currentTheme() {
-  return document.documentElement.dataset.theme ?? (dark.matches ? "dark" : "light");
+  return document.documentElement.dataset.theme ?? (prefersDark.matches ? "dark" : "light");
 }
 
 // Call `listener` whenever the page's colours may have changed. Return a function that stops this.
 export function onThemeChange(listener) {
   const observer = new MutationObserver(listener);
   observer.observe(document.documentElement, { attributeFilter: ["data-theme"] });
-  for (const query of [dark, forced]) query.addEventListener("change", listener);
+  for (const query of [prefersDark, forcedColours]) query.addEventListener("change", listener);
   return () => {
     observer.disconnect();
-    for (const query of [dark, forced]) query.removeEventListener("change", listener);
+    for (const query of [prefersDark, forcedColours]) query.removeEventListener("change", listener);
   };
 }
 
 export function themeButton(button) {
-  const show = () => {
+  const updateLabel = () => {
     const other = currentTheme() === "dark" ? "light" : "dark";
     say(button, other);
     button.setAttribute("aria-label", `use ${other} colours`);
@@ -32,9 +32,9 @@ export function themeButton(button) {
     try {
       localStorage.setItem("edgora.theme", next);
     } catch { /* storage is blocked: the theme applies but is not saved */ }
-    show();
+    updateLabel();
     announce(`${next} colours`);
   });
-  dark.addEventListener("change", show);
-  show();
+  prefersDark.addEventListener("change", updateLabel);
+  updateLabel();
 }

@@ -10,28 +10,28 @@ export function drawMoney({ task, events, round, info }) {
   const settled = events.find((event) => event.type === "TaskSettled")?.data;
   const refunded = events.find((event) => event.type === "TaskRefunded")?.data;
   const price = BigInt(offer.price);
-  const most = BigInt(offer.fuel_limit) * price * PER_GWEI_MFUEL;
+  const maxFuelCost = BigInt(offer.fuel_limit) * price * PER_GWEI_MFUEL;
   // Wei reserved for gas, in case the task is settled in a batch of its own.
-  const gas = BigInt(info?.params.gas_price ?? 0) ? BigInt(task.maximum) - most : 0n;
-  const used = task.result?.fuel_used ?? null;
-  const asked = round?.instance?.servers.find((server) => server.id === task.executor)?.ask;
-  const money = (value) => [h("b", { "data-wei": String(value) }, wei(value)), h("br"), h("span", { class: "muted" }, gwei(value))];
+  const gas = BigInt(info?.params.gas_price ?? 0) ? BigInt(task.maximum) - maxFuelCost : 0n;
+  const fuelUsed = task.result?.fuel_used ?? null;
+  const ask = round?.instance?.servers.find((server) => server.id === task.executor)?.ask;
+  const amountLines = (value) => [h("b", { "data-wei": String(value) }, wei(value)), h("br"), h("span", { class: "muted" }, gwei(value))];
   return facts([
     ["Fuel limit", fuel(offer.fuel_limit)],
-    ["Fuel used", used === null ? "not run yet" : [fuel(used), h("span", { class: "muted" }, ` (${((100 * used) / offer.fuel_limit).toFixed(1)} % of the limit)`)]],
-    ["Price", [`${integer(offer.price)} gwei/Mfuel`, asked === undefined ? null : h("span", { class: "muted" }, `; server ${task.executor} asked ${integer(asked)}`)]],
-    ["Reserved", [money(task.maximum), sum(`${integer(offer.fuel_limit)} fuel x ${integer(offer.price)} x 1000${gas ? ` + ${wei(gas)} for gas` : ""}`, most + gas, task.maximum)]],
-    ["Cost", final ? [money(final.amount), used === null ? null : sum(`${integer(used)} fuel x ${integer(offer.price)} x 1000`, BigInt(used) * price * PER_GWEI_MFUEL, final.amount)] : "none yet"],
-    ["To the executor", final ? money(final.executor_share) : null],
-    ["To the source", final ? [money(final.source_share), info ? sum(`floor(cost x ${info.params.lambda_bps} / 10,000)`, (BigInt(final.amount) * BigInt(info.params.lambda_bps)) / 10_000n, final.source_share) : null] : null],
-    ["For settling", BigInt(task.settling ?? 0) ? money(task.settling) : null],
-    ["Paid on the chain", settled ? money(settled.paid) : null],
-    ["Free again", settled ? money(settled.free) : refunded ? money(refunded.wei) : null],
+    ["Fuel used", fuelUsed === null ? "not run yet" : [fuel(fuelUsed), h("span", { class: "muted" }, ` (${((100 * fuelUsed) / offer.fuel_limit).toFixed(1)} % of the limit)`)]],
+    ["Price", [`${integer(offer.price)} gwei/Mfuel`, ask === undefined ? null : h("span", { class: "muted" }, `; server ${task.executor} asked ${integer(ask)}`)]],
+    ["Reserved", [amountLines(task.maximum), formulaLine(`${integer(offer.fuel_limit)} fuel x ${integer(offer.price)} x 1000${gas ? ` + ${wei(gas)} for gas` : ""}`, maxFuelCost + gas, task.maximum)]],
+    ["Cost", final ? [amountLines(final.amount), fuelUsed === null ? null : formulaLine(`${integer(fuelUsed)} fuel x ${integer(offer.price)} x 1000`, BigInt(fuelUsed) * price * PER_GWEI_MFUEL, final.amount)] : "none yet"],
+    ["To the executor", final ? amountLines(final.executor_share) : null],
+    ["To the source", final ? [amountLines(final.source_share), info ? formulaLine(`floor(cost x ${info.params.lambda_bps} / 10,000)`, (BigInt(final.amount) * BigInt(info.params.lambda_bps)) / 10_000n, final.source_share) : null] : null],
+    ["For settling", BigInt(task.settling ?? 0) ? amountLines(task.settling) : null],
+    ["Paid on the chain", settled ? amountLines(settled.paid) : null],
+    ["Free again", settled ? amountLines(settled.free) : refunded ? amountLines(refunded.wei) : null],
   ], { id: "money" });
 }
 
-// Show the formula `words`, with a warning if its result `mine` differs from the ledger's amount.
-function sum(words, mine, ledgers) {
-  const agrees = mine === BigInt(ledgers);
-  return [h("br"), h("small", { class: agrees ? "muted" : "disagrees" }, `= ${words}${agrees ? "" : `, which is ${wei(mine)} here: the figures disagree`}`)];
+// Show `formula`, with a warning if its result `computed` differs from the ledger's amount.
+function formulaLine(formula, computed, ledgerAmount) {
+  const agrees = computed === BigInt(ledgerAmount);
+  return [h("br"), h("small", { class: agrees ? "muted" : "disagrees" }, `= ${formula}${agrees ? "" : `, which is ${wei(computed)} here: the figures disagree`}`)];
 }

@@ -5,25 +5,25 @@
 import { clear, command, digest, download, facts, h, short } from "../dom.js";
 import { insist } from "../each.js";
 
-const NAMES = ["TASK", "RESULT_HASH", "SETTLEMENT"];
+const PROOF_NAMES = ["TASK", "RESULT_HASH", "SETTLEMENT"];
 
 // Return the proof file's JSON text, as clients/edgora/client/proofs.py reads it. Throw if there is no result yet.
 export function proofDocument({ info, task, proofs, handovers }) {
   // The 64-bit nonce may have been parsed as a string (exact.js). Write it as a JSON integer again.
   const offer = JSON.stringify(task.offer).replace(/"nonce":"(\d+)"/, '"nonce":$1');
-  const items = proofs.items.filter((item) => NAMES.includes(item.name)).map(({ name, kind, tx_hash, proof }) => ({ name, kind, tx_hash, proof }));
-  const rest = { version: 1, genesis: info.genesis, task: task.id, offer: "OFFER", cipher_digest: task.result.cipher_digest, salt: null, proofs: items, ...(handovers.length ? { handovers } : {}) };
-  return JSON.stringify(rest, null, 2).replace('"OFFER"', offer);
+  const items = proofs.items.filter((item) => PROOF_NAMES.includes(item.name)).map(({ name, kind, tx_hash, proof }) => ({ name, kind, tx_hash, proof }));
+  const proofFile = { version: 1, genesis: info.genesis, task: task.id, offer: "OFFER", cipher_digest: task.result.cipher_digest, salt: null, proofs: items, ...(handovers.length ? { handovers } : {}) };
+  return JSON.stringify(proofFile, null, 2).replace('"OFFER"', offer);
 }
 
 // Fetch the handover of every epoch before the newest epoch that certified one of `proofs`.
-async function handoversOf(platform, proofs) {
-  const newest = Math.max(0, ...proofs.items.map(({ epoch }) => epoch));
-  const epochs = await Promise.all(Array.from({ length: newest }, (_, ended) => insist(platform, `/v1/epochs/${ended + 1}`)));
+async function fetchHandovers(platform, proofs) {
+  const newestEpoch = Math.max(0, ...proofs.items.map(({ epoch }) => epoch));
+  const epochs = await Promise.all(Array.from({ length: newestEpoch }, (_, endedEpoch) => insist(platform, `/v1/epochs/${endedEpoch + 1}`)));
   return epochs.map(({ handover }) => handover);
 }
 
-function proofName(task) {
+function proofFileName(task) {
   return `task-${task.id.slice(2, 14)}.proof.json`;
 }
 
@@ -41,19 +41,19 @@ export class ProofPanel {
     const key = JSON.stringify([names, ready, proofs === null, task.result?.cipher_digest]);
     if (key === this.shown) return; // no redraw, so the buttons keep the focus
     this.shown = key;
-    const save = h("button", {
+    const saveButton = h("button", {
       type: "button", class: "primary", disabled: !ready, id: "proof-save",
-      onclick: async () => download(proofName(task), proofDocument({ info, task, proofs, handovers: await handoversOf(this.platform, proofs) })),
+      onclick: async () => download(proofFileName(task), proofDocument({ info, task, proofs, handovers: await fetchHandovers(this.platform, proofs) })),
     }, "Download the proof");
     clear(this.element,
       facts([
         ["Provable now", names.length ? names.join(", ") : proofs ? "nothing yet" : "asking a node"],
         ["Anchor", info ? ["genesis id ", digest(info.genesis_id, "genesis id")] : null],
       ]),
-      h("p", {}, save, " ", ready || !proofs ? null : h("span", { class: "muted" }, lacking(task, names))),
+      h("p", {}, saveButton, " ", ready || !proofs ? null : h("span", { class: "muted" }, notReadyReason(task, names))),
       ready && !names.includes("SETTLEMENT") ? h("p", { class: "muted" }, "The payment is not certified yet; a proof downloaded later holds it, too.") : null,
       h("h3", {}, "Verify"),
-      info ? command(`edgora verify ${proofName(task)} --genesis-id ${info.genesis_id}`, "verify command") : null,
+      info ? command(`edgora verify ${proofFileName(task)} --genesis-id ${info.genesis_id}`, "verify command") : null,
       h("p", { class: "muted" },
         "It checks, offline, the quorum's signatures, the Merkle paths, the offer and the result against that genesis id. ",
         "This page does not: a check by code that the same server sent would prove little. ",
@@ -61,7 +61,7 @@ export class ProofPanel {
   }
 }
 
-function lacking(task, names) {
+function notReadyReason(task, names) {
   if (!names.includes("TASK")) return "The task is not certified yet.";
   if (task.result && !task.result.cipher_digest) return `It ended with ${task.result.code}, which leaves no result to prove; its receipts are at /v1/tasks/${short(task.id)}/proof.`;
   return "There is no certified result yet.";

@@ -6,15 +6,15 @@
 import { readEvents } from "../feed.js";
 import { isSilence } from "../platform.js";
 
-const WHY_MS = 1_000;
-const PROOF_MS = 3_000;
+const WHY_POLL_MS = 1_000;
+const PROOF_POLL_MS = 3_000;
 export const FINISHED = new Set(["SETTLED", "REFUNDED"]);
 export const UNPAID = new Set(["EXPIRED", "CANCELLED", "LATE", "FAILED", "DISPUTED", "UNPAYABLE", "REFUNDED"]);
 
 export class TaskSource {
   #stop = new AbortController();
   #timers = [];
-  #headers = new Map();
+  #blockTimes = new Map();
 
   constructor(platform, id, onChange) {
     this.platform = platform;
@@ -32,8 +32,8 @@ export class TaskSource {
   }
 
   start() {
-    this.#repeat(WHY_MS, () => this.#askWhy());
-    this.#repeat(PROOF_MS, () => this.#askProofs());
+    this.#repeat(WHY_POLL_MS, () => this.#fetchWhy());
+    this.#repeat(PROOF_POLL_MS, () => this.#fetchProofs());
     this.#follow();
   }
 
@@ -50,7 +50,7 @@ export class TaskSource {
   async #follow() {
     let after = 0;
     while (!this.#stop.signal.aborted) {
-      await this.#askTask();
+      await this.#fetchTask();
       try {
         await readEvents(`${this.platform.node.url}/v1/tasks/${this.id}/events`, {
           after, signal: this.#stop.signal,
@@ -58,57 +58,57 @@ export class TaskSource {
             if (event.id <= after) return;
             after = event.id;
             this.events.push(event);
-            this.#soon();
+            this.#scheduleRefetch();
           },
         });
-        await this.#askTask();
+        await this.#fetchTask();
         if (this.settled) return; // the stream ends when the task is finished
       } catch { /* the banner reports an unreachable node, and `missing` an unknown task */ }
-      await new Promise((done) => { this.#timers.push(setTimeout(done, 1_000)); });
+      await new Promise((resolve) => { this.#timers.push(setTimeout(resolve, 1_000)); });
     }
   }
 
   // Schedule a refetch. The short delay merges the events of one block into a single refetch.
-  #soon() {
+  #scheduleRefetch() {
     if (this.pending) return;
     this.pending = setTimeout(() => {
       this.pending = 0;
-      this.#askTask();
-      this.#askWhy();
+      this.#fetchTask();
+      this.#fetchWhy();
     }, 50);
     this.#timers.push(this.pending);
   }
 
-  async #askTask() {
+  async #fetchTask() {
     const task = await this.#read(`/v1/tasks/${this.id}`, (problem) => { this.missing = problem.message; });
     if (task) {
       this.missing = null;
-      const first = this.task === null;
+      const firstLoad = this.task === null;
       this.task = task;
-      if (first) this.#askProofs(); // do not wait for the next poll
+      if (firstLoad) this.#fetchProofs(); // do not wait for the next poll
       if (this.tx === null && task.tx_hash) this.tx = await this.#read(`/v1/tx/${task.tx_hash}`);
       if (task.round !== null && this.round?.round !== task.round) this.round = await this.#read(`/v1/allocations/${task.round}`);
-      if (task.batch !== null && this.batch?.state !== "SETTLED") await this.#askBatch(task.batch);
+      if (task.batch !== null && this.batch?.state !== "SETTLED") await this.#fetchBatch(task.batch);
     }
     this.onChange();
   }
 
-  async #askBatch(number) {
+  async #fetchBatch(number) {
     this.batch = (await this.#read(`/v1/batches/${number}`)) ?? this.batch;
     if (this.settlement || !this.batch?.settlement_tx) return;
     const status = await this.#read(`/v1/tx/${this.batch.settlement_tx}`);
-    if (status?.height) this.settlement = { height: status.height, time_ms: await this.#timeOf(status.height), tx: status.tx };
+    if (status?.height) this.settlement = { height: status.height, time_ms: await this.#blockTime(status.height), tx: status.tx };
   }
 
-  async #timeOf(height) {
-    if (!this.#headers.has(height)) {
-      const found = await this.#read(`/v1/headers?from=${height}&to=${height}`);
-      if (found) this.#headers.set(height, found.items[0]?.time_ms ?? null);
+  async #blockTime(height) {
+    if (!this.#blockTimes.has(height)) {
+      const headers = await this.#read(`/v1/headers?from=${height}&to=${height}`);
+      if (headers) this.#blockTimes.set(height, headers.items[0]?.time_ms ?? null);
     }
-    return this.#headers.get(height) ?? null;
+    return this.#blockTimes.get(height) ?? null;
   }
 
-  async #askWhy() {
+  async #fetchWhy() {
     if (this.settled && this.why && FINISHED.has(this.why.state)) return;
     const why = await this.#read(`/v1/tasks/${this.id}/why`);
     if (why === null) return;
@@ -116,18 +116,18 @@ export class TaskSource {
     this.onChange();
   }
 
-  async #askProofs() {
-    if (!this.task || this.#provenToTheEnd()) return;
+  async #fetchProofs() {
+    if (!this.task || this.#hasFinalProof()) return;
     const proofs = await this.#read(`/v1/tasks/${this.id}/proof`);
     if (proofs === null) return;
     this.proofs = proofs;
     this.onChange();
   }
 
-  #provenToTheEnd() {
+  #hasFinalProof() {
     const names = new Set(this.proofs?.items.map((item) => item.name));
-    const last = UNPAID.has(this.task.state) ? (this.task.result ? "RESULT_HASH" : "TASK") : "SETTLEMENT";
-    return names.has(last) && this.settled;
+    const finalProof = UNPAID.has(this.task.state) ? (this.task.result ? "RESULT_HASH" : "TASK") : "SETTLEMENT";
+    return names.has(finalProof) && this.settled;
   }
 
   async #read(path, onProblem) {
@@ -140,12 +140,12 @@ export class TaskSource {
     }
   }
 
-  #repeat(period, act) {
-    const turn = async () => {
+  #repeat(periodMs, action) {
+    const tick = async () => {
       if (this.#stop.signal.aborted) return;
-      if (!document.hidden) await act();
-      this.#timers.push(setTimeout(turn, period));
+      if (!document.hidden) await action();
+      this.#timers.push(setTimeout(tick, periodMs));
     };
-    turn();
+    tick();
   }
 }

@@ -11,7 +11,7 @@ import { kernelName } from "../kernels.js";
 export function stagesOf(source, signed) {
   const { task, events, round, batch, settlement } = source;
   const stages = [];
-  const add = (key, title, at, rest = {}) => stages.push({ key, title, at, height: null, notes: [], ...rest });
+  const add = (key, title, at, extra = {}) => stages.push({ key, title, at, height: null, notes: [], ...extra });
   const { offer } = task;
 
   add("sealed", "Sealed and stored", null, {
@@ -20,7 +20,7 @@ export function stagesOf(source, signed) {
       signed.stored ? ["Stored signature ", digest(signed.stored, "Stored signature")] : null,
     ],
   });
-  for (const event of events) STAGES[event.type]?.(event, add, { task, round, signed });
+  for (const event of events) STAGE_BUILDERS[event.type]?.(event, add, { task, round, signed });
   if (!events.some((event) => event.type === "TaskOpened")) add("ordered", "Ordered on the ledger", task.opened_ms);
   if (batch) {
     add("frozen", `Batch ${batch.id} frozen`, batch.frozen_ms, {
@@ -32,10 +32,10 @@ export function stagesOf(source, signed) {
       });
     }
   }
-  return inOrder(stages);
+  return sortByTime(stages);
 }
 
-const STAGES = {
+const STAGE_BUILDERS = {
   TaskOpened(event, add, { task, signed }) {
     add("ordered", "Ordered on the ledger", event.time_ms, {
       height: event.height, notes: [
@@ -71,32 +71,32 @@ const STAGES = {
     if (done_ms < event.time_ms) add("done", "Run ended", done_ms, { notes: ["The latest of the holders' signatures that they keep the sealed result."] });
     add("filed", "Result filed", event.time_ms, {
       height: event.height, notes: [
-        [`Server ${executor}: `, h("code", {}, CODES[event.data.code]), `, ${fuel(fuel_used)}.`],
+        [`Server ${executor}: `, h("code", {}, RESULT_CODES[event.data.code]), `, ${fuel(fuel_used)}.`],
         ["result digest ", digest(result_digest, "result digest")],
-        cipher_digest ? ["sealed result ", digest(cipher_digest, "digest of the sealed result"), holders.length ? ` kept by ${servers(holders)} too` : ""] : null,
+        cipher_digest ? ["sealed result ", digest(cipher_digest, "digest of the sealed result"), holders.length ? ` kept by ${serverList(holders)} too` : ""] : null,
         signed.result ? ["RESULT_HASH signed by the executor ", digest(signed.result.signature, "executor's signature")] : null,
       ],
     });
   },
   AuditDrawn(event, add) {
     const { audited, auditors, witness, number } = event.data;
-    const by = witness === null ? "by a block's hash" : `by server ${witness}`;
+    const drawnBy = witness === null ? "by a block's hash" : `by server ${witness}`;
     add(`drawn-${event.id}`, audited ? `Drawn for audit${number > 1 ? " again" : ""}` : "Drawn: no audit", event.time_ms, {
-      height: event.height, notes: [audited ? `Drawn ${by}: ${servers(auditors.map((one) => one.server))} re-execute it.` : `Drawn ${by}: it becomes final without one, unless its user disputes it.`],
+      height: event.height, notes: [audited ? `Drawn ${drawnBy}: ${serverList(auditors.map((auditor) => auditor.server))} re-execute it.` : `Drawn ${drawnBy}: it becomes final without one, unless its user disputes it.`],
     });
   },
   ResultDisputed(event, add) {
     add("disputed", "Disputed by its user", event.time_ms, { height: event.height, kind: "bad", notes: ["It is audited, and whoever was wrong pays."] });
   },
   AuditorsPaid(event, add) {
-    const [{ wei: each }] = event.data.auditors;
+    const [{ wei: fee }] = event.data.auditors;
     add("auditors", "Auditors paid by the user", event.time_ms, {
-      height: event.height, notes: [`${wei(each)} for ${servers(event.data.auditors.map((one) => one.server))}${event.data.auditors.length > 1 ? " each" : ""}: the result was right.`],
+      height: event.height, notes: [`${wei(fee)} for ${serverList(event.data.auditors.map((auditor) => auditor.server))}${event.data.auditors.length > 1 ? " each" : ""}: the result was right.`],
     });
   },
   AuditFiled(event, add) {
     add(`audit-${event.id}`, `Audit by server ${event.data.auditor}`, event.time_ms, {
-      height: event.height, notes: [[h("code", {}, CODES[event.data.code]), `, ${fuel(event.data.fuel_used)}, `, digest(event.data.result_digest, "auditor's result digest")]],
+      height: event.height, notes: [[h("code", {}, RESULT_CODES[event.data.code]), `, ${fuel(event.data.fuel_used)}, `, digest(event.data.result_digest, "auditor's result digest")]],
     });
   },
   AuditMissed(event, add) {
@@ -108,7 +108,7 @@ const STAGES = {
   Verdict(event, add) {
     const { upheld, agreeing, against } = event.data;
     add("verdict", upheld ? "Verdict: result upheld" : "Verdict: result refuted", event.time_ms, {
-      height: event.height, kind: upheld ? null : "bad", notes: [`${servers(agreeing)} agree${against.length ? `, against ${servers(against)}` : ""}.`],
+      height: event.height, kind: upheld ? null : "bad", notes: [`${serverList(agreeing)} agree${against.length ? `, against ${serverList(against)}` : ""}.`],
     });
   },
   TaskFinal(event, add) {
@@ -131,24 +131,24 @@ const STAGES = {
 };
 
 // wire.market.ResultCode by number.
-const CODES = ["OK", "TRAP", "OUT_OF_FUEL", "MEMORY", "OUTPUT", "WALL", "BAD_INPUT", "BAD_MODULE", "UNAVAILABLE", "NO_KEY"];
+const RESULT_CODES = ["OK", "TRAP", "OUT_OF_FUEL", "MEMORY", "OUTPUT", "WALL", "BAD_INPUT", "BAD_MODULE", "UNAVAILABLE", "NO_KEY"];
 
-function servers(ids) {
+function serverList(ids) {
   if (ids.length === 0) return "no server";
   if (ids.length === 1) return `server ${ids[0]}`;
   return `servers ${ids.slice(0, -1).join(", ")} and ${ids.at(-1)}`;
 }
 
 // Sort the stages by time. A stage without a time takes that of the last timed stage added before it.
-function inOrder(stages) {
-  const known = [];
-  let anchor = -1;
+function sortByTime(stages) {
+  const entries = [];
+  let lastTime = -1;
   stages.forEach((stage, index) => {
-    if (stage.at !== null) anchor = stage.at;
-    known.push({ stage, at: stage.at ?? anchor, rank: stage.rank ?? 0, index });
+    if (stage.at !== null) lastTime = stage.at;
+    entries.push({ stage, at: stage.at ?? lastTime, rank: stage.rank ?? 0, index });
   });
-  known.sort((one, other) => one.at - other.at || one.rank - other.rank || one.index - other.index);
-  return known.map((entry) => entry.stage);
+  entries.sort((a, b) => a.at - b.at || a.rank - b.rank || a.index - b.index);
+  return entries.map((entry) => entry.stage);
 }
 
 // ---- drawing
@@ -156,20 +156,20 @@ function inOrder(stages) {
 // Draw the list of stages, with bars that show each stage's share of the total time.
 export function drawStages(stages, { times }) {
   const timed = stages.filter((stage) => stage.at !== null);
-  const first = timed[0]?.at ?? 0;
-  const whole = Math.max(1, (timed.at(-1)?.at ?? first) - first);
-  let before = null;
+  const startMs = timed[0]?.at ?? 0;
+  const totalMs = Math.max(1, (timed.at(-1)?.at ?? startMs) - startMs);
+  let previousMs = null;
   return h("ol", { class: "stages", id: "stages" }, stages.map((stage) => {
-    const took = stage.at !== null && before !== null ? stage.at - before : null;
-    const start = before === null ? 0 : before - first;
-    if (stage.at !== null) before = stage.at;
+    const tookMs = stage.at !== null && previousMs !== null ? stage.at - previousMs : null;
+    const offsetMs = previousMs === null ? 0 : previousMs - startMs;
+    if (stage.at !== null) previousMs = stage.at;
     return h("li", { class: "stage", "data-stage": stage.key, "data-kind": stage.kind, "data-timed": stage.at !== null },
       h("div", { class: "stage-head" }, h("h3", {}, stage.title),
-        took === null ? null : h("span", { class: "stage-took", title: "since the stage before" }, `+${ms(took)}`)),
+        tookMs === null ? null : h("span", { class: "stage-took", title: "since the stage before" }, `+${ms(tookMs)}`)),
       h("div", { class: "stage-when" },
         stage.at === null ? h("span", { class: "muted" }, "the ledger has no instant for it") : times(stage.at),
         stage.height === null ? null : link(`#/block/${stage.height}`, `block ${integer(stage.height)}`, { class: "stage-block" })),
-      took === null ? null : h("div", { class: "stage-bar", "aria-hidden": "true" }, h("span", { style: { "margin-left": `${(100 * start) / whole}%`, width: `${Math.max(0.4, (100 * took) / whole)}%` } })),
+      tookMs === null ? null : h("div", { class: "stage-bar", "aria-hidden": "true" }, h("span", { style: { "margin-left": `${(100 * offsetMs) / totalMs}%`, width: `${Math.max(0.4, (100 * tookMs) / totalMs)}%` } })),
       stage.notes.filter(Boolean).map((note) => h("p", { class: "stage-note" }, note)));
   }));
 }

@@ -2,7 +2,7 @@
 
 import { clear, command, digest, download, h, price, say, time } from "../dom.js";
 
-const DEPOSIT = 10n ** 16n; // wei
+const DEPOSIT_WEI = 10n ** 16n; // wei
 
 export class Account {
   constructor(platform, desk) {
@@ -11,17 +11,17 @@ export class Account {
     this.free = h("span");
     this.address = h("span");
     this.fault = h("p", { class: "try-fault", role: "alert" });
-    this.restored = h("input", { type: "file", id: "try-key", onchange: () => this.#restore() });
+    this.restored = h("input", { type: "file", id: "try-key", onchange: () => this.#restoreKey() });
     this.leaving = h("p");
-    this.leave = h("button", { type: "button", hidden: true, onclick: () => this.#try(this.next) });
-    const amount = price(DEPOSIT);
+    this.leave = h("button", { type: "button", hidden: true, onclick: () => this.#callWorker(this.next) });
+    const amount = price(DEPOSIT_WEI);
     this.element = h("details", { class: "account", ontoggle: () => this.refresh() },
       h("summary", {}, "Your key and money: ", this.free),
       h("p", {}, "The key was made in this browser and stays here. Whoever has it can spend the money. ", this.address),
       h("div", { class: "slip-actions" },
-        h("button", { type: "button", onclick: () => this.#save() }, "Save the key"),
+        h("button", { type: "button", onclick: () => this.#saveKey() }, "Save the key"),
         h("span", { class: "pick" }, this.restored, h("label", { for: "try-key", class: "button" }, "Use a saved key")),
-        this.play ? null : h("button", { type: "button", onclick: () => this.deposit(DEPOSIT) }, `Deposit ${amount} from a wallet`),
+        this.play ? null : h("button", { type: "button", onclick: () => this.deposit(DEPOSIT_WEI) }, `Deposit ${amount} from a wallet`),
         this.leave),
       this.leaving,
       this.fault, h("p", {}, "In a terminal the same key works:"), command("chmod 600 ue.key; edgora submit photo.png --key ue.key"));
@@ -34,11 +34,11 @@ export class Account {
     if (free === undefined) return;
     say(this.free, !this.play ? price(free) : free ? `${price(free)} of play money` : "play money comes by itself");
     if (!this.address.hasChildNodes()) this.address.append(digest(address, "address"));
-    if (this.element.open) await this.#stand();
+    if (this.element.open) await this.#showWithdrawal();
   }
 
   // Show the deposit on the chain and the next step to withdraw it.
-  async #stand() {
+  async #showWithdrawal() {
     const { deposit, freeAtMs } = await this.desk.call("standing").catch(() => ({ deposit: 0n, freeAtMs: null }));
     this.next = freeAtMs === null ? "leave" : "withdraw";
     this.leave.hidden = !deposit;
@@ -48,13 +48,13 @@ export class Account {
 
   // Deposit `wei` from the browser's wallet. Resolve to true on success.
   deposit(wei) {
-    return this.#try("deposit", wei);
+    return this.#callWorker("deposit", wei);
   }
 
-  async #try(what, ...given) {
+  async #callWorker(method, ...args) {
     say(this.fault, "");
     try {
-      await this.desk.call(what, ...given);
+      await this.desk.call(method, ...args);
       await this.refresh();
       return true;
     } catch (error) {
@@ -64,11 +64,11 @@ export class Account {
     }
   }
 
-  async #save() {
+  async #saveKey() {
     download("ue.key", await this.desk.call("key"));
   }
 
-  async #restore() {
+  async #restoreKey() {
     const [file] = this.restored.files;
     if (!file) return;
     try {

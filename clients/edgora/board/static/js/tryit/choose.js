@@ -3,28 +3,28 @@
 import { clear, command, h, price, say } from "../dom.js";
 import { optionFault, resultName, submitCommand } from "./command.js";
 
-const OWN = "own"; // the kernel option for the visitor's own WASM module
-const OWN_FUEL = 100_000_000;
+const OWN_MODULE = "own"; // the kernel option for the visitor's own WASM module
+const DEFAULT_OWN_FUEL = 100_000_000;
 const QUICK_SIDE = 1_280; // longer side, in pixels, of a "quick" picture: one task of a few seconds
-const SETTLE_MS = 250; // debounce delay between the last change and the quote
-const AGAIN_MS = 2_000; // retry delay after a transient failure
+const DEBOUNCE_MS = 250; // debounce delay between the last change and the quote
+const RETRY_MS = 2_000; // retry delay after a transient failure
 
 export class Chooser {
   #file = null;
-  #turn = 0;
-  #later = 0;
-  #missing = 0n;
+  #revision = 0;
+  #quoteTimer = 0;
+  #missingWei = 0n;
 
   // `sent` is called with the id of each submission.
   constructor(platform, desk, account, sent) {
     Object.assign(this, { platform, desk, account, sent });
-    const order = (name) => ["blur", "sobel"].indexOf(name);
-    this.kernels = [...platform.config.kernels].sort((one, other) => order(other.name) - order(one.name));
-    this.kernel = h("select", { id: "try-kernel", onchange: () => this.#kernelChosen() },
-      this.kernels.map(({ name, title }) => h("option", { value: name }, title)), h("option", { value: OWN }, "Your own WASM module"));
-    const picked = (event) => this.take(event.target.files[0]);
-    this.camera = h("input", { type: "file", id: "try-camera", accept: "image/*", capture: "environment", onchange: picked });
-    this.input = h("input", { type: "file", id: "try-file", onchange: picked });
+    const priority = (name) => ["blur", "sobel"].indexOf(name);
+    this.kernels = [...platform.config.kernels].sort((a, b) => priority(b.name) - priority(a.name));
+    this.kernel = h("select", { id: "try-kernel", onchange: () => this.#onKernelChange() },
+      this.kernels.map(({ name, title }) => h("option", { value: name }, title)), h("option", { value: OWN_MODULE }, "Your own WASM module"));
+    const onPick = (event) => this.take(event.target.files[0]);
+    this.camera = h("input", { type: "file", id: "try-camera", accept: "image/*", capture: "environment", onchange: onPick });
+    this.input = h("input", { type: "file", id: "try-file", onchange: onPick });
     this.inputLabel = h("label", { for: "try-file", class: "button" });
     this.buttons = h("div", { class: "drop" },
       this.photo = h("span", { class: "pick pick-camera" }, this.camera, h("label", { for: "try-camera", class: "button primary" }, "Take a picture")),
@@ -32,8 +32,8 @@ export class Chooser {
     this.preview = h("img", { alt: "the picture that you chose" });
     this.chosen = h("figure", { class: "chosen", hidden: true }, this.preview,
       h("figcaption", {}, this.caption = h("span"), " ", h("button", { type: "button", class: "quiet", onclick: () => this.take(null) }, "another one")));
-    this.size = h("select", { id: "try-size", onchange: () => this.#changed() });
-    this.place = h("select", { id: "try-place", onchange: () => this.#changed() },
+    this.size = h("select", { id: "try-size", onchange: () => this.#onChange() });
+    this.place = h("select", { id: "try-place", onchange: () => this.#onChange() },
       h("option", { value: "server" }, "A server, paid and proven"), h("option", { value: "here" }, "This device"), h("option", { value: "advised" }, "Whichever hides more of me"));
     this.options = h("div", { class: "try-options" });
     this.price = h("p", { class: "try-price", role: "status" });
@@ -46,29 +46,29 @@ export class Chooser {
       this.buttons, this.chosen,
       h("div", { class: "try-fields" }, field("What to do", this.kernel), this.options),
       this.go = h("div", { class: "try-go", hidden: true }, this.price, this.deposit, this.button), this.more);
-    this.#kernelChosen();
+    this.#onKernelChange();
   }
 
-  get #known() {
+  get #selectedKernel() {
     return this.kernels.find(({ name }) => name === this.kernel.value) ?? { name: "", file: "any", options: [] };
   }
 
-  #kernelChosen() {
-    const { file, options, summary } = this.#known;
-    const picture = file === "picture";
-    this.photo.hidden = !picture;
-    this.input.accept = picture ? "image/*" : file === "json" ? ".json,application/json" : "";
-    say(this.inputLabel, picture ? "Choose a picture" : file === "any" ? "Choose its input" : "Choose a file");
-    const text = (name, attrs) => h("input", { type: "text", id: `try-${name}`, name, oninput: () => this.#changed(), ...attrs });
+  #onKernelChange() {
+    const { file, options, summary } = this.#selectedKernel;
+    const takesPicture = file === "picture";
+    this.photo.hidden = !takesPicture;
+    this.input.accept = takesPicture ? "image/*" : file === "json" ? ".json,application/json" : "";
+    say(this.inputLabel, takesPicture ? "Choose a picture" : file === "any" ? "Choose its input" : "Choose a file");
+    const textInput = (name, attrs) => h("input", { type: "text", id: `try-${name}`, name, oninput: () => this.#onChange(), ...attrs });
     clear(this.options,
       file !== "any" ? null : [
-        field("Module", h("input", { type: "file", id: "try-module", name: "module", accept: ".wasm", onchange: () => this.#changed() })),
-        field("Arguments", text("words", { autocomplete: "off" })),
-        field("Most fuel to pay for", text("fuel", { inputmode: "numeric", value: OWN_FUEL })),
+        field("Module", h("input", { type: "file", id: "try-module", name: "module", accept: ".wasm", onchange: () => this.#onChange() })),
+        field("Arguments", textInput("words", { autocomplete: "off" })),
+        field("Most fuel to pay for", textInput("fuel", { inputmode: "numeric", value: DEFAULT_OWN_FUEL })),
       ],
-      options.map(({ name, meaning, default: usual }) => field(name, text(name, { inputmode: "numeric", placeholder: usual ?? "as it fits" }), meaning)));
+      options.map(({ name, meaning, default: defaultValue }) => field(name, textInput(name, { inputmode: "numeric", placeholder: defaultValue ?? "as it fits" }), meaning)));
     this.kernel.title = summary ?? "";
-    if (picture && this.#file && !this.#file.type.startsWith("image/")) this.#file = null;
+    if (takesPicture && this.#file && !this.#file.type.startsWith("image/")) this.#file = null;
     this.take(this.#file);
   }
 
@@ -78,7 +78,7 @@ export class Chooser {
     this.camera.value = this.input.value = "";
     URL.revokeObjectURL(this.preview.src);
     this.preview.removeAttribute("src");
-    const { file: kind } = this.#known;
+    const { file: kind } = this.#selectedKernel;
     this.buttons.hidden = Boolean(file) || kind === "nothing";
     this.chosen.hidden = !file || kind === "nothing";
     this.sizes.hidden = true;
@@ -88,12 +88,12 @@ export class Chooser {
       this.preview.src = URL.createObjectURL(file);
       await this.preview.decode().catch(() => {}); // the quote reports an unreadable picture
       if (file !== this.#file) return;
-      this.#sizes(this.preview.naturalWidth, this.preview.naturalHeight);
+      this.#offerSizes(this.preview.naturalWidth, this.preview.naturalHeight);
     }
-    this.#changed();
+    this.#onChange();
   }
 
-  #sizes(width, height) {
+  #offerSizes(width, height) {
     const scale = QUICK_SIDE / Math.max(width, height);
     clear(this.size, scale < 1 ? h("option", { value: QUICK_SIDE }, `${Math.round(width * scale)} x ${Math.round(height * scale)}, quick`) : null,
       h("option", { value: "" }, `${width} x ${height}, as it is`));
@@ -101,75 +101,75 @@ export class Chooser {
   }
 
   // Return the form's content as a job for the worker, or null if a file is still missing. Throw on an invalid option.
-  #job() {
-    const { file: kind, name, options } = this.#known;
+  #readJob() {
+    const { file: kind, name, options } = this.#selectedKernel;
     const file = kind === "nothing" ? null : this.#file;
     const value = (field) => this.options.querySelector(`[name="${field}"]`).value.trim();
     const job = { kernel: name, file, name: file?.name ?? "", picture: kind === "picture", side: Number(this.size.value), place: kind === "any" ? "server" : this.place.value };
     if (kind === "any") {
       const [module] = this.options.querySelector("[name=module]").files;
-      const fault = optionFault({ name: "fuel", least: 1, most: null }, value("fuel"));
-      if (fault) throw new Error(fault);
+      const problem = optionFault({ name: "fuel", least: 1, most: null }, value("fuel"));
+      if (problem) throw new Error(problem);
       return module ? { ...job, module, name: module.name, args: value("words"), fuelLimit: Number(value("fuel")) } : null;
     }
     const args = {};
     for (const option of options) {
       const text = value(option.name);
-      const fault = optionFault(option, text);
-      if (fault) throw new Error(fault);
+      const problem = optionFault(option, text);
+      if (problem) throw new Error(problem);
       if (text) args[option.name] = BigInt(text);
     }
     return kind === "nothing" || file ? { ...job, args } : null;
   }
 
-  #changed() {
-    this.#turn += 1;
+  #onChange() {
+    this.#revision += 1;
     this.button.disabled = true;
     say(this.price, "");
-    clearTimeout(this.#later);
-    this.#later = setTimeout(() => this.#ask(this.#turn), SETTLE_MS);
+    clearTimeout(this.#quoteTimer);
+    this.#quoteTimer = setTimeout(() => this.#showQuote(this.#revision), DEBOUNCE_MS);
   }
 
-  async #ask(turn) {
+  async #showQuote(revision) {
     this.price.classList.remove("try-fault");
     try {
-      const job = this.#job();
+      const job = this.#readJob();
       this.go.hidden = !job;
       this.more.hidden = !job || Boolean(job.module);
       if (!job) return;
-      if (!job.module) clear(this.line, command(this.#command(job)));
+      if (!job.module) clear(this.line, command(this.#commandLine(job)));
       say(this.price, "Asking for the price");
       await this.desk.ready;
       const { here, why, maximum, settling, expectedMs, missing = 0n } = await this.desk.call("quote", job);
-      if (turn !== this.#turn) return;
-      this.#missing = missing;
+      if (revision !== this.#revision) return;
+      this.#missingWei = missing;
       this.deposit.hidden = !missing;
       this.button.hidden = Boolean(missing);
       if (missing) return say(this.price, `This may cost ${price(maximum)}; your key lacks ${price(missing)}.`);
       this.button.disabled = false;
       if (here) return say(this.price, why || "Free, and nothing is sent.");
-      const money = this.platform.config.development ? " of play money" : "";
-      const gas = settling ? `, ${price(settling)} of that for gas` : "";
-      say(this.price, `At most ${price(maximum)}${money}${gas}, and ${Math.ceil(expectedMs / 1000)} s of computing, usually far less. Nothing is sent yet. ${why}`);
+      const moneyNote = this.platform.config.development ? " of play money" : "";
+      const gasNote = settling ? `, ${price(settling)} of that for gas` : "";
+      say(this.price, `At most ${price(maximum)}${moneyNote}${gasNote}, and ${Math.ceil(expectedMs / 1000)} s of computing, usually far less. Nothing is sent yet. ${why}`);
     } catch (error) {
-      if (turn !== this.#turn) return;
+      if (revision !== this.#revision) return;
       this.go.hidden = false;
       this.price.classList.add("try-fault");
       say(this.price, [error.message, error.fix].filter(Boolean).join(": "));
-      if (error.passing) this.#later = setTimeout(() => this.#ask(turn), AGAIN_MS);
+      if (error.passing) this.#quoteTimer = setTimeout(() => this.#showQuote(revision), RETRY_MS);
     }
   }
 
   // Deposit ten times the missing amount, because each deposit costs a fee.
   async #deposit() {
     this.deposit.disabled = true;
-    if (await this.account.deposit(10n * this.#missing)) this.#changed();
+    if (await this.account.deposit(10n * this.#missingWei)) this.#onChange();
     this.deposit.disabled = false;
   }
 
-  #command({ kernel, name, args }) {
+  #commandLine({ kernel, name, args }) {
     const nodes = this.platform.nodes.map(({ url }) => url);
-    return submitCommand({ kernel: this.#known, path: name, options: args, nodes, out: resultName(kernel, name) });
+    return submitCommand({ kernel: this.#selectedKernel, path: name, options: args, nodes, out: resultName(kernel, name) });
   }
 
   async #send(event) {
@@ -181,7 +181,7 @@ export class Chooser {
   }
 
   drop() {
-    clearTimeout(this.#later);
+    clearTimeout(this.#quoteTimer);
     URL.revokeObjectURL(this.preview.src);
   }
 }

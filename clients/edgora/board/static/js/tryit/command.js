@@ -1,13 +1,13 @@
 // Builds the `edgora submit` command that does the same as the form, quoted for a POSIX shell.
 
-const PLAIN = /^[A-Za-z0-9_@%+=:,./-]+$/;
-const PICTURES = new Set(["sobel", "blur"]);
+const SHELL_SAFE = /^[A-Za-z0-9_@%+=:,./-]+$/;
+const IMAGE_KERNELS = new Set(["sobel", "blur"]);
 
 // Quote one word for sh. Throw if it contains a control character, because a terminal would act on that character when
 // the command is pasted.
 export function quoted(word) {
   if (/[\u0000-\u001f\u007f-\u009f\u2028\u2029]/.test(word)) throw new Error("the name holds a control character: rename the file");
-  return PLAIN.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
+  return SHELL_SAFE.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }
 
 // Prefix a name that starts with "-", so that it is not parsed as an option.
@@ -15,9 +15,9 @@ const asPath = (name) => (name.startsWith("-") ? `./${name}` : name);
 
 // Return the result's file name: next to the input, and never the input's own name.
 export function resultName(kernel, path) {
-  const suffix = PICTURES.has(kernel) ? ".png" : ".json";
-  const bare = path.replace(/\.[^./]*$/, "");
-  return `${path ? bare : "result"}-${kernel}${suffix}`;
+  const suffix = IMAGE_KERNELS.has(kernel) ? ".png" : ".json";
+  const stem = path.replace(/\.[^./]*$/, "");
+  return `${path ? stem : "result"}-${kernel}${suffix}`;
 }
 
 // Return the command line. `kernel` is an entry from /board.json. `path` is the input file, or "" for none. `options`

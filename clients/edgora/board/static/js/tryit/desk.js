@@ -36,7 +36,7 @@ class Desk {
 
   // Call `listener` with every existing slip, then with each new or changed one. Return a function that unsubscribes.
   listen(listener) {
-    for (const slip of [...this.slips.values()].sort((one, other) => one.beganMs - other.beganMs)) listener(slip);
+    for (const slip of [...this.slips.values()].sort((a, b) => a.beganMs - b.beganMs)) listener(slip);
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }

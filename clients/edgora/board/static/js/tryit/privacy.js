@@ -14,23 +14,22 @@ const [PRIVACY, LOCATION, SCALE, ENERGY] = [50, 0.35, 20, 0.5]; // weights
 
 const cost = (mj, ms) => SCALE * ((ENERGY * mj) / REFERENCE_MJ + ((1 - ENERGY) * ms) / REFERENCE_MS);
 
-// Return the model's rewards for sending `bits` (`send`) and for computing them locally (`stay`). `good` is true for a
-// good connection.
-export function rewards(bits, good) {
-  const upload = bits / (good ? RADIO.good : RADIO.bad);
-  const work = (bits * SERVER.cyclesPerBit) / SERVER.cyclesPerMs;
+// Return the model's rewards for sending `bits` (`send`) and for computing them locally (`stay`).
+export function rewards(bits, goodConnection) {
+  const uploadMs = bits / (goodConnection ? RADIO.good : RADIO.bad);
+  const computeMs = (bits * SERVER.cyclesPerBit) / SERVER.cyclesPerMs;
   return {
-    send: PRIVACY * (good ? 0 : LOCATION) - cost(RADIO.watts * upload + SERVER.watts * work, upload + work),
-    stay: PRIVACY * (good ? bits / REFERENCE_BITS : 0) - cost(bits * DEVICE.mjPerBit, bits * DEVICE.msPerBit),
+    send: PRIVACY * (goodConnection ? 0 : LOCATION) - cost(RADIO.watts * uploadMs + SERVER.watts * computeMs, uploadMs + computeMs),
+    stay: PRIVACY * (goodConnection ? bits / REFERENCE_BITS : 0) - cost(bits * DEVICE.mjPerBit, bits * DEVICE.msPerBit),
   };
 }
 
 // Return {send, why} for an input of `octets` bytes. `mbits` is the connection's speed in Mbit/s, or undefined if the
 // browser does not report it.
 export function advise(octets, mbits) {
-  const good = (mbits ?? Infinity) ** 2 > (RADIO.good * RADIO.bad) / 1e6;
-  const { send, stay } = rewards(8 * octets, good);
+  const goodConnection = (mbits ?? Infinity) ** 2 > (RADIO.good * RADIO.bad) / 1e6;
+  const { send, stay } = rewards(8 * octets, goodConnection);
   if (send > stay) return { send: true, why: "A server: your connection is poor, and silence would tell where you are." };
-  if (good) return { send: false, why: "This device: what you send over a good connection tells how much you do." };
+  if (goodConnection) return { send: false, why: "This device: what you send over a good connection tells how much you do." };
   return { send: false, why: "This device: sending so much over a poor connection costs more than it hides." };
 }

@@ -7,7 +7,7 @@ const STEPS = ["seal", "order", "compute", "check", "pay"];
 
 export class SlipCard {
   #urls = [];
-  #shown = "";
+  #shownKey = "";
 
   // `checks` maps each check's name to its description. `again(file)` puts a slip's file back into the form.
   constructor(slip, checks, again) {
@@ -27,8 +27,8 @@ export class SlipCard {
   show(slip) {
     const { done = 0, story = [], result, ended, error, local, parts, back } = slip;
     this.element.dataset.state = ended ?? (result ? "delivered" : "open");
-    this.steps.forEach((step, at) => {
-      step.dataset.step = at < done ? "done" : at === done && !ended ? "now" : "ahead";
+    this.steps.forEach((step, index) => {
+      step.dataset.step = index < done ? "done" : index === done && !ended ? "now" : "ahead";
       if (step.dataset.step === "now") step.setAttribute("aria-current", "step");
       else step.removeAttribute("aria-current");
     });
@@ -37,27 +37,27 @@ export class SlipCard {
     say(this.why, ended ? "" : parts > 1 && !result ? `${back ?? 0} of ${parts} parts are back; ${latest}` : latest);
     this.past.hidden = !story.length;
     clear(this.story, story.map(({ atMs, sentence }) => h("li", {}, h("time", {}, clock(atMs).slice(0, 8)), " ", sentence)));
-    const now = error ? `error ${error.detail}` : result ? `result ${ended}` : slip.before ? "before" : "none";
-    if (now === this.#shown) return;
-    const first = !this.#shown;
-    this.#shown = now;
-    this.#pictures(slip);
-    clear(this.end, error ? this.#fault(slip) : result ? this.#result(slip) : ended ? this.#past(slip) : null);
-    if (!first) announce(error ? `${slip.name}: ${error.detail}` : ended === "settled" ? `${slip.name} is paid` : `${slip.name} is back`);
+    const key = error ? `error ${error.detail}` : result ? `result ${ended}` : slip.before ? "before" : "none";
+    if (key === this.#shownKey) return;
+    const firstDraw = !this.#shownKey;
+    this.#shownKey = key;
+    this.#showPictures(slip);
+    clear(this.end, error ? this.#errorContent(slip) : result ? this.#resultContent(slip) : ended ? this.#endedContent(slip) : null);
+    if (!firstDraw) announce(error ? `${slip.name}: ${error.detail}` : ended === "settled" ? `${slip.name} is paid` : `${slip.name} is back`);
   }
 
-  #url(file) {
+  #objectUrl(file) {
     this.#urls.push(URL.createObjectURL(file));
     return this.#urls.at(-1);
   }
 
-  #pictures({ name, before, result }) {
+  #showPictures({ name, before, result }) {
     if (result?.picture && this.picture.querySelector(".compare")) return; // the user may be dragging the slider
     const after = result?.picture && result.file;
-    clear(this.picture, after && before ? compare(this.#url(before), this.#url(after), name) : after || before ? h("img", { src: this.#url(after || before), alt: name }) : null);
+    clear(this.picture, after && before ? compare(this.#objectUrl(before), this.#objectUrl(after), name) : after || before ? h("img", { src: this.#objectUrl(after || before), alt: name }) : null);
   }
 
-  #fault({ before, error, kernel, name }) {
+  #errorContent({ before, error, kernel, name }) {
     return [
       h("p", { class: "slip-fault" }, `${name || kernel}: ${error.detail}`), error.fix ? h("p", {}, error.fix) : null,
       before ? h("button", { type: "button", onclick: () => this.again(before) }, "Try this picture again") : null,
@@ -65,22 +65,22 @@ export class SlipCard {
   }
 
   // Summarize a submission that has ended and whose result is not stored.
-  #past({ beganMs, ended, kernel, name, tasks }) {
+  #endedContent({ beganMs, ended, kernel, name, tasks }) {
     return h("p", {}, `${name || kernel || "own module"}: ${ended}, `, time(beganMs), ". ", tasks.length ? link(`#/task/${tasks[0]}`, "On the ledger") : null);
   }
 
-  #result({ ended, local, result, tasks }) {
-    const save = h("button", { type: "button", class: "primary", onclick: () => download(result.fileName, result.file, result.file.type) }, "Save");
-    const words = result.text ? h("pre", { class: "slip-text" }, result.text) : null;
-    if (local) return [words, h("p", {}, `Computed on this device in ${ms(result.tookMs)}. Nothing was sent or paid.`), h("div", { class: "slip-actions" }, save)];
+  #resultContent({ ended, local, result, tasks }) {
+    const saveButton = h("button", { type: "button", class: "primary", onclick: () => download(result.fileName, result.file, result.file.type) }, "Save");
+    const preview = result.text ? h("pre", { class: "slip-text" }, result.text) : null;
+    if (local) return [preview, h("p", {}, `Computed on this device in ${ms(result.tookMs)}. Nothing was sent or paid.`), h("div", { class: "slip-actions" }, saveButton)];
     const { checks, code, cost, executors, log, proof } = result;
     const servers = [...new Set(executors)].join(", ");
     return [
       code === "OK" ? null : h("p", { class: "slip-fault" }, `The run ended with ${code}${log?.reason ? `: ${log.reason}` : ""}`),
-      words, log?.stderr ? h("pre", { class: "slip-text" }, log.stderr) : null,
+      preview, log?.stderr ? h("pre", { class: "slip-text" }, log.stderr) : null,
       h("p", {}, `Computed by server ${servers} for `, h("span", { title: gwei(cost) }, price(cost)), ended === "settled" ? ", paid. " : ". ", link(`#/task/${tasks[0]}`, "On the ledger")),
       h("div", { class: "slip-actions" },
-        save,
+        saveButton,
         h("button", { type: "button", onclick: () => download("proof.json", JSON.stringify(proof, null, 2)) }, "Save the proof")),
       h("details", { class: "slip-checks" },
         h("summary", {}, "Checked here: ", checks.map((name) => [h("span", { class: "tag", "data-kind": "good" }, `✓ ${name}`), " "])),

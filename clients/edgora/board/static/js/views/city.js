@@ -15,15 +15,15 @@ import { Papers } from "../city/papers.js";
 import { Scene } from "../city/scene.js";
 import { Timeline } from "../city/timeline.js";
 
-const LIST_MS = 500;
-const PLACES_MS = 5_000;
-const TASKS_MS = 3_000;
-const LISTED = 60; // number of tasks whose "why" is fetched: as many as the table lists
-const STILL_MS = 500; // frame interval with reduced motion
-const CALM_MS = 100; // frame interval while nothing moves
+const LIST_REFRESH_MS = 500;
+const POSITIONS_POLL_MS = 5_000;
+const TASKS_POLL_MS = 3_000;
+const LISTED_TASKS = 60; // number of tasks whose "why" is fetched: as many as the table lists
+const REDUCED_MOTION_MS = 500; // frame interval with reduced motion
+const IDLE_FRAME_MS = 100; // frame interval while nothing moves
 const FRAME_MS = 17; // frame interval of a 60 Hz screen
 // These elements handle keys themselves, so the timeline's shortcuts do not apply in them.
-const KEYS_STAY = "input, select, textarea, button, a, summary, .table-frame";
+const KEY_CONSUMERS = "input, select, textarea, button, a, summary, .table-frame";
 
 export async function mount(root, platform, params) {
   const view = new CityView(root, platform, params);
@@ -32,11 +32,11 @@ export async function mount(root, platform, params) {
 }
 
 class CityView {
-  #off = [];
+  #cleanups = [];
   #timers = [];
-  #cancel = null; // cancels the scheduled frame
-  #moves = false;
-  #last = 0;
+  #cancelFrame = null; // cancels the scheduled frame
+  #animating = false;
+  #lastFrameMs = 0;
   #stopped = new AbortController();
   #servers = [];
   #positions = new Map();
@@ -47,12 +47,12 @@ class CityView {
     this.motion = matchMedia("(prefers-reduced-motion: reduce)");
     this.model = new CityModel(platform);
     this.places = new Places();
-    this.filters = new Filters(params, kernelName, () => this.#changed());
+    this.filters = new Filters(params, kernelName, () => this.#onChange());
     this.timeline = new Timeline(platform, {
-      neighbour: (t, direction) => this.model.neighbour(t, direction, this.filters.fits), onMove: () => this.#changed(),
+      neighbour: (t, direction) => this.model.neighbour(t, direction, this.filters.fits), onMove: () => this.#onChange(),
     });
     this.list = new TaskList(kernelName);
-    this.scene = new Scene(this.places, { still: () => this.motion.matches, onPick: (kind, id) => this.#pick(kind, id) });
+    this.scene = new Scene(this.places, { still: () => this.motion.matches, onPick: (kind, id) => this.#onPick(kind, id) });
     this.papers = new Papers(platform);
     this.note = h("p", { class: "muted city-note" }, "Reading where servers and UEs stand.");
     append(root,
@@ -67,44 +67,44 @@ class CityView {
 
   start() {
     for (const event of this.platform.history) this.model.take(event);
-    this.#off.push(this.platform.on("event", (event) => this.#take(event)));
-    this.#off.push(this.platform.on("status", () => this.#standServers()));
-    const sized = new ResizeObserver(() => { this.scene.resize(); this.#standServers(); this.#changed(); });
-    sized.observe(this.scene.element);
-    const keyed = (event) => this.#key(event);
-    document.addEventListener("keydown", keyed);
-    this.#off.push(() => sized.disconnect(), () => document.removeEventListener("keydown", keyed));
-    this.#every(LIST_MS, () => this.#second());
-    this.#every(PLACES_MS, () => this.#askPlaces());
-    this.#every(TASKS_MS, () => this.#askTasks());
-    this.#run();
+    this.#cleanups.push(this.platform.on("event", (event) => this.#onEvent(event)));
+    this.#cleanups.push(this.platform.on("status", () => this.#updateMap()));
+    const resizeObserver = new ResizeObserver(() => { this.scene.resize(); this.#updateMap(); this.#onChange(); });
+    resizeObserver.observe(this.scene.element);
+    const onKey = (event) => this.#onKey(event);
+    document.addEventListener("keydown", onKey);
+    this.#cleanups.push(() => resizeObserver.disconnect(), () => document.removeEventListener("keydown", onKey));
+    this.#repeat(LIST_REFRESH_MS, () => this.#refreshPanels());
+    this.#repeat(POSITIONS_POLL_MS, () => this.#fetchPositions());
+    this.#repeat(TASKS_POLL_MS, () => this.#fetchTasks());
+    this.#runFrame();
   }
 
   stop() {
     this.#stopped.abort();
-    this.#cancel?.();
+    this.#cancelFrame?.();
     for (const timer of this.#timers) clearInterval(timer);
-    for (const off of this.#off) off();
+    for (const cleanup of this.#cleanups) cleanup();
   }
 
   // ---- the frame loop
 
-  #run() {
+  #runFrame() {
     if (this.#stopped.signal.aborted) return;
-    this.#moves = this.#draw(performance.now());
-    this.#next(this.#moves && !this.motion.matches);
+    this.#animating = this.#draw(performance.now());
+    this.#scheduleFrame(this.#animating && !this.motion.matches);
   }
 
   // Schedule the next frame: at the next screen refresh if `soon` is set, otherwise on a timer.
-  #next(soon) {
-    this.#cancel?.();
-    const run = () => this.#run();
+  #scheduleFrame(soon) {
+    this.#cancelFrame?.();
+    const run = () => this.#runFrame();
     if (soon) {
       const frame = requestAnimationFrame(run);
-      this.#cancel = () => cancelAnimationFrame(frame);
+      this.#cancelFrame = () => cancelAnimationFrame(frame);
     } else {
-      const timer = setTimeout(run, this.motion.matches ? STILL_MS : CALM_MS);
-      this.#cancel = () => clearTimeout(timer);
+      const timer = setTimeout(run, this.motion.matches ? REDUCED_MOTION_MS : IDLE_FRAME_MS);
+      this.#cancelFrame = () => clearTimeout(timer);
     }
   }
 
@@ -113,27 +113,27 @@ class CityView {
     if (document.hidden || (!this.timeline.live && !this.#dirty)) return false;
     const t = this.timeline.at();
     // A paused scene is redrawn only for half a second after a change, which is enough for gliding to end.
-    this.#dirty = this.#dirty && now - this.changed < STILL_MS;
-    const since = now - this.#last;
-    this.#last = now;
-    const frame_ms = !this.#moves && since < STILL_MS ? FRAME_MS : since; // no jump after an idle period
+    this.#dirty = this.#dirty && now - this.changed < REDUCED_MOTION_MS;
+    const elapsed = now - this.#lastFrameMs;
+    this.#lastFrameMs = now;
+    const frame_ms = !this.#animating && elapsed < REDUCED_MOTION_MS ? FRAME_MS : elapsed; // no jump after an idle period
     return this.scene.draw({ tasks: this.model.at(t, this.filters.fits), t, round: this.model.roundAt(t), frame_ms });
   }
 
-  #changed() {
+  #onChange() {
     this.#dirty = true;
     this.changed = performance.now();
-    if (this.list) this.#second();
-    if (this.#cancel) this.#next(true); // show the change at once
+    if (this.list) this.#refreshPanels();
+    if (this.#cancelFrame) this.#scheduleFrame(true); // show the change at once
   }
 
-  #second() {
+  #refreshPanels() {
     if (document.hidden) return;
     const t = this.timeline.at();
-    const every = this.model.at(t);
-    this.list.show(every.filter(({ track, pose }) => this.filters.fits(track, pose)), t, this.timeline.live);
+    const visibleTasks = this.model.at(t);
+    this.list.show(visibleTasks.filter(({ track, pose }) => this.filters.fits(track, pose)), t, this.timeline.live);
     const counts = new Map();
-    for (const { pose } of every) counts.set(pose.phase, (counts.get(pose.phase) ?? 0) + 1);
+    for (const { pose } of visibleTasks) counts.set(pose.phase, (counts.get(pose.phase) ?? 0) + 1);
     const tracks = [...this.model.tracks.values()];
     this.filters.offer({
       ues: unique(tracks.map((track) => track.ue)), kernels: unique(tracks.map((track) => track.kernel)),
@@ -143,35 +143,35 @@ class CityView {
     if (this.timeline.live) this.model.prune(this.platform.now());
   }
 
-  #key(event) {
-    if (event.ctrlKey || event.altKey || event.metaKey || event.target.closest(KEYS_STAY)) return;
+  #onKey(event) {
+    if (event.ctrlKey || event.altKey || event.metaKey || event.target.closest(KEY_CONSUMERS)) return;
     if (this.timeline.key(event)) event.preventDefault();
   }
 
   // ---- data
 
-  #take(event) {
-    const before = this.model.tracks.size;
+  #onEvent(event) {
+    const trackCount = this.model.tracks.size;
     this.model.take(event);
-    if (this.model.tracks.size !== before && event.type === "TaskOpened" && !this.places.ues.has(event.data.offer.ue)) this.#standServers();
+    if (this.model.tracks.size !== trackCount && event.type === "TaskOpened" && !this.places.ues.has(event.data.offer.ue)) this.#updateMap();
   }
 
-  async #askPlaces() {
-    const found = await this.#read("/v1/servers");
-    if (!found) return;
-    this.#servers = found.items;
-    for (const { id, advert } of found.items) if (advert) this.model.uplinks.set(id, advert.uplink);
-    this.#standServers();
-    const told = await this.#read("/v1/positions");
-    if (!told) return;
-    this.#positions = new Map(told.items.map(({ ue, x_m, y_m }) => [ue, [x_m, y_m]]));
-    this.#standServers();
-    await this.papers.refresh(told.parts ?? [], (path) => this.#read(path));
+  async #fetchPositions() {
+    const servers = await this.#read("/v1/servers");
+    if (!servers) return;
+    this.#servers = servers.items;
+    for (const { id, advert } of servers.items) if (advert) this.model.uplinks.set(id, advert.uplink);
+    this.#updateMap();
+    const positions = await this.#read("/v1/positions");
+    if (!positions) return;
+    this.#positions = new Map(positions.items.map(({ ue, x_m, y_m }) => [ue, [x_m, y_m]]));
+    this.#updateMap();
+    await this.papers.refresh(positions.parts ?? [], (path) => this.#read(path));
   }
 
-  async #askTasks() {
-    const found = await this.#read(`/v1/tasks?limit=${LISTED}`);
-    for (const task of found?.items ?? []) {
+  async #fetchTasks() {
+    const page = await this.#read(`/v1/tasks?limit=${LISTED_TASKS}`);
+    for (const task of page?.items ?? []) {
       const track = this.model.tracks.get(task.id);
       if (track) track.why = task.why;
       else if (UNDER_WAY.has(task.state)) this.model.adopt(task);
@@ -189,14 +189,14 @@ class CityView {
     }
   }
 
-  #standServers() {
+  #updateMap() {
     if (!this.#servers.length) return;
     const sources = new Map([...this.model.tracks.values()].map((track) => [track.ue, track.source]));
     const ues = new Map([...this.#positions].filter(([ue]) => sources.has(ue)));
     this.places.tell({ servers: new Map(this.#servers.map(({ id, position_m }) => [id, position_m])), ues, sources });
     this.scene.stand(new Map(this.#servers.map((server) => {
-      const known = this.platform.statuses.get(server.id);
-      return [server.id, { ...server, reachable: known ? known.ok : null }];
+      const pollState = this.platform.statuses.get(server.id);
+      return [server.id, { ...server, reachable: pollState ? pollState.ok : null }];
     })));
     say(this.note, this.places.guessed
       ? "UEs that told no position stand on a ring around the server that they upload to. "
@@ -204,25 +204,25 @@ class CityView {
       : "The ledger does not record uploads: one is drawn over the 0.9 s before its task is ordered.");
   }
 
-  #pick(kind, id) {
+  #onPick(kind, id) {
     if (kind === "task") location.hash = `#/task/${id}`;
     else this.filters.toggle(kind, id);
   }
 
-  // Call `act` now and then every `period` ms. Skip a call while the previous one is still running.
-  #every(period, act) {
+  // Call `action` now and then every `periodMs` ms. Skip a call while the previous one is still running.
+  #repeat(periodMs, action) {
     let busy = false;
-    const turn = async () => {
+    const tick = async () => {
       if (busy) return;
       busy = true;
       try {
-        await act();
+        await action();
       } finally {
         busy = false;
       }
     };
-    this.#timers.push(setInterval(turn, period));
-    turn();
+    this.#timers.push(setInterval(tick, periodMs));
+    tick();
   }
 }
 

@@ -9,15 +9,15 @@ import { ACT_NAMES, LIES, STATES, consequences, isFaulty, noticed, stateWords } 
 
 const POLL_MS = 1_000;
 const TIMEOUT_MS = 40_000; // restarting a container on a busy machine is slow
-const STAYS_MS = 60_000; // how long a task that has ended stays in the list
-const TASKS = 50;
-const NOTED = 30;
+const LINGER_MS = 60_000; // how long a task that has ended stays in the list
+const MAX_TASKS = 50;
+const MAX_NOTES = 30;
 const ENDED = new Set(["SETTLED", "REFUNDED"]);
-const sleep = (delay) => new Promise((done) => { setTimeout(done, delay); });
+const sleep = (delay) => new Promise((resolve) => { setTimeout(resolve, delay); });
 
 export async function mount(root, platform) {
   if (!platform.config.faults) {
-    explain(root);
+    showDisabled(root);
     return null;
   }
   const view = new FaultView(root, platform);
@@ -25,7 +25,7 @@ export async function mount(root, platform) {
   return () => view.stop();
 }
 
-function explain(root) {
+function showDisabled(root) {
   append(root, h("h1", {}, "Faults"),
     h("p", {}, "This platform's scenario does not allow nodes to be broken on purpose, so this page has no way to do it."),
     h("p", {}, "A demonstration allows it: ", h("code", {}, "edgora demo --serve"), ", or a scenario file with ",
@@ -36,7 +36,7 @@ function explain(root) {
 
 class FaultView {
   #stopped = new AbortController();
-  #off = [];
+  #cleanups = [];
 
   constructor(root, platform) {
     this.platform = platform;
@@ -70,19 +70,19 @@ class FaultView {
   }
 
   start() {
-    for (const event of this.platform.history) this.#event(event);
-    this.#off = [
-      this.platform.on("event", (event) => this.#event(event)),
-      this.platform.on("status", () => this.#status()),
+    for (const event of this.platform.history) this.#onEvent(event);
+    this.#cleanups = [
+      this.platform.on("event", (event) => this.#onEvent(event)),
+      this.platform.on("status", () => this.#showConsensus()),
     ];
-    this.#status();
+    this.#showConsensus();
     this.#repeat(() => this.#readFaults());
     this.#repeat(() => this.#readTasks());
   }
 
   stop() {
     this.#stopped.abort();
-    for (const off of this.#off) off();
+    for (const cleanup of this.#cleanups) cleanup();
     if (this.dialog.open) this.dialog.close();
   }
 
@@ -95,7 +95,7 @@ class FaultView {
 
   // ---- the nodes' current faults
 
-  async #ask(options = {}) {
+  async #requestFaults(options = {}) {
     const signal = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(TIMEOUT_MS)]);
     const response = await fetch("faults", { cache: "no-store", ...options, signal });
     const body = await response.json().catch(() => null);
@@ -105,21 +105,21 @@ class FaultView {
 
   async #readFaults() {
     try {
-      this.faults = (await this.#ask()).nodes;
-      this.#complain("reading", null);
+      this.faults = (await this.#requestFaults()).nodes;
+      this.#setProblem("reading", null);
     } catch (error) {
-      if (!this.#stopped.signal.aborted) this.#complain("reading", error.name === "TypeError" ? "The board's server does not answer." : error.message);
+      if (!this.#stopped.signal.aborted) this.#setProblem("reading", error.name === "TypeError" ? "The board's server does not answer." : error.message);
     }
     this.#draw();
   }
 
   // Set or clear an error message. An "act" error stays until the next action, and a "reading" error until a read
   // succeeds. If both are set, the "act" error is shown.
-  #complain(what, text) {
-    this.problems[what] = text;
-    const shown = this.problems.act ?? this.problems.reading;
-    this.problem.hidden = shown === null;
-    if (shown !== null) say(this.problem, shown);
+  #setProblem(kind, text) {
+    this.problems[kind] = text;
+    const message = this.problems.act ?? this.problems.reading;
+    this.problem.hidden = message === null;
+    if (message !== null) say(this.problem, message);
   }
 
   #draw() {
@@ -132,41 +132,41 @@ class FaultView {
         this.grid.append(card.element);
       }
     }
-    const primary = this.#best()?.primary;
+    const primary = this.#latestStatus()?.primary;
     for (const node of this.faults) this.cards.get(node.index).draw(node, this.platform.statuses.get(node.index), primary === node.index);
-    const bad = this.faults.filter(isFaulty).map((node) => node.index);
-    say(this.count, bad.length === 0 ? "No node is broken on purpose." : `Broken on purpose: node${bad.length === 1 ? "" : "s"} ${bad.join(", ")}.`);
+    const faultyIndexes = this.faults.filter(isFaulty).map((node) => node.index);
+    say(this.count, faultyIndexes.length === 0 ? "No node is broken on purpose." : `Broken on purpose: node${faultyIndexes.length === 1 ? "" : "s"} ${faultyIndexes.join(", ")}.`);
   }
 
   // ---- actions
 
   #confirm(index, act, lie) {
     const title = act === "lie" ? `Make node ${index} lie: ${LIES[lie].name.toLowerCase()}?` : `${ACT_NAMES[act]} node ${index}?`;
-    const words = consequences(index, act, lie, this.faults);
-    const go = h("button", { type: "button", class: "primary", onclick: () => this.#act(index, act, lie) }, act === "heal" ? "Heal it" : "Do it");
-    const no = h("button", { type: "button", onclick: () => this.dialog.close() }, "Leave it");
-    clear(this.dialog, h("h2", { id: "fault-dialog-title", class: "fault-first" }, title), words.map((sentence) => h("p", {}, sentence)),
-      h("div", { class: "fault-buttons" }, go, no));
+    const paragraphs = consequences(index, act, lie, this.faults);
+    const confirmButton = h("button", { type: "button", class: "primary", onclick: () => this.#applyAction(index, act, lie) }, act === "heal" ? "Heal it" : "Do it");
+    const cancelButton = h("button", { type: "button", onclick: () => this.dialog.close() }, "Leave it");
+    clear(this.dialog, h("h2", { id: "fault-dialog-title", class: "fault-first" }, title), paragraphs.map((sentence) => h("p", {}, sentence)),
+      h("div", { class: "fault-buttons" }, confirmButton, cancelButton));
     this.dialog.showModal();
-    go.focus();
+    confirmButton.focus();
   }
 
-  async #act(index, act, lie) {
+  async #applyAction(index, act, lie) {
     this.dialog.close();
-    this.#complain("act", null);
+    this.#setProblem("act", null);
     this.cards.get(index)?.busy(ACT_NAMES[act]);
     announce(`${ACT_NAMES[act]} node ${index}: under way`);
     try {
-      const found = await this.#ask({
+      const updatedNode = await this.#requestFaults({
         method: "POST", headers: { "Content-Type": "application/json", "X-Edgora-Board": "1" },
         body: JSON.stringify({ node: index, act, ...(act === "lie" ? { lie } : {}) }),
       });
-      this.faults = this.faults.map((node) => (node.index === index ? found : node));
-      announce(`node ${index} is ${stateWords(found)}`);
-      this.#note({ at: this.platform.now(), text: act === "heal" ? `you healed node ${index}` : `you: ${ACT_NAMES[act].toLowerCase()}, node ${index}${lie ? ` (${LIES[lie].name.toLowerCase()})` : ""}`, mine: true });
+      this.faults = this.faults.map((node) => (node.index === index ? updatedNode : node));
+      announce(`node ${index} is ${stateWords(updatedNode)}`);
+      this.#addNote({ at: this.platform.now(), text: act === "heal" ? `you healed node ${index}` : `you: ${ACT_NAMES[act].toLowerCase()}, node ${index}${lie ? ` (${LIES[lie].name.toLowerCase()})` : ""}`, mine: true });
     } catch (error) {
       if (this.#stopped.signal.aborted) return;
-      this.#complain("act", `Node ${index}: ${error.message}`);
+      this.#setProblem("act", `Node ${index}: ${error.message}`);
       announce(`node ${index}: ${error.message}`);
     } finally {
       this.cards.get(index)?.busy(null);
@@ -176,22 +176,22 @@ class FaultView {
 
   // ---- consensus
 
-  #best() {
-    const known = [...this.platform.statuses.values()].map((entry) => entry.status).filter(Boolean);
-    return known.reduce((best, status) => (best === null || status.view > best.view ? status : best), null);
+  #latestStatus() {
+    const statuses = [...this.platform.statuses.values()].map((entry) => entry.status).filter(Boolean);
+    return statuses.reduce((best, status) => (best === null || status.view > best.view ? status : best), null);
   }
 
-  #status() {
-    const here = this.platform.statuses.get(this.platform.node.index);
-    const status = here.status ?? this.#best();
+  #showConsensus() {
+    const current = this.platform.statuses.get(this.platform.node.index);
+    const status = current.status ?? this.#latestStatus();
     if (!status) say(this.sentence, "No node answers: nothing can be said, and nothing can be ordered.");
-    else say(this.sentence, `${steady(status.sentence)} (as node ${status.own_index ?? this.platform.node.index} sees it, view ${status.view})`);
-    const best = this.#best();
-    if (best) {
-      if (this.viewSeen !== null && best.view > this.viewSeen) {
-        this.#note({ at: this.platform.now(), text: `view change: from view ${this.viewSeen} to ${best.view}; node ${best.primary} is the primary now` });
+    else say(this.sentence, `${dropShortWait(status.sentence)} (as node ${status.own_index ?? this.platform.node.index} sees it, view ${status.view})`);
+    const latest = this.#latestStatus();
+    if (latest) {
+      if (this.viewSeen !== null && latest.view > this.viewSeen) {
+        this.#addNote({ at: this.platform.now(), text: `view change: from view ${this.viewSeen} to ${latest.view}; node ${latest.primary} is the primary now` });
       }
-      this.viewSeen = Math.max(this.viewSeen ?? 0, best.view);
+      this.viewSeen = Math.max(this.viewSeen ?? 0, latest.view);
     }
     if (this.faults.length) this.#draw();
   }
@@ -201,46 +201,46 @@ class FaultView {
   async #readTasks() {
     let page;
     try {
-      page = await this.platform.get(`/v1/tasks?limit=${TASKS}`, { signal: this.#stopped.signal });
+      page = await this.platform.get(`/v1/tasks?limit=${MAX_TASKS}`, { signal: this.#stopped.signal });
     } catch {
       return; // the connection banner reports unreachable nodes
     }
     const now = Date.now();
-    const kept = [];
+    const entries = [];
     for (const task of page.items) {
-      const row = this.rows.get(task.id);
-      if (ENDED.has(task.state) && !row) continue;
-      const shown = row ?? new TaskRow(task);
+      const existingRow = this.rows.get(task.id);
+      if (ENDED.has(task.state) && !existingRow) continue;
+      const shown = existingRow ?? new TaskRow(task);
       shown.draw(task, now);
-      if (shown.ended !== null && now - shown.ended > STAYS_MS) continue;
-      kept.push([task.id, shown]);
+      if (shown.ended !== null && now - shown.ended > LINGER_MS) continue;
+      entries.push([task.id, shown]);
     }
-    this.rows = new Map(kept);
-    const elements = kept.map(([, row]) => row.element);
+    this.rows = new Map(entries);
+    const elements = entries.map(([, existingRow]) => existingRow.element);
     if (elements.length !== this.taskRows.childElementCount || elements.some((element, i) => this.taskRows.children[i] !== element)) {
       this.taskRows.replaceChildren(...elements);
     }
-    this.taskTable.hidden = kept.length === 0;
-    this.noTask.hidden = kept.length > 0;
+    this.taskTable.hidden = entries.length === 0;
+    this.noTask.hidden = entries.length > 0;
   }
 
   // ---- faults that other nodes detected
 
-  #event(event) {
-    const found = noticed(event);
-    if (found) this.#note({ at: event.time_ms, ...found });
+  #onEvent(event) {
+    const note = noticed(event);
+    if (note) this.#addNote({ at: event.time_ms, ...note });
   }
 
-  #note({ at, text, task, mine }) {
+  #addNote({ at, text, task, mine }) {
     this.noNote.hidden = true;
     this.notes.prepend(h("li", { class: mine ? "mine" : null }, time(at), " ", task ? [taskLink(task), " "] : null, text));
-    while (this.notes.childElementCount > NOTED) this.notes.lastElementChild.remove();
+    while (this.notes.childElementCount > MAX_NOTES) this.notes.lastElementChild.remove();
   }
 }
 
 class NodeCard {
   #buttons = {};
-  #busy = null;
+  #pendingAction = null;
   #node = null;
 
   constructor(index, onAct) {
@@ -267,47 +267,47 @@ class NodeCard {
 
   // Show that the action `name` is in progress and disable the buttons. null means that the action has ended.
   busy(name) {
-    this.#busy = name;
+    this.#pendingAction = name;
     if (name !== null) say(this.state, `${name.toLowerCase()}: under way`);
-    this.#enable();
+    this.#updateButtons();
   }
 
-  draw(node, status, primary) {
+  draw(node, status, isPrimary) {
     this.#node = node;
     const { mark, tone } = STATES[node.state];
     this.tag.dataset.kind = node.lie !== null && node.state === "up" ? "bad" : tone;
     this.element.dataset.state = node.state;
     this.element.dataset.lie = node.lie ?? "none";
     say(this.mark, node.lie !== null && node.state === "up" ? "≠" : mark);
-    if (this.#busy === null) say(this.state, stateWords(node));
+    if (this.#pendingAction === null) say(this.state, stateWords(node));
     say(this.since, isFaulty(node) ? `since ${clock(node.since_ms).slice(0, 8)} (${ms(Math.max(0, Date.now() - node.since_ms))})` : "");
-    this.role.hidden = !primary;
-    say(this.rest, restWords(status));
-    this.#enable();
+    this.role.hidden = !isPrimary;
+    say(this.rest, apiStatusText(status));
+    this.#updateButtons();
   }
 
-  #enable() {
+  #updateButtons() {
     if (this.#node === null) return;
     const { state, lie } = this.#node;
-    const can = {
+    const allowed = {
       kill: state !== "killed", pause: state === "up", cut: state === "up", lie: state === "up", heal: state !== "up" || lie !== null,
     };
-    for (const [act, button] of Object.entries(this.#buttons)) button.disabled = this.#busy !== null || !can[act];
+    for (const [act, button] of Object.entries(this.#buttons)) button.disabled = this.#pendingAction !== null || !allowed[act];
     this.lie.disabled = this.#buttons.lie.disabled;
   }
 }
 
 // Remove "; since N ms" for waits under a second, which end before anyone can read the number.
-function steady(sentence) {
+function dropShortWait(sentence) {
   return sentence.replace(/; since \d{1,3} ms$/, "");
 }
 
-function restWords(known) {
-  if (!known) return "Its REST is not known to this page.";
-  if (known.ok === null) return "Its REST was not asked yet.";
-  if (!known.ok) return `Its REST has not answered since ${clock(known.since_ms).slice(0, 8)}.`;
-  if (!known.status) return `Its REST answers: ${known.error}.`;
-  return `Height ${integer(known.status.committed_height)}. ${steady(known.status.sentence)}`;
+function apiStatusText(pollState) {
+  if (!pollState) return "Its REST is not known to this page.";
+  if (pollState.ok === null) return "Its REST was not asked yet.";
+  if (!pollState.ok) return `Its REST has not answered since ${clock(pollState.since_ms).slice(0, 8)}.`;
+  if (!pollState.status) return `Its REST answers: ${pollState.error}.`;
+  return `Height ${integer(pollState.status.committed_height)}. ${dropShortWait(pollState.status.sentence)}`;
 }
 
 class TaskRow {

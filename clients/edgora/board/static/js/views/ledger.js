@@ -10,8 +10,8 @@ import { Hearing, answerWords, heardWords, nodeWords, quorumWords } from "../led
 import { LiveTable } from "../rows.js";
 
 const TICK_MS = 250;
-const BLOCKS_MS = 1_000;
-const RECORDS_MS = 3_000;
+const BLOCKS_POLL_MS = 1_000;
+const RECORDS_POLL_MS = 3_000;
 const STILL_CONNECTING = "No node has told its state yet.";
 
 export function mount(root, platform, params) {
@@ -30,23 +30,23 @@ function mountLedger(root, platform) {
     h("section", { "aria-labelledby": "views-title" }, h("h2", { id: "views-title" }, "View changes"), views.element),
     h("section", { "aria-labelledby": "checkpoints-title" }, h("h2", { id: "checkpoints-title" }, "Checkpoints"), checkpoints.element),
     h("section", { "aria-labelledby": "evidence-title" }, h("h2", { id: "evidence-title" }, "Evidence of misbehaviour"), evidence.element));
-  const off = platform.on("status", (statuses) => consensus.take(statuses));
+  const unsubscribe = platform.on("status", (statuses) => consensus.take(statuses));
   consensus.take(platform.statuses);
-  const tick = setInterval(() => consensus.paint(), TICK_MS);
+  const paintTimer = setInterval(() => consensus.paint(), TICK_MS);
   const repeats = [
-    new Repeat(BLOCKS_MS, (signal) => blocks.refresh(signal)),
-    new Repeat(RECORDS_MS, async (signal) => {
-      const [steps, stable, found] = await Promise.all([
+    new Repeat(BLOCKS_POLL_MS, (signal) => blocks.refresh(signal)),
+    new Repeat(RECORDS_POLL_MS, async (signal) => {
+      const [viewHistories, checkpointList, evidenceLists] = await Promise.all([
         askEach(platform, "/v1/views", signal), platform.get("/v1/checkpoints", { signal }), askEach(platform, "/v1/evidence", signal),
       ]);
-      views.show(steps);
-      checkpoints.show(stable);
-      evidence.show(found);
+      views.show(viewHistories);
+      checkpoints.show(checkpointList);
+      evidence.show(evidenceLists);
     }),
   ];
   return () => {
-    off();
-    clearInterval(tick);
+    unsubscribe();
+    clearInterval(paintTimer);
     for (const repeat of repeats) repeat.stop();
   };
 }
@@ -71,22 +71,22 @@ class Consensus {
 
   paint() {
     const now = Date.now();
-    const found = this.hearing.quorum(this.platform.statuses, now);
-    if (found === null) {
-      const asked = [...this.platform.statuses.values()];
-      const gone = asked.filter(({ ok }) => ok === false);
-      this.words.dataset.kind = gone.length ? "bad" : "wait";
-      say(this.words, gone.length === asked.length ? "No node answers this page, so nothing can be said of the ledger; trying again each second." : STILL_CONNECTING);
+    const quorum = this.hearing.quorum(this.platform.statuses, now);
+    if (quorum === null) {
+      const statuses = [...this.platform.statuses.values()];
+      const unreachable = statuses.filter(({ ok }) => ok === false);
+      this.words.dataset.kind = unreachable.length ? "bad" : "wait";
+      say(this.words, unreachable.length === statuses.length ? "No node answers this page, so nothing can be said of the ledger; trying again each second." : STILL_CONNECTING);
       return;
     }
-    this.words.dataset.kind = found.newest.alarm || !found.enough ? "bad" : found.silent.length ? "warn" : "good";
-    const words = quorumWords(found);
-    say(this.words, words);
-    const silent = found.silent.map(({ index }) => index).join();
-    if (silent !== this.silent) announce(words);
-    this.silent = silent;
-    this.table.show(found.nodes.map((node) => {
-      const cells = [`node ${node.index}`, answerWords(node), heardWords(node, now), node.height, node.view, part(node, found), nodeWords(node) ?? "nothing: it cannot be asked"];
+    this.words.dataset.kind = quorum.newest.alarm || !quorum.enough ? "bad" : quorum.silent.length ? "warn" : "good";
+    const text = quorumWords(quorum);
+    say(this.words, text);
+    const silentKey = quorum.silent.map(({ index }) => index).join();
+    if (silentKey !== this.silent) announce(text);
+    this.silent = silentKey;
+    this.table.show(quorum.nodes.map((node) => {
+      const cells = [`node ${node.index}`, answerWords(node), heardWords(node, now), node.height, node.view, roleText(node, quorum), nodeWords(node) ?? "nothing: it cannot be asked"];
       return { key: node.index, sign: cells.join("|"), cells: () => cells, attrs: { "data-heard": node.heard } };
     }));
   }
@@ -94,8 +94,8 @@ class Consensus {
 
 // Describe a node's part in the next block: whether it proposes, and whether it has voted. `newest` is the status of
 // the node with the greatest height.
-function part({ index }, { newest }) {
-  const voter = newest.voters.find((one) => one.index === index);
+function roleText({ index }, { newest }) {
+  const voter = newest.voters.find((candidate) => candidate.index === index);
   const proposes = newest.primary === index ? "proposes; " : "";
   if (newest.waiting === "IDLE") return `${proposes}nothing to vote on`;
   return `${proposes}${voter.voted ? "voted" : "no vote yet"} for height ${newest.next_height}`;

@@ -8,9 +8,9 @@ import { RefusedTable, RoundTable, Rounds, UtilityPlots } from "../market/rounds
 import { Spending } from "../market/spending.js";
 import { WorkRounds } from "../market/work.js";
 
-const ROUNDS_MS = 2_000;
-const SKIPPED_MS = 5_000;
-const SPENDING_MS = 4_000;
+const ROUNDS_POLL_MS = 2_000;
+const SKIPPED_POLL_MS = 5_000;
+const SPENDING_POLL_MS = 4_000;
 
 export function mount(root, platform, params) {
   return params.route === "round" ? mountRound(root, platform, params) : mountMarket(root, platform);
@@ -30,18 +30,18 @@ function mountMarket(root, platform) {
       h("p", { class: "muted" }, "Charged: tasks that ended with pay. Reserved: the most that tasks still under way may cost. Servers' load, earnings and reputation stand under ", link("#/servers", "Servers"), "."),
       h("div", { class: "plots" }, spending.elements)));
   const repeats = [
-    new Repeat(ROUNDS_MS, async (signal) => {
+    new Repeat(ROUNDS_POLL_MS, async (signal) => {
       await rounds.refresh(signal);
       plots.paint();
       list.paint();
       refused.paint();
     }),
-    new Repeat(SKIPPED_MS, async (signal) => {
+    new Repeat(SKIPPED_POLL_MS, async (signal) => {
       await rounds.askSkipped(signal);
       refused.paint();
     }),
-    new Repeat(ROUNDS_MS, (signal) => work.refresh(signal)),
-    new Repeat(SPENDING_MS, async (signal) => {
+    new Repeat(ROUNDS_POLL_MS, (signal) => work.refresh(signal)),
+    new Repeat(SPENDING_POLL_MS, async (signal) => {
       await spending.refresh(signal);
       spending.paint();
     }),

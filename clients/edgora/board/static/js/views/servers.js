@@ -7,17 +7,17 @@ import { LiveTable } from "../rows.js";
 import { loadOver } from "../market/load.js";
 import { asGwei } from "../market/money.js";
 
-const AGAIN_MS = 1_500;
-const LINES = 6;
+const POLL_MS = 1_500;
+const MAX_LINES = 6;
 
 export function mount(root, platform) {
   const view = new ServersView(root, platform);
-  const repeat = new Repeat(AGAIN_MS, (signal) => view.refresh(signal));
+  const repeat = new Repeat(POLL_MS, (signal) => view.refresh(signal));
   return () => repeat.stop();
 }
 
 // Return a server's load: its fuel in use, in percent of the smaller of its capacity and its credit (market.md 4).
-function loadOf({ advert, credit, used }) {
+function loadPercent({ advert, credit, used }) {
   const room = advert ? Math.min(advert.capacity, credit) : 0;
   return room > 0 ? (100 * used) / room : used > 0 ? 100 : 0;
 }
@@ -33,14 +33,14 @@ class ServersView {
 
   constructor(root, platform) {
     this.platform = platform;
-    const of = (title, yLabel, unit, series, name, headings, row) => bars({
+    const serverBars = (title, yLabel, unit, series, name, headings, csvRow) => bars({
       title, xLabel: "server", yLabel, unit, whole: yLabel === "tasks", names: [], series: series.map((label) => ({ name: label, values: [] })), empty: "no server is registered yet",
-      csv: { name, headings, rows: () => this.#servers.map(row) },
+      csv: { name, headings, rows: () => this.#servers.map(csvRow) },
     });
-    this.load = of("Load", "part of its room in use, %", "%", ["load"], "load.csv", ["server", "used_fuel", "credit_fuel", "capacity_fuel", "tasks"], (s) => [s.id, s.used, s.credit, s.advert?.capacity, s.tasks]);
-    this.earned = of("Earned", "gwei for settled tasks", "gwei", ["earned"], "earned.csv", ["server", "earned_wei"], (s) => [s.id, s.earned]);
-    this.score = of("Reputation", "desired time / actual time", "", ["score"], "reputation.csv", ["server", "desired_ms", "actual_ms", "score", "done", "late", "failed", "disputed"], ({ id, reputation: r }) => [id, r.desired_ms, r.actual_ms, r.score, r.done, r.late, r.failed, r.disputed]);
-    this.ends = of("How tasks ended there", "tasks", "", ["done", "late", "failed", "disputed"], "ends.csv", ["server", "done", "late", "failed", "disputed"], ({ id, reputation: r }) => [id, r.done, r.late, r.failed, r.disputed]);
+    this.load = serverBars("Load", "part of its room in use, %", "%", ["load"], "load.csv", ["server", "used_fuel", "credit_fuel", "capacity_fuel", "tasks"], (s) => [s.id, s.used, s.credit, s.advert?.capacity, s.tasks]);
+    this.earned = serverBars("Earned", "gwei for settled tasks", "gwei", ["earned"], "earned.csv", ["server", "earned_wei"], (s) => [s.id, s.earned]);
+    this.score = serverBars("Reputation", "desired time / actual time", "", ["score"], "reputation.csv", ["server", "desired_ms", "actual_ms", "score", "done", "late", "failed", "disputed"], ({ id, reputation: r }) => [id, r.desired_ms, r.actual_ms, r.score, r.done, r.late, r.failed, r.disputed]);
+    this.ends = serverBars("How tasks ended there", "tasks", "", ["done", "late", "failed", "disputed"], "ends.csv", ["server", "done", "late", "failed", "disputed"], ({ id, reputation: r }) => [id, r.done, r.late, r.failed, r.disputed]);
     this.held = lines({ title: "Tasks held, the last five minutes", xLabel: "ledger time", yLabel: "tasks", unit: "", time: true, step: true, whole: true, series: [], empty: "nothing happened yet" });
     this.table = new LiveTable("Servers", [
       "Server", "Standing", { text: "Tasks", class: "num" }, { text: "Load", class: "num" }, { text: "Credit, fuel", class: "num" }, { text: "Ask, gwei/Mfuel", class: "num" }, { text: "Speed, fuel/s", class: "num" },
@@ -58,24 +58,24 @@ class ServersView {
     this.#servers = items;
     this.table.show(items.map((server) => {
       const cells = this.#cells(server);
-      return { key: server.id, sign: JSON.stringify([server, loadOf(server)]), cells: () => cells, attrs: { "data-server": server.id } };
+      return { key: server.id, sign: JSON.stringify([server, loadPercent(server)]), cells: () => cells, attrs: { "data-server": server.id } };
     }));
     say(this.note, `As of height ${integer(height)}. Earned: over the settled tasks that the answering node has seen.`);
     const names = items.map(({ id }) => `server ${id}`);
-    const one = (plot, values) => plot.update({ names, series: plot.spec.series.map((series, index) => ({ ...series, values: values[index] })) });
-    one(this.load, [items.map(loadOf)]);
-    one(this.earned, [items.map(({ earned }) => asGwei(earned))]);
-    one(this.score, [items.map(({ reputation }) => reputation.score ?? undefined)]);
-    one(this.ends, ["done", "late", "failed", "disputed"].map((end) => items.map(({ reputation }) => reputation[end])));
+    const updateBars = (plot, values) => plot.update({ names, series: plot.spec.series.map((series, index) => ({ ...series, values: values[index] })) });
+    updateBars(this.load, [items.map(loadPercent)]);
+    updateBars(this.earned, [items.map(({ earned }) => asGwei(earned))]);
+    updateBars(this.score, [items.map(({ reputation }) => reputation.score ?? undefined)]);
+    updateBars(this.ends, ["done", "late", "failed", "disputed"].map((end) => items.map(({ reputation }) => reputation[end])));
     const load = loadOver(this.platform.history, items, height, Math.max(time_ms, this.platform.now()));
-    const moved = load.filter(({ points }) => points.length > 1).sort((a, b) => b.points.length - a.points.length).slice(0, LINES).sort((a, b) => a.id - b.id);
-    this.held.update({ series: moved.map(({ id, points }) => ({ name: `server ${id}`, points })) });
+    const mostActive = load.filter(({ points }) => points.length > 1).sort((a, b) => b.points.length - a.points.length).slice(0, MAX_LINES).sort((a, b) => a.id - b.id);
+    this.held.update({ series: mostActive.map(({ id, points }) => ({ name: `server ${id}`, points })) });
   }
 
   #cells(server) {
     const { advert, reputation } = server;
     return [
-      `server ${server.id}`, standing(server), server.tasks, `${loadOf(server).toFixed(1)} %`, integer(server.credit), advert ? integer(advert.ask) : "", advert ? integer(advert.speed) : "", advert?.slots ?? "",
+      `server ${server.id}`, standing(server), server.tasks, `${loadPercent(server).toFixed(1)} %`, integer(server.credit), advert ? integer(advert.ask) : "", advert ? integer(advert.speed) : "", advert?.slots ?? "",
       gwei(server.earned), reputation.score === null ? "no task yet" : reputation.score.toFixed(3), advert ? times(advert.until_ms) : "", digest(server.signer, "address"),
     ];
   }

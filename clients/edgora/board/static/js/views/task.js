@@ -12,10 +12,10 @@ import { drawCertificates, drawSigned, signedOf } from "../task/signed.js";
 import { TaskSource, UNPAID } from "../task/source.js";
 import { drawStages, stagesOf } from "../task/stages.js";
 
-const ID = /^0x[0-9a-f]{64}$/;
+const TASK_ID = /^0x[0-9a-f]{64}$/;
 
 export async function mount(root, platform, params) {
-  if (!ID.test(params.id ?? "")) {
+  if (!TASK_ID.test(params.id ?? "")) {
     append(root, h("h1", {}, "No task"), h("p", {}, "A task's address is #/task/ and its id: 0x and 64 hex digits. "), h("p", {}, link("#/city", "The tasks in view")));
     return () => {};
   }
@@ -68,8 +68,8 @@ class TaskView {
       say(this.state, state);
       this.state.dataset.kind = state === "SETTLED" || state === "CERTIFIED" ? "good" : UNPAID.has(state) ? "bad" : "";
     }
-    say(this.sentence, why ? capital(readable(why.sentence)) : source.missing ? `${capital(source.missing)}. It is asked for again each second.` : "Asking a node.");
-    this.#tellReader(why);
+    say(this.sentence, why ? capitalize(readable(why.sentence)) : source.missing ? `${capitalize(source.missing)}. It is asked for again each second.` : "Asking a node.");
+    this.#announceChange(why);
     this.tick();
     this.reading.hidden = task !== null || source.missing !== null;
     if (this.reading.hidden) say(this.reading, "");
@@ -77,22 +77,22 @@ class TaskView {
     this.body.hidden = false;
     const signed = signedOf(source);
     const info = this.platform.info;
-    this.#part("summary", [task.state, task.executor, task.result], () => this.#summary(task));
-    this.#part("stages", [source.events.length, source.round?.closed_ms, source.batch, source.settlement, signed.task?.hash, signed.result?.hash],
+    this.#updatePart("summary", [task.state, task.executor, task.result], () => this.#summary(task));
+    this.#updatePart("stages", [source.events.length, source.round?.closed_ms, source.batch, source.settlement, signed.task?.hash, signed.result?.hash],
       () => drawStages(stagesOf(source, signed), { times }));
-    this.#part("choice", [source.round?.round, source.round?.closed_ms, why?.choice, task.round], () => drawChoice(source));
-    this.#part("money", [task.amount, task.result, source.events.length, source.round?.round, Boolean(info)], () => drawMoney({ ...source, info }));
-    this.#part("signed", [signed.task?.hash, signed.result?.hash, signed.settlement?.hash, signed.stored], () => drawSigned(signed, task.offer));
-    const told = source.proofs !== null;
-    this.#part("certificates", [signed.certificates.length, told], () => drawCertificates(signed, told));
+    this.#updatePart("choice", [source.round?.round, source.round?.closed_ms, why?.choice, task.round], () => drawChoice(source));
+    this.#updatePart("money", [task.amount, task.result, source.events.length, source.round?.round, Boolean(info)], () => drawMoney({ ...source, info }));
+    this.#updatePart("signed", [signed.task?.hash, signed.result?.hash, signed.settlement?.hash, signed.stored], () => drawSigned(signed, task.offer));
+    const proofsFetched = source.proofs !== null;
+    this.#updatePart("certificates", [signed.certificates.length, proofsFetched], () => drawCertificates(signed, proofsFetched));
     this.proof.show(source);
   }
 
   // Notify screen readers only when the state or the reason codes change. The sentence changes every second of a run.
-  #tellReader(why) {
-    const told = why && [why.state, ...why.reasons.map(({ code }) => code)].join(" ");
-    if (!why || told === this.told) return;
-    this.told = told;
+  #announceChange(why) {
+    const key = why && [why.state, ...why.reasons.map(({ code }) => code)].join(" ");
+    if (!why || key === this.told) return;
+    this.told = key;
     announce(`${why.state}: ${readable(why.sentence)}`);
   }
 
@@ -104,10 +104,10 @@ class TaskView {
     say(this.waited, this.source.settled ? "" : `, ${ms(Math.max(0, this.platform.now() - since))}`);
   }
 
-  #part(name, key, draw) {
-    const text = JSON.stringify(key);
-    if (this.drawn[name] === text) return;
-    this.drawn[name] = text;
+  #updatePart(name, inputs, draw) {
+    const key = JSON.stringify(inputs);
+    if (this.drawn[name] === key) return;
+    this.drawn[name] = key;
     clear(this.parts[name], draw());
   }
 
@@ -134,6 +134,6 @@ class TaskView {
   }
 }
 
-function capital(text) {
+function capitalize(text) {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }

@@ -20,38 +20,38 @@ export function mount(root, platform) {
     cards.get(id)?.element.focus({ preventScroll: true });
     cards.get(id)?.element.scrollIntoView();
   });
-  const dropped = (event) => {
+  const onDrag = (event) => {
     event.preventDefault();
     root.classList.toggle("dropping", event.type === "dragover");
     if (event.type === "drop" && event.dataTransfer.files.length) chooser.take(event.dataTransfer.files[0]);
   };
-  for (const type of ["dragover", "dragleave", "drop"]) root.addEventListener(type, dropped);
+  for (const type of ["dragover", "dragleave", "drop"]) root.addEventListener(type, onDrag);
   append(root, h("p", { class: "muted" }, "Your picture goes out sealed. A server computes it, and this page checks the proof."), chooser.element, list, account.element);
 
-  let mute = null;
-  let gone = false;
+  let unsubscribe = null;
+  let unmounted = false;
   desk.ready.then(({ checks }) => {
-    if (gone) return;
+    if (unmounted) return;
     account.refresh();
-    mute = desk.listen((slip) => {
+    unsubscribe = desk.listen((slip) => {
       if (slip.ended) account.refresh();
       if (cards.has(slip.id)) return cards.get(slip.id).show(slip);
       const card = new SlipCard(slip, checks, (file) => chooser.take(file));
       cards.set(slip.id, card);
-      const next = [...list.children].find((other) => Number(other.dataset.began) < slip.beganMs);
+      const olderCard = [...list.children].find((other) => Number(other.dataset.began) < slip.beganMs);
       card.element.dataset.began = slip.beganMs;
-      list.insertBefore(card.element, next ?? null);
+      list.insertBefore(card.element, olderCard ?? null);
     });
   });
-  const looked = () => { if (!document.hidden) desk.recall(); };
-  document.addEventListener("visibilitychange", looked);
+  const onVisibilityChange = () => { if (!document.hidden) desk.recall(); };
+  document.addEventListener("visibilitychange", onVisibilityChange);
   return () => {
-    gone = true;
-    document.removeEventListener("visibilitychange", looked);
-    mute?.();
+    unmounted = true;
+    document.removeEventListener("visibilitychange", onVisibilityChange);
+    unsubscribe?.();
     chooser.drop();
     for (const card of cards.values()) card.drop();
-    for (const type of ["dragover", "dragleave", "drop"]) root.removeEventListener(type, dropped);
+    for (const type of ["dragover", "dragleave", "drop"]) root.removeEventListener(type, onDrag);
     root.classList.remove("dropping");
   };
 }
