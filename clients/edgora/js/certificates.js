@@ -51,7 +51,8 @@ function wrongChain({ headers, certificate }, validators, domain, epoch) {
     const follows = same(headers[index].parent, hashes[index - 1]) && headers[index].height === headers[index - 1].height + 1n;
     if (!follows) return "the proof's headers do not form a chain";
   }
-  const [last, { vote }] = [headers[headers.length - 1], certificate];
+  const last = headers[headers.length - 1];
+  const { vote } = certificate;
   if (vote.phase !== COMMIT || vote.epoch !== epoch || last.epoch !== epoch) {
     return `the certificate is phase ${vote.phase} of epoch ${vote.epoch}; a commit of epoch ${epoch} is needed`;
   }
@@ -73,7 +74,8 @@ export function wrongHandover({ header, certificate, members }, validators, doma
   const failure = wrongChain({ headers: [header], certificate }, validators, domain, epoch);
   if (failure) return failure;
   const validatorsHash = keccak(...members.map(({ address }) => address));
-  const nextEpochHash = Epoch.hash({ epoch: epoch + 1n, firstHeight: header.height + 1n, validatorsHash, paramsHash: keccak(encode(Members, members)) });
+  const paramsHash = keccak(encode(Members, members));
+  const nextEpochHash = Epoch.hash({ epoch: epoch + 1n, firstHeight: header.height + 1n, validatorsHash, paramsHash });
   return same(nextEpochHash, header.nextEpoch) ? null : "the header names other validators for the next epoch";
 }
 
@@ -117,7 +119,7 @@ const STATE_DEPTH = 12; // levels of the state's Merkle tree above its buckets
 function stateRoot({ key, pairs, path }) {
   const lengthPrefixed = (/** @type {Uint8Array} */ octets) => [bigEndian(octets.length, 4), octets];
   const [high, low] = keccak(key);
-  let index = (high * 256 + low) >> 4;
+  let index = (high * 256 + low) >> 4; // the bucket: the first STATE_DEPTH bits of the key's hash
   let node = keccak(Uint8Array.of(2), ...pairs.flat().flatMap(lengthPrefixed));
   for (const sibling of path) {
     node = index % 2 ? keccak(Uint8Array.of(1), sibling, node) : keccak(Uint8Array.of(1), node, sibling);

@@ -68,7 +68,9 @@ class UE {
     const sum = (/** @type {"fuelLimit" | "expectedMs"} */ name) => quotes.reduce((total, terms) => total + terms[name], 0);
     const { source, sourceUrl, servers, refusals } = quotes[0];
     return {
-      price: Math.max(...quotes.map(({ price }) => price)), maxPrice: quotes[0].maxPrice, maximum: quotes.reduce((total, { maximum }) => total + maximum, 0n),
+      price: Math.max(...quotes.map(({ price }) => price)),
+      maxPrice: quotes[0].maxPrice,
+      maximum: quotes.reduce((total, { maximum }) => total + maximum, 0n),
       settling: quotes.reduce((total, { settling }) => total + settling, 0n),
       expectedMs: sum("expectedMs"), fuelLimit: sum("fuelLimit"), tasks: quotes.length, servers, source, sourceUrl, refusals,
     };

@@ -70,7 +70,10 @@ export async function deliver(session, record, ownModule, wantsEvents, report, m
   };
   for (let failures = 0; ; polls += 1, session.passOn()) {
     const { task: state, proofs, result } = await acknowledged(poll, maxWaitMs);
-    if (state.why !== lastWhy) report(state.state.toLowerCase(), (lastWhy = state.why), { task });
+    if (state.why !== lastWhy) {
+      lastWhy = state.why;
+      report(state.state.toLowerCase(), lastWhy, { task });
+    }
     if (result) {
       try {
         const delivery = await verifyAndOpen(session, record, result, proofs, ownModule);

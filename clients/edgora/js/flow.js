@@ -120,16 +120,21 @@ export async function post(session, record, save, report, maxWaitMs, first) {
           break;
         }
         record = { ...record, earlier: undefined }; // its sequence number is used, so it can never be ordered
-      } else if (!((rule === "DEPOSIT_SHORT" && attempt < 4) || ((NOT_YET_RULES.includes(rule) || taken(error)) && now() < deadline))) {
-        if (rule) await session.quorum(); // throws if the real cause is that the ledger has no quorum
-        throw error;
+      } else {
+        const mayPassLater = NOT_YET_RULES.includes(rule) || taken(error);
+        const retry = (rule === "DEPOSIT_SHORT" && attempt < 4) || (mayPassLater && now() < deadline);
+        if (!retry) {
+          if (rule) await session.quorum(); // throws if the real cause is that the ledger has no quorum
+          throw error;
+        }
       }
       if (attempt) {
         session.passOn(); // re-signing with this node's account data did not help, so the node is behind
         await pause(250);
       }
       const { offer, stored } = JSON.parse(record.submission);
-      await save((record = await signSubmission(session, offerOf(offer), unhex(stored), record, await session.account())));
+      record = await signSubmission(session, offerOf(offer), unhex(stored), record, await session.account());
+      await save(record);
     }
   }
   const accepted = { ...record, stage: "accepted", earlier: undefined };

@@ -54,7 +54,7 @@ export function pictureOf({ width, height, data }) {
  */
 function overWhite(value, alpha) {
   const sum = 128 * (value * alpha + 255 * (255 - alpha) + 128);
-  return (((sum >> 8) + sum) >> 8) >> 7;
+  return (((sum >> 8) + sum) >> 8) >> 7; // divides by 255, then by 128
 }
 
 /** Parse a raster, such as the output of an image kernel. @param {Octets} octets @returns {Picture} */

@@ -49,7 +49,10 @@ export async function upload(session, offer, envelope, accept, options) {
 export function keep({ inputs, trust }, input) {
   inputs.set(hex0x(Offer.digest(input.offer, trust.market)), input);
   let octets = 0;
-  for (const [task, { offer }] of [...inputs].reverse()) if ((octets += offer.inputOctets) > MAX_KEPT_OCTETS) inputs.delete(task);
+  for (const [task, { offer }] of [...inputs].reverse()) {
+    octets += offer.inputOctets;
+    if (octets > MAX_KEPT_OCTETS) inputs.delete(task);
+  }
 }
 
 /**

@@ -47,7 +47,8 @@ const packDoubles = (values) => new Uint8Array(Float64Array.from(values).buffer)
 function checkedMatrix(matrix, name) {
   const rows = /** @type {number[][]} */ (matrix);
   const columns = Array.isArray(rows) && Array.isArray(rows[0]) ? rows[0].length : 0;
-  if (!columns || columns > MAX_MATRIX_SIDE || rows.length > MAX_MATRIX_SIDE || rows.some((row) => !Array.isArray(row) || row.length !== columns)) {
+  const sizeAllowed = columns > 0 && columns <= MAX_MATRIX_SIDE && rows.length <= MAX_MATRIX_SIDE;
+  if (!sizeAllowed || rows.some((row) => !Array.isArray(row) || row.length !== columns)) {
     throw refused(`${name} must be a list of equally long rows, 1 to ${MAX_MATRIX_SIDE} each way`, { field: name });
   }
   if (!rows.flat().every(Number.isFinite)) throw refused(`${name} holds a number that is not finite`, { field: name });
@@ -139,7 +140,9 @@ export function valueOf(kernel, output) {
       const [tries, nonce] = [view.getBigUint64(4, true), view.getBigUint64(12, true)];
       return { found: view.getUint32(0, true) === 1, tries, nonce, digest: hexSlice(20, 52) };
     }
-    if (kernel === "nftcheck") return { valid: view.getUint8(0) === 1, metadata_hash: hexSlice(1, 33), leaf: hexSlice(33, 65), root: hexSlice(65, 97) };
+    if (kernel === "nftcheck") {
+      return { valid: view.getUint8(0) === 1, metadata_hash: hexSlice(1, 33), leaf: hexSlice(33, 65), root: hexSlice(65, 97) };
+    }
     return { value: view.getBigUint64(0, true) };
   } catch (error) {
     if (error instanceof EdgoraError) throw error;

@@ -25,5 +25,7 @@ export async function runHere({ label, module, plaintext }) {
   if (!pointer) throw unavailable("this device has too little memory for it", { field: "FILE", fix: "send it to a server" });
   new Uint8Array(memory.buffer).set(input, pointer);
   const result = BigInt.asUintN(64, run(pointer, input.length));
-  return new Uint8Array(memory.buffer).slice(Number(result >> 32n), Number(result >> 32n) + Number(result & 0xffffffffn));
+  const outputStart = Number(result >> 32n);
+  const outputLength = Number(result & 0xffffffffn);
+  return new Uint8Array(memory.buffer).slice(outputStart, outputStart + outputLength);
 }

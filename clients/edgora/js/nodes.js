@@ -19,7 +19,8 @@ const MAX_ATTEMPTS = 4;
 const TIMEOUT_MS = 15_000;
 const BACKOFF_MS = 300;
 // Lower and upper bound of the delay before the next node is asked too.
-const [MIN_HEDGE_MS, MAX_HEDGE_MS] = [300, 10_000];
+const MIN_HEDGE_MS = 300;
+const MAX_HEDGE_MS = 10_000;
 const DEMOTION_MS = 30_000; // how long a node that did not answer is asked last
 // The least timeout of a GET's first attempt. After it the user is told, and the retry gets the full timeout.
 const SILENT_MS = 4_000;
@@ -93,7 +94,7 @@ export class Nodes {
 
   /** Make the next node the one that is asked first. */
   passOn() {
-    this.#preferred = [...this.#askOrder(), this.#preferred][1];
+    this.#preferred = [...this.#askOrder(), this.#preferred][1]; // a single node stays the preferred one
   }
 
   /** Ask a node last for a while. @param {string} base */
@@ -140,10 +141,13 @@ export class Nodes {
   async several(method, path, accept, { node, among = node ? [node] : undefined, first, once = false, ...options } = {}) {
     for (let attempt = 0, busyMs = 0; ; ) {
       for (const [base, until] of this.#demoted) if (until <= now()) this.#demoted.delete(base);
-      const order = [...new Set([...(first ? [first] : []), ...(among ?? this.#askOrder().map((index) => this.nodes[index]))])];
-      const [beganMs, firstMs] = [now(), Math.max(SILENT_MS, 8 * this.usualMs)];
+      const candidates = among ?? this.#askOrder().map((index) => this.nodes[index]);
+      const order = [...new Set(first ? [first, ...candidates] : candidates)];
+      const beganMs = now();
+      const firstMs = Math.max(SILENT_MS, 8 * this.usualMs);
       const useShortTimeout = method === "GET" && !attempt && !options.heldMs && !once && firstMs < (options.timeoutMs ?? TIMEOUT_MS);
-      const { accepted, problems } = await this.#askOnce(method, path, accept, order, useShortTimeout ? { ...options, timeoutMs: firstMs } : options);
+      const attemptOptions = useShortTimeout ? { ...options, timeoutMs: firstMs } : options;
+      const { accepted, problems } = await this.#askOnce(method, path, accept, order, attemptOptions);
       if (accepted.length) {
         this.silent = false;
         const index = this.nodes.indexOf(accepted[accepted.length - 1][0]);
@@ -154,7 +158,8 @@ export class Nodes {
       const bestError = refusals.find(({ code }) => code !== "not_found") ?? refusals[0] ?? problems[0];
       const noAnswer = bestError.field === "node";
       const busy = problems.find(({ code }) => code === "too_many");
-      if (busy && busyMs < (isRefusal(bestError) ? 1 : MAX_BUSY_MS)) { // A busy node may accept what the others refused.
+      // A busy node may accept what the others refused, so even after a refusal it is waited for, but only once.
+      if (busy && busyMs < (isRefusal(bestError) ? 1 : MAX_BUSY_MS)) {
         const waitMs = Math.min((busy.retryAfterS ?? 1) * 1000, isRefusal(bestError) ? BUSY_RETRY_MS : MAX_BUSY_MS / 2);
         busyMs += waitMs;
         await pause(waitMs);
@@ -191,7 +196,7 @@ export class Nodes {
       const beganMs = now();
       const hedgeMs = Math.min(heldMs + Math.max(MIN_HEDGE_MS, 2 * this.usualMs), MAX_HEDGE_MS);
       const answers = await race(requests, Math.min(enough - accepted.length, order.length), hedgeMs);
-      const firstAnswered = answers.some(([index, reply]) => !index && reply && "status" in reply);
+      const firstAnswered = answers.some(([index, reply]) => index === 0 && reply && "status" in reply);
       if (firstAnswered && method !== "PUT" && !heldMs) { // ignore uploads, long polls and dead nodes
         this.usualMs = (3 * this.usualMs + now() - beganMs) / 4;
       }

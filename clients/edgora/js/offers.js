@@ -38,7 +38,10 @@ export async function place(session, order, wishes, report, maxWaitMs, useCache,
     ? await quote(session, [order], wishes, FRESH_MS)
     : await session.patiently(() => quote(session, [order], wishes), maxWaitMs, report);
   // The first source gets a short timeout, because another source can be tried.
-  const uploadOptions = (/** @type {number} */ octets) => ({ timeoutMs: sourceFailed ? UPLOAD_MS : FIRST_UPLOAD_MS + 2 * session.usualMs + Math.ceil(octets / 1_000), once: !sourceFailed });
+  const uploadOptions = (/** @type {number} */ octets) => ({
+    timeoutMs: sourceFailed ? UPLOAD_MS : FIRST_UPLOAD_MS + 2 * session.usualMs + Math.ceil(octets / 1_000),
+    once: !sourceFailed,
+  });
   uploading.source = terms.sourceUrl;
   // Upload the module before any deposit is made, because the source refuses invalid modules.
   await uploadModule(session, order.module, terms.sourceUrl, uploadOptions(order.module.length));

@@ -159,9 +159,10 @@ function priceOf({ fuelLimit, plaintext }, wishes, live, inTime, source, maxFaul
  * @param {number} price
  */
 function settlingOf(trust, fuelLimit, price) {
-  const [maxPay, minPay] = [amount(fuelLimit, price), leastPay(trust)];
+  const maxPay = amount(fuelLimit, price);
+  const minPay = leastPay(trust);
   if (maxPay >= minPay) return mostShare(trust);
-  const minPrice = (minPay + 1000n * BigInt(fuelLimit) - 1n) / (1000n * BigInt(fuelLimit));
+  const minPrice = (minPay + 1000n * BigInt(fuelLimit) - 1n) / (1000n * BigInt(fuelLimit)); // rounded up
   throw new EdgoraError("rule_refused", `the task pays ${maxPay} wei at most, and settling it takes ${minPay} wei even in a full batch`, {
     rule: "TASK_TOO_SMALL", field: "price", fix: `offer at least ${minPrice} gwei/Mfuel, or put more work into one task`,
   });

@@ -21,7 +21,9 @@ export function race(requests, enough, hedgeMs) {
   const controller = new AbortController();
   /** @type {Map<number, Reply | Unreachable>} */
   const answers = new Map();
-  let [started, successes, hedges] = [0, 0, 0];
+  let started = 0;
+  let successes = 0;
+  let hedges = 0; // how many extra requests may run because answers are late
   return new Promise((resolve) => {
     /** @type {ReturnType<typeof setTimeout>} */
     let timer;
@@ -34,13 +36,17 @@ export function race(requests, enough, hedgeMs) {
         resolve([...answers, .../** @type {[number, null][]} */ (outstanding.map((index) => [index, null]))]);
         return;
       }
+      // Keep one request in flight for each good answer that is still needed, plus the hedges.
       while (started < requests.length && started - answers.size < enough - successes + hedges) startRequest(started++);
     };
     const startRequest = async (/** @type {number} */ index) => {
       const reply = await requests[index](controller.signal);
       if (controller.signal.aborted) return;
       answers.set(index, reply);
-      if ("status" in reply && reply.status < 300 && ++successes === 1) setTimeout(() => advance(true), GRACE_MS);
+      if ("status" in reply && reply.status < 300) {
+        successes += 1;
+        if (successes === 1) setTimeout(() => advance(true), GRACE_MS);
+      }
       advance();
     };
     const scheduleHedge = (/** @type {number} */ ms) => {

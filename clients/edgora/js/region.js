@@ -21,13 +21,14 @@ function regionContract(shared, genesis, id) {
   const [lambdaBps, , exitDelayS] = genesis.market.slice(16);
   const stake = BigInt(genesis.minStakeGwei) * 10n ** 9n;
   const numbers = [Number(lambdaBps), Number(exitDelayS), stake, genesis.unbondDelayS];
+  // A minimal proxy (ERC-1167) of the shared contract, followed by the region's parameters.
   const code = concat(
     unhex("363d3d373d3d3d363d73"), shared, unhex("5af43d82803e903d91602b57fd5bf3"),
     bigEndian(genesis.consortiumId, 32), id, ...numbers.map((number) => bigEndian(number, 32)),
     domain("EdgeLedger", genesis.consortiumId, id), keccak(...genesis.validators.map(({ address }) => address)),
   );
   const initCodeHash = keccak(Uint8Array.of(0x61), bigEndian(code.length, 2), unhex("3d81600a3d39f3"), code);
-  return keccak(Uint8Array.of(0xff), shared, new Uint8Array(32), initCodeHash).slice(12);
+  return keccak(Uint8Array.of(0xff), shared, new Uint8Array(32), initCodeHash).slice(12); // CREATE2 with salt 0
 }
 
 /**

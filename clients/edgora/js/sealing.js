@@ -105,7 +105,9 @@ export function partsOf(jwe) {
   if (jwe.protected !== PROTECTED) {
     throw badEncoding('the protected header must be {"enc":"A256GCM"} and nothing else', { field: "protected" });
   }
-  if (jwe.ciphertext.length > Math.ceil((MAX_PLAINTEXT_OCTETS * 4) / 3)) throw tooLarge(`sealed content is over ${MAX_PLAINTEXT_OCTETS} octets`, { field: "ciphertext" });
+  if (jwe.ciphertext.length > Math.ceil((MAX_PLAINTEXT_OCTETS * 4) / 3)) {
+    throw tooLarge(`sealed content is over ${MAX_PLAINTEXT_OCTETS} octets`, { field: "ciphertext" });
+  }
   const [aad, iv, ciphertext, tag] = [
     fromBase64url(jwe.aad, "aad"), fromBase64url(jwe.iv, "iv"), fromBase64url(jwe.ciphertext, "ciphertext"), fromBase64url(jwe.tag, "tag"),
   ];
@@ -127,10 +129,12 @@ export async function openResult(jwe, wallet, context, digest, task, secret) {
   if (!secret) return open(jwe, wallet, context);
   const info = concat(utf8("edgora sealed result"), digest);
   const hkdfKey = await subtle().importKey("raw", unhex(secret), "HKDF", false, ["deriveBits"]);
+  // 352 bits: a key of 32 bytes, then an iv of 12.
   const derived = new Uint8Array(await subtle().deriveBits({ name: "HKDF", hash: "SHA-256", salt: unhex(task), info }, hkdfKey, 352));
   const parts = partsOf(jwe);
+  if (!same(parts.iv, derived.subarray(32))) return open(jwe, wallet, context);
   // Only iv, ciphertext and tag are certified. The node may have changed the other fields, so use our own AAD.
-  return same(parts.iv, derived.subarray(32)) ? openWith({ ...parts, aad: context }, derived.slice(0, 32), context) : open(jwe, wallet, context);
+  return openWith({ ...parts, aad: context }, derived.slice(0, 32), context);
 }
 
 /**

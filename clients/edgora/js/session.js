@@ -90,7 +90,8 @@ export class Session extends Nodes {
     const clockSkew = (/** @type {any} */ info) => Math.abs(info.time_ms - atMs);
     // A node may lie about the time, so take the answer closest to our own clock.
     const info = answers.map(([, answer]) => answer).reduce((a, b) => (clockSkew(a) <= clockSkew(b) ? a : b));
-    return (this.#listing = { atMs, info, servers: await this.#certifiedServers(info.time_ms) });
+    this.#listing = { atMs, info, servers: await this.#certifiedServers(info.time_ms) };
+    return this.#listing;
   }
 
   /** @param {number} nowMs @returns {Promise<any[]>} */
@@ -168,7 +169,8 @@ export class Session extends Nodes {
       }
       if (now() >= deadline) throw cause;
       const sentence = waitingFor(cause);
-      if (sentence !== lastSentence) report("waiting", (lastSentence = sentence));
+      if (sentence !== lastSentence) report("waiting", sentence);
+      lastSentence = sentence;
       await pause(RETRY_MS);
     }
   }

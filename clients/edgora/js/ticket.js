@@ -130,7 +130,8 @@ export class Ticket {
       } catch (error) {
         if (!isPassing(error) || now() > deadline) throw error;
         const sentence = waitingFor(error);
-        if (sentence !== lastSentence) this.#report("waiting", (lastSentence = sentence));
+        if (sentence !== lastSentence) this.#report("waiting", sentence);
+        lastSentence = sentence;
         await pause(RETRY_MS);
       }
     }

@@ -58,7 +58,10 @@ export class Feed {
   listen(task, listener) {
     const listeners = this.#listeners.get(task) ?? new Set();
     this.#listeners.set(task, listeners.add(listener));
-    if (!this.#connection) this.#read((this.#connection = new AbortController()));
+    if (!this.#connection) {
+      this.#connection = new AbortController();
+      this.#read(this.#connection);
+    }
     return () => {
       listeners.delete(listener);
       if (!listeners.size) this.#listeners.delete(task);

@@ -233,7 +233,8 @@ export class Trust {
       const txFailure = wrongTransaction(txProof, ...this.#signers(txProof.certificate));
       if (txFailure) throw untrusted(`transaction proof: ${txFailure}`, { field: "proof" });
       const { tx } = txProof.tx;
-      if (!same(Tx.digest(tx, this.domain), receiptProof.receipt.txHash) || receiptProof.receipt.code || tx.kind !== KIND.RESULT_HASH) continue;
+      const { receipt } = receiptProof;
+      if (!same(Tx.digest(tx, this.domain), receipt.txHash) || receipt.code || tx.kind !== KIND.RESULT_HASH) continue;
       const filed = decode(ResultHash, tx.payload);
       if (hex0x(filed.offerId) !== task || !filed.cipherDigest || hex0x(filed.cipherDigest) !== cipherDigest) continue;
       const executor = this.#serverOf(tx.sender);

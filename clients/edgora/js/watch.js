@@ -106,7 +106,10 @@ export async function watch(session, task, endStates, quietMs, maxWaitMs, report
     for (;;) {
       gotEvent = false;
       const state = await acknowledged(() => session.get(`/v1/tasks/${task}`), maxWaitMs);
-      if (state.why !== lastWhy) report(state.state.toLowerCase(), (lastWhy = state.why), { task });
+      if (state.why !== lastWhy) {
+        lastWhy = state.why;
+        report(state.state.toLowerCase(), lastWhy, { task });
+      }
       if (endStates.includes(state.state)) {
         if (hasResult(state) || endReports.believed()) return state;
         session.passOn();
@@ -115,7 +118,11 @@ export async function watch(session, task, endStates, quietMs, maxWaitMs, report
       endReports.denied();
       if (now() - start > maxWaitMs) throw tooLate(state, maxWaitMs);
       await bring(session, state, report);
-      await Promise.race([pause(quietMs), new Promise((resolve) => (gotEvent ? resolve(null) : (wake = () => resolve(null))))]);
+      const nextEvent = new Promise((resolve) => {
+        if (gotEvent) resolve(null);
+        else wake = () => resolve(null);
+      });
+      await Promise.race([pause(quietMs), nextEvent]);
       if (!gotEvent) session.passOn();
     }
   } finally {

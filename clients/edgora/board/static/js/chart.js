@@ -21,7 +21,8 @@ function yRange(min, max, includeZero) {
 
 function lineOptions({ series, time, step }, columns, styles) {
   const [first, last] = [columns[0][0], columns[0].at(-1)];
-  const margin = first < last ? 0 : time ? 5_000 : 1;
+  const singlePointMargin = time ? 5_000 : 1;
+  const margin = first < last ? 0 : singlePointMargin;
   return {
     data: columns,
     xScale: { time: Boolean(time), range: [first - margin, last + margin] },

@@ -26,7 +26,10 @@ function lineColumns({ series, step }) {
   return [xs, ...series.map(({ points }) => {
     const byX = new Map(points);
     let previous;
-    return xs.map((x) => (previous = byX.get(x) ?? (step ? previous : undefined)));
+    return xs.map((x) => {
+      previous = byX.get(x) ?? (step ? previous : undefined);
+      return previous;
+    });
   })];
 }
 
@@ -36,7 +39,8 @@ class Plot {
 
   constructor(spec) {
     this.spec = { empty: "nothing yet", ...spec };
-    const id = `plot${(plotCount += 1)}`;
+    plotCount += 1;
+    const id = `plot${plotCount}`;
     this.chart = new Chart(() => this.draw(), () => { this.readout.style.minHeight = ""; });
     this.slider = h("div", {
       class: "plot-canvas", role: "slider", tabindex: "0", "aria-describedby": `${id}-readout`, "aria-valuemin": "0",

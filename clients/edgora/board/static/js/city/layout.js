@@ -68,8 +68,10 @@ export class Places {
     const positions = [...serverPositions.values(), ...uePositions.values()];
     if (!positions.length) return;
     const pad = { x: this.size.width < 560 ? 46 : 84, top: 44, bottom: 64 };
-    const [left, top] = [Math.min(...positions.map((point) => point[0])), Math.min(...positions.map((point) => point[1]))];
-    const [spanX, spanY] = [Math.max(1, span(positions.map((point) => point[0]))), Math.max(1, span(positions.map((point) => point[1])))];
+    const xs = positions.map((point) => point[0]);
+    const ys = positions.map((point) => point[1]);
+    const [left, top] = [Math.min(...xs), Math.min(...ys)];
+    const [spanX, spanY] = [Math.max(1, span(xs)), Math.max(1, span(ys))];
     // The two axes are scaled independently to fill the picture. The scale bar shows both scales.
     this.scale = { x: (this.size.width - 2 * pad.x) / spanX, y: (this.size.height - pad.top - pad.bottom) / spanY };
     const project = ([x, y]) => ({ x: pad.x + (x - left) * this.scale.x, y: pad.top + (y - top) * this.scale.y });
@@ -173,7 +175,8 @@ export class Places {
       spots.push({ ...task, moving: false, x: at.x + x, y: at.y + y });
     });
     if (shown.length < tasks.length) {
-      const [x, y] = side === "left" ? [-44, 2.1 * cell] : side === "right" ? [44, 2.1 * cell] : side === "below" ? [0, 38 + 2 * cell] : [0, 22 + 2 * cell];
+      const labelOffsets = { left: [-44, 2.1 * cell], right: [44, 2.1 * cell], below: [0, 38 + 2 * cell], ue: [0, 22 + 2 * cell] };
+      const [x, y] = labelOffsets[side];
       overflowLabels.push({ x: at.x + x, y: at.y + y, count: tasks.length - shown.length });
     }
   }

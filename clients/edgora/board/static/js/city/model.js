@@ -209,7 +209,9 @@ export class CityModel {
       const batch = await this.platform.get(`/v1/batches/${batchId}`);
       for (const id of batch.tasks) {
         const track = this.tracks.get(id);
-        if (track && !track.marks.some((mark) => mark.phase === "certified" || mark.phase === "paid" && mark.at <= at)) track.mark(at, "certified");
+        if (!track) continue;
+        const alreadyPast = track.marks.some((mark) => mark.phase === "certified" || (mark.phase === "paid" && mark.at <= at));
+        if (!alreadyPast) track.mark(at, "certified");
       }
     } catch (error) {
       // If the request fails, for example because the batch has left the node's archive, its tasks stay "final" until

@@ -61,7 +61,7 @@ export class Scene {
       const marker = this.#servers.get(id);
       const record = records.get(id);
       move(marker.element, point);
-      const state = !record ? "unknown" : record.reachable === false ? "gone" : record.live ? "live" : "idle";
+      const state = serverState(record);
       setAttr(marker.element, "data-state", state);
       say(marker.state, state === "gone" ? "does not answer" : state === "idle" ? "sells nothing" : "");
       say(marker.title, record?.advert
@@ -89,8 +89,7 @@ export class Scene {
     this.#drawLinks(links);
     this.#drawOverflow(more);
     this.#drawLoads(tasks);
-    const roundText = round ? `round ${round.round}: ${round.winner === null ? "built-in greedy" : `${round.policy} of server ${round.winner}`} placed ${round.placed} of ${round.tasks} ${round.tasks === 1 ? "task" : "tasks"}` : "no round yet";
-    say(this.caption, roundText);
+    say(this.caption, round ? describeRound(round) : "no round yet");
     return animating;
   }
 
@@ -223,6 +222,17 @@ export class Scene {
       svg("path", { d: `M12 ${(height - 14 - metres * y).toFixed(1)}V${height - 14}H${(12 + metres * x).toFixed(1)}` }),
       svg("text", { x: 20, y: height - 20 }, `${metres} m`));
   }
+}
+
+function serverState(record) {
+  if (!record) return "unknown";
+  if (record.reachable === false) return "gone";
+  return record.live ? "live" : "idle";
+}
+
+function describeRound({ round, winner, policy, placed, tasks }) {
+  const allocator = winner === null ? "built-in greedy" : `${policy} of server ${winner}`;
+  return `round ${round}: ${allocator} placed ${placed} of ${tasks} ${tasks === 1 ? "task" : "tasks"}`;
 }
 
 // ---- SVG helpers

@@ -45,9 +45,10 @@ function assessNode(index, address, pollState, witnesses, now) {
   const lastHeardAgo = reports.reduce((min, { ago }) => (ago !== null && (min === null || ago < min) ? ago : min), null);
   const heard = reports.length ? reports.some(({ connected, ago }) => connected && ago !== null && ago < QUIET_MS) : Boolean(selfReport);
   const goneMs = pollState?.ok === false ? pollState.gone_ms : null;
+  const silentSinceMs = lastHeardAgo === null ? goneMs : now - lastHeardAgo;
   return {
     index, address, heard, answers: pollState?.ok ?? null, gone_ms: goneMs,
-    since_ms: heard ? null : lastHeardAgo !== null ? now - lastHeardAgo : goneMs,
+    since_ms: heard ? null : silentSinceMs,
     height: selfReport?.status.committed_height ?? Math.max(0, ...reports.map(({ voter }) => voter.committed_height)),
     view: selfReport?.status.view ?? Math.max(0, ...reports.map(({ voter }) => voter.view)),
     sentence: selfReport?.status.sentence ?? null, status: selfReport?.status ?? null,

@@ -27,7 +27,10 @@ export function loadOver(events, servers, height, now) {
     const steps = changes.get(id);
     let level = tasks - steps.reduce((sum, { by, counted }) => (counted ? sum + by : sum), 0);
     const points = steps.length && events.length ? [[events[0].time_ms, Math.max(0, level)]] : [];
-    for (const { at, by } of steps) points.push([at, Math.max(0, level += by)]);
+    for (const { at, by } of steps) {
+      level += by;
+      points.push([at, Math.max(0, level)]);
+    }
     return { id, points: [...points, [now, Math.max(0, level)]] };
   });
 }

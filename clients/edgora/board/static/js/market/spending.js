@@ -42,7 +42,8 @@ export class Spending {
     for (const task of tasks) this.#tasks.set(task.id, task);
     for (const batch of lists.flatMap(({ value }) => value.items)) {
       const cached = this.#batches.get(batch.id);
-      const latest = !cached || cached.state !== "SETTLED" || batch.state === "SETTLED" ? batch : cached;
+      const outdated = cached?.state === "SETTLED" && batch.state !== "SETTLED";
+      const latest = outdated ? cached : batch;
       this.#batches.set(batch.id, { ...latest, gas_used: batch.gas_used ?? cached?.gas_used ?? null });
     }
   }
@@ -75,7 +76,10 @@ export class Spending {
       if (PAID.has(state)) sums.charged += BigInt(amount);
       if (RUNNING.has(state)) sums.reserved += BigInt(maximum);
     }
-    return [...totals.values()].sort((a, b) => (a.charged === b.charged ? (a.ue < b.ue ? -1 : 1) : a.charged > b.charged ? -1 : 1));
+    return [...totals.values()].sort((a, b) => {
+      if (a.charged !== b.charged) return a.charged > b.charged ? -1 : 1;
+      return a.ue < b.ue ? -1 : 1;
+    });
   }
 
   #chargedTasks() {
@@ -89,5 +93,8 @@ export class Spending {
 
 function cumulativePoints(tasks) {
   let sum = 0n;
-  return tasks.map(({ done_ms, amount }) => [done_ms, asGwei(sum += BigInt(amount))]);
+  return tasks.map(({ done_ms, amount }) => {
+    sum += BigInt(amount);
+    return [done_ms, asGwei(sum)];
+  });
 }

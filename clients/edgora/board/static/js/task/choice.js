@@ -16,6 +16,12 @@ function evaluatePair(task, server, source) {
   return { time: Number(time), value: 1000n * limit * (price - BigInt(server.ask)) - forward, forward };
 }
 
+function verdictText(round) {
+  if (!round?.verdict) return "";
+  const winner = round.winner_validator === null ? "Built-in greedy" : `${round.winner} of server ${round.winner_validator}`;
+  return `${winner} won the round: ${round.verdict.sentence}.`;
+}
+
 export function drawChoice({ task, why, round }) {
   const choice = why?.choice ?? round?.choices.find((entry) => entry.task === task.id) ?? null;
   if (!choice) return h("p", { class: "muted" }, task.round === null ? "No round has placed it yet." : "The round's choices are no longer known here.");
@@ -36,7 +42,7 @@ export function drawChoice({ task, why, round }) {
     ];
   };
   const rows = [];
-  if (choice.server !== null) rows.push(row(choice.server, pairMetrics(choice.server)?.value ?? null, round?.verdict ? `${round.winner_validator === null ? "Built-in greedy" : `${round.winner} of server ${round.winner_validator}`} won the round: ${round.verdict.sentence}.` : "", true));
+  if (choice.server !== null) rows.push(row(choice.server, pairMetrics(choice.server)?.value ?? null, verdictText(round), true));
   for (const alternative of choice.alternatives) rows.push(row(alternative.server, alternative.value, `${alternative.reason.sentence}.`, false));
   return h("div", {},
     table(`Pairs of this task in round ${task.round ?? round?.round ?? ""}`, ["Server", { text: "Ask, gwei/Mfuel", class: "num" }, { text: "Time T", class: "num" }, { text: "Worth W", class: "num" }, "Why, or what made it worse"], rows, { id: "alternatives" }),

@@ -28,7 +28,8 @@ export function signedOf({ tx, proofs }) {
       Object.assign(signed, { task: record, stored, voucher: decodeVoucher(voucher) });
     } else if (item.name === "RESULT_HASH") {
       signed.result = record;
-      signed.held = decode(payload)[5].map(([server, seen_ms, signature_]) => ({ server, seen_ms, signature: signature_ }));
+      const held = decode(payload)[5];
+      signed.held = held.map(([server, seen_ms, holderSignature]) => ({ server, seen_ms, signature: holderSignature }));
     } else if (item.name === "SETTLEMENT") signed.settlement = record;
   }
   return signed;

@@ -24,7 +24,8 @@ export function line(port, handlers) {
     else resolve(data.value);
   });
   return (name, ...given) => new Promise((resolve, reject) => {
-    pending.set(lastId += 1, { resolve, reject });
+    lastId += 1;
+    pending.set(lastId, { resolve, reject });
     port.postMessage({ id: lastId, name, given });
   });
 }

@@ -10,7 +10,11 @@ const REFERENCE_MS = 47.5;
 const DEVICE = { msPerBit: 4.75e-4, mjPerBit: 3.25e-4 };
 const SERVER = { cyclesPerBit: 2_250, cyclesPerMs: 1e7, watts: 1 };
 const RADIO = { good: 20_000, bad: 1_500, watts: 0.5 }; // rates in bits per ms
-const [PRIVACY, LOCATION, SCALE, ENERGY] = [50, 0.35, 20, 0.5]; // weights
+// The model's weights.
+const PRIVACY = 50;
+const LOCATION = 0.35;
+const SCALE = 20;
+const ENERGY = 0.5;
 
 const cost = (mj, ms) => SCALE * ((ENERGY * mj) / REFERENCE_MJ + ((1 - ENERGY) * ms) / REFERENCE_MS);
 
@@ -27,6 +31,7 @@ export function rewards(bits, goodConnection) {
 // Return {send, why} for an input of `octets` bytes. `mbits` is the connection's speed in Mbit/s, or undefined if the
 // browser does not report it.
 export function advise(octets, mbits) {
+  // A connection is good if its speed is above the geometric mean of the model's two rates.
   const goodConnection = (mbits ?? Infinity) ** 2 > (RADIO.good * RADIO.bad) / 1e6;
   const { send, stay } = rewards(8 * octets, goodConnection);
   if (send > stay) return { send: true, why: "A server: your connection is poor, and silence would tell where you are." };

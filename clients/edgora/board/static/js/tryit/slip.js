@@ -54,7 +54,9 @@ export class SlipCard {
   #showPictures({ name, before, result }) {
     if (result?.picture && this.picture.querySelector(".compare")) return; // the user may be dragging the slider
     const after = result?.picture && result.file;
-    clear(this.picture, after && before ? compare(this.#objectUrl(before), this.#objectUrl(after), name) : after || before ? h("img", { src: this.#objectUrl(after || before), alt: name }) : null);
+    if (after && before) clear(this.picture, compare(this.#objectUrl(before), this.#objectUrl(after), name));
+    else if (after || before) clear(this.picture, h("img", { src: this.#objectUrl(after || before), alt: name }));
+    else clear(this.picture);
   }
 
   #errorContent({ before, error, kernel, name }) {

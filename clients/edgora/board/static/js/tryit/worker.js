@@ -46,7 +46,8 @@ const callPage = line(self, {
   withdraw: () => ue.withdraw(),
   // Read the file and return a price quote. `send` submits the job that was quoted last.
   async quote(job) {
-    const quoteNumber = (quoteCount += 1);
+    quoteCount += 1;
+    const quoteNumber = quoteCount;
     const source = await readInput(job);
     const options = { args: job.args, fuelLimit: job.fuelLimit };
     const advice = job.place === "advised" ? advise(source?.data?.length ?? source?.size ?? 0, navigator.connection?.downlink) : { send: job.place !== "here", why: "" };
@@ -153,7 +154,10 @@ async function recordEvents(ticket, slip) {
     if (task && STEPS_DONE[stage]) stepsByTask.set(task, Math.max(STEPS_DONE[stage], stepsByTask.get(task) ?? 0));
     const steps = [...stepsByTask.values()];
     slip.back = steps.filter((step) => step === STEPS_DONE.verified).length;
-    slip.done = Math.max(slip.done, steps.length === slip.parts ? Math.min(...steps) : steps.length ? 2 : STEPS_DONE[stage] ?? 0);
+    let stepsDone = STEPS_DONE[stage] ?? 0;
+    if (steps.length === slip.parts) stepsDone = Math.min(...steps); // the slowest part counts
+    else if (steps.length) stepsDone = STEPS_DONE.ordered;
+    slip.done = Math.max(slip.done, stepsDone);
     slip.tasks = [...ticket.tasks];
     publish(slip);
   }

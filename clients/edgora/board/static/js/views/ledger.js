@@ -22,7 +22,9 @@ function mountLedger(root, platform) {
   const hearing = new Hearing();
   const consensus = new Consensus(platform, hearing);
   const blocks = new BlockList(platform);
-  const [views, checkpoints, evidence] = [new ViewTable(), new CheckpointTable(), new EvidenceTable()];
+  const views = new ViewTable();
+  const checkpoints = new CheckpointTable();
+  const evidence = new EvidenceTable();
   append(root,
     h("div", { class: "view-head" }, h("h1", {}, "Ledger"), h("p", { class: "muted" }, "Who orders, who is silent, and what was ordered. Each figure comes from the nodes' public REST.")),
     consensus.element,

@@ -19,7 +19,10 @@ export function mount(root, platform, params) {
 function mountMarket(root, platform) {
   const rounds = new Rounds(platform);
   const plots = new UtilityPlots(rounds);
-  const [list, refused, spending, work] = [new RoundTable(rounds), new RefusedTable(rounds), new Spending(platform), new WorkRounds(platform)];
+  const list = new RoundTable(rounds);
+  const refused = new RefusedTable(rounds);
+  const spending = new Spending(platform);
+  const work = new WorkRounds(platform);
   append(root,
     h("div", { class: "view-head" }, h("h1", {}, "Market"), h("p", { class: "muted" }, "Allocators compete in every round; the ledger checks each plan and takes the best, never one worse than greedy.")),
     h("section", { "aria-label": "Utility" }, h("div", { class: "plots" }, plots.elements)),

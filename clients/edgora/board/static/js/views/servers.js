@@ -19,7 +19,8 @@ export function mount(root, platform) {
 // Return a server's load: its fuel in use, in percent of the smaller of its capacity and its credit (market.md 4).
 function loadPercent({ advert, credit, used }) {
   const room = advert ? Math.min(advert.capacity, credit) : 0;
-  return room > 0 ? (100 * used) / room : used > 0 ? 100 : 0;
+  if (room > 0) return (100 * used) / room;
+  return used > 0 ? 100 : 0;
 }
 
 function standing({ live, bonded, advert }) {
