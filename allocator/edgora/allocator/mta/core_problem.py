@@ -56,16 +56,16 @@ def reachable(table: Table) -> Floats:
         return room
     order = np.argsort(table.weight, kind="stable")
     sizes, first, counts = np.unique(table.weight[order], return_index=True, return_counts=True)
-    few = np.flatnonzero(room <= min(_MAX_TASKS_FITTING * float(table.weight.mean()), _MAX_SUBSET_SUM))
-    for i in few.tolist():
-        held = int(table.room[i])
-        sums, within = 1, (1 << (held + 1)) - 1  # bit s of `sums` is set if some subset weighs s
+    tight_servers = np.flatnonzero(room <= min(_MAX_TASKS_FITTING * float(table.weight.mean()), _MAX_SUBSET_SUM))
+    for i in tight_servers.tolist():
+        capacity = int(table.room[i])
+        sums, mask = 1, (1 << (capacity + 1)) - 1  # bit s of `sums` is set if some subset weighs s
         for kind in np.flatnonzero(np.logical_or.reduceat(table.feasible[i].take(order), first)).tolist():
             size, step = int(sizes[kind]), 1
-            left = min(int(counts[kind]), held // size)
+            left = min(int(counts[kind]), capacity // size)
             while left:  # add up to `left` tasks of this weight, by binary splitting
                 step = min(step, left)
-                sums |= (sums << (step * size)) & within
+                sums |= (sums << (step * size)) & mask
                 left, step = left - step, 2 * step
         room[i] = sums.bit_length() - 1
     return room

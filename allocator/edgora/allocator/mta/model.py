@@ -148,28 +148,28 @@ class Pairs:
     """
 
     def __init__(self, model: "Model", servers: Ints, tasks: Ints | slice) -> None:
-        self._model, self._e = model, model.instance
+        self._model, self._inst = model, model.instance
         self._i, self._j = servers, tasks
 
     @cached_property
     def cycles(self) -> Floats:
         """mu_ij = D_j theta_i. Multiplying before dividing by f_i lets integer data meet a deadline exactly."""
-        return self._e.theta[self._i] * self._e.size[self._j]
+        return self._inst.theta[self._i] * self._inst.size[self._j]
 
     @cached_property
     def compute_energy(self) -> Floats:
         """Ecomp_ij = alpha_i mu_ij f_i^2, in money."""
-        return self._e.arch[self._i] * self.cycles * (self._e.freq**2)[self._i]
+        return self._inst.arch[self._i] * self.cycles * (self._inst.freq**2)[self._i]
 
     @cached_property
     def compute_time(self) -> Floats:
         """Tcomp_ij = mu_ij / f_i."""
-        return self.cycles / self._e.freq[self._i]
+        return self.cycles / self._inst.freq[self._i]
 
     @cached_property
     def own(self) -> Bools:
         """Whether i is the origin of j."""
-        own: Bools = self._i == self._e.origin[self._j]
+        own: Bools = self._i == self._inst.origin[self._j]
         return own
 
     @cached_property
@@ -180,13 +180,13 @@ class Pairs:
     @cached_property
     def feasible(self) -> Bools:
         """Whether the pair alone meets capacity and deadline."""
-        fits = _within(self.cycles, self._e.capacity[self._i])
-        return fits & _within(self.time, self._e.deadline[self._j])
+        fits = _within(self.cycles, self._inst.capacity[self._i])
+        return fits & _within(self.time, self._inst.deadline[self._j])
 
     @cached_property
     def payment(self) -> Floats:
         """p_j mu_ij, what the user pays if i executes j."""
-        return self._e.price[self._j] * self.cycles
+        return self._inst.price[self._j] * self.cycles
 
     @cached_property
     def value(self) -> Floats:
@@ -196,7 +196,7 @@ class Pairs:
     @cached_property
     def reward(self) -> Floats:
         """R_ij of Algorithm 1 (mta.md 3). T_ij is computed as if j were assigned to i, that is with 1_ij = 1."""
-        fee = self._e.fee
+        fee = self._inst.fee
         consolation = fee * self.payment - self._model.send_energy[self._j]
         own = np.where(self.feasible, self.payment - self.compute_energy, consolation)
         other = np.where(self.feasible, (1.0 - fee) * self.payment - self.compute_energy, 0.0)
@@ -216,8 +216,8 @@ class Model(Pairs):
     @cached_property
     def rate(self) -> Floats:
         """r_i = B_i log2(1 + H_i G_i / delta^2), data units per time unit (n,)."""
-        e = self.instance
-        return shannon(e.bandwidth, e.power * e.gain / e.noise**2)
+        inst = self.instance
+        return shannon(inst.bandwidth, inst.power * inst.gain / inst.noise**2)
 
     @cached_property
     def send_time(self) -> Floats:
@@ -235,50 +235,50 @@ class Model(Pairs):
 
         The table is computed a few servers at a time, so that intermediate arrays stay in the CPU cache.
         """
-        e = self.instance
-        value, feasible = np.empty((e.n, e.m)), np.empty((e.n, e.m), dtype=np.bool_)
-        height = max(1, _BLOCK_PAIRS // max(1, e.m))
-        for at in range(0, e.n, height):
-            rows = slice(at, at + height)
+        inst = self.instance
+        value, feasible = np.empty((inst.n, inst.m)), np.empty((inst.n, inst.m), dtype=np.bool_)
+        block_rows = max(1, _BLOCK_PAIRS // max(1, inst.m))
+        for start in range(0, inst.n, block_rows):
+            rows = slice(start, start + block_rows)
             block = self.pairs(self._i[rows], slice(None))
             value[rows], feasible[rows] = block.value, block.feasible
-        room = e.capacity * (1.0 + _ROOM_TOLERANCE) / e.theta
-        if bool((e.size == np.floor(e.size)).all()) and math.fsum(e.size) <= _MAX_EXACT_INTEGER:
-            total = int(e.size.sum())
+        room = inst.capacity * (1.0 + _ROOM_TOLERANCE) / inst.theta
+        if bool((inst.size == np.floor(inst.size)).all()) and math.fsum(inst.size) <= _MAX_EXACT_INTEGER:
+            total = int(inst.size.sum())
             whole = np.minimum(np.floor(room), total).astype(np.int64)  # capacity beyond the total size is never used
-            return Table(value, e.size.astype(np.int64), whole, feasible)
-        return Table(value, e.size, room, feasible)
+            return Table(value, inst.size.astype(np.int64), whole, feasible)
+        return Table(value, inst.size, room, feasible)
 
     # ---- a plan ------------------------------------------------------------------------------------------------------
 
     def audit(self, plan: Sequence[int] | Plan) -> Audit:
         """Check length, index range, C1 and C2."""
-        e, nothing = self.instance, np.empty(0)
+        inst, empty = self.instance, np.empty(0)
         entries = np.asarray(plan)
-        if entries.shape != (e.m,):
-            return Audit(False, nothing, nothing, (f"plan has shape {entries.shape}: must hold {e.m} entries",))
-        if e.m and entries.dtype.kind not in "iu":
-            return Audit(False, nothing, nothing, (f"plan holds {entries.dtype}: must hold integers",))
-        wrong = np.flatnonzero((entries < REJECTED) | (entries >= e.n))
+        if entries.shape != (inst.m,):
+            return Audit(False, empty, empty, (f"plan has shape {entries.shape}: must hold {inst.m} entries",))
+        if inst.m and entries.dtype.kind not in "iu":
+            return Audit(False, empty, empty, (f"plan holds {entries.dtype}: must hold integers",))
+        wrong = np.flatnonzero((entries < REJECTED) | (entries >= inst.n))
         if len(wrong):
-            at = int(wrong[0])
-            sentence = f"plan[{at}] is {int(entries[at])}: must be within -1..{e.n - 1}"
-            return Audit(False, nothing, nothing, (sentence,))
+            task = int(wrong[0])
+            sentence = f"plan[{task}] is {int(entries[task])}: must be within -1..{inst.n - 1}"
+            return Audit(False, empty, empty, (sentence,))
         a = entries.astype(np.int64)
         tasks = np.flatnonzero(a != REJECTED)
         chosen = self.pairs(a[tasks], tasks)
-        used: Floats = np.bincount(a[tasks], weights=chosen.cycles, minlength=e.n).astype(np.float64)
-        needed = np.full(e.m, np.nan)
+        used: Floats = np.bincount(a[tasks], weights=chosen.cycles, minlength=inst.n).astype(np.float64)
+        needed = np.full(inst.m, np.nan)
         needed[tasks] = chosen.time
-        over = np.flatnonzero(~_within(used, e.capacity))
-        late = tasks[~_within(needed[tasks], e.deadline[tasks])]
+        overloaded = np.flatnonzero(~_within(used, inst.capacity))
+        late = tasks[~_within(needed[tasks], inst.deadline[tasks])]
         violations = [
-            f"C1: server {i} would run {used[i]:.12g} cycles of {e.capacity[i]:.12g}" for i in over.tolist()
+            f"C1: server {i} would run {used[i]:.12g} cycles of {inst.capacity[i]:.12g}" for i in overloaded.tolist()
         ] + [
-            f"C2: task {j} would take {needed[j]:.12g} on server {a[j]}, allowed {e.deadline[j]:.12g}"
+            f"C2: task {j} would take {needed[j]:.12g} on server {a[j]}, allowed {inst.deadline[j]:.12g}"
             for j in late.tolist()
         ]
-        return Audit(not violations, e.capacity - used, e.deadline - needed, tuple(violations))
+        return Audit(not violations, inst.capacity - used, inst.deadline - needed, tuple(violations))
 
     def settled_utility(self, plan: Plan) -> float:
         """Return the objective U(a) of a plan that passes the audit."""
@@ -289,8 +289,8 @@ class Model(Pairs):
 
         An origin that does not execute its own task gets lambda p_j mu_oj - Ecomm_j, even if the task is rejected.
         """
-        every = np.arange(self.instance.m)
-        at_home, chosen = self.pairs(self.instance.origin, every), self._chosen(plan)
+        all_tasks = np.arange(self.instance.m)
+        at_home, chosen = self.pairs(self.instance.origin, all_tasks), self._chosen(plan)
         consolation = self.instance.fee * at_home.payment - self.send_energy
         paid = np.where(chosen.own, 1.0, 1.0 - self.instance.fee) * chosen.payment - chosen.compute_energy
         own = np.flatnonzero(plan == self.instance.origin)
@@ -307,26 +307,26 @@ class Model(Pairs):
 
     def settle(self, plan: Plan) -> Plan:
         """Return the plan's admissible part: in arrival order, keep each task whose pair is feasible and still fits."""
-        e = self.instance
-        admitted = np.full(e.m, REJECTED, dtype=np.int64)
-        used = [0.0] * e.n
+        inst = self.instance
+        admitted = np.full(inst.m, REJECTED, dtype=np.int64)
+        used = [0.0] * inst.n
         chosen, tasks = self._chosen(plan), np.flatnonzero(plan != REJECTED)
         for j, i, feasible, cycles in zip(
             tasks.tolist(), plan[tasks].tolist(), chosen.feasible.tolist(), chosen.cycles.tolist(), strict=True
         ):
             after = used[i] + cycles
-            if feasible and after <= e.capacity[i] * (1.0 + TOLERANCE):
+            if feasible and after <= inst.capacity[i] * (1.0 + TOLERANCE):
                 admitted[j], used[i] = i, after
         return admitted
 
     def server_utility(self, plan: Plan) -> Floats:
         """Return each server's earnings after fees and energy costs (n,). They add up to the settled utility."""
-        e = self.instance
+        inst = self.instance
         chosen, tasks = self._chosen(plan), np.flatnonzero(plan != REJECTED)
-        fee = np.where(chosen.own, 0.0, e.fee * chosen.payment)
-        earned = np.bincount(plan[tasks], weights=chosen.payment - fee - chosen.compute_energy, minlength=e.n)
+        fee = np.where(chosen.own, 0.0, inst.fee * chosen.payment)
+        earned = np.bincount(plan[tasks], weights=chosen.payment - fee - chosen.compute_energy, minlength=inst.n)
         sent = np.where(chosen.own, 0.0, self.send_energy[tasks])
-        brokered = np.bincount(e.origin[tasks], weights=fee - sent, minlength=e.n)
+        brokered = np.bincount(inst.origin[tasks], weights=fee - sent, minlength=inst.n)
         return (earned + brokered).astype(np.float64)
 
 

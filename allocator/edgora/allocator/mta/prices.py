@@ -121,11 +121,11 @@ def _densities(table: Table) -> Floats:
 
 def _reduced_profits(table: Table, nu: Floats) -> Floats:
     """Return each task's best reduced profit over its feasible servers (m,). It can be negative."""
-    earns, weights = np.full(table.m, -np.inf), table.weights()
+    profits, weights = np.full(table.m, -np.inf), table.weights()
     for value, weight, feasible, price in zip(table.value, weights, table.feasible, nu, strict=True):
         row = value - price * weight
-        np.copyto(earns, row, where=feasible & (row > earns))
-    return earns
+        np.copyto(profits, row, where=feasible & (row > profits))
+    return profits
 
 
 def _sample(table: Table, density: Floats, room: Floats) -> tuple[Ints, int]:
@@ -145,9 +145,9 @@ def _reprice_undersampled(table: Table, sample: CoreProblem, nu: Floats, room: F
     These servers are priced one at a time, on the whole table. The price is the gain per unit of weight, over the best
     alternative server, of the first task that no longer fits.
     """
-    suits = np.where(np.isfinite(sample.value), sample.weight, 0.0).sum(axis=1)
-    little = _MIN_COVERAGE * (sample.room + _COVERAGE_PADDING * sample.weight.mean())
-    servers = np.flatnonzero((suits < little) & (room > 0.0))
+    coverage = np.where(np.isfinite(sample.value), sample.weight, 0.0).sum(axis=1)
+    needed = _MIN_COVERAGE * (sample.room + _COVERAGE_PADDING * sample.weight.mean())
+    servers = np.flatnonzero((coverage < needed) & (room > 0.0))
     if not len(servers):
         return nu
     nu = nu.copy()

@@ -79,7 +79,7 @@ def dual(core: CoreProblem, nu: Floats) -> float:
 def least(core: CoreProblem, nu: Floats, hot: float = HOT, search: Search | None = None, cold: float = COLD) -> Floats:
     """Minimize L, starting at `nu` and cooling from `hot` to `cold`. Return the prices with the lowest L seen."""
     n, tasks = core.value.shape
-    scale, usual = scale_of(core), float(core.weight.mean())
+    scale, mean_weight = scale_of(core), float(core.weight.mean())
     point = _Point(
         np.empty(tasks),
         np.empty(tasks, dtype=np.int64),
@@ -93,36 +93,36 @@ def least(core: CoreProblem, nu: Floats, hot: float = HOT, search: Search | None
 
     def smoothed(at: Floats) -> float:
         nonlocal best, lowest
-        true, value = _smoothed(core, at, temperature, point)
-        if true < lowest:
-            best, lowest = at, true
+        exact, value = _smoothed(core, at, temperature, point)
+        if exact < lowest:
+            best, lowest = at, exact
         return float(value)
 
     temperature = hot * scale
     while temperature >= min(hot, cold) * scale:
-        value, reach = smoothed(nu), np.full(n, _STEP_LIMIT * temperature / usual)
+        value, step_limit = smoothed(nu), np.full(n, _STEP_LIMIT * temperature / mean_weight)
         _derivatives(core, temperature, point, gradient, hessian)
-        for taken in range(_MAX_STEPS):
+        for steps in range(_MAX_STEPS):
             if search is not None and search.over():
                 return best
-            slope = float(_newton(gradient, hessian, nu, reach, step))
+            slope = float(_newton(gradient, hessian, nu, step_limit, step))
             if slope > -_MIN_DECREASE * temperature * tasks:
                 break
             length = 1.0
             while length > _MIN_STEP_LENGTH:
-                tried = np.maximum(nu + length * step, 0.0)
-                reached = smoothed(tried)
-                if reached < value + 0.1 * length * slope:
+                trial = np.maximum(nu + length * step, 0.0)
+                trial_value = smoothed(trial)
+                if trial_value < value + 0.1 * length * slope:
                     break
                 length *= _BACKTRACK
             else:
                 break
-            nu, value = tried, reached
+            nu, value = trial, trial_value
             _derivatives(core, temperature, point, gradient, hessian)
-            onward = (np.abs(step) >= reach) & (gradient * step < 0.0)
-            if taken >= _STEPS - 1 and not onward.any():
+            at_limit = (np.abs(step) >= step_limit) & (gradient * step < 0.0)
+            if steps >= _STEPS - 1 and not at_limit.any():
                 break
-            reach = np.where(onward, _STEP_LIMIT_GROWTH * reach, _STEP_LIMIT * temperature / usual)
+            step_limit = np.where(at_limit, _STEP_LIMIT_GROWTH * step_limit, _STEP_LIMIT * temperature / mean_weight)
         temperature *= _COOLING
     return best
 
@@ -149,8 +149,8 @@ def _smoothed(core: CoreProblem, nu: Floats, temperature: float, point: _Point) 
     Only terms with an exponent above _MIN_EXPONENT are kept, which often leaves a few servers per task.
     """
     top, listed, server, share, mass = point
-    true = _unsmoothed(core, nu, top)
-    total = true
+    exact = _unsmoothed(core, nu, top)
+    total = exact
     listed[:] = 0
     for i in range(len(nu)):
         price, value, weight = nu[i], core.value[i], core.weight[i % len(core.weight)]
@@ -165,7 +165,7 @@ def _smoothed(core: CoreProblem, nu: Floats, temperature: float, point: _Point) 
         for k in range(listed[j]):
             mass[j] += share[j, k]
         total += temperature * math.log(mass[j])
-    return true, total
+    return exact, total
 
 
 @compiled
@@ -210,8 +210,8 @@ def _derivatives(core: CoreProblem, temperature: float, point: _Point, gradient:
 
 
 @compiled
-def _newton(gradient: Floats, hessian: Floats, nu: Floats, reach: Floats, step: Floats) -> Any:
-    """Write the Newton step, clipped to `reach`, into `step`. Return the directional derivative along the step.
+def _newton(gradient: Floats, hessian: Floats, nu: Floats, step_limit: Floats, step: Floats) -> Any:
+    """Write the Newton step, clipped to `step_limit`, into `step`. Return the directional derivative along the step.
 
     The Cholesky factorization overwrites the upper triangle of `hessian`. A price at 0 that would fall stays at 0.
     """
@@ -248,6 +248,6 @@ def _newton(gradient: Floats, hessian: Floats, nu: Floats, reach: Floats, step: 
         step[i] = total / row[i]
     slope = 0.0
     for i in range(n):
-        step[i] = min(max(step[i], -reach[i]), reach[i])
+        step[i] = min(max(step[i], -step_limit[i]), step_limit[i])
         slope += step[i] * gradient[i]
     return slope
