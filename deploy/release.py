@@ -37,7 +37,7 @@ def run(*command: str | Path, cwd: Path, **environment: str) -> str:
     return result.stdout
 
 
-def last_commit(folder: Path) -> int:
+def extract_last_commit(folder: Path) -> int:
     """Extract the last commit into `folder`/edgora, and return its Unix timestamp."""
     if changed := run("git", "status", "--porcelain", cwd=ROOT):
         print(f"not in the release, because not committed:\n{changed}", file=sys.stderr)
@@ -110,7 +110,7 @@ def digest(path: Path) -> str:
         return hashlib.file_digest(file, "sha256").hexdigest()
 
 
-def engine_answers() -> bool:
+def is_docker_running() -> bool:
     return (
         bool(shutil.which("docker"))
         and not subprocess.run(("docker", "info"), capture_output=True, check=False).returncode
@@ -129,7 +129,7 @@ def main() -> None:
 
     with tempfile.TemporaryDirectory() as folder:
         source = Path(folder) / "edgora"
-        timestamp = last_commit(source.parent)
+        timestamp = extract_last_commit(source.parent)
         os.environ["SOURCE_DATE_EPOCH"] = str(timestamp)
         print("wheel and source archive", flush=True)
         pins = source / "constraints.txt"
@@ -142,7 +142,7 @@ def main() -> None:
         run(*UV, "tool", "run", "--quiet", *site, cwd=source)
         pack(source / "run/manual/site", f"edgora-{version}-manual", out / f"edgora-{version}-manual.tar.gz", timestamp)
         pack(source / "deploy/helm/edgora", "edgora", out / f"edgora-chart-{version}.tgz", timestamp)
-        if options.no_images or not engine_answers():
+        if options.no_images or not is_docker_running():
             reason = "not asked for" if options.no_images else "no container engine answers `docker info`"
             print(f"no images: {reason}")
         else:

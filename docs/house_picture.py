@@ -18,7 +18,7 @@ FOLDERS = {"cli": "#e8e0f5", "deploy": "#fde8cf", "clients": "#d9edf7", "allocat
 FOLDERS |= {"services": "#dff0d8", "contracts": "#f5dcdc"}
 PAPERS = ("mta", "tcr", "dpe", "baas", "privacy")
 WIDTH, GAP = 960, 44
-BOX, HIGH = 116, 40
+BOX_WIDTH, BOX_HEIGHT = 116, 40
 
 Imports = Mapping[str, set[str]]
 
@@ -50,7 +50,7 @@ def layers(rooms: Imports) -> list[list[str]]:
     return [sorted(r for r in rooms if height[r] == level) for level in range(max(height.values()), -1, -1)]
 
 
-def direct(rooms: Imports) -> list[tuple[str, str]]:
+def direct_imports(rooms: Imports) -> list[tuple[str, str]]:
     """Return the imports that no chain of other imports implies (the transitive reduction)."""
 
     def reachable(room: str) -> set[str]:
@@ -70,7 +70,7 @@ def folder_of(room: str) -> str:
 
 def draw(rooms: Imports) -> str:
     rows = layers(rooms)
-    arrows = direct(rooms)
+    arrows = direct_imports(rooms)
     positions: dict[str, tuple[float, int]] = {}
     for level, row in enumerate(rows):
         # Sort the row by the mean x of each room's importers, so that few arrows cross.
@@ -78,8 +78,8 @@ def draw(rooms: Imports) -> str:
         row.sort(key=lambda room: (sum(importer_xs[room]) / max(1, len(importer_xs[room])), room))
         shift = 0 if len(row) > 1 else (level % 3 - 1) * WIDTH / 8  # stagger rows of a single room
         for column, room in enumerate(row):
-            positions[room] = (column + 0.5) * WIDTH / len(row) + shift, 30 + level * (HIGH + GAP)
-    height = 60 + len(rows) * (HIGH + GAP)
+            positions[room] = (column + 0.5) * WIDTH / len(row) + shift, 30 + level * (BOX_HEIGHT + GAP)
+    height = 60 + len(rows) * (BOX_HEIGHT + GAP)
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" font-family="sans-serif" font-size="14">',
         "<title>Rooms of the source tree; arrows point to what a room imports</title>",
@@ -91,7 +91,7 @@ def draw(rooms: Imports) -> str:
     ]
     for importer, imported in arrows:
         (x1, y1), (x2, y2) = positions[importer], positions[imported]
-        y1, y2 = y1 + HIGH, y2 - 2
+        y1, y2 = y1 + BOX_HEIGHT, y2 - 2
         bend = (y2 - y1) / 2
         parts.append(
             f'<path d="M{x1:.0f} {y1} C{x1:.0f} {y1 + bend:.0f} {x2:.0f} {y2 - bend:.0f} {x2:.0f} {y2}" '
@@ -100,7 +100,7 @@ def draw(rooms: Imports) -> str:
     for room, (x, y) in sorted(positions.items()):
         colour = FOLDERS[folder_of(room)]
         parts.append(
-            f'<rect x="{x - BOX / 2:.0f}" y="{y}" width="{BOX}" height="{HIGH}" rx="6" fill="{colour}" stroke="#666"/>'
+            f'<rect x="{x - BOX_WIDTH / 2:.0f}" y="{y}" width="{BOX_WIDTH}" height="{BOX_HEIGHT}" rx="6" fill="{colour}" stroke="#666"/>'
             f'<text x="{x:.0f}" y="{y + 25}" text-anchor="middle">{escape(room)}</text>'
         )
     for column, (folder, colour) in enumerate(FOLDERS.items()):

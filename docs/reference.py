@@ -28,9 +28,9 @@ from edgora.wire import codes, gas, genesis, reasons, work
 
 ROOT = Path(__file__).parent.parent
 FOLDER = ROOT / "docs/reference"
-MADE = "<!-- made by docs/reference.py -->"
+BANNER = "<!-- made by docs/reference.py -->"
 
-ELSEWHERE = {
+OTHER_VARIABLES = {
     "EDGORA_HOME": ("~/.edgora", "where the command line keeps your keys and journal"),
     "EDGORA_NODE": ("", "URLs of nodes that the command line asks if no `--node` is given, with spaces"),
     "ETH_RPC_URL": ("http://127.0.0.1:8545", "JSON-RPC URL of the chain, for `--rpc` of all commands but `doctor`"),
@@ -57,7 +57,7 @@ COMPOSE = {
     "EDGORA_TRACE": "traces of nodes, allocators and fleet",
     "EDGORA_TRACE_ENDPOINT": "collector for traces",
 }
-MEANT = {
+FIELD_DOCS = {
     "Scenario.name": "names the deployment in reports",
     "Scenario.seed": "draws places, arrivals and inputs",
     "Consortium.id": "part of every signature's domain",
@@ -109,25 +109,25 @@ def value(default: object) -> str:
     return f"`{re.sub(r'(?<=[0-9])(?=([0-9]{3})+(?![0-9.]))', '_', text) if isinstance(default, int) else text}`"
 
 
-def written(kind: type) -> ast.ClassDef:
+def class_ast(kind: type) -> ast.ClassDef:
     """Parse the source of a class, which leaves out what it inherits."""
     [body] = ast.parse(dedent(inspect.getsource(kind))).body
     assert isinstance(body, ast.ClassDef)
     return body
 
 
-def about(kind: type) -> str:
-    return listed(ast.get_docstring(written(kind)))
+def class_doc(kind: type) -> str:
+    return bullet_args(ast.get_docstring(class_ast(kind)))
 
 
-def listed(text: str | None) -> str:
+def bullet_args(text: str | None) -> str:
     """Turn the `name: description` lines of a docstring into a Markdown list."""
     return re.sub(r"^([a-z_]+): ", r"- `\1`: ", text or "", flags=re.MULTILINE)
 
 
-def notes(kind: type) -> dict[str, str]:
+def field_docs(kind: type) -> dict[str, str]:
     """The docstring below each field of a class."""
-    node = written(kind)
+    node = class_ast(kind)
     docstrings = {}
     for field, text in zip(node.body, node.body[1:], strict=False):
         if isinstance(field, ast.AnnAssign) and isinstance(text, ast.Expr) and isinstance(text.value, ast.Constant):
@@ -140,13 +140,13 @@ def fields(kind: type[msgspec.Struct], skip: Iterable[str] = ()) -> str:
     docs: dict[str, str] = {}
     rows = []
     for base in reversed(kind.__mro__):
-        docs |= notes(base) if base.__module__.startswith("edgora.") else {}
+        docs |= field_docs(base) if base.__module__.startswith("edgora.") else {}
     for field in msgspec.structs.fields(kind):
         default = field.default if field.default is not msgspec.NODEFAULT else None
         if field.default_factory is not msgspec.NODEFAULT:
             default = field.default_factory()
         if field.name not in skip and not isinstance(default, msgspec.Struct):
-            text = docs.get(field.name) or MEANT.get(f"{kind.__name__}.{field.name}", "")
+            text = docs.get(field.name) or FIELD_DOCS.get(f"{kind.__name__}.{field.name}", "")
             rows.append((f"`{field.name}`", value(default), text))
     return table(("key", "default", "what"), rows)
 
@@ -176,7 +176,7 @@ def configuration() -> Iterator[str]:
     }
     for name, (kind, text) in tables.items():
         yield f"### {name}"
-        yield text or about(kind)
+        yield text or class_doc(kind)
         yield fields(kind)
     yield "## Parameters of the consortium"
     yield "They are fixed in the genesis document, so a run folder or volume keeps those that it was made with."
@@ -200,18 +200,20 @@ def configuration() -> Iterator[str]:
     yield table(("variable", "default", "what"), node_settings(settings.NodeSettings, "EDGORA_"))
     yield "## Environment of other commands"
     yield "Options that can be set by the environment name their variable in the [command line](cli.md)."
-    yield table(("variable", "default", "what"), ((f"`{n}`", value(d), text) for n, (d, text) in ELSEWHERE.items()))
+    yield table(
+        ("variable", "default", "what"), ((f"`{n}`", value(d), text) for n, (d, text) in OTHER_VARIABLES.items())
+    )
     yield "## Environment of docker compose"
     yield table(("variable", "default", "what"), compose())
 
 
 def node_settings(kind: Any, prefix: str) -> Iterator[tuple[str, str, str]]:
-    docs = notes(kind)
+    docs = field_docs(kind)
     for name, field in kind.model_fields.items():
         if isinstance(field.default, BaseModel):
             yield from node_settings(type(field.default), f"{prefix}{name.upper()}__")
         else:
-            text = docs.get(name) or MEANT.get(f"{kind.__name__}.{name}", "")
+            text = docs.get(name) or FIELD_DOCS.get(f"{kind.__name__}.{name}", "")
             yield f"`{prefix}{name.upper()}`", value(field.default), text
 
 
@@ -284,31 +286,33 @@ def sdk() -> Iterator[str]:
         "`from edgora import Client` for threads, `AsyncClient` for asyncio: the same methods, awaited. It needs the "
         "base install only. A first program is in [First task](../first_task.md)."
     )
-    yield listed(inspect.getdoc(client.Client))
+    yield bullet_args(inspect.getdoc(client.Client))
     yield "## Client"
     for name, method in inspect.getmembers(client.Client, callable):
         if not name.startswith("_"):
             yield f"### {name}"
             yield f"```python\n{name}{signature(method)}\n```"
-            yield listed(inspect.getdoc(method))
+            yield bullet_args(inspect.getdoc(method))
     yield "## From files to orders"
     yield "`from edgora.client.kernels import ...`"
     for name in kernels.__all__:
         if inspect.isfunction(function := getattr(kernels, name)):
             yield f"### {name}"
             yield f"```python\n{name}{signature(function)}\n```"
-            yield listed(inspect.getdoc(function))
+            yield bullet_args(inspect.getdoc(function))
     for kind in (client.Order, client.Quote, client.Ticket, client.Delivery, client.Done, client.Trust, client.Wallet):
         yield f"## {kind.__name__}"
-        yield about(kind)
-        docs = notes(kind)
+        yield class_doc(kind)
+        docs = field_docs(kind)
         names = [name for name in getattr(kind, "__annotations__", {}) if not name.startswith("_")]
         if names:
             hints = kind.__annotations__
-            yield table(("field", "type", "what"), ((f"`{n}`", f"`{typed(hints[n])}`", docs.get(n, "")) for n in names))
+            yield table(
+                ("field", "type", "what"), ((f"`{n}`", f"`{format_type(hints[n])}`", docs.get(n, "")) for n in names)
+            )
 
 
-def typed(hint: object) -> str:
+def format_type(hint: object) -> str:
     text = hint if isinstance(hint, str) else inspect.formatannotation(hint)
     return re.sub(r"\b(?:[a-z_]\w*\.)+(?=[A-Za-z])", "", text)
 
@@ -316,7 +320,7 @@ def typed(hint: object) -> str:
 def signature(method: Any) -> str:
     original = inspect.signature(method)
     parameters = [p for name, p in original.parameters.items() if name not in {"self", "session"}]
-    return typed(str(original.replace(parameters=parameters)))
+    return format_type(str(original.replace(parameters=parameters)))
 
 
 def rest() -> Iterator[str]:
@@ -345,22 +349,22 @@ def all_reasons() -> Iterator[str]:
         "[tasks and reasons](../tasks.md)."
     )
     yield "## Of tasks, rounds and batches"
-    yield worded(reasons.SENTENCES)
+    yield sentence_table(reasons.SENTENCES)
     yield "## Of a server's standing"
-    yield worded(reasons.STANDING)
+    yield sentence_table(reasons.STANDING)
     yield "## Of an allocator that made no proposal"
-    yield worded(reasons.SKIPPED)
+    yield sentence_table(reasons.SKIPPED)
     yield "## Refusals"
     yield "Receipts with another code than 0: nothing was done or charged. The sentence ends with what to do."
     refused = [code for code in (*codes.LedgerCode, *codes.Code) if code]
-    yield table(("code", "number", "it says"), ((f"`{c.name}`", int(c), blank(c.sentence)) for c in refused))
+    yield table(("code", "number", "it says"), ((f"`{c.name}`", int(c), elide_values(c.sentence)) for c in refused))
 
 
-def worded(sentences: Mapping[str, str]) -> str:
-    return table(("code", "it says"), ((f"`{code}`", blank(text)) for code, text in sentences.items()))
+def sentence_table(sentences: Mapping[str, str]) -> str:
+    return table(("code", "it says"), ((f"`{code}`", elide_values(text)) for code, text in sentences.items()))
 
 
-def blank(template: str) -> str:
+def elide_values(template: str) -> str:
     return re.sub(r"\{\w+[^}]*\}", "…", template)
 
 
@@ -383,7 +387,7 @@ def link(citation: re.Match[str]) -> str:
 def pages() -> dict[Path, str]:
     texts = {}
     for name, make in PAGES.items():
-        text = "\n\n".join([MADE, *filter(None, make())]) + "\n"
+        text = "\n\n".join([BANNER, *filter(None, make())]) + "\n"
         texts[FOLDER / f"{name}.md"] = re.sub(r"(?<!\]\()(?<![\w/.`])(?:docs/)?(\w+)\.md(?: (\d+))?", link, text)
     return texts
 

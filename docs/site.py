@@ -19,7 +19,7 @@ BUILD = ROOT / "run/manual"
 CODE_OR_FORMULA = re.compile(r"```.*?```|`[^`\n]+`|\$\$(.+?)\$\$|\$([^$\n]+)\$", re.DOTALL)
 
 
-def drawn(match: re.Match[str]) -> str:
+def render_formula(match: re.Match[str]) -> str:
     block, inline = match.groups()
     if block:
         return str(convert(block, display="block"))
@@ -36,7 +36,7 @@ def main() -> int:
     for page in pages.rglob("*.md"):
         text = page.read_text().replace("](../README.md", "](index.md")
         text = text.replace("](../allocator/experiments/results/", "](results/")
-        page.write_text(CODE_OR_FORMULA.sub(drawn, text))
+        page.write_text(CODE_OR_FORMULA.sub(render_formula, text))
     result = subprocess.run([Path(sys.executable).with_name("zensical"), "build", "--strict"], cwd=BUILD, check=False)
     return result.returncode
 

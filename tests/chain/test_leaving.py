@@ -62,8 +62,8 @@ def test_a_user_leaves_though_all_servers_are_gone(url: str, tmp_path: Path, mon
     monkeypatch.setenv("ETH_RPC_URL", url)
     asyncio.run(begin(url, setup, keys.address))
     assert told("exit", 1)["error"]["code"] == "unavailable", "nobody has ever named the contract"
-    Pins().keep(gone, f"0x{setup.genesis.id.hex()}")
-    Pins().keep_genesis(setup.genesis)
+    Pins().pin(gone, f"0x{setup.genesis.id.hex()}")
+    Pins().save_genesis(setup.genesis)
     other = told("exit", 1, "--genesis-id", f"0x{'ab' * 32}")
     assert other["error"]["code"] == "unavailable", "the known contract is not the one that was asked for"
     left = told("exit", 0, "--genesis-id", f"0x{setup.genesis.id.hex()}")

@@ -31,7 +31,7 @@ from edgora.deploy.reports.ledger_events import of_kind, read_events
 from edgora.deploy.run_folder import read_setup
 from edgora.deploy.supervise import NodePlan
 from edgora.ue.fleet import run_fleet
-from edgora.ue.plan import Fleet, Refunds, draw_arrivals, lasting
+from edgora.ue.plan import Fleet, Refunds, draw_arrivals, with_duration
 from edgora.ue.records import FleetRun, TaskRecord
 from edgora.wire.market_events import Verdict
 from edgora.wire.versions import NEWEST
@@ -124,7 +124,7 @@ class Load:
     """Users who send tasks until it is enough."""
 
     def __init__(self, nodes: NodeProcesses) -> None:
-        fleet = lasting(Fleet(ues=2, kernels={"sobel": 1}), per_minute=20, minutes=600)
+        fleet = with_duration(Fleet(ues=2, kernels={"sobel": 1}), per_minute=20, minutes=600)
         arrivals = draw_arrivals(fleet, Refunds(cancelled=0, expired=0), 7)
         self._records: dict[int, TaskRecord] = {}
         self._enough, self._changed = asyncio.Event(), asyncio.Event()

@@ -36,11 +36,11 @@ def test_a_validator_restored_from_its_keys_alone_contradicts_nothing_that_it_si
 @pytest.mark.parametrize("seed", range(4))
 def test_new_validators_vote_also_those_that_start_late_or_are_killed_as_they_start(seed: int) -> None:
     world = schedule(seed, n=4, upgrade_ms=3_000)
-    for host in world.doors:
+    for host in world.hosts:
         host.disk.begun = False
     late, killed = world.machines[seed % 4][0], world.machines[(seed + 1) % 4][0]
     for host, at, ms in ((late, 21, 1_500), (killed, 25 + 10 * seed, 1), (killed, 1_000, 1)):
         world.at(at, host.crash)
         world.at(at + ms, host.boot)
     check(world)
-    assert all(host.disk.begun and host.status().waiting.code != "lost_log" for host in world.doors)
+    assert all(host.disk.begun and host.status().waiting.code != "lost_log" for host in world.hosts)

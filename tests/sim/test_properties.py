@@ -34,7 +34,7 @@ class Twins(World):
         one.conduct = None
         other = Host(self, "1'", one.config, one.signer, self.registry, self.load.application, None, one.index)
         self.machines[1].append(other)
-        self.doors.append(other)
+        self.hosts.append(other)
         self.correct.remove(one)
 
     def sides(self) -> int:
@@ -89,7 +89,7 @@ def test_p7_answers_are_proven_to_strangers() -> None:
 def test_p8_whoever_forks_the_chain_is_named_and_nobody_else(paused_ms: int) -> None:
     """While a twin that leads is paused, its side changes the view. Then the two histories are of different views."""
     world = Twins(watched=False)
-    for host in world.doors:
+    for host in world.hosts:
         host.boot()
     world.load.start(world)
     world.run_until(500)

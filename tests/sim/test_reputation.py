@@ -4,13 +4,13 @@ import pytest
 
 from edgora.market import work
 from edgora.simulation.races import Race, predict
-from edgora.simulation.reputation import live_through
+from edgora.simulation.reputation import simulate_conducts
 from edgora.wire.work import WorkParams
 
 
 @pytest.fixture(scope="module")
 def standings():
-    return {standing.conduct: standing for standing in live_through(10_000)}
+    return {standing.conduct: standing for standing in simulate_conducts(10_000)}
 
 
 def test_an_honest_server_recovers(standings):

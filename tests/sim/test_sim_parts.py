@@ -262,14 +262,14 @@ def test_cuts_sever_and_heal():
     network = Network(Options(seed=1))
     message = Prepare(0, 0, 1, ZERO, SIG)
     network.split(0b0011, 100)
-    assert network.fates(0, 0, 2, message) == ()
-    assert network.fates(0, 0, 1, message)
-    assert network.fates(100, 0, 2, message)
+    assert network.draw_delays(0, 0, 2, message) == ()
+    assert network.draw_delays(0, 0, 1, message)
+    assert network.draw_delays(100, 0, 2, message)
     network.one_way(0b0001, 300)
-    assert network.fates(200, 0, 2, message) == ()
-    assert network.fates(200, 2, 0, message)
+    assert network.draw_delays(200, 0, 2, message) == ()
+    assert network.draw_delays(200, 2, 0, message)
     network.heal()
-    assert network.fates(200, 0, 2, message)
+    assert network.draw_delays(200, 0, 2, message)
 
 
 def test_a_skewed_clock_finds_the_first_instant_of_a_deadline():

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from edgora.simulation.processors import Prices
-from edgora.simulation.town import Plan, Seen, Town
+from edgora.simulation.town import Measurement, Plan, Town
 from edgora.wire.ledger import faulty
 from edgora.wire.market import MarketParams
 
@@ -23,7 +23,9 @@ PRICES = Prices(
 )
 
 
-def watched(servers: int = 4, phones: int = 8, prices: Prices = PRICES, span_ms: int = 700, **more: object) -> Seen:
+def watched(
+    servers: int = 4, phones: int = 8, prices: Prices = PRICES, span_ms: int = 700, **more: object
+) -> Measurement:
     market = MarketParams(batch_ms=3_000, file_ms=10_000 * (faulty(servers) + 1))
     town = Town(Plan(servers=servers, phones=phones, prices=prices, market=market, **more))  # type: ignore[arg-type]
     town.start()

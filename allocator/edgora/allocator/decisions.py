@@ -83,7 +83,7 @@ def spread(gain: Floats) -> Ints:
 
 
 def capped(amount: Floats, limit: Floats) -> Floats:
-    """Return the slack `most - amount`, or -inf where the amount is not positive."""
+    """Return the slack `limit - amount`, or -inf where the amount is not positive."""
     return np.where(amount > 0.0, limit - amount, -np.inf)
 
 

@@ -20,7 +20,7 @@ import msgspec
 import typer
 
 from edgora.allocator import papers
-from edgora.cli.options import Json, pairs
+from edgora.cli.options import Json, parse_pairs
 from edgora.cli.output import Answer, progress, verb
 from edgora.wire.errors import Refused
 
@@ -33,9 +33,9 @@ __all__ = [
     "Settings",
     "app_commands",
     "interruptible",
-    "seldom",
+    "parse_value",
+    "progress_limiter",
     "settings_of",
-    "value_of",
 ]
 
 PAPERS = ", ".join(papers.names())
@@ -175,11 +175,11 @@ def score(
 
 
 def settings_of(given: list[str] | None) -> dict[str, object]:
-    """Parse the `--set key=value` pairs, converting each value with `value_of`."""
-    return {key: value_of(text) for key, text in pairs(given, "set", field="--set").items()}
+    """Parse the `--set key=value` pairs, converting each value with `parse_value`."""
+    return {key: parse_value(text) for key, text in parse_pairs(given, "set", field="--set").items()}
 
 
-def value_of(text: str) -> object:
+def parse_value(text: str) -> object:
     """Parse a setting's value as JSON. If it is not JSON, return the text unchanged."""
     try:
         return msgspec.json.decode(text)
@@ -214,7 +214,7 @@ def interruptible(*, stoppable: bool) -> Iterator[threading.Event]:
         signal.signal(signal.SIGINT, previous_handler)
 
 
-def seldom() -> Callable[..., bool]:
+def progress_limiter() -> Callable[..., bool]:
     """Return a rate limiter for progress lines.
 
     The limiter returns True at most every half second, or immediately with `at_once`. It always returns False if stderr
@@ -233,7 +233,7 @@ def seldom() -> Callable[..., bool]:
 
 
 def _progress_reporter() -> Callable[[float, float | None], None]:
-    is_due = seldom()
+    is_due = progress_limiter()
     started = time.monotonic()
 
     def report(objective: float, bound: float | None) -> None:

@@ -5,7 +5,7 @@ from typing import Annotated
 import typer
 
 from edgora.cli.options import LOCAL_NODES, Json
-from edgora.cli.output import serving, verb
+from edgora.cli.output import announce_server, verb
 
 __all__ = ["app_commands"]
 
@@ -44,7 +44,7 @@ def board(
     nodes = tuple(node or LOCAL_NODES[:1])
     settings = BoardSettings(nodes=nodes, inside=inside, host=host, port=port, scenario=scenario, faults=faults)
     [page, *_] = board_origins(host, port)
-    serving(f"board: {page}; Ctrl-C ends it", {"board": page}, as_json=as_json)
+    announce_server(f"board: {page}; Ctrl-C ends it", {"board": page}, as_json=as_json)
     run_board(settings)
 
 

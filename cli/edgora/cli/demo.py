@@ -44,10 +44,10 @@ def demo(
     if lan and not serve:
         raise Refused("--lan needs --serve", field="lan")
     if not serve:
-        from edgora.cli.report import shown
+        from edgora.cli.report import format_report
 
         report = run_demo(scenario, settings or [], keep, progress)
-        return Answer({**msgspec.structs.asdict(report), "good": report.good}, *shown(report), good=report.good)
+        return Answer({**msgspec.structs.asdict(report), "good": report.good}, *format_report(report), good=report.good)
     run = run_serving(scenario, settings or [], keep, progress, SERVED_PER_MINUTE if rate is None else rate, lan_host)
     states = Counter(record.state for record in run.records)
     tasks = len(run.records)

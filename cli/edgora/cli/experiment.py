@@ -19,9 +19,9 @@ from rich.table import Table
 
 from edgora import __version__
 from edgora.allocator import papers
-from edgora.cli.allocate import PAPERS, Data, Settings, settings_of, value_of
+from edgora.cli.allocate import PAPERS, Data, Settings, parse_value, settings_of
 from edgora.cli.learning import seed_range
-from edgora.cli.options import On, pairs
+from edgora.cli.options import On, parse_pairs
 from edgora.cli.output import Answer, grid, progress, verb
 from edgora.cli.papers import one_thread
 from edgora.wire.errors import Refused
@@ -198,9 +198,9 @@ def _select_work(name: str, plan: "Plan", out: Path, traces: "Sequence[Trace]") 
 
 def _parse_sweep(options: list[str] | None) -> dict[str, list[object]]:
     swept: dict[str, list[object]] = {}
-    for name, text in pairs(options, "sweep", field="--sweep").items():
-        value = value_of(text)
-        swept[name] = value if isinstance(value, list) else [value_of(part) for part in text.split(",") if part]
+    for name, text in parse_pairs(options, "sweep", field="--sweep").items():
+        value = parse_value(text)
+        swept[name] = value if isinstance(value, list) else [parse_value(part) for part in text.split(",") if part]
     return swept
 
 

@@ -8,7 +8,7 @@ import msgspec
 import typer
 
 from edgora.cli.options import Folder, Json
-from edgora.cli.output import Answer, grid, serving, verb
+from edgora.cli.output import Answer, announce_server, grid, verb
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
@@ -109,7 +109,7 @@ def faults(
             await injector.close()
 
     message = f"faults: nodes of project {project} can be broken through {host}:{port}"
-    serving(message, {"faults": f"http://{host}:{port}", "project": project}, as_json=as_json)
+    announce_server(message, {"faults": f"http://{host}:{port}", "project": project}, as_json=as_json)
     asyncio.run(serve())
 
 

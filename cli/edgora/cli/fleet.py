@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from edgora.cli.operations import until_available
-from edgora.cli.options import Nodes, Pin, ScenarioFile, Settings, on_localhost
+from edgora.cli.options import Nodes, Pin, ScenarioFile, Settings, nodes_or_local
 from edgora.cli.output import Answer, progress, verb
 from edgora.wire.errors import Unavailable
 
@@ -53,7 +53,7 @@ def fleet(
     from edgora.deploy.scenario import load
     from edgora.telemetry.tracing import client_span, from_environment, open_tracing
     from edgora.ue.fleet import run_fleet, until_interrupted
-    from edgora.ue.plan import draw_arrivals, lasting
+    from edgora.ue.plan import draw_arrivals, with_duration
     from edgora.ue.records import FleetRun, TaskRecord
     from edgora.ue.waves import PlanService
 
@@ -76,8 +76,8 @@ def fleet(
         ues = config.fleet
         if rate is not None or minutes is not None:
             per_minute = 60 * ues.rate_per_s if rate is None else rate
-            ues = lasting(ues, per_minute, minutes)
-        urls = dict(enumerate(on_localhost(node)))
+            ues = with_duration(ues, per_minute, minutes)
+        urls = dict(enumerate(nodes_or_local(node)))
         async with AsyncClient(list(urls.values()), genesis_id=genesis_id, inside=inside) as client:
             positions = await until_available(partial(fetch_positions, client))
         with contextlib.closing(open_tracing("client", "fleet", from_environment(os.environ))) as spans:

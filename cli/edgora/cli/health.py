@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from edgora.cli.options import TIMEOUT_S, Nodes, Timeout, on_localhost
+from edgora.cli.options import TIMEOUT_S, Nodes, Timeout, nodes_or_local
 from edgora.cli.output import Answer, grid, progress, verb
 
 __all__ = ["app_commands"]
@@ -76,7 +76,7 @@ def status(node: Nodes = None, timeout: Timeout = TIMEOUT_S) -> Answer:
 
     async def fetch_views() -> list[NodeView]:
         async with httpx2.AsyncClient() as http:
-            return await Watch(http, on_localhost(node), timeout).views()
+            return await Watch(http, nodes_or_local(node), timeout).views()
 
     views = asyncio.run(fetch_views())
     entries, rows = [], []

@@ -16,7 +16,7 @@ import typer
 
 from edgora.cli.allocate import Json, ProblemName, Seed, Settings, settings_of
 from edgora.cli.learning import LearnedName, seed_range
-from edgora.cli.output import Answer, grid, progress, serving, verb
+from edgora.cli.output import Answer, announce_server, grid, progress, verb
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
 from edgora.wire.problems import error_in
 from edgora.wire.text import text_of
@@ -247,7 +247,7 @@ def serve(
     from edgora.allocator.allocd.__main__ import main
 
     url = f"http://{host}:{port}"
-    serving(f"jobs: {url}/jobs", {"allocator": url}, as_json=as_json)
+    announce_server(f"jobs: {url}/jobs", {"allocator": url}, as_json=as_json)
     arguments = ["--jobs", str(folder), "--host", host, "--port", str(port), "--jobs-running", str(running)]
     raise typer.Exit(main([*arguments, "--jobs-memory-mb", str(memory_mb)]))
 

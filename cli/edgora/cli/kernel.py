@@ -8,7 +8,7 @@ import typer
 from edgora.cli.options import Json
 from edgora.cli.orders import read_input, read_module
 from edgora.cli.output import console, show, table, verb
-from edgora.cli.submit import tell_log
+from edgora.cli.submit import print_log
 from edgora.client.kernels import order_for_module
 from edgora.wire.market import MAX_FUEL, MAX_OUTPUT
 from edgora.wire.module import ModuleInfo, inspect
@@ -91,7 +91,7 @@ def _print_result(file: Path, data: Path | None, info: ModuleInfo, result: "RunR
         ("output", f"{len(result.output):,} bytes"),
     ]
     table(f"module {file}", "what | value", rows)
-    tell_log(result.reason, result.log.stderr.decode(errors="replace"))
+    print_log(result.reason, result.log.stderr.decode(errors="replace"))
     if not result.code:
         fuel = -(-result.fuel_used * 5 // 4_000_000) * 1_000_000  # 25 % more, rounded up to whole Mfuel
         input_argument = "" if data is None else f" {data}"

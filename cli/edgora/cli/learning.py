@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Annotated
 import msgspec
 import typer
 
-from edgora.cli.allocate import Seed, Settings, interruptible, seldom, settings_of
+from edgora.cli.allocate import Seed, Settings, interruptible, progress_limiter, settings_of
 from edgora.cli.options import number_range
 from edgora.cli.output import Answer, grid, progress, verb
 from edgora.cli.papers import one_thread
@@ -169,7 +169,7 @@ def seed_range(text: str) -> range:
 
 
 def _progress_reporter() -> "Callable[[Progress], None]":
-    is_due = seldom()
+    is_due = progress_limiter()
 
     def report(update: "Progress") -> None:
         if is_due(at_once=update.done >= update.total):

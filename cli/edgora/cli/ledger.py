@@ -8,9 +8,9 @@ import httpx2
 import typer
 
 from edgora.cli.ledger_model import Verdict, judge
-from edgora.cli.options import TIMEOUT_S, Nodes, Timeout, on_localhost
+from edgora.cli.options import TIMEOUT_S, Nodes, Timeout, nodes_or_local
 from edgora.cli.output import Answer, grid, verb
-from edgora.cli.top_model import short, span, token
+from edgora.cli.top_model import format_duration, format_tokens, short_hex
 from edgora.cli.top_source import Watch
 from edgora.wire import rest
 from edgora.wire.errors import Unavailable
@@ -24,7 +24,7 @@ ledger_app = typer.Typer(help="Inspect the ledger, and find out why it is stalle
 def _query(node: list[str] | None, timeout_s: float, fetch: Callable[[Watch], Awaitable[T]]) -> T:
     async def run() -> T:
         async with httpx2.AsyncClient() as http:
-            return await fetch(Watch(http, on_localhost(node), timeout_s))
+            return await fetch(Watch(http, nodes_or_local(node), timeout_s))
 
     return asyncio.run(run())
 
@@ -95,12 +95,12 @@ def ledger_blocks(
     rows = [
         (
             f"{block.height:,}",
-            span(max(0, info.time_ms - block.time_ms)),
+            format_duration(max(0, info.time_ms - block.time_ms)),
             block.proposer,
             ", ".join(f"{count} {kind}" for kind, count in block.kinds.items()) or "-",
             block.refused or "-",
             ", ".join(map(str, block.signers)) or ("by a later block" if block.certified else "not yet"),
-            short(block.hash),
+            short_hex(block.hash),
         )
         for block in page.items
     ]
@@ -127,7 +127,7 @@ def ledger_work(
             miner.wins,
             miner.orphans,
             miner.published,
-            token(miner.reward),
+            format_tokens(miner.reward),
             miner.reasons[-1].sentence if miner.reasons else "no task yet",
         )
         for miner in page.miners
@@ -140,7 +140,7 @@ def ledger_work(
             ", ".join(f"{grant.server}: {grant.power}" for grant in work_round.grants),
             work_round.policy if work_round.proposer is None else f"{work_round.policy}, by {work_round.proposer}",
             "open" if work_round.winner is None else work_round.winner,
-            "-" if work_round.took_ms is None else span(work_round.took_ms),
+            "-" if work_round.took_ms is None else format_duration(work_round.took_ms),
             ", ".join(map(str, work_round.orphans)) or "-",
             "-" if work_round.published is None else work_round.published,
         )

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 
 import msgspec
 
-from edgora.cli.top_model import NodeView, plain, span
+from edgora.cli.top_model import NodeView, format_duration, plain
 from edgora.wire import rest
 
 __all__ = ["ValidatorRow", "Verdict", "judge", "validator_rows"]
@@ -95,7 +95,7 @@ def judge(nodes: Sequence[NodeView]) -> Verdict:
     last_block = f"Block {newest.committed_height:,} is the last one."
     stalled = "No block can be ordered"
     if newest.pool_txs:
-        stalled += f", and transactions have been waiting for {span(newest.waiting_since_ms)}"
+        stalled += f", and transactions have been waiting for {format_duration(newest.waiting_since_ms)}"
     if len(voting) < quorum:
         sentence = f"{stalled}: {len(voting)} of {len(rows)} validators can vote, {quorum} are needed. {last_block}"
         fix = _suggested_fix(unreachable, alarmed, quorum - len(voting))
@@ -123,7 +123,7 @@ def judge(nodes: Sequence[NodeView]) -> Verdict:
 
 def _describe_cause(row: ValidatorRow) -> str:
     where = f" ({row.url})" if row.url else ""
-    heard = "" if row.heard_ms is None else f"; last heard {span(row.heard_ms)} ago"
+    heard = "" if row.heard_ms is None else f"; last heard {format_duration(row.heard_ms)} ago"
     return f"validator {row.index}{where}: {row.says}{heard}"
 
 

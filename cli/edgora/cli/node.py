@@ -14,7 +14,7 @@ import typer
 from edgora.cli import faults
 from edgora.cli.operations import until_available
 from edgora.cli.options import RPC, Folder, Json, Rpc
-from edgora.cli.output import Answer, console, progress, serving, show, verb
+from edgora.cli.output import Answer, announce_server, console, progress, show, verb
 from edgora.wire.errors import Unavailable
 
 __all__ = ["app_commands"]
@@ -84,7 +84,7 @@ def node_run(
     )
     children = node_children(plan)
     url = read_endpoint(home).network_url if listen.startswith(":") else f"http://{listen}"
-    serving(f"node {index}: {url}", {"node": index, "url": url}, as_json=as_json)
+    announce_server(f"node {index}: {url}", {"node": index, "url": url}, as_json=as_json)
     raise typer.Exit(asyncio.run(run_children(children)))
 
 

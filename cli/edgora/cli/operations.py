@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 import typer
 
 from edgora.cli.options import RPC, Folder, Json, Lan, LanAddress, Rpc, ScenarioFile, Settings, lan_address
-from edgora.cli.output import Answer, progress, serving, verb
+from edgora.cli.output import Answer, announce_server, progress, verb
 from edgora.wire.errors import Refused, Unavailable
 
 if TYPE_CHECKING:
@@ -191,7 +191,7 @@ def allocators(
     config = load(scenario, settings or [])
     ports = [first_port + i for i in range(config.consortium.nodes)]
     urls = [f"http://{host}:{port}" for port in ports]
-    serving(f"allocators: {', '.join(urls)}", {"allocators": urls}, as_json=as_json)
+    announce_server(f"allocators: {', '.join(urls)}", {"allocators": urls}, as_json=as_json)
     raise typer.Exit(asyncio.run(run_children(allocator_children(config, redis, ports, host, jobs))))
 
 
@@ -213,7 +213,7 @@ def up(
 
     if not folder.parent.exists():
         raise Refused(f"{folder.parent} is not a folder", field="folder")
-    ready = partial(serving, "", as_json=True) if as_json else None
+    ready = partial(announce_server, "", as_json=True) if as_json else None
     raise typer.Exit(run_platform(folder, scenario, settings or [], progress, ready, lan_address(lan, address)))
 
 

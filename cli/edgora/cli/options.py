@@ -25,9 +25,9 @@ __all__ = [
     "Settings",
     "Timeout",
     "lan_address",
+    "nodes_or_local",
     "number_range",
-    "on_localhost",
-    "pairs",
+    "parse_pairs",
 ]
 
 LOCAL_NODES = tuple(f"http://127.0.0.1:81{i}0" for i in range(4))
@@ -90,7 +90,7 @@ def lan_address(lan: bool, address: str | None) -> str | None:
     return (address or "") if lan else None
 
 
-def on_localhost(nodes: list[str] | None) -> list[str]:
+def nodes_or_local(nodes: list[str] | None) -> list[str]:
     """Return the given nodes, or the local nodes if none were given."""
     return nodes or list(LOCAL_NODES)
 
@@ -106,7 +106,7 @@ def number_range(text: str, option: str) -> range:
     return numbers
 
 
-def pairs(given: list[str] | None, option: str, field: str) -> dict[str, str]:
+def parse_pairs(given: list[str] | None, option: str, field: str) -> dict[str, str]:
     """Parse the `key=value` pairs of a repeatable option. Raises Refused."""
     values: dict[str, str] = {}
     for pair in given or []:

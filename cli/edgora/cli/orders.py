@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from edgora.cli.options import pairs
+from edgora.cli.options import parse_pairs
 from edgora.cli.output import missing_extra
 from edgora.client import Client, Order, Quote
 from edgora.client.kernels import order_for_kernel, order_for_module
@@ -15,7 +15,7 @@ from edgora.wire.kernels import names
 from edgora.wire.text import text_of
 from edgora.wire.units import Wei
 
-__all__ = ["Orders", "orders_of", "read_input", "read_module"]
+__all__ = ["Orders", "build_orders", "read_input", "read_module"]
 
 _PICTURE_KERNELS = ("sobel", "blur")
 
@@ -66,7 +66,7 @@ class Orders:
         )
 
 
-def orders_of(
+def build_orders(
     file: Path | None,
     kernel: str | None,
     module: Path | None,
@@ -81,7 +81,7 @@ def orders_of(
     if (kernel is None) == (module is None):
         raise Refused("give either --kernel or --module", field="kernel", fix=f"kernels: {', '.join(names())}")
     data = b"" if file is None else read_input(file, "FILE")
-    options = pairs(arg, "arg", field="arg")
+    options = parse_pairs(arg, "arg", field="arg")
     orders: Iterable[Order]
     if kernel in _PICTURE_KERNELS:
         orders = Tiles(kernel, data, options)

@@ -30,6 +30,7 @@ from edgora.wire.errors import EdgoraError, Refused, RuleRefused
 
 __all__ = [
     "Answer",
+    "announce_server",
     "console",
     "fail",
     "grid",
@@ -37,7 +38,6 @@ __all__ = [
     "plain",
     "progress",
     "say",
-    "serving",
     "show",
     "table",
     "verb",
@@ -79,7 +79,7 @@ def show(document: object) -> None:
     sys.stdout.write(_UNSAFE_IN_JSON.sub(lambda match: f"\\u{ord(match[0]):04x}", text) + "\n")
 
 
-def serving(said: str, document: object, *, as_json: bool) -> None:
+def announce_server(said: str, document: object, *, as_json: bool) -> None:
     """Announce that a server is starting: print `said` to stderr or, with --json, `document` to stdout."""
     if as_json:
         show(document)
@@ -118,7 +118,7 @@ class Answer:
         """The command exits with 0 if `good` is true, and with 1 otherwise."""
         self._document, self._parts, self._good = document, said, good
 
-    def tell(self, *, as_json: bool) -> None:
+    def emit(self, *, as_json: bool) -> None:
         if as_json:
             show(self._document)
         else:
@@ -158,7 +158,7 @@ def verb(extra: str = "") -> Callable[[Callable[P, Answer | None]], Callable[P, 
                 prefix = "" if error.filename is None else f"{error.filename}: "
                 fail(Refused(f"{prefix}{error.strerror}", fix="name another path, or make room there"), as_json=as_json)
             if answer is not None:
-                answer.tell(as_json=as_json)
+                answer.emit(as_json=as_json)
 
         if not has_json_option:
             json_option = inspect.Parameter("as_json", inspect.Parameter.KEYWORD_ONLY, default=False, annotation=Json)

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from edgora.adapters.purse import Paid
     from edgora.adapters.rpc_chain import RpcChain
 
-__all__ = ["RPC", "Rpc", "Teller", "Yes", "key_in", "moment", "passphrase", "teller"]
+__all__ = ["RPC", "Rpc", "Teller", "Yes", "format_time", "open_teller", "passphrase", "read_key"]
 
 T = TypeVar("T")
 
@@ -39,12 +39,12 @@ def passphrase(*, new: bool = False) -> str:
     return entered
 
 
-def key_in(path: Path) -> SigningKey:
+def read_key(path: Path) -> SigningKey:
     """Read the signing key from a key file of any supported format, asking for its passphrase if it has one."""
     return signing_key(path, passphrase)
 
 
-def moment(unix_s: int) -> str:
+def format_time(unix_s: int) -> str:
     return time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(unix_s))
 
 
@@ -62,7 +62,7 @@ class Teller:
         self.chain = chain
         self._purse = Purse(chain, key, home() / "sending", _print_progress)
 
-    def ask(self, question: Coroutine[Any, Any, T]) -> T:
+    def run(self, question: Coroutine[Any, Any, T]) -> T:
         return self._runner.run(question)
 
     def pay(self, what: str, function: str, *arguments: object, wei: int = 0, yes: bool, keep: bool = False) -> "Paid":
@@ -70,7 +70,7 @@ class Teller:
 
         With `keep`, repeating the same call returns this payment instead of paying again, until `forget` is called.
         """
-        bill = self.ask(self._purse.bill(function, *arguments, wei=wei))
+        bill = self.run(self._purse.bill(function, *arguments, wei=wei))
         if bill.sent is not None:
             _print_progress(f"resuming transaction 0x{bill.sent.hash.hex()} of an interrupted run")
             if bill.dearer:
@@ -88,7 +88,7 @@ class Teller:
             raise typer.Exit(1)
         try:
             with progress.status("waiting for the block"):
-                payment = self.ask(self._purse.pay(bill, keep=keep))
+                payment = self.run(self._purse.pay(bill, keep=keep))
         except KeyboardInterrupt:
             progress.print("run the same command again to go on: nothing is sent twice")
             raise
@@ -96,16 +96,18 @@ class Teller:
         return payment
 
     def forget(self, paid: "Paid") -> None:
-        self.ask(self._purse.forget(paid))
+        self.run(self._purse.forget(paid))
 
-    def locked(self, what: str, until_s: int, field: str) -> Conflict:
+    def locked_error(self, what: str, until_s: int, field: str) -> Conflict:
         """Return an error that says that `what` is locked, and for how much longer by the chain's clock."""
-        remaining = timedelta(seconds=max(1, until_s - self.ask(self.chain.latest()).time_s))
+        remaining = timedelta(seconds=max(1, until_s - self.run(self.chain.latest()).time_s))
         return Conflict(
-            f"{what} is locked for another {remaining}, until {moment(until_s)}", field=field, fix="run this again then"
+            f"{what} is locked for another {remaining}, until {format_time(until_s)}",
+            field=field,
+            fix="run this again then",
         )
 
-    def told(self, done: "Paid", *said: str, **more: object) -> Answer:
+    def payment_answer(self, done: "Paid", *said: str, **more: object) -> Answer:
         """Return an Answer with the key's balance before and after the transaction, and each change in between."""
         other = done.after - (done.before - done.wei - done.fee + done.gained)
         sums = [
@@ -133,7 +135,7 @@ class Teller:
 
 
 @contextmanager
-def teller(rpc: str, contract: bytes, chain_id: int, key: SigningKey) -> Iterator[Teller]:
+def open_teller(rpc: str, contract: bytes, chain_id: int, key: SigningKey) -> Iterator[Teller]:
     """Yield a Teller for `key`. Raises Refused if the chain at `rpc` has a different id or lacks the contract."""
     from edgora.adapters.rpc_chain import RpcChain
 

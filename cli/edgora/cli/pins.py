@@ -51,15 +51,15 @@ class Pins:
                 f"{self._path}: {error}", field="genesis-id", fix="remove the file to trust on first use again"
             ) from None
 
-    def of(self, node: str) -> str | None:
+    def get(self, node: str) -> str | None:
         return self.ids.get(node.rstrip("/"))
 
-    def keep(self, node: str, genesis_id: str) -> None:
-        if self.of(node) != genesis_id:
+    def pin(self, node: str, genesis_id: str) -> None:
+        if self.get(node) != genesis_id:
             self.ids[node.rstrip("/")] = genesis_id
             self.write()
 
-    def keep_genesis(self, genesis: Genesis) -> None:
+    def save_genesis(self, genesis: Genesis) -> None:
         """Save a consortium's genesis document. It names the contract, so users can exit even if no node answers."""
         path = self._genesis_path(f"0x{genesis.id.hex()}")
         if not path.exists():
@@ -68,7 +68,7 @@ class Pins:
 
     def genesis_of(self, node: str) -> Genesis | None:
         """Return the saved genesis document of the node's pinned consortium, or None."""
-        pin = self.of(node)
+        pin = self.get(node)
         path = None if pin is None else self._genesis_path(pin)
         return Genesis.read(path.read_bytes()) if path is not None and path.exists() else None
 

@@ -7,10 +7,10 @@ from rich.table import Table
 from edgora.cli.output import grid
 from edgora.deploy.reports.run import Report
 
-__all__ = ["shown"]
+__all__ = ["format_report"]
 
 
-def shown(report: Report) -> Iterator[str | Table]:
+def format_report(report: Report) -> Iterator[str | Table]:
     rows: list[tuple[object, ...]]
     rows = [(stage.stage, stage.tasks, stage.p50, stage.p99, stage.what) for stage in report.latency_ms]
     yield grid("latency, ms", "stage | tasks | p50 | p99 | from .. to", rows)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, NamedTuple, NoReturn
 import typer
 
 from edgora.cli.output import Answer, grid, verb
-from edgora.cli.payments import RPC, Rpc, Teller, Yes, key_in, moment, teller
+from edgora.cli.payments import RPC, Rpc, Teller, Yes, format_time, open_teller, read_key
 from edgora.wire.coins import ether, parse_address
 from edgora.wire.errors import Conflict, NotFound, Refused, RuleRefused
 
@@ -35,7 +35,7 @@ _Owner = Annotated[
 class _RegisteredServer(NamedTuple):
     """A registered server: a Teller for the contract, the server's number, and its record on the contract."""
 
-    desk: Teller
+    contract: Teller
     id: int
     view: "ServerView"
 
@@ -64,10 +64,10 @@ def _open_server(
 
     genesis = _load_genesis(home, folder)
     signer = read_signing_key(home / "signer.key", "home")
-    signing_key = signer if key is None else key_in(key)
-    with teller(rpc, genesis.market_address, genesis.chain_id, signing_key) as contract:
-        number = contract.ask(contract.chain.server_of(signer.address))
-        view = None if number is None else contract.ask(contract.chain.server(number))
+    signing_key = signer if key is None else read_key(key)
+    with open_teller(rpc, genesis.market_address, genesis.chain_id, signing_key) as contract:
+        number = contract.run(contract.chain.server_of(signer.address))
+        view = None if number is None else contract.run(contract.chain.server(number))
         if number is None or view is None:
             raise NotFound(
                 f"the server with signer 0x{signer.address.hex()} is not registered",
@@ -115,20 +115,20 @@ def server_register(
     meta_hash = _key_document_hash(home)
     owner_address = signer.address if owner is None else parse_address(owner, "owner")
     stake = genesis.min_stake_gwei * 10**9
-    with teller(rpc, genesis.market_address, genesis.chain_id, signer) as contract:
+    with open_teller(rpc, genesis.market_address, genesis.chain_id, signer) as contract:
         try:
             payment = contract.pay("register with a stake", "register", owner_address, meta_hash, wei=stake, yes=yes)
         except RuleRefused as refused:
             if refused.rule != "ConsortiumSignerTaken":
                 raise
-            number = contract.ask(contract.chain.server_of(signer.address))
+            number = contract.run(contract.chain.server_of(signer.address))
             raise Conflict(
                 f"0x{signer.address.hex()} is server {number} already",
                 field="home",
                 fix="`edgora server earnings` shows it",
             ) from None
-        number = contract.ask(contract.chain.server_of(signer.address))
-        return contract.told(
+        number = contract.run(contract.chain.server_of(signer.address))
+        return contract.payment_answer(
             payment,
             f"server {number}, owned by 0x{owner_address.hex()}",
             server=number,
@@ -148,7 +148,7 @@ def server_meta(home: _Home, folder: _Folder = None, key: _Owner = None, rpc: Rp
         if view.meta_hash == meta_hash:
             raise Conflict(f"the contract names the keys of server {number} already", field="home")
         payment = contract.pay(f"name the new keys of server {number}", "setMeta", number, meta_hash, yes=yes)
-        return contract.told(payment, server=number, meta_hash="0x" + meta_hash.hex())
+        return contract.payment_answer(payment, server=number, meta_hash="0x" + meta_hash.hex())
 
 
 @server_app.command("earnings")
@@ -156,11 +156,11 @@ def server_meta(home: _Home, folder: _Folder = None, key: _Owner = None, rpc: Rp
 def server_earnings(home: _Home, folder: _Folder = None, rpc: Rpc = RPC) -> Answer:
     """Show a server's earnings, stake, owner, and coins for gas."""
     with _open_server(home, folder, None, rpc, owner=False) as (contract, number, view):
-        earned = contract.ask(contract.chain.earned(number))
-        coins = contract.ask(contract.chain.balance(view.signer))
+        earned = contract.run(contract.chain.earned(number))
+        coins = contract.run(contract.chain.balance(view.signer))
         amounts = (("earnings", earned.balance), ("stake", view.stake), ("coins of the node's key, for gas", coins))
         summary = f"of {earned.tasks} tasks; owner 0x{view.owner.hex()}"
-        standing = f"unbonding until {moment(view.unbond_at_s)}" if view.unbond_at_s else "in service"
+        standing = f"unbonding until {format_time(view.unbond_at_s)}" if view.unbond_at_s else "in service"
         document = {
             "server": number,
             "owner": "0x" + view.owner.hex(),
@@ -187,7 +187,7 @@ def server_withdraw(
     """Withdraw all of a server's earnings."""
     with _open_server(home, folder, key, rpc) as (contract, number, view):
         payee = view.owner if to is None else parse_address(to, "to")
-        earned = contract.ask(contract.chain.earned(number)).balance
+        earned = contract.run(contract.chain.earned(number)).balance
         try:
             payment = contract.pay(f"withdraw {ether(earned)} to 0x{payee.hex()}", "withdraw", number, payee, yes=yes)
         except RuleRefused as refused:
@@ -198,7 +198,7 @@ def server_withdraw(
                 field="earnings",
                 fix="try again after the next batch: `edgora server earnings` shows them",
             ) from None
-        return contract.told(payment, server=number, to="0x" + payee.hex())
+        return contract.payment_answer(payment, server=number, to="0x" + payee.hex())
 
 
 @server_app.command("unbond")
@@ -215,13 +215,13 @@ def server_unbond(home: _Home, folder: _Folder = None, key: _Owner = None, rpc: 
             if refused.rule != "ConsortiumTooEarly":
                 raise
             raise Conflict(
-                f"server {number} is unbonding already, until {moment(view.unbond_at_s)}",
+                f"server {number} is unbonding already, until {format_time(view.unbond_at_s)}",
                 field="server",
                 fix="run `edgora server stake` then",
             ) from None
-        until = (contract.ask(contract.chain.server(number)) or view).unbond_at_s
-        return contract.told(
-            payment, f"run `edgora server stake` from {moment(until)} on", server=number, unbond_at_s=until
+        until = (contract.run(contract.chain.server(number)) or view).unbond_at_s
+        return contract.payment_answer(
+            payment, f"run `edgora server stake` from {format_time(until)} on", server=number, unbond_at_s=until
         )
 
 
@@ -234,19 +234,19 @@ def server_stake(home: _Home, folder: _Folder = None, key: _Owner = None, rpc: R
     """
     with _open_server(home, folder, key, rpc) as server:
         try:
-            payment = server.desk.pay(
+            payment = server.contract.pay(
                 f"take {ether(server.view.stake)} of stake back", "withdrawStake", server.id, yes=yes
             )
         except RuleRefused as refused:
             _raise_stake_error(server, refused)
-        return server.desk.told(payment, server=server.id)
+        return server.contract.payment_answer(payment, server=server.id)
 
 
 def _raise_stake_error(server: _RegisteredServer, refused: RuleRefused) -> NoReturn:
     number, until = server.id, server.view.unbond_at_s
     match refused.rule:
         case "ConsortiumTooEarly":
-            raise server.desk.locked(f"the stake of server {number}", until, "server") from None
+            raise server.contract.locked_error(f"the stake of server {number}", until, "server") from None
         case "ConsortiumStakeLocked" if until:
             raise Conflict(
                 f"server {number} is a validator, so its stake is locked",

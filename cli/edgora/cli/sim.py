@@ -96,7 +96,7 @@ def sim(
     failures = [outcome for outcome in outcomes if outcome.rule]
     if shrink and failures and failures[0].job.generator != "scenario":
         minimal = lab.shrink(failures[0].job, failures[0].rule, lambda line: progress.print(f"shrunk to {line}"))
-        progress.print(f"smallest options that still break {failures[0].rule}: {lab.described(minimal)}")
+        progress.print(f"smallest options that still break {failures[0].rule}: {lab.to_json(minimal)}")
     return _report(outcomes, seconds)
 
 
@@ -119,9 +119,9 @@ def _simulate_reputation(seeds: Iterable[int]) -> Answer:
 
     Exit with 1 if a behaviour earns more rewards than honest work without working proportionally longer.
     """
-    from edgora.simulation.reputation import live_through
+    from edgora.simulation.reputation import simulate_conducts
 
-    standings = [standing for seed in seeds for standing in live_through(seed=seed)]
+    standings = [standing for seed in seeds for standing in simulate_conducts(seed=seed)]
     rows = [
         (s.conduct, s.tasks, f"{s.least:.2f}", f"{s.last:.2f}", f"{s.reward:.1f}", f"{s.honest:.1f}", f"{s.busy:.1f}")
         for s in standings

@@ -11,7 +11,7 @@ import typer
 from rich.table import Table
 
 from edgora.cli.options import Json, Key, Nodes, Pin
-from edgora.cli.orders import Orders, orders_of
+from edgora.cli.orders import Orders, build_orders
 from edgora.cli.output import Answer, console, grid, progress, show, verb
 from edgora.cli.payments import RPC, Rpc
 from edgora.cli.ue_client import ue_client
@@ -29,11 +29,11 @@ __all__ = [
     "Raw",
     "Timeout",
     "app_commands",
-    "can_write",
-    "keep_results",
-    "patience",
-    "tell_log",
-    "tell_result",
+    "check_writable",
+    "print_log",
+    "print_result",
+    "timeout_options",
+    "write_results",
 ]
 
 InputFile = Annotated[Path | None, typer.Argument(help="Input file; - for stdin. For sobel and blur: a picture.")]
@@ -96,7 +96,7 @@ def quote(
 
     Nothing is signed or submitted.
     """
-    orders = orders_of(file, kernel, module, arg, fuel_limit, max_price, deadline, output_octets, memory_pages)
+    orders = build_orders(file, kernel, module, arg, fuel_limit, max_price, deadline, output_octets, memory_pages)
     with ue_client(node, key, genesis_id) as client:
         orders.fit(client)
         terms = orders.total([client.quote(order) for order in orders])
@@ -172,8 +172,8 @@ def submit(
         raise Refused(
             "standard input holds the data, so nobody can be asked before signing", field="yes", fix="add --yes"
         )
-    can_write(out, proof)
-    orders = orders_of(file, kernel, module, arg, fuel_limit, max_price, deadline, output_octets, memory_pages)
+    check_writable(out, proof)
+    orders = build_orders(file, kernel, module, arg, fuel_limit, max_price, deadline, output_octets, memory_pages)
     with ue_client(node, key, genesis_id, lock_rpc=rpc) as client:
         orders.fit(client)
         quotes = [client.quote(order) for order in orders]
@@ -183,7 +183,7 @@ def submit(
         if not yes and not as_json and not typer.confirm("sign and submit?", err=True):
             raise typer.Exit(1)
         tickets = []
-        wait_options = patience(timeout)
+        wait_options = timeout_options(timeout)
         picture_id = token_hex(8)
         for number, order in enumerate(orders):
             # A single task uses the quote that was shown. Tiles may have to wait, so they keep only its price.
@@ -196,7 +196,7 @@ def submit(
             progress.print(f"{'task':>12}  ", style="cyan", end="")
             progress.print(hex0x(tickets[-1].task))
         deliveries = [client.deliver(ticket, **wait_options) for ticket in tickets]
-        document = keep_results(client, tickets, deliveries, out, proof, raw=raw, tiles=orders.tiles)
+        document = write_results(client, tickets, deliveries, out, proof, raw=raw, tiles=orders.tiles)
         if wait_settled:
             final_tasks = [client.finish(ticket.task, **wait_options) for ticket in tickets]
             document |= {
@@ -204,12 +204,12 @@ def submit(
                 "amount_wei": str(sum(int(task.amount) for task in final_tasks)),
                 "settling_wei": str(sum(int(task.settling) for task in final_tasks)),
             }
-    tell_result(document, as_json=as_json)
+    print_result(document, as_json=as_json)
     if any(delivery.code for delivery in deliveries):
         raise typer.Exit(1)
 
 
-def can_write(out: Path | None, proof: Path | None) -> None:
+def check_writable(out: Path | None, proof: Path | None) -> None:
     """Raise Refused if a path is a folder or its parent folder is missing. Call this before paying for the task."""
     for field, file in (("out", out), ("proof", proof)):
         if file is not None and not file.parent.is_dir():
@@ -218,12 +218,12 @@ def can_write(out: Path | None, proof: Path | None) -> None:
             raise Refused(f"{file} is a folder", field=field, fix="name a file in it")
 
 
-def patience(timeout: float | None) -> dict[str, int]:
+def timeout_options(timeout: float | None) -> dict[str, int]:
     """Return the timeout as keyword arguments for the client's waiting methods. None keeps their defaults."""
     return {} if timeout is None else {"patience_ms": int(1000 * timeout)}
 
 
-def keep_results(
+def write_results(
     client: Client,
     tickets: Sequence[Ticket],
     deliveries: Sequence[Delivery],
@@ -233,7 +233,7 @@ def keep_results(
     raw: bool,
     tiles: TileResults | None = None,
 ) -> dict[str, Any]:
-    """Write the result and proof files, merging the tiles of a picture. Return a summary for `tell_result`."""
+    """Write the result and proof files, merging the tiles of a picture. Return a summary for `print_result`."""
     parts = [_summarise_delivery(ticket, delivery) for ticket, delivery in zip(tickets, deliveries, strict=True)]
     failed = [part for part in parts if part["code"] != "OK"]
     document = failed[0] if failed else parts[0]
@@ -287,8 +287,8 @@ def _summarise_delivery(ticket: Ticket, delivery: Delivery) -> dict[str, Any]:
     }
 
 
-def tell_result(document: Mapping[str, Any], *, as_json: bool) -> None:
-    """Print what `keep_results` returned."""
+def print_result(document: Mapping[str, Any], *, as_json: bool) -> None:
+    """Print what `write_results` returned."""
     if as_json:
         show(document)
         return
@@ -297,13 +297,13 @@ def tell_result(document: Mapping[str, Any], *, as_json: bool) -> None:
         f"cost {document['cost_wei']} wei, certified by a quorum at height {document['certified_height']}",
         soft_wrap=True,
     )
-    tell_log(document["reason"], document["stderr"])
+    print_log(document["reason"], document["stderr"])
     for what, key in (("result", "out"), ("proof", "proof")):
         if document[key]:
             console.print(f"{what} in {document[key]}", soft_wrap=True)
 
 
-def tell_log(reason: str | None, stderr: str | None) -> None:
+def print_log(reason: str | None, stderr: str | None) -> None:
     """Print why a run ended as it did, and what it wrote to stderr."""
     if reason:
         console.print(f"reason: {reason}", soft_wrap=True)

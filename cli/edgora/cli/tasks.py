@@ -11,7 +11,7 @@ import typer
 from edgora.cli.options import Json, Key, Nodes, Pin
 from edgora.cli.orders import read_input
 from edgora.cli.output import Answer, grid, verb
-from edgora.cli.submit import Out, ProofFile, Raw, Timeout, can_write, keep_results, patience, tell_result
+from edgora.cli.submit import Out, ProofFile, Raw, Timeout, check_writable, print_result, timeout_options, write_results
 from edgora.cli.ue_client import ue_client
 from edgora.client import Client, Ticket
 from edgora.client.flow import ticket_of
@@ -122,10 +122,10 @@ def tasks_fetch(
             raise Refused(f"the ledger refused it: {fields['why']}", field="task", fix="submit it again")
         tickets, tiles = _tickets_and_tiles(client, task_id, fields)
         out_path = out or (Path(fields["out"]) if "out" in fields else None)
-        can_write(out_path, proof)
-        deliveries = [client.deliver(ticket, **patience(timeout)) for ticket in tickets]
-        document = keep_results(client, tickets, deliveries, out_path, proof, raw=raw, tiles=tiles)
-    tell_result(document, as_json=as_json)
+        check_writable(out_path, proof)
+        deliveries = [client.deliver(ticket, **timeout_options(timeout)) for ticket in tickets]
+        document = write_results(client, tickets, deliveries, out_path, proof, raw=raw, tiles=tiles)
+    print_result(document, as_json=as_json)
 
 
 def _tickets_and_tiles(

@@ -16,7 +16,7 @@ import httpx2
 import typer
 from rich.live import Live
 
-from edgora.cli.options import TIMEOUT_S, Json, Timeout, on_localhost
+from edgora.cli.options import TIMEOUT_S, Json, Timeout, nodes_or_local
 from edgora.cli.output import Answer, console, progress, show, verb
 from edgora.cli.top_model import Panel, document
 from edgora.cli.top_screen import KEYS, Screen
@@ -66,14 +66,14 @@ def top(
     async def run() -> None:
         visible = _parse_panels(panels)
         async with httpx2.AsyncClient() as http:
-            watch = Watch(http, on_localhost(node), timeout)
+            watch = Watch(http, nodes_or_local(node), timeout)
             if as_json:
-                show(document(await watch.look()))
+                show(document(await watch.poll()))
             elif once or not terminal:
                 if not once:
                     progress.print("edgora top: output is not a terminal, so the screen is printed once")
                 screen = Screen(visible, whole=True)
-                screen.picture = await watch.look()
+                screen.picture = await watch.poll()
                 console.print(screen, end="")
             else:
                 await _run_live(watch, Screen(visible, whole=False), every)
@@ -102,7 +102,7 @@ async def _run_live(watch: Watch, screen: Screen, every_s: float) -> None:
         async def poll() -> None:
             while True:
                 try:
-                    screen.picture = await watch.look()
+                    screen.picture = await watch.poll()
                     screen.trouble = None
                 except Unavailable as error:
                     screen.trouble = f"{error.detail}; trying again"
@@ -182,7 +182,7 @@ def why(
 
     async def run() -> rest.Why:
         async with httpx2.AsyncClient() as http:
-            watch = Watch(http, on_localhost(node), timeout)
+            watch = Watch(http, nodes_or_local(node), timeout)
             return await watch.get(f"/v1/tasks/{await _resolve_task_id(watch, task.lower())}/why", rest.Why)
 
     explanation = asyncio.run(run())

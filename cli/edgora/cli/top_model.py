@@ -26,13 +26,13 @@ __all__ = [
     "TaskRow",
     "VoterRow",
     "document",
+    "format_duration",
+    "format_tokens",
     "plain",
     "round_rows",
     "server_rows",
-    "short",
-    "span",
+    "short_hex",
     "task_rows",
-    "token",
     "voter_rows",
 ]
 
@@ -95,12 +95,12 @@ class Picture(msgspec.Struct, frozen=True, kw_only=True):
 # ---- formatting ------------------------------------------------------------------------------------------------------
 
 
-def short(hexadecimal: str) -> str:
+def short_hex(hexadecimal: str) -> str:
     """Abbreviate a hex digest for display."""
     return plain(hexadecimal[:10])
 
 
-def span(ms: int) -> str:
+def format_duration(ms: int) -> str:
     """Format a duration compactly, such as 250ms, 1.5s, 3m07 or 2h05."""
     if ms < 0:
         return "0ms"
@@ -112,7 +112,7 @@ def span(ms: int) -> str:
     return f"{minutes}m{ms // 1000 % 60:02d}" if minutes < 60 else f"{minutes // 60}h{minutes % 60:02d}"
 
 
-def token(wei: str | int) -> str:
+def format_tokens(wei: str | int) -> str:
     """Format wei in the chain's token, rounded to six decimals. JSON output keeps the exact amount."""
     return f"{int(wei) / 1e18:.6f}"
 
@@ -124,7 +124,7 @@ def _kernel_names() -> Mapping[str, str]:
 
 def kernel(module_digest: str) -> str:
     """Return the name of a bundled kernel, or the abbreviated digest of any other module."""
-    return _kernel_names().get(module_digest, short(module_digest))
+    return _kernel_names().get(module_digest, short_hex(module_digest))
 
 
 # ---- rows ------------------------------------------------------------------------------------------------------------
@@ -358,3 +358,8 @@ def document(picture: Picture) -> dict[str, object]:
         },
         "servers": server_rows(picture.servers.items),
     }
+
+
+span = format_duration  # released name
+token = format_tokens  # released name
+short = short_hex  # released name

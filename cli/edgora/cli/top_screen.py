@@ -17,22 +17,22 @@ from edgora.cli.top_model import (
     Panel,
     Picture,
     RoundRow,
+    format_duration,
+    format_tokens,
     plain,
     round_rows,
     server_rows,
-    short,
-    span,
+    short_hex,
     task_rows,
-    token,
     voter_rows,
 )
 
 __all__ = ["KEYS", "Screen"]
 
 KEYS: Mapping[str, Panel] = {"t": Panel.TASKS, "r": Panel.ROUNDS, "l": Panel.LEDGER, "s": Panel.SERVERS}
-NARROW = 84
+NARROW_COLUMNS = 84
 """On a terminal with fewer columns than this, each row takes two lines."""
-LEAST_LINES = 4
+MIN_PANEL_LINES = 4
 """The minimum height of a truncated panel: title, header, one row, and the count of hidden lines."""
 _STATE_STYLES = {"OPEN": "yellow", "ASSIGNED": "cyan", "SETTLED": "green", "CERTIFIED": "green", "FINAL": "green"}
 
@@ -57,7 +57,7 @@ class Screen:
         visible = [panel for panel in Panel if panel in self.panels]
         parts: list[list[list[Segment]]] = []
         if self.picture is not None:
-            narrow = options.max_width < NARROW
+            narrow = options.max_width < NARROW_COLUMNS
             groups = [Group(*_PANELS[panel](self.picture, narrow)) for panel in visible]
             parts = [console.render_lines(part, options.update(height=None), pad=False) for part in groups]
         foot = [] if self.whole else console.render_lines(self._footer(), options.update(height=None), pad=False)[:1]
@@ -108,7 +108,7 @@ def _panel_heights(wanted: Sequence[int], free_lines: int | None) -> list[int]:
         return heights
     while sum(heights) > free_lines:
         longest = max(range(len(heights)), key=heights.__getitem__)
-        if heights[longest] <= LEAST_LINES:
+        if heights[longest] <= MIN_PANEL_LINES:
             break
         heights[longest] -= 1
     return heights
@@ -163,16 +163,16 @@ def _tasks_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
     now = picture.info.time_ms
     rows = task_rows(picture.under_way, now)
     ended = task_rows((task for task in picture.lately if task.state in ENDED), now)
-    waiting = f"{len(rows)} under way" + (f", oldest since {span(rows[0].age_ms)}" if rows else "")
+    waiting = f"{len(rows)} under way" + (f", oldest since {format_duration(rows[0].age_ms)}" if rows else "")
     yield _title(Panel.TASKS, f"{waiting}; {len(ended)} of the newest {len(picture.lately)} have ended")
     if not rows and not ended:
         yield Text("no task yet: `edgora submit FILE --kernel sobel` makes one", style="dim")
         return
     cells = [
         (
-            short(row.id),
+            short_hex(row.id),
             Text(row.state, style=_STATE_STYLES.get(row.state, "red" if row.state in ENDED else "magenta")),
-            span(row.age_ms),
+            format_duration(row.age_ms),
             row.kernel,
             f"{row.source}>{'?' if row.executor is None else row.executor}",
             f"{row.fuel_limit:,}",
@@ -240,7 +240,7 @@ def _ledger_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
             str(row.index),
             Text("primary" if row.primary else "backup") if row.connected else Text("silent", style="bold red"),
             "yes" if row.voted else "no",
-            "-" if row.heard_ms is None else span(row.heard_ms),
+            "-" if row.heard_ms is None else format_duration(row.heard_ms),
             f"{row.height:,}",
             str(row.view),
             row.waits_for,
@@ -269,7 +269,7 @@ def _servers_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
             str(row.tasks) if row.slots is None else f"{row.tasks}/{row.slots}",
             _format_load(row.used, row.room),
             str(row.ask or "-"),
-            token(row.earned_wei),
+            format_tokens(row.earned_wei),
             "-" if row.score is None else f"{row.score:.2f}",
             *map(str, (row.done, row.late, row.failed, row.disputed)),
             "-" if row.speed is None else f"{row.speed:,} fuel/s per slot",

@@ -23,22 +23,22 @@ from edgora.wire.problems import error_in
 __all__ = ["TIMEOUT_S", "NodeView", "Watch"]
 
 T = TypeVar("T")
-PAGE = 50
+TASKS_PER_STATE = 50
 """The maximum number of tasks to fetch for each state in UNDER_WAY."""
-ROUNDS = 12
+RECENT_ROUNDS = 12
 """The number of recent allocation rounds to fetch."""
-LATELY = 20
+RECENT_TASKS = 20
 """The number of recent tasks to fetch, in any state."""
-BATCHES = 3
+RECENT_BATCHES = 3
 """The number of recent batches to fetch."""
-MOST_NODES = 64
+MAX_NODES = 64
 """Discovery stops once this many nodes are known."""
-SAID = 5
+MAX_MESSAGES = 5
 """The number of failover messages to keep."""
 
 
 class Watch:
-    """Polls a platform through repeated calls of `look`. It keeps using the same node until that node fails."""
+    """Polls a platform through repeated calls of `poll`. It keeps using the same node until that node fails."""
 
     def __init__(self, http: httpx2.AsyncClient, nodes: Sequence[str], timeout_s: float = TIMEOUT_S) -> None:
         """`nodes` lists base URLs in the order to try them. Raises Refused for a URL that is not http(s)."""
@@ -46,17 +46,19 @@ class Watch:
         self._nodes: list[str] = list(dict.fromkeys(node_urls(nodes)))
         self._server_ids: dict[str, int] = {}
         self._current: str | None = None
-        self.says: deque[str] = deque(maxlen=SAID)
+        self.says: deque[str] = deque(maxlen=MAX_MESSAGES)
 
     @property
     def nodes(self) -> Sequence[str]:
         """The URLs of all known nodes: first the given ones, then the discovered ones."""
         return tuple(self._nodes)
 
-    async def look(self) -> Picture:
+    async def poll(self) -> Picture:
         """Poll the nodes once. Raises Unavailable if none of them answers."""
         picture = await self._with_failover(self._fetch_picture)
         return msgspec.structs.replace(picture, says=tuple(self.says))  # includes a failover during this poll
+
+    look = poll  # released name
 
     async def get(self, path: str, kind: type[T]) -> T:
         """Fetch a resource from the first node that answers. Raises that node's error on HTTP 400, 404 or 422."""
@@ -107,16 +109,16 @@ class Watch:
 
     async def _fetch_picture(self, url: str) -> Picture:
         page_requests = [
-            asyncio.ensure_future(self._fetch(url, f"/v1/tasks?limit={PAGE}&state={state}", rest.TaskPage))
+            asyncio.ensure_future(self._fetch(url, f"/v1/tasks?limit={TASKS_PER_STATE}&state={state}", rest.TaskPage))
             for state in UNDER_WAY
         ]
         try:
             info, servers, recent, rounds, batches = await asyncio.gather(
                 self._fetch(url, "/v1/info", rest.Info),
                 self._fetch(url, "/v1/servers", rest.ServerList),
-                self._fetch(url, f"/v1/tasks?limit={LATELY}", rest.TaskPage),
-                self._fetch(url, f"/v1/allocations?limit={ROUNDS}", rest.AllocationPage),
-                self._fetch(url, f"/v1/batches?limit={BATCHES}", rest.BatchPage),
+                self._fetch(url, f"/v1/tasks?limit={RECENT_TASKS}", rest.TaskPage),
+                self._fetch(url, f"/v1/allocations?limit={RECENT_ROUNDS}", rest.AllocationPage),
+                self._fetch(url, f"/v1/batches?limit={RECENT_BATCHES}", rest.BatchPage),
             )
             pages = await asyncio.gather(*page_requests)
         finally:
@@ -159,7 +161,7 @@ class Watch:
         new_urls = []
         known_ids = set(self._server_ids.values())
         for server in servers.items:
-            if server.keys is None or len(self._nodes) >= MOST_NODES:
+            if server.keys is None or len(self._nodes) >= MAX_NODES:
                 continue
             try:
                 (url,) = node_urls(server.keys.public_url)

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
-from edgora.cli.options import on_localhost
+from edgora.cli.options import nodes_or_local
 from edgora.cli.output import progress
-from edgora.cli.payments import passphrase, teller
+from edgora.cli.payments import open_teller, passphrase
 from edgora.cli.pins import Pins, home, on_this_machine
 from edgora.client import Client, Journal, Tell, Untrusted, Wallet
 from edgora.client.keystore import import_wallet, is_keystore
@@ -47,12 +47,12 @@ def ue_client(
 
     def open_lock(step: OpenLock) -> None:
         genesis = client.session.known()[0].genesis
-        with teller(lock_rpc, genesis.market_address, genesis.chain_id, wallet.signing) as contract:
+        with open_teller(lock_rpc, genesis.market_address, genesis.chain_id, wallet.signing) as contract:
             contract.pay("lock for this task", "open", step.offer, step.deadline_s, wei=step.wei, yes=True)
 
-    nodes = on_localhost(node)
+    nodes = nodes_or_local(node)
     pins = Pins()
-    pinned = pins.of(nodes[0])
+    pinned = pins.get(nodes[0])
     with (
         contextlib.closing(open_tracing("client", "cli", from_environment(os.environ))) as spans,
         Client(
@@ -72,8 +72,8 @@ def ue_client(
                 error.fix = f"if it was set up anew, run `edgora pins forget {nodes[0]}`"
             raise
         trust, _ = client.session.known()
-        pins.keep(nodes[0], hex0x(trust.id))
-        pins.keep_genesis(trust.genesis)
+        pins.pin(nodes[0], hex0x(trust.id))
+        pins.save_genesis(trust.genesis)
         yield client
 
 

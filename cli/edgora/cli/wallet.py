@@ -7,11 +7,11 @@ from typing import Annotated
 
 import typer
 
-from edgora.cli.options import Key, Nodes, Pin, on_localhost
+from edgora.cli.options import Key, Nodes, Pin, nodes_or_local
 from edgora.cli.output import Answer, grid, progress, verb
-from edgora.cli.payments import RPC, Rpc, Teller, Yes, moment, passphrase, teller
+from edgora.cli.payments import RPC, Rpc, Teller, Yes, format_time, open_teller, passphrase
 from edgora.cli.pins import Pins, home
-from edgora.cli.top_model import span
+from edgora.cli.top_model import format_duration
 from edgora.cli.ue_client import open_wallet, ue_client
 from edgora.client import Client
 from edgora.client.exits import neighbour
@@ -40,7 +40,7 @@ def _client_and_teller(
 ) -> Iterator[tuple[Client, Teller]]:
     with ue_client(node, key, genesis_id) as client:
         genesis = client.session.known()[0].genesis
-        with teller(rpc, genesis.market_address, genesis.chain_id, client.session.wallet.signing) as contract:
+        with open_teller(rpc, genesis.market_address, genesis.chain_id, client.session.wallet.signing) as contract:
             yield client, contract
 
 
@@ -57,12 +57,12 @@ def _teller_for_exit(
         with ue_client(node, key, genesis_id) as client:
             genesis, signing = client.session.known()[0].genesis, client.session.wallet.signing
     except Unavailable:
-        saved_genesis = Pins().genesis_of(on_localhost(node)[0])
+        saved_genesis = Pins().genesis_of(nodes_or_local(node)[0])
         if saved_genesis is None or (genesis_id and unhex(genesis_id) != saved_genesis.id):
             raise
         genesis, signing = saved_genesis, open_wallet(key)[0].signing
         progress.print("no node answers, and none is needed: the contract is known")
-    with teller(rpc, genesis.market_address, genesis.chain_id, signing) as contract:
+    with open_teller(rpc, genesis.market_address, genesis.chain_id, signing) as contract:
         yield signing.address, genesis, contract
 
 
@@ -101,9 +101,9 @@ def wallet_deposit(
     with _client_and_teller(node, key, genesis_id, rpc) as (client, contract):
         ue = client.session.wallet.address if to is None else parse_address(to, "for")
         payment = contract.pay(f"deposit for 0x{ue.hex()}", "depositFor", ue, wei=wei, yes=yes, keep=True)
-        account = contract.ask(contract.chain.account(ue))
+        account = contract.run(contract.chain.account(ue))
         lag_s = client.get("/v1/info", rest.Info).chain_lag_s
-        progress.print(f"it counts once its block is deep enough: on this chain after {span(1000 * lag_s)}")
+        progress.print(f"it counts once its block is deep enough: on this chain after {format_duration(1000 * lag_s)}")
         try:
             with progress.status("waiting until the servers know of it"):
                 client.attested(account.balance + account.spent, ue, patience_ms=120_000 + 2_000 * lag_s)
@@ -115,7 +115,7 @@ def wallet_deposit(
             raise
         contract.forget(payment)
         summary = f"the deposit of 0x{ue.hex()} is {ether(account.balance)}"
-        return contract.told(payment, summary, deposit_wei=str(account.balance))
+        return contract.payment_answer(payment, summary, deposit_wei=str(account.balance))
 
 
 @wallet_app.command("balance")
@@ -124,8 +124,8 @@ def wallet_balance(rpc: Rpc = RPC, node: Nodes = None, key: Key = None, genesis_
     """Show your coins, your deposit, and how much of the deposit is free."""
     with _client_and_teller(node, key, genesis_id, rpc) as (client, contract):
         address = client.session.wallet.address
-        coins = contract.ask(contract.chain.balance(address))
-        account = contract.ask(contract.chain.account(address))
+        coins = contract.run(contract.chain.balance(address))
+        account = contract.run(contract.chain.account(address))
         ledger = client.account()
     reserved = int(ledger.reserved)
     unpaid = int(ledger.spent) - account.spent  # spent on the ledger, but not yet settled on the chain
@@ -135,7 +135,9 @@ def wallet_balance(rpc: Rpc = RPC, node: Nodes = None, key: Key = None, genesis_
     rows = [(name, ether(wei), wei) for name, wei in zip(labels, amounts.values(), strict=True)]
     document = {f"{name}_wei": str(wei) for name, wei in amounts.items()}
     exit_status = (
-        f"an exit is under way: withdraw it from {moment(account.exit_at_s)} on" if account.exit_at_s else "no exit"
+        f"an exit is under way: withdraw it from {format_time(account.exit_at_s)} on"
+        if account.exit_at_s
+        else "no exit"
     )
     return Answer(
         {"address": f"0x{address.hex()}", **document, "exit_at_s": account.exit_at_s or None},
@@ -169,10 +171,10 @@ def wallet_exit(
     if by_node:
         with ue_client(node, key, genesis_id) as client:
             reply = client.leave(region=region)
-            return Answer(reply, f"run `edgora wallet withdraw` from {moment(reply.exit_at_s or 0)} on")
+            return Answer(reply, f"run `edgora wallet withdraw` from {format_time(reply.exit_at_s or 0)} on")
     with _teller_for_exit(node, key, genesis_id, rpc) as (address, genesis, contract):
         call = ("requestExit",) if region is None else ("requestMove", neighbour(genesis, region))
-        account = contract.ask(contract.chain.account(address))
+        account = contract.run(contract.chain.account(address))
         if not account.balance and not account.exit_at_s:
             raise Refused(f"0x{address.hex()} has no deposit", field="deposit")
         try:
@@ -181,12 +183,14 @@ def wallet_exit(
             if refused.rule != "TaskMarketExiting":
                 raise
             raise Conflict(
-                f"an exit is under way already, until {moment(account.exit_at_s)}",
+                f"an exit is under way already, until {format_time(account.exit_at_s)}",
                 field="exit",
                 fix="run `edgora wallet withdraw` then",
             ) from None
-        until = contract.ask(contract.chain.account(address)).exit_at_s
-        return contract.told(payment, f"run `edgora wallet withdraw` from {moment(until)} on", exit_at_s=until)
+        until = contract.run(contract.chain.account(address)).exit_at_s
+        return contract.payment_answer(
+            payment, f"run `edgora wallet withdraw` from {format_time(until)} on", exit_at_s=until
+        )
 
 
 @wallet_app.command("withdraw")
@@ -208,7 +212,7 @@ def wallet_withdraw(
             reply = client.withdraw()
             return Answer(reply, f"the deposit of {reply.address} was paid out")
     with _teller_for_exit(node, key, genesis_id, rpc) as (address, _, contract):
-        account = contract.ask(contract.chain.account(address))
+        account = contract.run(contract.chain.account(address))
         try:
             payment = contract.pay(f"withdraw {ether(account.balance)}", "finishExit", address, yes=yes)
         except RuleRefused as refused:
@@ -216,10 +220,10 @@ def wallet_withdraw(
                 raise
             if not account.exit_at_s:
                 raise Refused("no exit is under way", field="exit", fix="run `edgora wallet exit` first") from None
-            raise contract.locked("the deposit", account.exit_at_s, "exit") from None
+            raise contract.locked_error("the deposit", account.exit_at_s, "exit") from None
         if account.balance and not payment.gained:
-            return contract.told(payment, "the deposit is in the other region now")
-        return contract.told(payment)
+            return contract.payment_answer(payment, "the deposit is in the other region now")
+        return contract.payment_answer(payment)
 
 
 _File = Annotated[

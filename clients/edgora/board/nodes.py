@@ -21,9 +21,9 @@ __all__ = ["BoardNode", "BoardNodes", "Learned", "ask_nodes"]
 
 _log = logging.getLogger("edgora.board")
 _MAX_SERVERS = 64
-SOON_S = 1.0
+STARTUP_POLL_S = 1.0
 """The polling interval until a node has answered."""
-LATER_S = 30.0
+POLL_S = 30.0
 """The polling interval after the first answer. It is long because servers rarely join."""
 
 
@@ -97,4 +97,4 @@ class BoardNodes:
                 await self.learn()
             except EdgoraError as error:
                 _log.info("no node has returned the list of servers", extra={"detail": error.detail})
-            await asyncio.sleep(LATER_S if self.learned.is_set() else SOON_S)
+            await asyncio.sleep(POLL_S if self.learned.is_set() else STARTUP_POLL_S)

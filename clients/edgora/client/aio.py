@@ -13,9 +13,9 @@ from edgora.client import exits, flow, funding, orders, session
 from edgora.client.connections import Connections
 from edgora.client.flow import Delivery
 from edgora.client.orders import Order
-from edgora.client.race import Running
+from edgora.client.race import RaceSchedule
 from edgora.client.session import Session
-from edgora.client.shell import Shell, documented, node_urls, now_ms, reply_of, request_of
+from edgora.client.shell import Shell, copy_signature, node_urls, now_ms, reply_of, request_of
 from edgora.client.steps import Flow, Follow, Http, OpenLock, Pause, Race, Reply, Turn, Unreachable
 from edgora.wire import rest
 
@@ -32,7 +32,7 @@ def _client_method(
     async def perform(self: "AsyncClient", /, *args: P.args, **kwargs: P.kwargs) -> T:
         return await self._run(steps(self.session, *args, **kwargs))
 
-    return documented(perform, steps)
+    return copy_signature(perform, steps)
 
 
 class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
@@ -124,17 +124,19 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
                 await events.close()
 
     async def _race(self, race: Race) -> Mapping[int, Reply | Unreachable | None]:
-        schedule = Running(race, now_ms())
+        schedule = RaceSchedule(race, now_ms())
         in_flight: dict[asyncio.Task[Reply | Unreachable], int] = {}  # the index of each task's request
         try:
-            while not schedule.over():
-                in_flight |= {asyncio.create_task(self._send(race.requests[i])): i for i in schedule.begin(now_ms())}
-                if schedule.over():
+            while not schedule.is_over():
+                in_flight |= {
+                    asyncio.create_task(self._send(race.requests[i])): i for i in schedule.start_due(now_ms())
+                }
+                if schedule.is_over():
                     break
                 wait_s = schedule.wait_ms(now_ms()) / 1000
                 done, _ = await asyncio.wait(in_flight, timeout=wait_s, return_when=asyncio.FIRST_COMPLETED)
                 for task in done:
-                    schedule.answered(in_flight.pop(task), task.result())
+                    schedule.record_answer(in_flight.pop(task), task.result())
         finally:
             for task in in_flight:
                 task.cancel()
@@ -142,7 +144,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None]]):
         return schedule.answers()
 
     async def _send(self, step: Http) -> Reply | Unreachable:
-        if self._owns_http and self._connections.serves(step):
+        if self._owns_http and self._connections.can_send(step):
             return await self._connections.send(step)
         try:
             return reply_of(await self._http.request(**request_of(step)))

@@ -15,13 +15,13 @@ from urllib.request import getproxies
 
 from edgora.client.steps import Http, Reply, Unreachable
 
-__all__ = ["KEPT", "KEPT_S", "MOST", "Connections"]
+__all__ = ["KEEPALIVE_S", "MAX_CONNECTIONS", "MAX_IDLE", "Connections"]
 
-MOST = 100
+MAX_CONNECTIONS = 100
 """The most connections in use at once."""
-KEPT = 20
+MAX_IDLE = 20
 """The most idle connections kept per address."""
-KEPT_S = 4.0
+KEEPALIVE_S = 4.0
 """How long an idle connection is reused. Nodes close theirs after 5 s, which could lose a request sent just then."""
 _Connection = tuple[StreamReader, StreamWriter]
 _BODILESS_STATUSES = frozenset((204, 304))
@@ -30,7 +30,7 @@ _BODILESS_STATUSES = frozenset((204, 304))
 class Connections:
     """A connection pool for one event loop."""
 
-    def __init__(self, most: int = MOST, kept: int = KEPT, kept_s: float = KEPT_S) -> None:
+    def __init__(self, most: int = MAX_CONNECTIONS, kept: int = MAX_IDLE, kept_s: float = KEEPALIVE_S) -> None:
         """Allow `most` connections in use at once. Keep `kept` idle ones per address, for `kept_s` seconds."""
         self._capacity = asyncio.Semaphore(most)
         self._max_idle, self._idle_s = kept, kept_s
@@ -38,7 +38,7 @@ class Connections:
         """The idle connections of each address, with the time of their last use, newest last."""
         self._no_proxy = not getproxies()
 
-    def serves(self, step: Http) -> bool:
+    def can_send(self, step: Http) -> bool:
         """Return whether `send` can handle this request."""
         return self._no_proxy and step.url.startswith("http://") and "@" not in step.url
 

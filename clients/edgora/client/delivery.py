@@ -9,15 +9,15 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
-from edgora.client.inputs import bring
-from edgora.client.nodes import AT_ONCE_MS, get, honest, learn, read, several
-from edgora.client.orders import reach
+from edgora.client.inputs import upload_to_executor
+from edgora.client.nodes import PROBE_TIMEOUT_MS, ask_several, get, honest_count, learn, read
+from edgora.client.orders import server_url
 from edgora.client.session import FRESH_MS, Session, listing
 from edgora.client.steps import Done, Flow, Http, Note, Now, Pause, Tell, UnixTime, Unreachable
 from edgora.client.ticket import Ticket
-from edgora.client.transactions import own_task
+from edgora.client.transactions import post_task_action
 from edgora.client.trust import CertifiedResult, Untrusted, hex0x, newest_epoch
-from edgora.client.watch import FILED, WITHOUT_RESULT, Hearsay, acknowledged, has_result, too_late, watch
+from edgora.client.watch import FILED, WITHOUT_RESULT, Hearsay, has_result, retry_not_found, timeout_error, watch
 from edgora.crypto.results import open_result
 from edgora.crypto.seal import Context, Envelope, SealError, open_sealed
 from edgora.wire import rest
@@ -100,7 +100,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Deliver
                 raise
         else:
             # The same node answers again, before f + 1 different nodes have answered.
-            too_few = session.preferred in responders and len(responders) < honest(session)
+            too_few = session.preferred in responders and len(responders) < honest_count(session)
             responders.add(session.preferred)
             if resubmitted or answer.result is not None or not too_few:
                 return answer
@@ -109,7 +109,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Deliver
         return (yield from _poll_delivery(session, path, polls))
 
     while True:
-        answer = yield from acknowledged(poll, patience_ms)
+        answer = yield from retry_not_found(poll, patience_ms)
         state = answer.task
         if state.why != last_why:
             last_why = state.why
@@ -129,18 +129,18 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Deliver
                 if bad_results == len(session.nodes):
                     raise
         elif state.state in WITHOUT_RESULT or (state.state in FILED and not has_result(state)):
-            if end_reports.believed():
+            if end_reports.record_report():
                 fix = "nothing was charged; submit it again"
                 raise Refused(f"the task ended without a result: {last_why}", field="task", fix=fix)
         else:
-            end_reports.denied()
+            end_reports.record_denial()
             if (yield Now()) - start_ms > patience_ms:
-                raise too_late(state, patience_ms)
-            yield from bring(session, state)
+                raise timeout_error(state, patience_ms)
+            yield from upload_to_executor(session, state)
             if state.state in FILED:
                 yield Pause(100)  # this node cannot reach the servers that hold the result
         polls += 1
-        session.pass_on()
+        session.prefer_next()
     session.inputs.pop(ticket.task, None)
     certified = delivery.certified
     yield Note(ticket.task, "delivered", {"code": certified.code.name, "fuel_used": certified.fuel_used})
@@ -152,7 +152,7 @@ def _resubmit(session: Session, ticket: Ticket) -> Flow[None]:
     """Submit the task again to f + 1 nodes, in case the node that accepted it did not pass it on."""
     request = Http("POST", f"/v1/tasks?timeout_ms={_FIRST_POLL_MS}", ticket.body)
     with suppress(EdgoraError):
-        yield from several(session, request, lambda _: None, enough=honest(session), once=True)
+        yield from ask_several(session, request, lambda _: None, enough=honest_count(session), once=True)
 
 
 def _poll_delivery(session: Session, path: str, polls: int) -> Flow[rest.TaskDelivery]:
@@ -167,7 +167,7 @@ def _poll_delivery(session: Session, path: str, polls: int) -> Flow[rest.TaskDel
         held_ms = min(first_ms << polls, _HELD_ALONE_MS)
     try:
         request = Http("GET", f"{path}/delivery?timeout_ms={held_ms}")
-        answers = yield from several(session, request, partial(read, kind=rest.TaskDelivery), held_ms=held_ms)
+        answers = yield from ask_several(session, request, partial(read, kind=rest.TaskDelivery), held_ms=held_ms)
     except NotFound as error:
         if error.field is not None:
             raise  # the route exists, but the task is unknown
@@ -229,7 +229,7 @@ def _dispute(session: Session, task: OfferId, fault: _Unopenable, patience_ms: i
     yield Tell("disputed", f"{fault.detail}; auditors compute it again before anything is paid")
     refusal: str | None = None
     try:
-        yield from own_task(session, "dispute", Kind.DISPUTE, Dispute(task), _DISPUTE_LANE)
+        yield from post_task_action(session, "dispute", Kind.DISPUTE, Dispute(task), _DISPUTE_LANE)
     except EdgoraError as error:
         if not isinstance(error, RuleRefused) or error.rule != "NOT_DISPUTABLE":
             raise _undisputable_error(fault, error.detail) from None
@@ -247,10 +247,12 @@ def _fetch_log(session: Session, task: bytes, executor: int, context: Context) -
     """Fetch the run's log from the executor. Return None on any error, because the result is valid without the log."""
     try:
         platform = yield from listing(session, FRESH_MS)
-        url = next((reach(session, server) for server in platform.servers if server.id == executor), None)
+        url = next((server_url(session, server) for server in platform.servers if server.id == executor), None)
         if url is None:
             return None
-        reply = yield Http("GET", f"{url}/v1/tasks/{hex0x(task)}/log", headers=session.headers, timeout_ms=AT_ONCE_MS)
+        reply = yield Http(
+            "GET", f"{url}/v1/tasks/{hex0x(task)}/log", headers=session.headers, timeout_ms=PROBE_TIMEOUT_MS
+        )
         if isinstance(reply, Unreachable) or reply.status >= 300:
             return None
         envelope = Envelope.from_jwe(read(reply, rest.JweEnvelope))

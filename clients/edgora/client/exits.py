@@ -2,7 +2,7 @@
 
 import msgspec
 
-from edgora.client.session import Session, ask, get, patiently, read
+from edgora.client.session import Session, ask, get, read, retry_unavailable
 from edgora.client.steps import Flow, Tell, UnixTime
 from edgora.client.trust import hex0x
 from edgora.wire import rest
@@ -84,4 +84,4 @@ def _post(session: Session, action: str, body: bytes | None, patience_ms: int) -
         )
         return read(reply, rest.Exit)
 
-    return (yield from patiently(session, post, patience_ms))
+    return (yield from retry_unavailable(session, post, patience_ms))

@@ -23,14 +23,14 @@ import msgspec
 
 from edgora.client.delivery import Delivery, deliver
 from edgora.client.funding import CLOCK_SLACK_S, fund, voucher_for
-from edgora.client.journal import ENDED
-from edgora.client.nodes import connect, read, several
-from edgora.client.offers import BadSource, Placed, funded, place
+from edgora.client.journal import FINAL_STAGES
+from edgora.client.nodes import ask_several, connect, read
+from edgora.client.offers import BadSource, Placed, ensure_funds, place_order
 from edgora.client.orders import Order, Quote
-from edgora.client.session import FRESH_MS, Session, account, listing, patiently, quorum
+from edgora.client.session import FRESH_MS, Session, account, listing, require_quorum, retry_unavailable
 from edgora.client.steps import Done, Flow, Http, Note, Now, OpenLock, Pause, Recall, Tell, Turn, UnixTime
 from edgora.client.ticket import Ticket, ticket_of
-from edgora.client.transactions import next_seq, next_tx, own_task, taken
+from edgora.client.transactions import is_seq_conflict, next_seq, next_tx, post_task_action
 from edgora.client.trust import hex0x, offer_body
 from edgora.client.watch import finish
 from edgora.crypto.results import result_secret
@@ -94,9 +94,9 @@ def _submit(
     `earlier` is a refused ticket for the same order. The new transaction reuses its sequence number, so at most one of
     the two is executed, even if the refusing node lied. `again` means that one source has already failed.
     """
-    use_cache = session.relies((yield UnixTime()))
+    use_cache = session.is_fresh((yield UnixTime()))
     try:
-        placed = yield from place(session, order, agreed, patience_ms, relies=use_cache, again=again)
+        placed = yield from place_order(session, order, agreed, patience_ms, relies=use_cache, again=again)
     except EdgoraError as error:
         source_failed = isinstance(error, BadSource)
         if again or not (use_cache or source_failed):
@@ -105,7 +105,7 @@ def _submit(
         session.forget()
         return (yield from _submit(session, order, agreed, remark, patience_ms, earlier, again=source_failed))
     funds = placed.funds or (yield from account(session))
-    funds = yield from funded(session, order, placed.bid, funds, patience_ms)
+    funds = yield from ensure_funds(session, order, placed.bid, funds, patience_ms)
     retry_until_ms = (yield Now()) + patience_ms
     if order.lock:
         retry_until_ms += yield from _lock_funds(session, placed)
@@ -113,7 +113,7 @@ def _submit(
         seq = next_seq(funds, order.lane) if earlier is None else earlier.submission.seq
         ticket = yield from _sign_task(session, placed, remark, funds, seq)
         try:  # ask the source first: it has just answered, and it knows the account state that was used
-            yield from post_again(session, ticket.task, ticket.body, patience_ms, placed.bid.source_url)
+            yield from post_submission(session, ticket.task, ticket.body, patience_ms, placed.bid.source_url)
         except RuleRefused as error:
             refusal, rule = error, error.rule
         else:
@@ -122,19 +122,21 @@ def _submit(
             return ticket
         if use_cache and rule in _STALE_OFFER_RULES:
             session.forget()
-            session.pass_on()  # in case this node's clock is wrong
+            session.prefer_next()  # in case this node's clock is wrong
             return (yield from _submit(session, order, agreed, remark, patience_ms, ticket))
         retryable = rule == "DEPOSIT_SHORT" and attempt < 4
-        retryable = retryable or ((rule in _TRANSIENT_RULES or taken(refusal)) and (yield Now()) < retry_until_ms)
+        retryable = retryable or (
+            (rule in _TRANSIENT_RULES or is_seq_conflict(refusal)) and (yield Now()) < retry_until_ms
+        )
         if earlier is not None and rule == "DUPLICATE":
             if (yield from _resend(session, earlier.task, earlier.body)):
                 return earlier
             earlier = None  # its sequence number is used up, so it can never be ordered
         elif not retryable:
-            yield from quorum(session)  # a missing quorum may be the real cause; if so, raise that instead
+            yield from require_quorum(session)  # a missing quorum may be the real cause; if so, raise that instead
             raise refusal
         if attempt:  # refreshing the account did not help, so this node is behind
-            session.pass_on()
+            session.prefer_next()
             yield Pause(250)
         funds = yield from account(session)
     raise AssertionError("the loop returns or raises")
@@ -206,7 +208,7 @@ def _sign_task(
     return Ticket(task, offer, salt, digest, order.label, fields, secret)
 
 
-def post_again(
+def post_submission(
     session: Session, task: bytes, body: bytes, patience_ms: int = 120_000, first: str | None = None
 ) -> Flow[None]:
     """Post a signed submission. This is idempotent: the ledger executes it at most once.
@@ -219,12 +221,12 @@ def post_again(
         request = Http("POST", _SUBMIT_PATH, body, timeout_ms=2 * _EXECUTE_WAIT_MS)
         accept = partial(read, kind=rest.TaskAccepted)
         try:
-            return (yield from several(session, request, accept, first=first, once=True))
+            return (yield from ask_several(session, request, accept, first=first, once=True))
         except Conflict as conflict:  # another process with our key was faster; retry until its transaction is executed
             raise Unavailable(conflict.detail, field=conflict.field) from None
 
     try:
-        ((_, accepted),) = yield from patiently(session, post, patience_ms)
+        ((_, accepted),) = yield from retry_unavailable(session, post, patience_ms)
     except RuleRefused as refusal:
         if refusal.rule != "OFFER_SEEN":
             raise
@@ -241,7 +243,7 @@ def _resend(session: Session, task: bytes, body: bytes) -> Flow[bool]:
     A refusal is final, and is recorded in the journal.
     """
     try:
-        yield from post_again(session, task, body)
+        yield from post_submission(session, task, body)
     except RuleRefused as refusal:
         yield Note(task, "refused", {"rule": refusal.rule, "why": refusal.detail})
         return False
@@ -253,7 +255,7 @@ def cancel(session: Session, task: bytes, lane: int = 1) -> Flow[rest.Task]:
     if session.trust is None:
         yield from connect(session)
     yield Turn()
-    return (yield from own_task(session, "cancel", Kind.CANCEL, Cancel(task), lane))
+    return (yield from post_task_action(session, "cancel", Kind.CANCEL, Cancel(task), lane))
 
 
 def resume(session: Session) -> Flow[list[Ticket]]:
@@ -264,7 +266,7 @@ def resume(session: Session) -> Flow[list[Ticket]]:
     """
     tickets = []
     for task, fields in (yield Recall()).items():
-        if fields["stage"] in ENDED or "submission" not in fields:
+        if fields["stage"] in FINAL_STAGES or "submission" not in fields:
             continue
         if session.trust is None:
             yield from connect(session)

@@ -4,8 +4,8 @@ from collections.abc import Callable
 
 import msgspec
 
-from edgora.client.orders import reach
-from edgora.client.session import AT_ONCE_MS, Session, account, ask, get, patiently, read, servers, state
+from edgora.client.orders import server_url
+from edgora.client.session import PROBE_TIMEOUT_MS, Session, account, ask, get, read, retry_unavailable, servers, state
 from edgora.client.steps import Flow, Http, Tell, Unreachable
 from edgora.client.trust import hex0x
 from edgora.wire import rest
@@ -59,7 +59,7 @@ def deposit(session: Session, wei: int, enough: Callable[[rest.Account], bool], 
             return funds
         raise Unknown("the deposit is on the chain, and a quorum has not attested it yet", field="balance")
 
-    return (yield from patiently(session, pay_and_poll, patience_ms))
+    return (yield from retry_unavailable(session, pay_and_poll, patience_ms))
 
 
 def attested(
@@ -79,7 +79,7 @@ def attested(
             return funds
         raise Unknown("the deposit is on the chain, and a quorum has not attested it yet", field="balance")
 
-    return (yield from patiently(session, poll, patience_ms))
+    return (yield from retry_unavailable(session, poll, patience_ms))
 
 
 def _total_deposits(funds: rest.Account) -> int:
@@ -93,10 +93,10 @@ def _find_faucet(session: Session) -> Flow[str | None]:
     Raises Unavailable if no faucet is found and a node did not answer, because that node may have the faucet.
     """
     listed = yield from servers(session)
-    server_urls = [url for server in listed if (url := reach(session, server)) is not None]
+    server_urls = [url for server in listed if (url := server_url(session, server)) is not None]
     node_urls = [session.nodes[index] for index in session.in_turn()]
     urls = list(dict.fromkeys(node_urls + server_urls))
-    for timeout_ms in (AT_ONCE_MS, 5_000):
+    for timeout_ms in (PROBE_TIMEOUT_MS, 5_000):
         silent = []
         for url in urls:
             reply = yield Http("GET", url + "/v1/info", timeout_ms=timeout_ms)

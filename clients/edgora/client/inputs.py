@@ -3,7 +3,7 @@
 import msgspec
 
 from edgora.client.nodes import ask, read
-from edgora.client.orders import reach
+from edgora.client.orders import server_url
 from edgora.client.session import FRESH_MS, Session, listing
 from edgora.client.steps import Flow, Tell
 from edgora.client.trust import hex0x, offer_body, unhex
@@ -12,7 +12,7 @@ from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market import Offer
 
-__all__ = ["bring", "keep", "upload"]
+__all__ = ["cache_input", "upload", "upload_to_executor"]
 
 _MAX_CACHED_OCTETS = 64 * 1024 * 1024
 """The most bytes of sealed inputs kept in memory. An evicted input can no longer be sent to an executor."""
@@ -33,15 +33,15 @@ def upload(
     return read(reply, rest.StoredInput)
 
 
-def keep(session: Session, offer: Offer, envelope: Envelope, key: ContentKey) -> None:
-    """Cache a task's sealed input for `bring`, and evict the oldest inputs if the cache is full."""
+def cache_input(session: Session, offer: Offer, envelope: Envelope, key: ContentKey) -> None:
+    """Cache a task's sealed input for `upload_to_executor`, and evict the oldest inputs if the cache is full."""
     trust, _ = session.known()
     session.inputs[offer.digest(trust.market)] = (offer, envelope, key)
     while sum(cached.input_octets for cached, _, _ in session.inputs.values()) > _MAX_CACHED_OCTETS:
         del session.inputs[next(iter(session.inputs))]
 
 
-def bring(session: Session, state: rest.Task) -> Flow[None]:
+def upload_to_executor(session: Session, state: rest.Task) -> Flow[None]:
     """Upload the input directly to the executor, if an earlier executor could not get it from the source.
 
     A failure is reported as progress, not raised.
@@ -56,7 +56,7 @@ def bring(session: Session, state: rest.Task) -> Flow[None]:
         trust, _ = session.known()
         platform = yield from listing(session, FRESH_MS)
         for server in platform.servers:
-            url = reach(session, server)
+            url = server_url(session, server)
             if server.id == executor and url is not None:
                 sealed = reseal_with(envelope, key, trust.server_key(server))
                 yield from upload(session, offer, sealed, url, timeout_ms=60_000, once=True)

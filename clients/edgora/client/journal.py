@@ -16,9 +16,9 @@ import msgspec
 
 from edgora.wire.errors import Refused
 
-__all__ = ["ENDED", "Journal", "MemoryJournal"]
+__all__ = ["FINAL_STAGES", "Journal", "MemoryJournal"]
 
-ENDED = frozenset(("settled", "refunded", "refused"))
+FINAL_STAGES = frozenset(("settled", "refunded", "refused"))
 """The stages after which nothing is left to do. "refused" means that the ledger refused the task permanently."""
 
 
@@ -87,3 +87,6 @@ class Journal(MemoryJournal):
 
     def close(self) -> None:
         os.close(self._fd)
+
+
+ENDED = FINAL_STAGES  # released name

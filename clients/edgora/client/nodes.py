@@ -18,24 +18,24 @@ from edgora.wire.ledger import faulty
 from edgora.wire.problems import error_in
 
 __all__ = [
-    "AT_ONCE_MS",
+    "PROBE_TIMEOUT_MS",
     "SILENCE",
     "Nodes",
     "answers",
     "ask",
+    "ask_several",
     "connect",
+    "demote_node",
     "get",
-    "honest",
+    "honest_count",
     "learn",
     "read",
-    "rest_node",
-    "several",
 ]
 
 R = TypeVar("R")
 T = TypeVar("T")
 
-AT_ONCE_MS = 500
+PROBE_TIMEOUT_MS = 500
 """The timeout of a quick request, such as a probe of whether a node is up."""
 SILENCE = "no node answers; it goes on by itself once one does"
 """The progress message for the user when no node answers."""
@@ -102,7 +102,7 @@ class Nodes:
         """The node to ask first."""
         return self.nodes[self.in_turn()[0]]
 
-    def pass_on(self) -> None:
+    def prefer_next(self) -> None:
         """Make the next node the preferred one."""
         self.preferred = [*self.in_turn(), self.preferred][1]  # a single node stays the preferred one
 
@@ -134,13 +134,13 @@ def ask(
     """
     request = Http(method, path, body, content_type, headers or {}, timeout_ms)
     among = None if node is None else [node]
-    accepted = yield from several(
+    accepted = yield from ask_several(
         nodes, request, lambda reply: reply, among=among, first=first, held_ms=held_ms, once=once
     )
     return accepted[0][1]
 
 
-def several(
+def ask_several(
     nodes: Nodes,
     request: Http,
     accept: Callable[[Reply], T],
@@ -231,7 +231,7 @@ def _run_pass(
                     nodes.answering.add(base)
                     continue
             problems.append(problem)
-            yield from rest_node(nodes, base)
+            yield from demote_node(nodes, base)
         urls = [base for index, base in enumerate(urls) if index not in answers]
     return accepted[:enough], problems
 
@@ -259,7 +259,7 @@ def learn(nodes: Nodes, epoch: int, first: str | None = None) -> Flow[None]:
                 trust.learn(read(reply, rest.EpochInfo).handover or "")
 
         try:
-            yield from several(nodes, Http("GET", f"/v1/epochs/{wanted}"), check, first=first, once=True)
+            yield from ask_several(nodes, Http("GET", f"/v1/epochs/{wanted}"), check, first=first, once=True)
         except errors.NotFound:
             raise LaterEpoch(epoch) from None
 
@@ -272,7 +272,7 @@ def _best_error(problems: Sequence[errors.EdgoraError]) -> errors.EdgoraError:
     return candidates[0] if candidates else errors.Unavailable("no node given", field="node")
 
 
-def rest_node(nodes: Nodes, base: str) -> Flow[None]:
+def demote_node(nodes: Nodes, base: str) -> Flow[None]:
     """Move a node to the end of the order for `_DEMOTION_MS`."""
     nodes.answering.discard(base)
     nodes.resting[base] = (yield Now()) + _DEMOTION_MS
@@ -293,7 +293,7 @@ def get(nodes: Nodes, path: str, kind: type[R], node: str | None = None) -> Flow
     node: The base URL of the node to ask. With None, the client's nodes are asked in turn.
     """
     among = None if node is None else [node]
-    accepted = yield from several(nodes, Http("GET", path), partial(read, kind=kind), among=among)
+    accepted = yield from ask_several(nodes, Http("GET", path), partial(read, kind=kind), among=among)
     return accepted[0][1]
 
 
@@ -331,19 +331,19 @@ def connect(nodes: Nodes) -> Flow[rest.Info]:
     return info
 
 
-def honest(nodes: Nodes) -> int:
+def honest_count(nodes: Nodes) -> int:
     """Return f + 1, the number of nodes that include an honest one. A liar cannot then pass off an old proof."""
     trust, _ = nodes.known()
     return faulty(len(trust.validators)) + 1
 
 
 def answers(nodes: Nodes, base: str) -> Flow[bool]:
-    """Return whether a node answers within `AT_ONCE_MS`. A node that answered its latest request is not probed."""
+    """Return whether a node answers within `PROBE_TIMEOUT_MS`. A node that answered its latest request is not probed."""
     if base in nodes.answering:
         return True
-    reply = yield Http("GET", base + _INFO_PATH, None, headers=nodes.headers, timeout_ms=AT_ONCE_MS)
+    reply = yield Http("GET", base + _INFO_PATH, None, headers=nodes.headers, timeout_ms=PROBE_TIMEOUT_MS)
     if isinstance(reply, Unreachable):
-        yield from rest_node(nodes, base)
+        yield from demote_node(nodes, base)
         return False
     if reply.status >= 300:
         return False

@@ -5,10 +5,10 @@ from io import BytesIO
 from typing import Any, NamedTuple
 
 from edgora.client.funding import deposit
-from edgora.client.inputs import keep, upload
-from edgora.client.nodes import answers, ask, rest_node
-from edgora.client.orders import Order, Quote, module_digest, module_name, quote, settling_of, terms
-from edgora.client.session import FRESH_MS, Session, account, listing, patiently, quorum
+from edgora.client.inputs import cache_input, upload
+from edgora.client.nodes import answers, ask, demote_node
+from edgora.client.orders import Order, Quote, compute_quote, module_digest, module_name, quote, settlement_fee
+from edgora.client.session import FRESH_MS, Session, account, listing, require_quorum, retry_unavailable
 from edgora.client.steps import Entropy, Flow, Tell, UnixTime
 from edgora.client.trust import unhex
 from edgora.crypto.seal import ContentKey, Context, Envelope, seal
@@ -16,7 +16,7 @@ from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NotFound, Refused
 from edgora.wire.market import Offer, OfferFlag
 
-__all__ = ["BadSource", "Placed", "funded", "place"]
+__all__ = ["BadSource", "Placed", "ensure_funds", "place_order"]
 
 _RETRY_UPLOAD_MS = 60_000
 """The upload timeout after a first source has failed."""
@@ -41,7 +41,7 @@ class Placed(NamedTuple):
     """The UE's account, if a node reported it along the way."""
 
 
-def place(
+def place_order(
     session: Session, order: Order, agreed: Quote | None, patience_ms: int, *, relies: bool, again: bool
 ) -> Flow[Placed]:
     """Choose a price and a source, and upload the module and the sealed input.
@@ -52,24 +52,24 @@ def place(
     funds: rest.Account | None = None
     if not relies:
         session.modules.clear()
-        yield from patiently(session, lambda: quorum(session), patience_ms)
+        yield from retry_unavailable(session, lambda: require_quorum(session), patience_ms)
     bid = yield from _choose_quote(session, order, agreed, patience_ms, use_cache=relies)
     try:
         yield from _upload_module(session, order, bid, again=again)  # before funding: the module may be refused
     except EdgoraError as error:
-        yield from rest_node(session, bid.source_url)
+        yield from demote_node(session, bid.source_url)
         raise BadSource(error.detail) from error
     if not relies:
-        funds = yield from funded(session, order, bid, (yield from account(session)), patience_ms)
+        funds = yield from ensure_funds(session, order, bid, (yield from account(session)), patience_ms)
     offer, envelope, key = yield from _seal_offer(session, order, bid)
     try:
         stored = yield from _store_input(session, offer, envelope, bid, again=again)
     except EdgoraError as error:
-        yield from rest_node(session, bid.source_url)
+        yield from demote_node(session, bid.source_url)
         raise BadSource(error.detail) from error
     if stored.account is not None and (funds is None or stored.account.height >= funds.height):
         funds = stored.account
-    keep(session, offer, envelope, key)
+    cache_input(session, offer, envelope, key)
     return Placed(order, bid, offer, key, unhex(stored.stored), funds)
 
 
@@ -79,11 +79,11 @@ def _choose_quote(
     """Return the agreed quote, with another source if its own does not answer. Without one, return a current quote."""
     if agreed is None:
         if use_cache:
-            return (yield from terms(session, order, FRESH_MS))
+            return (yield from compute_quote(session, order, FRESH_MS))
         return (yield from quote(session, order, patience_ms))
     trust, _ = session.known()
     # Called only to refuse a lock where gas has a price: the quote may be for an order without a lock.
-    settling_of(order, agreed.price, trust.genesis)
+    settlement_fee(order, agreed.price, trust.genesis)
     yield from listing(session, FRESH_MS)  # a refresh clears `answering`, so the source is probed again
     if agreed.source_url not in session.resting and (yield from answers(session, agreed.source_url)):
         return agreed
@@ -124,7 +124,9 @@ def _upload_module(session: Session, order: Order, bid: Quote, *, again: bool) -
     session.modules.add((bid.source_url, name))
 
 
-def funded(session: Session, order: Order, bid: Quote, funds: rest.Account, patience_ms: int) -> Flow[rest.Account]:
+def ensure_funds(
+    session: Session, order: Order, bid: Quote, funds: rest.Account, patience_ms: int
+) -> Flow[rest.Account]:
     """Return the account. If it cannot cover the order's maximum cost, first top it up from the faucet."""
     if order.lock or int(funds.free) >= bid.maximum:
         return funds

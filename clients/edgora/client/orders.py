@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from functools import lru_cache
 from statistics import median_low
 
-from edgora.client.nodes import several
-from edgora.client.session import FRESH_MS, Session, listing, patiently
+from edgora.client.nodes import ask_several
+from edgora.client.session import FRESH_MS, Session, listing, retry_unavailable
 from edgora.client.steps import Flow, Http, UnixTime
 from edgora.client.trust import hex0x
 from edgora.wire import rest
@@ -17,7 +17,17 @@ from edgora.wire.hashing import keccak
 from edgora.wire.ledger import faulty
 from edgora.wire.units import Digest, Wei, amount
 
-__all__ = ["Order", "Quote", "module_digest", "module_name", "most_fuel", "quote", "reach", "settling_of", "terms"]
+__all__ = [
+    "Order",
+    "Quote",
+    "compute_quote",
+    "module_digest",
+    "module_name",
+    "most_fuel",
+    "quote",
+    "server_url",
+    "settlement_fee",
+]
 
 _DESIRED_FACTOR = 2
 """The default `desired_ms` as a multiple of the expected time. A server that takes longer counts as slow."""
@@ -90,7 +100,7 @@ class Quote:
     """The highest settlement fee in wei, due if the task is alone in its batch. 0 where gas is free."""
 
 
-def reach(session: Session, server: rest.Server) -> str | None:
+def server_url(session: Session, server: rest.Server) -> str | None:
     """Return the URL at which this client reaches a server, or None if the server has published no key document."""
     if server.keys is None:
         return None
@@ -113,10 +123,10 @@ def quote(session: Session, order: Order, patience_ms: int = 30_000) -> Flow[Quo
     Raises Refused if the ledger or every server would refuse the order, and Unavailable if no server is live within
     `patience_ms`.
     """
-    return (yield from patiently(session, lambda: terms(session, order), patience_ms))
+    return (yield from retry_unavailable(session, lambda: compute_quote(session, order), patience_ms))
 
 
-def terms(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Quote]:
+def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Quote]:
     """Compute a quote from adverts that are at most `max_age_ms` old."""
     platform = yield from listing(session, max_age_ms)
     info, listed = platform.info, platform.servers
@@ -127,7 +137,7 @@ def terms(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Quote]:
     trust, _ = session.known()
     price, ceiling = _choose_price(order, live, source, info.params.slack_ms, faulty(len(trust.validators)))
     takers, refusals = _find_takers(order, live, price)
-    settling = settling_of(order, price, trust.genesis)
+    settling = settlement_fee(order, price, trust.genesis)
     if order.auditable:
         _check_auditable(order, listed, info)
     expected_ms = min(_expected_ms(server, source, order) for server in takers)
@@ -135,7 +145,7 @@ def terms(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Quote]:
     patience_ms = max(_PATIENCE_MS, 4 * desired_ms) if order.patience_ms is None else order.patience_ms
     quickest_ms = min(_expected_ms(server, source, order) for server in listed if server.advert is not None)
     _check_deadline(patience_ms, quickest_ms + info.params.slack_ms, info.limits.deadline_ms)
-    url = reach(session, source)
+    url = server_url(session, source)
     assert url is not None
     return Quote(
         source=source.id,
@@ -167,7 +177,7 @@ def most_fuel(session: Session, patience_ms: int = 30_000) -> Flow[int]:
         max_room = max(map(_room, _live_servers(platform.servers)))
         return min(auditable_fuel, max_room)
 
-    return (yield from patiently(session, compute_limit, patience_ms))
+    return (yield from retry_unavailable(session, compute_limit, patience_ms))
 
 
 def _live_servers(listed: Sequence[rest.Server]) -> Sequence[rest.Server]:
@@ -246,7 +256,7 @@ def _check_deadline(patience_ms: int, min_ms: int, max_ms: int) -> None:
         )
 
 
-def settling_of(order: Order, price: int, genesis: Genesis) -> Wei:
+def settlement_fee(order: Order, price: int, genesis: Genesis) -> Wei:
     """Return the order's highest settlement fee, or 0 where gas is free.
 
     Where gas has a price, raises RuleRefused for an order that pays by lock, or that pays less than the lowest fee.
@@ -340,7 +350,7 @@ def _choose_source(session: Session, live: Sequence[rest.Server], order: Order) 
 
     A server that has just died is still listed, so the client's own choice is probed unless it answered recently.
     """
-    reachable = [s for s in live if reach(session, s) is not None]
+    reachable = [s for s in live if server_url(session, s) is not None]
     if order.source is not None:
         if all(s.id != order.source for s in live):
             raise Refused(
@@ -359,12 +369,12 @@ def _choose_source(session: Session, live: Sequence[rest.Server], order: Order) 
     if not reachable:
         raise Unavailable("no live server has published its key document yet", field="source")
     nearest = session.nodes[0].rstrip("/")
-    urls = {s.id: reach(session, s) or "" for s in reachable}
+    urls = {s.id: server_url(session, s) or "" for s in reachable}
     ranked = sorted(reachable, key=lambda s: (urls[s.id] in session.resting, urls[s.id] != nearest, s.tasks, s.id))
     if urls[ranked[0].id] in session.answering:
         return ranked[0]
     try:
-        answers = yield from several(
+        answers = yield from ask_several(
             session, Http("GET", "/v1/info"), lambda _: None, among=[urls[server.id] for server in ranked], once=True
         )
     except EdgoraError:
@@ -387,3 +397,6 @@ def module_digest(order: Order) -> Digest:
 def module_name(order: Order) -> str:
     """Return the digest of the order's module in 0x-hex."""
     return hex0x(module_digest(order))
+
+
+reach = server_url  # released name

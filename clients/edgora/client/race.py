@@ -9,13 +9,13 @@ from collections.abc import Mapping, Sequence
 
 from edgora.client.steps import Race, Reply, Unreachable
 
-__all__ = ["Running"]
+__all__ = ["RaceSchedule"]
 
 _GRACE_MS = 500
 """How long to wait for more good answers after the first."""
 
 
-class Running:
+class RaceSchedule:
     """The state of a race in progress. A request is identified by its index in `Race.requests`."""
 
     def __init__(self, race: Race, now_ms: int) -> None:
@@ -32,13 +32,13 @@ class Running:
         self._finished = False
         self._answers: dict[int, Reply | Unreachable] = {}
 
-    def begin(self, now_ms: int) -> Sequence[int]:
+    def start_due(self, now_ms: int) -> Sequence[int]:
         """Return the indices of the requests to send now. Requests past their deadline become Unreachable."""
         for index in [index for index, deadline_ms in self._deadlines.items() if deadline_ms <= now_ms]:
-            self.answered(index, Unreachable(f"no whole answer within {self._race.requests[index].timeout_ms} ms"))
+            self.record_answer(index, Unreachable(f"no whole answer within {self._race.requests[index].timeout_ms} ms"))
         if self._missing < self._race.enough:
             self._grace_end_ms = min(self._grace_end_ms, now_ms + _GRACE_MS)
-        if now_ms >= self._grace_end_ms or self.over():
+        if now_ms >= self._grace_end_ms or self.is_over():
             self._finished = True
             return ()
         if now_ms >= self._next_hedge_ms:
@@ -52,13 +52,13 @@ class Running:
         return new
 
     def wait_ms(self, now_ms: int) -> int:
-        """Return how long the caller may wait for an answer before it must call `begin` again."""
+        """Return how long the caller may wait for an answer before it must call `start_due` again."""
         deadlines = [self._grace_end_ms, *self._deadlines.values()]
         if self._sent_count < len(self._race.requests):
             deadlines.append(self._next_hedge_ms)
         return max(0, min(deadlines) - now_ms)
 
-    def answered(self, index: int, answer: Reply | Unreachable) -> None:
+    def record_answer(self, index: int, answer: Reply | Unreachable) -> None:
         if self._deadlines.pop(index, None) is not None:
             self._answers[index] = answer
 
@@ -66,7 +66,7 @@ class Running:
         """Return the answer to each sent request, in order of arrival. Requests still in flight map to None."""
         return {**self._answers, **dict.fromkeys(self._deadlines)}
 
-    def over(self) -> bool:
+    def is_over(self) -> bool:
         return self._finished or self._missing <= 0 or len(self._answers) == len(self._race.requests)
 
     @property

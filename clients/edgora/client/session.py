@@ -9,7 +9,18 @@ from dataclasses import KW_ONLY, dataclass, field
 from functools import partial
 from typing import NamedTuple, TypeVar
 
-from edgora.client.nodes import AT_ONCE_MS, SILENCE, Nodes, answers, ask, connect, get, honest, read, several
+from edgora.client.nodes import (
+    PROBE_TIMEOUT_MS,
+    SILENCE,
+    Nodes,
+    answers,
+    ask,
+    ask_several,
+    connect,
+    get,
+    honest_count,
+    read,
+)
 from edgora.client.steps import Flow, Http, Now, Pause, Reply, Tell, UnixTime
 from edgora.client.trust import Untrusted, hex0x
 from edgora.client.wallet import Wallet
@@ -20,8 +31,8 @@ from edgora.wire.state_proof import StateProof
 from edgora.wire.state_records import server_key
 
 __all__ = [
-    "AT_ONCE_MS",
     "FRESH_MS",
+    "PROBE_TIMEOUT_MS",
     "Listing",
     "Session",
     "account",
@@ -30,9 +41,9 @@ __all__ = [
     "connect",
     "get",
     "listing",
-    "patiently",
-    "quorum",
     "read",
+    "require_quorum",
+    "retry_unavailable",
     "servers",
     "state",
     "task",
@@ -87,7 +98,7 @@ class Session(Nodes):
         self.modules.clear()
         self.answering.clear()
 
-    def relies(self, now_ms: int) -> bool:
+    def is_fresh(self, now_ms: int) -> bool:
         """Return whether a task was accepted so recently that the next submission can rely on the cache."""
         return self.ordered_ms > 0 and 0 <= now_ms - self.ordered_ms < FRESH_MS
 
@@ -100,8 +111,8 @@ def listing(session: Session, max_age_ms: int = 0) -> Flow[Listing]:
         if session.trust is None:
             yield from connect(session)
         session.answering.clear()
-        infos = yield from several(
-            session, Http("GET", "/v1/info"), partial(read, kind=rest.Info), enough=honest(session)
+        infos = yield from ask_several(
+            session, Http("GET", "/v1/info"), partial(read, kind=rest.Info), enough=honest_count(session)
         )
         at_ms = yield UnixTime()
         # One node's clock may be off, so take the answer whose time is closest to ours.
@@ -122,7 +133,7 @@ def _certified_servers(session: Session, now_ms: int) -> Flow[Sequence[rest.Serv
         return listed.height, trust.servers(listed.items, trust.states(listed.proof), now_ms), True
 
     request = Http("GET", "/v1/servers?read=certified")
-    replies = yield from several(session, request, check, enough=honest(session))
+    replies = yield from ask_several(session, request, check, enough=honest_count(session))
     _, listed, proven = max((answer for _, answer in replies), key=lambda answer: answer[0])
     if proven:
         return listed
@@ -143,17 +154,17 @@ def state(session: Session, key: bytes) -> Flow[StateProof]:
         return proof
 
     request = Http("GET", f"/v1/state/{hex0x(key)}?read=certified")
-    proofs = yield from several(session, request, check, enough=honest(session))
+    proofs = yield from ask_several(session, request, check, enough=honest_count(session))
     return max((proof for _, proof in proofs), key=lambda proof: proof.height)
 
 
-def quorum(session: Session) -> Flow[None]:
+def require_quorum(session: Session) -> Flow[None]:
     """Raise Unavailable, with the sentence from /v1/status, if every node that answers reports no quorum."""
     for _ in session.nodes:
         status = yield from get(session, "/v1/status", rest.Status)
         if status.waiting != "NO_QUORUM":
             return
-        session.pass_on()  # perhaps only this node is cut off
+        session.prefer_next()  # perhaps only this node is cut off
     raise errors.Unavailable(
         status.sentence, field="consensus", fix="start the silent nodes again; `edgora status` shows each of them"
     )
@@ -164,7 +175,7 @@ def _wait_message(cause: errors.Unavailable) -> str:
     return SILENCE if cause.field == "node" else cause.detail.partition("; since ")[0]
 
 
-def patiently(session: Session, steps: Callable[[], Flow[T]], patience_ms: int) -> Flow[T]:
+def retry_unavailable(session: Session, steps: Callable[[], Flow[T]], patience_ms: int) -> Flow[T]:
     """Run `steps`, retry while they raise Unavailable, and report the reason as progress.
 
     After `patience_ms`, raise the lack of a quorum if that is the cause, and otherwise the last error. If no node has
@@ -179,9 +190,9 @@ def patiently(session: Session, steps: Callable[[], Flow[T]], patience_ms: int) 
             cause = error
         if session.trust is None:
             raise cause
-        session.pass_on()
+        session.prefer_next()
         try:
-            yield from quorum(session)
+            yield from require_quorum(session)
         except errors.Unavailable as quorum_error:
             if quorum_error.field == "consensus":
                 cause = quorum_error
@@ -190,7 +201,7 @@ def patiently(session: Session, steps: Callable[[], Flow[T]], patience_ms: int) 
         message = _wait_message(cause)
         if message != last_message:
             last_message = message
-            if not (message == SILENCE and session.silent):  # `several` may have reported the silence already
+            if not (message == SILENCE and session.silent):  # `ask_several` may have reported the silence already
                 yield Tell("waiting", message)
         yield Pause(_RETRY_PAUSE_MS)
 

@@ -12,7 +12,7 @@ from typing import Any, Generic, TypeVar, get_args
 
 import httpx2
 
-from edgora.client.connections import KEPT, KEPT_S, MOST
+from edgora.client.connections import KEEPALIVE_S, MAX_CONNECTIONS, MAX_IDLE
 from edgora.client.journal import MemoryJournal
 from edgora.client.session import Session
 from edgora.client.steps import Done, Entropy, Http, Note, Now, OpenLock, Recall, Reply, Step, Tell, UnixTime
@@ -20,14 +20,16 @@ from edgora.client.trust import unhex
 from edgora.client.wallet import Wallet
 from edgora.wire.errors import Refused, Unavailable
 
-__all__ = ["Shell", "documented", "node_urls", "now_ms", "reply_of", "request_of"]
+__all__ = ["Shell", "copy_signature", "node_urls", "now_ms", "reply_of", "request_of"]
 
 H = TypeVar("H", httpx2.Client, httpx2.AsyncClient)
 K = TypeVar("K", threading.Lock, asyncio.Lock)
 L = TypeVar("L")
 M = TypeVar("M", bound=Callable[..., Any])
 
-_LIMITS = httpx2.Limits(max_connections=MOST, max_keepalive_connections=KEPT, keepalive_expiry=KEPT_S)
+_LIMITS = httpx2.Limits(
+    max_connections=MAX_CONNECTIONS, max_keepalive_connections=MAX_IDLE, keepalive_expiry=KEEPALIVE_S
+)
 
 
 _NO_PROXY: Mapping[str, None] = dict.fromkeys(("all://localhost", "all://127.0.0.1", "all://[::1]"))
@@ -142,7 +144,7 @@ def reply_of(response: httpx2.Response) -> Reply:
     return Reply(response.status_code, response.content)
 
 
-def documented(method: M, flow: Callable[..., Any]) -> M:
+def copy_signature(method: M, flow: Callable[..., Any]) -> M:
     """Copy a flow's name, docstring and signature to the client method that runs it, so that `help` shows them."""
     signature = inspect.signature(flow)
     session, *arguments = signature.parameters.values()

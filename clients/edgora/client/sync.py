@@ -14,9 +14,9 @@ import msgspec
 from edgora.client import exits, flow, funding, orders, session
 from edgora.client.flow import Delivery
 from edgora.client.orders import Order
-from edgora.client.race import Running
+from edgora.client.race import RaceSchedule
 from edgora.client.session import Session
-from edgora.client.shell import Shell, documented, now_ms, request_of
+from edgora.client.shell import Shell, copy_signature, now_ms, request_of
 from edgora.client.steps import Flow, Follow, Http, OpenLock, Pause, Race, Reply, Turn, Unreachable
 from edgora.wire import rest
 
@@ -30,7 +30,7 @@ def _client_method(steps: Callable[Concatenate[Session, P], Flow[T]]) -> Callabl
     def perform(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> T:
         return self._run(steps(self.session, *args, **kwargs))
 
-    return documented(perform, steps)
+    return copy_signature(perform, steps)
 
 
 class Client(Shell[httpx2.Client, threading.Lock, None]):
@@ -115,7 +115,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
 
     def _race(self, race: Race) -> Mapping[int, Reply | Unreachable | None]:
         """Send each request in its own thread. The thread of an abandoned request stops when more bytes arrive."""
-        schedule = Running(race, now_ms())
+        schedule = RaceSchedule(race, now_ms())
         race_over = threading.Event()
         answers = SimpleQueue[tuple[int, Reply | Unreachable | Exception]]()
 
@@ -126,10 +126,10 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
                 answers.put((index, error))
 
         try:
-            while not schedule.over():
-                for index in schedule.begin(now_ms()):
+            while not schedule.is_over():
+                for index in schedule.start_due(now_ms()):
                     threading.Thread(target=send, args=(index,), name="edgora request", daemon=True).start()
-                if schedule.over():
+                if schedule.is_over():
                     break
                 try:
                     index, answer = answers.get(timeout=schedule.wait_ms(now_ms()) / 1000)
@@ -137,7 +137,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None]):
                     continue
                 if isinstance(answer, Exception):
                     raise answer
-                schedule.answered(index, answer)
+                schedule.record_answer(index, answer)
         finally:
             race_over.set()
         return schedule.answers()

@@ -12,7 +12,7 @@ from edgora.wire.errors import Conflict, EdgoraError, RuleRefused
 from edgora.wire.ledger import Kind, Tx
 from edgora.wire.market import Cancel, Dispute
 
-__all__ = ["next_seq", "next_tx", "own_task", "taken"]
+__all__ = ["is_seq_conflict", "next_seq", "next_tx", "post_task_action"]
 
 _VALID_BLOCKS = 2_000
 """A transaction expires after this many blocks. The ledger allows up to 5,000."""
@@ -28,13 +28,13 @@ def next_tx(session: Session, kind: Kind, lane: int, seq: int, payload: bytes, f
     return Tx(kind, session.wallet.address, lane, seq, funds.height + _VALID_BLOCKS, payload)
 
 
-def taken(error: EdgoraError) -> bool:
+def is_seq_conflict(error: EdgoraError) -> bool:
     """Return whether the error means a wrong sequence number, as when another process with our key used it first."""
     rule = error.rule if isinstance(error, RuleRefused) else ""
     return rule in {"DUPLICATE", "SEQ_GAP"} or (isinstance(error, Conflict) and error.field == "seq")
 
 
-def own_task(session: Session, verb: str, kind: Kind, payload: Cancel | Dispute, lane: int) -> Flow[rest.Task]:
+def post_task_action(session: Session, verb: str, kind: Kind, payload: Cancel | Dispute, lane: int) -> Flow[rest.Task]:
     """Sign and post a cancellation or dispute of the UE's own task, and return the task's new state.
 
     `verb` is the last segment of the route. Raises RuleRefused if the ledger refuses the transaction.
@@ -53,10 +53,10 @@ def own_task(session: Session, verb: str, kind: Kind, payload: Cancel | Dispute,
         try:
             reply = yield from ask(session, "POST", path, msgspec.json.encode(order), timeout_ms=30_000)
         except EdgoraError as error:
-            if not attempts_left or not taken(error):
+            if not attempts_left or not is_seq_conflict(error):
                 raise
         else:
             return read(reply, rest.Task)
-        session.pass_on()  # the node that reported the sequence number may be behind
+        session.prefer_next()  # the node that reported the sequence number may be behind
         yield Pause(250)
     raise AssertionError("the loop returns or raises")

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import TypeVar
 
-from edgora.client.inputs import bring
+from edgora.client.inputs import upload_to_executor
 from edgora.client.nodes import get
 from edgora.client.session import Session
 from edgora.client.steps import Flow, Follow, Note, Now, Pause, Tell, Unreachable
@@ -13,7 +13,7 @@ from edgora.wire.errors import NotFound, Unknown
 from edgora.wire.ledger import faulty
 from edgora.wire.market import TaskState
 
-__all__ = ["FILED", "WITHOUT_RESULT", "Hearsay", "acknowledged", "finish", "has_result", "too_late", "watch"]
+__all__ = ["FILED", "WITHOUT_RESULT", "Hearsay", "finish", "has_result", "retry_not_found", "timeout_error", "watch"]
 
 T = TypeVar("T")
 
@@ -36,11 +36,11 @@ class Hearsay:
         self._reporters: set[int] = set()
         self._uncontested = False
 
-    def denied(self) -> None:
+    def record_denial(self) -> None:
         """Record that a node reported the task as still in progress."""
         self._uncontested = False
 
-    def believed(self) -> bool:
+    def record_report(self) -> bool:
         """Record the report of the node that answered last, and return whether the reports now suffice."""
         trust, _ = self._session.known()
         node = self._session.preferred
@@ -50,7 +50,7 @@ class Hearsay:
         return unanimous or len(self._reporters) > faulty(len(trust.validators))
 
 
-def acknowledged(steps: Callable[[], Flow[T]], patience_ms: int) -> Flow[T]:
+def retry_not_found(steps: Callable[[], Flow[T]], patience_ms: int) -> Flow[T]:
     """Run `steps`, a query about an accepted task, and retry on NotFound for a while.
 
     The node that accepted the task may be down, and the other nodes may be behind.
@@ -69,7 +69,7 @@ def has_result(state: rest.Task) -> bool:
     return state.result is not None and state.result.cipher_digest is not None
 
 
-def too_late(state: rest.Task, patience_ms: int) -> Unknown:
+def timeout_error(state: rest.Task, patience_ms: int) -> Unknown:
     return Unknown(f"task {state.id} is {state.state} after {patience_ms} ms: {state.why}", field="task")
 
 
@@ -94,22 +94,22 @@ def watch(session: Session, task: bytes, until_states: frozenset[str], patience_
     event_node = session.first
     end_reports = Hearsay(session)
     while True:
-        state = yield from acknowledged(lambda: get(session, path, rest.Task), patience_ms)
+        state = yield from retry_not_found(lambda: get(session, path, rest.Task), patience_ms)
         if state.why != last_why:
             last_why = state.why
             yield Tell(state.state.lower(), last_why)
         if state.state in until_states:
-            if has_result(state) or end_reports.believed():
+            if has_result(state) or end_reports.record_report():
                 return state
-            session.pass_on()
+            session.prefer_next()
             continue
-        end_reports.denied()
+        end_reports.record_denial()
         if (yield Now()) - start_ms > patience_ms:
-            raise too_late(state, patience_ms)
-        yield from bring(session, state)
+            raise timeout_error(state, patience_ms)
+        yield from upload_to_executor(session, state)
         event = yield Follow(f"{event_node}{path}/events", last_event_id, 1_000)
         if event is None or isinstance(event, Unreachable):
-            session.pass_on()
+            session.prefer_next()
             if event is not None or event_node in session.resting:
                 event_node = session.first
                 yield Pause(200)

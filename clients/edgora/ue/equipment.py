@@ -26,7 +26,7 @@ from edgora.ue.miner import KERNEL, Puzzle, Sent
 from edgora.ue.plan import Arrival, Fleet
 from edgora.ue.radio import RadioTransport
 from edgora.ue.records import TaskRecord
-from edgora.ue.waves import Works
+from edgora.ue.waves import TaskCache
 from edgora.wire import rest
 from edgora.wire.errors import Conflict, EdgoraError, Refused, RuleRefused, TooMany, Unavailable
 from edgora.wire.gas import max_settlement_fee
@@ -66,7 +66,7 @@ class _ActiveTask:
     changed: Callable[[TaskRecord], None]
     start: float = field(default_factory=time.monotonic)
 
-    def see(self, stage: str, state: str | None = None) -> None:
+    def record_stage(self, stage: str, state: str | None = None) -> None:
         """Record when the task first reached `stage`, update its state, and call `changed`."""
         self.record.seen_ms.setdefault(stage, int(1000 * (time.monotonic() - self.start)))
         if state is not None:
@@ -91,7 +91,7 @@ class Equipment:
         wallet: Wallet,
         servers: Mapping[int, str],
         rate_bits_s: float,
-        works: Works,
+        works: TaskCache,
         device: "Device | None",
         *,
         genesis_id: str | None,
@@ -138,10 +138,10 @@ class Equipment:
         if active is None:
             return
         if progress.stage == "stored":
-            active.see("stored")
+            active.record_stage("stored")
         if progress.event is not None:
             active.record.ledger_ms.setdefault(progress.event.type, progress.event.time_ms)
-            active.see(progress.event.type)
+            active.record_stage(progress.event.type)
 
     async def play(
         self,
@@ -158,12 +158,12 @@ class Equipment:
         active = self._begin(record, changed)
         parts: Parts | None = None
         try:
-            work = await self._works.of(record.number)
+            work = await self._works.get(record.number)
             order = work.order
             if planned is not None and arrival.fate == "settle":
                 parts = follow(work, record, *planned, self._device)
                 order = parts.order
-            active.see("sealing", "SEALING")
+            active.record_stage("sealing", "SEALING")
             ticket = await self._submit(arrival, order)
             record.source = ticket.offer.source
             record.task = hex0x(ticket.task)
@@ -171,21 +171,21 @@ class Equipment:
             genesis = trust.genesis
             max_cost = amount(ticket.offer.fuel_limit, ticket.offer.price)
             record.maximum = max_cost + max_settlement_fee(genesis.market, len(genesis.validators))
-            active.see("ordered", "OPEN")
+            active.record_stage("ordered", "OPEN")
             if arrival.fate == "cancel":
                 await self._retry(partial(self.client.cancel, ticket.task))
-                active.see("cancelled", "CANCELLED")
+                active.record_stage("cancelled", "CANCELLED")
             if arrival.fate == "settle":
                 delivery = await self._retry(partial(self.client.deliver, ticket))
                 record.executor, record.fuel_used = delivery.executor, delivery.fuel_used
                 record.code = delivery.code.name
                 output = delivery.output
                 if parts is not None and delivery.code is ResultCode.OK:
-                    output = await parts.whole(output)
-                active.see("delivered", "DONE")
+                    output = await parts.merge(output)
+                active.record_stage("delivered", "DONE")
                 record.verified = await asyncio.to_thread(work.check, output)
             await self._finish(active, ticket.task)
-            active.see("ended")
+            active.record_stage("ended")
         except EdgoraError as error:
             record.error = error.detail
             if record.task is not None:
@@ -195,7 +195,7 @@ class Equipment:
                     record.error += f"; {finish_error.detail}"
         finally:
             if parts is not None:
-                await parts.give_up()
+                await parts.cancel_local()
                 measure(record)
             self._works.forget(record.number)
             record.done = True

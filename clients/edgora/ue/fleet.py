@@ -22,13 +22,13 @@ from edgora.allocator.radio import Channel
 from edgora.client import Done, Wallet
 from edgora.client.trust import hex0x
 from edgora.ue.equipment import Equipment
-from edgora.ue.miner import KERNEL, MinedSlot, mine, prepared
+from edgora.ue.miner import KERNEL, MinedSlot, load_miner, mine
 from edgora.ue.parts import fleet_parts
 from edgora.ue.plan import Arrival, Fleet, draw_positions, nearest
 from edgora.ue.positions import tell_positions
-from edgora.ue.radio import fades, rates
+from edgora.ue.radio import draw_fading, rates
 from edgora.ue.records import FleetRun, TaskRecord
-from edgora.ue.waves import Planner, Waves, Works
+from edgora.ue.waves import Planner, TaskCache, Waves
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
@@ -66,14 +66,14 @@ async def run_fleet(
     if fleet.allocation and planner is None:
         raise Refused(f"the fleet has the policy {fleet.allocation} and no allocator to ask", field="fleet.allocation")
     positions = draw_positions(fleet, seed)
-    fading = fades(fleet, seed, places)
+    fading = draw_fading(fleet, seed, places)
     link_rates = rates(Channel(bandwidth_hz=fleet.bandwidth_hz), fleet.power_w, positions, places, fading)
     keys = list(wallets or [])
     while len(keys) < fleet.ues:
         keys.append(await asyncio.to_thread(Wallet.generate))
     addresses = [hex0x(wallet.address) for wallet in keys]
     miner = await asyncio.to_thread(_load_policy, fleet)
-    works = Works(arrivals)
+    works = TaskCache(arrivals)
     devices = _make_devices(fleet)
     ues = [
         Equipment(
@@ -185,7 +185,7 @@ def _make_devices(fleet: Fleet) -> "list[Device]":
 def _load_policy(fleet: Fleet) -> Miner | None:
     """Return the mining policy, or None if none is set or its paper is unusable. Tasks run in either case."""
     try:
-        return prepared(fleet.mining) if fleet.mining.policy else None
+        return load_miner(fleet.mining) if fleet.mining.policy else None
     except Unusable as error:
         _log.warning("nobody mines: %s", error.detail)
         return None

@@ -30,7 +30,7 @@ class Parts:
     _local: "asyncio.Future[LocalRun] | None"
     _followed: Followed
 
-    async def whole(self, remote: bytes) -> bytes:
+    async def merge(self, remote: bytes) -> bytes:
         """Wait for the UE's part, merge its output with the server's output `remote`, and return the result."""
         if self._halves is None or self._local is None:
             return remote
@@ -39,11 +39,15 @@ class Parts:
         self._followed.local_fuel = local_run.fuel_used
         return self._halves.merge(remote, local_run.output)
 
-    async def give_up(self) -> None:
+    whole = merge  # released name
+
+    async def cancel_local(self) -> None:
         """Cancel the UE's part if it is still running."""
         if self._local is not None and not self._local.done():
             self._local.cancel()
             await asyncio.gather(self._local, return_exceptions=True)
+
+    give_up = cancel_local  # released name
 
 
 def follow(work: DrawnTask, record: TaskRecord, wave: int, share: UeShare, device: "Device | None") -> Parts:

@@ -27,7 +27,19 @@ from edgora.client.kernels import order_for_kernel
 from edgora.ue.plan import Mining
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["KERNEL", "Means", "MinedSlot", "Prepared", "Puzzle", "Sent", "Site", "beside", "mine", "prepared", "puzzle"]
+__all__ = [
+    "KERNEL",
+    "Means",
+    "MinedSlot",
+    "Prepared",
+    "Puzzle",
+    "Sent",
+    "Site",
+    "compare_policies",
+    "load_miner",
+    "mine",
+    "puzzle",
+]
 
 KERNEL = "hashpuzzle"
 _OCTETS_PER_KB = 125
@@ -130,7 +142,7 @@ def _find_miners(policy: str) -> tuple[Miners, str]:
     return miners, name
 
 
-def prepared(mining: Mining) -> Miner:
+def load_miner(mining: Mining) -> Miner:
     """Load the model and the policy that all mining UEs of a fleet share.
 
     Raises Unusable if the policy's paper is not installed. May also raise NotFound or Refused.
@@ -223,7 +235,7 @@ def _model_slot(miner: Miner, observation: Seen, *, sent: bool) -> tuple[MinedSl
     return slot, outcome.left_kb
 
 
-def beside(mining: Mining, slots: Sequence[MinedSlot]) -> list[Means]:
+def compare_policies(mining: Mining, slots: Sequence[MinedSlot]) -> list[Means]:
     """Return the means of the run's policy, followed by those of its paper's baseline policies.
 
     Each baseline is replayed on the same data, channel states and load levels, with a queue that follows from its own
@@ -258,3 +270,7 @@ if not TYPE_CHECKING:
         if name == "BESIDE":  # released name
             return _find_miners("")[0].compared
         raise AttributeError(name)
+
+
+prepared = load_miner  # released name
+beside = compare_policies  # released name

@@ -19,8 +19,8 @@ __all__ = [
     "Refunds",
     "draw_arrivals",
     "draw_positions",
-    "lasting",
     "nearest",
+    "with_duration",
 ]
 
 Positive = Annotated[int, msgspec.Meta(ge=1)]
@@ -30,10 +30,10 @@ Part = Annotated[float, msgspec.Meta(ge=0, le=1)]
 Fate = Literal["settle", "cancel", "expire"]
 
 _POLICY_PATTERN = "[^:,]{1,100}:[^,]{1,190}"
-MOST_PER_MINUTE = 600
-MOST_MINUTES = 1_440
+MAX_PER_MINUTE = 600
+MAX_MINUTES = 1_440
 """The longest run is one day, so that a fleet always ends by itself."""
-MOST_SLOTS = 100_000
+MAX_SLOTS = 100_000
 _DEFAULT_KERNELS = {"sobel": 2.0, "blur": 1.0, "hashpuzzle": 2.0, "matmul": 2.0, "nftcheck": 1.0}
 
 
@@ -71,7 +71,7 @@ class Mining(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tr
     """The mining policy: a solver of the privacy paper, `PAPER:SOLVER` or `module:object`. If empty, no UE mines."""
     ues: Positive = 1
     """Number of UEs that mine. They are the first UEs that send a hash puzzle."""
-    slots: Annotated[int, msgspec.Meta(ge=1, le=MOST_SLOTS)] = 10
+    slots: Annotated[int, msgspec.Meta(ge=1, le=MAX_SLOTS)] = 10
     slot_ms: Annotated[int, msgspec.Meta(ge=10, le=3_600_000)] = 1_000
     beta: Part = 0.5
     """Weight of energy against latency."""
@@ -118,19 +118,19 @@ class Fleet(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tru
     mining: Mining = Mining()
 
 
-def lasting(fleet: Fleet, per_minute: float, minutes: float | None) -> Fleet:
+def with_duration(fleet: Fleet, per_minute: float, minutes: float | None) -> Fleet:
     """Return a copy of `fleet` that sends `per_minute` tasks a minute on average, for `minutes`.
 
     If `minutes` is None, the number of tasks stays the same. Mining UEs mine for the same duration.
     """
-    if not (math.isfinite(per_minute) and 0 < per_minute <= MOST_PER_MINUTE):
-        raise Refused(f"{per_minute} tasks a minute is not within (0, {MOST_PER_MINUTE}]", field="rate")
+    if not (math.isfinite(per_minute) and 0 < per_minute <= MAX_PER_MINUTE):
+        raise Refused(f"{per_minute} tasks a minute is not within (0, {MAX_PER_MINUTE}]", field="rate")
     if minutes is None:
         minutes = fleet.tasks / per_minute
-    if not (math.isfinite(minutes) and 0 < minutes <= MOST_MINUTES):
-        raise Refused(f"{minutes} minutes is not within (0, {MOST_MINUTES}]", field="minutes")
+    if not (math.isfinite(minutes) and 0 < minutes <= MAX_MINUTES):
+        raise Refused(f"{minutes} minutes is not within (0, {MAX_MINUTES}]", field="minutes")
     tasks = max(1, round(per_minute * minutes))
-    slots = min(MOST_SLOTS, max(1, round(60_000 * minutes / fleet.mining.slot_ms)))
+    slots = min(MAX_SLOTS, max(1, round(60_000 * minutes / fleet.mining.slot_ms)))
     mining = msgspec.structs.replace(fleet.mining, slots=slots)
     return msgspec.structs.replace(fleet, tasks=tasks, rate_per_s=per_minute / 60, mining=mining)
 
@@ -219,3 +219,6 @@ def draw_positions(fleet: Fleet, seed: int) -> list[tuple[float, float]]:
 def nearest(place: tuple[float, float], servers: Mapping[int, tuple[float, float]]) -> list[int]:
     """Return the server ids, nearest to `place` first. Ties go to the lower id."""
     return sorted(servers, key=lambda s: (math.dist(place, servers[s]), s))
+
+
+lasting = with_duration  # released name

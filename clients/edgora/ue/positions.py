@@ -12,9 +12,9 @@ import msgspec
 
 from edgora.wire import rest
 
-__all__ = ["AGAIN_S", "tell_positions"]
+__all__ = ["REPORT_INTERVAL_S", "tell_positions"]
 
-AGAIN_S = 20.0
+REPORT_INTERVAL_S = 20.0
 _TIMEOUT_S = 5.0
 _POSITIONS_PER_REPORT = 256
 """The limit on positions in one report (wire.rest.development)."""
@@ -29,7 +29,7 @@ async def tell_positions(
     *,
     once: bool = False,
 ) -> None:
-    """Report to every node every AGAIN_S seconds, or only once. Return early if no node accepts reports.
+    """Report to every node every REPORT_INTERVAL_S seconds, or only once. Return early if no node accepts reports.
 
     `parts` returns a summary of what each paper's policy has done so far.
     """
@@ -44,7 +44,7 @@ async def tell_positions(
             targets -= {url for url, accepts in zip(sorted(targets), results, strict=True) if not accepts}
             if once or not targets:
                 return
-            await asyncio.sleep(AGAIN_S)
+            await asyncio.sleep(REPORT_INTERVAL_S)
 
 
 async def _send_reports(http: httpx2.AsyncClient, url: str, reports: Sequence[bytes]) -> bool:
@@ -59,3 +59,6 @@ async def _send_reports(http: httpx2.AsyncClient, url: str, reports: Sequence[by
         if response.status_code == 404:
             return False
     return True
+
+
+AGAIN_S = REPORT_INTERVAL_S  # released name

@@ -13,13 +13,13 @@ import numpy as np
 from edgora.allocator.radio import Channel, RayleighFading
 from edgora.ue.plan import Fleet, nearest
 
-__all__ = ["Aired", "RadioTransport", "fades", "rates"]
+__all__ = ["Aired", "RadioTransport", "draw_fading", "rates"]
 
 Aired = Callable[[httpx2.Request, bool, float], None]
 """A callback after each transmission. It gets the request, True for the uplink, and the air time in seconds."""
 
 
-def fades(fleet: Fleet, seed: int, servers: Iterable[int]) -> list[dict[int, float]]:
+def draw_fading(fleet: Fleet, seed: int, servers: Iterable[int]) -> list[dict[int, float]]:
     """Draw the fading factor on each link's power, by UE and server id. Empty for a fleet without fading."""
     if fleet.fading == "none":
         return []

@@ -28,7 +28,7 @@ from edgora.ue.workload import DrawnTask, air_bits, draw_work
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused, TooMany, Unavailable
 
-__all__ = ["PlanService", "Planner", "Wave", "Waves", "Works"]
+__all__ = ["PlanService", "Planner", "TaskCache", "Wave", "Waves"]
 
 _log = logging.getLogger("edgora.ue.waves")
 
@@ -84,19 +84,21 @@ class Wave(msgspec.Struct, kw_only=True, frozen=True):
     """The request that the plan answers."""
 
 
-class Works:
+class TaskCache:
     """A cache of the arrivals' tasks. Each task is drawn once, when a plan or a UE first needs it."""
 
     def __init__(self, arrivals: Sequence[Arrival]) -> None:
         self._arrivals = arrivals
         self._drawn: dict[int, asyncio.Future[DrawnTask]] = {}
 
-    async def of(self, number: int) -> DrawnTask:
+    async def get(self, number: int) -> DrawnTask:
         """Return the task of the arrival with this number."""
         if number not in self._drawn:
             arrival = self._arrivals[number]
             self._drawn[number] = asyncio.ensure_future(asyncio.to_thread(draw_work, arrival.kernel, arrival.seed))
         return await asyncio.shield(self._drawn[number])
+
+    of = get  # released name
 
     def forget(self, number: int) -> None:
         """Drop a finished task from the cache."""
@@ -110,7 +112,7 @@ class Waves:
     fleet: Fleet
     seed: int
     arrivals: Sequence[Arrival]
-    works: Works
+    works: TaskCache
     ues: Sequence[str]
     """The UEs' addresses, as 0x-prefixed hex."""
     positions: Sequence[tuple[float, float]]
@@ -234,7 +236,7 @@ class Waves:
         return by_ue
 
     async def _describe_ue(self, ue: int, tasks: Sequence[int], servers: Sequence[int]) -> PlanUser:
-        works = [await self.works.of(i) for i in tasks]
+        works = [await self.works.get(i) for i in tasks]
         count = len(works)
         return PlanUser(
             ue=self.ues[ue],
@@ -254,3 +256,6 @@ def _punctuality(server: rest.Server) -> float:
     """Return the ratio of desired to actual time over the server's tasks, or 0.5 before its first task."""
     score = server.reputation.score
     return 0.5 if score is None else score
+
+
+Works = TaskCache  # released name

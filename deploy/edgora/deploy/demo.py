@@ -20,7 +20,7 @@ from edgora.deploy.phones import choose_address, invite, own_addresses
 from edgora.deploy.reports.run import Report, report_run
 from edgora.deploy.scenario import Scenario, load
 from edgora.ue.fleet import run_fleet, until_interrupted
-from edgora.ue.plan import MOST_MINUTES, Arrival, Fleet, draw_arrivals, lasting
+from edgora.ue.plan import MAX_MINUTES, Arrival, Fleet, draw_arrivals, with_duration
 from edgora.ue.records import FleetRun, TaskRecord
 from edgora.wire.errors import Unavailable
 
@@ -186,7 +186,7 @@ async def serve(
     """
     interfaces = own_addresses()
     phones = "" if lan is None else choose_address(lan, interfaces)
-    fleet = lasting(scenario.fleet, per_minute, MOST_MINUTES)
+    fleet = with_duration(scenario.fleet, per_minute, MAX_MINUTES)
     arrivals = draw_arrivals(fleet, scenario.plan, scenario.seed)
     async with Cluster(scenario, keep, scenario.ports.board, own_ports=True, phones=phones) as cluster:
         await _until_live(cluster, progress)

@@ -23,11 +23,11 @@ __all__ = [
     "SeedResult",
     "Summary",
     "campaign",
-    "described",
     "jobs_of",
     "run_job",
     "shrink",
     "summarise",
+    "to_json",
 ]
 
 FORK = "P1"
@@ -108,7 +108,7 @@ def world_of(job: Job, options: Options | None = None) -> World:
     return World(options, registry)
 
 
-def described(options: Options | Scenario) -> str:
+def to_json(options: Options | Scenario) -> str:
     """Return the options or the scenario as one line of JSON."""
     return msgspec.json.encode(options).decode()
 
@@ -116,10 +116,10 @@ def described(options: Options | Scenario) -> str:
 def run_job(job: Job, options: Options | None = None, tell: Callable[[str], None] | None = None) -> SeedResult:
     """Run a schedule to its end or to the first violation. `tell` is called with each line of the run's log."""
     world = world_of(job, options)
-    world.tell = tell
+    world.log = tell
     report = world.run()
     schedule = world.scenario if isinstance(world, ScenarioWorld) else world.options
-    return SeedResult(job=job, options=described(schedule) if report.rule else "", **msgspec.structs.asdict(report))
+    return SeedResult(job=job, options=to_json(schedule) if report.rule else "", **msgspec.structs.asdict(report))
 
 
 def campaign(jobs: Sequence[Job], workers: int) -> Iterator[SeedResult]:
@@ -202,3 +202,6 @@ def _simplifications(options: Options) -> Iterator[Options]:
             yield variant
     if options.safety_ms > 1_000:
         yield replace(options, safety_ms=options.safety_ms // 2)
+
+
+described = to_json  # released name

@@ -31,7 +31,7 @@ class Environment:
     agreement: Agreement
     machines: list[list[Host]]
     """The machines by index. Each list holds one machine, or two for a validator that runs as twins."""
-    doors: list[Host]
+    hosts: list[Host]
     """All machines in one flat list. Clients may send to any of them."""
     correct: list[Host]
 
@@ -45,7 +45,7 @@ class Environment:
         self.network = Network(options)
         self.rng = random.Random(f"world:{options.seed}")
         self.trace = hashlib.blake2b(digest_size=16)
-        self.tell: Callable[[str], None] | None = None
+        self.log: Callable[[str], None] | None = None
         """An optional callback that is called with each line of a readable log of the run."""
         self._queue: list[tuple[int, int, Callable[..., None], tuple[object, ...]]] = []
         self._sequence = 0
@@ -70,8 +70,8 @@ class Environment:
     def note(self, *fields: object) -> None:
         """Add an entry to the trace, which must be identical in every run of a seed."""
         self.trace.update(repr((self.now, *fields)).encode())
-        if self.tell is not None and fields[0] != "to":
-            self.tell(f"{self.now:>7} {' '.join(map(str, fields))}")
+        if self.log is not None and fields[0] != "to":
+            self.log(f"{self.now:>7} {' '.join(map(str, fields))}")
 
     def passes(self, _host: Host, _receiver: Host, _message: pbft.Message) -> bool:
         """Whether a message is handed to the network. `ScenarioWorld` overrides this to withhold messages."""

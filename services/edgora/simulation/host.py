@@ -305,7 +305,7 @@ class Host:
         else:
             self._publish(effects)
 
-    def stored(self) -> None:
+    def finish_merge(self) -> None:
         """End the store's busy period and release the effects that waited for it."""
         self.disk.merged()
         unstored, self._unstored = self._unstored, []

@@ -10,13 +10,13 @@ from edgora.simulation.violation import Violation
 from edgora.wire.ledger import faulty
 from edgora.wire.pbft import Evidence
 
-__all__ = ["check_caps", "check_drained", "check_message_count", "check_progress", "check_takeover", "check_together"]
+__all__ = ["check_caps", "check_drained", "check_message_count", "check_progress", "check_same_view", "check_takeover"]
 
 NEW_BLOCKS = 5
-PATIENCE = 20
-"""P5 requires NEW_BLOCKS more blocks within PATIENCE times T."""
+PROGRESS_TIMEOUTS = 20
+"""P5 requires NEW_BLOCKS more blocks within PROGRESS_TIMEOUTS times T."""
 
-KILL_PATIENCE = 10
+TAKEOVER_TIMEOUTS = 10
 """After the primary crashes, two more blocks must commit within this multiple of T."""
 
 RESTARTS_MS = 150
@@ -28,18 +28,22 @@ def check_progress(world: Environment) -> None:
     world.run_until(world.now + RESTARTS_MS)
     timeout_ms = _longest_timeout_ms(world)
     goal = world.height + NEW_BLOCKS
-    deadline = world.now + PATIENCE * timeout_ms
+    deadline = world.now + PROGRESS_TIMEOUTS * timeout_ms
     if not world.run_until(deadline, lambda: all(host.height >= goal for host in world.live)):
-        raise Violation("P5", f"height {goal} is not reached everywhere {PATIENCE} x {timeout_ms} ms after healing")
+        raise Violation(
+            "P5", f"height {goal} is not reached everywhere {PROGRESS_TIMEOUTS} x {timeout_ms} ms after healing"
+        )
 
 
-def check_together(world: Environment) -> None:
+def check_same_view(world: Environment) -> None:
     """Check P5: all live validators converge on the same view. Skipped if a replica is Byzantine."""
     if world.options.byzantine is not None:
         return
-    deadline = world.now + PATIENCE * _longest_timeout_ms(world)
+    deadline = world.now + PROGRESS_TIMEOUTS * _longest_timeout_ms(world)
     if not world.run_until(deadline, lambda: len(_views(world)) == 1):
-        raise Violation("P5", f"views {sorted(_views(world))} side by side {PATIENCE} T after healing; one is left out")
+        raise Violation(
+            "P5", f"views {sorted(_views(world))} side by side {PROGRESS_TIMEOUTS} T after healing; one is left out"
+        )
 
 
 def _views(world: Environment) -> set[tuple[int, bool]]:
@@ -57,16 +61,16 @@ def check_takeover(world: Environment) -> None:
     primary.crash()
     world.note("takeover", primary.name)
     goal = world.height + 2
-    deadline = world.now + KILL_PATIENCE * options.timeout_ms
+    deadline = world.now + TAKEOVER_TIMEOUTS * options.timeout_ms
     if not world.run_until(deadline, lambda: all(host.height >= goal for host in world.live)):
-        raise Violation("P5", f"height {goal} is not reached {KILL_PATIENCE} T after primary {primary.name} died")
+        raise Violation("P5", f"height {goal} is not reached {TAKEOVER_TIMEOUTS} T after primary {primary.name} died")
     primary.boot()
 
 
 def check_drained(world: Environment, load: Load) -> None:
     """Check P5 for clients: after the load stops, all pending operations are answered and certified."""
     load.stop()
-    deadline = world.now + 2 * PATIENCE * _longest_timeout_ms(world)
+    deadline = world.now + 2 * PROGRESS_TIMEOUTS * _longest_timeout_ms(world)
     if not world.run_until(deadline, lambda: not load.unfinished() and world.settled):
         waiting = [operation.hash.hex()[:12] for operation in load.unfinished()]
         heights = {host.name: host.height for host in world.live}
@@ -99,3 +103,6 @@ def _accused(world: Environment, evidence: Evidence) -> int:
 def _longest_timeout_ms(world: Environment) -> int:
     """Return the largest current view timeout T of any live correct machine, in ms."""
     return max(world.options.timeout_ms, *(host.status().timeout_ms for host in world.live))
+
+
+check_together = check_same_view  # released name

@@ -23,7 +23,7 @@ __all__ = ["CounterLoad", "Load"]
 
 RETRY_MS = 1_500
 """The time that a client waits for an answer before it resends a transaction."""
-IN_FLIGHT = 3
+MAX_IN_FLIGHT = 3
 """The number of pending transactions in a lane at which a client stops adding more."""
 VALID_BLOCKS = 300
 """The validity window (V_max) of simulated ledgers. It is short, so that transactions expire."""
@@ -82,7 +82,7 @@ class Load:
         valid_until = self._world.height + VALID_BLOCKS
         tx = Tx(Kind.RECONFIG, signer.address, lane, 0, valid_until, encode(change))
         operation = self._signed(signer, tx, honest=False)
-        for host in self._world.doors:
+        for host in self._world.hosts:
             self._send(operation, host)
 
     def _under_way(self, sender: bytes, lane: int) -> int:
@@ -98,7 +98,7 @@ class Load:
 
     def _send(self, operation: Operation, target: Host | None = None) -> None:
         world = self._world
-        host = target or self._rng.choice(world.doors)
+        host = target or self._rng.choice(world.hosts)
         operation.sent_ms = world.now
         if not host.up or operation.hash not in self._waiting:  # another machine may have answered it
             return
@@ -143,7 +143,7 @@ class CounterLoad(Load):
         """Start `count` operations now and send each of them to every machine."""
         for i in range(count):
             operation = self._next_operation(self._clients[i % len(self._clients)], 0)
-            for host in self._world.doors:
+            for host in self._world.hosts:
                 self._send(operation, host)
 
     # ---- invoking ----------------------------------------------------------------------------------------------------
@@ -157,7 +157,7 @@ class CounterLoad(Load):
             number = rng.randrange(len(self._clients))
             client = self._clients[number]
             lane = rng.randrange(1 + number % 2)  # every second client uses two lanes
-            if self._under_way(client.address, lane) < IN_FLIGHT:
+            if self._under_way(client.address, lane) < MAX_IN_FLIGHT:
                 self._send(self._next_operation(client, lane))
         if self._strangers and rng.random() < 0.3:
             self._misbehave(rng.choice(self._strangers))

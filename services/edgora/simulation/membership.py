@@ -13,7 +13,7 @@ from edgora.wire.members import MIN_MEMBERS, Member, NextMembers
 
 __all__ = ["Membership"]
 
-PATIENCE = 40
+CHANGE_TIMEOUTS = 40
 """After healing, a change must take effect within this multiple of T, the view timeout."""
 
 _BASE_LANE = 1_000
@@ -36,7 +36,7 @@ class Membership:
         if reference.upcoming is not None:
             return
         validators = list(reference.validators)
-        candidates = [host for host in world.doors if host.conduct is not None and host.address not in validators]
+        candidates = [host for host in world.hosts if host.conduct is not None and host.address not in validators]
         kinds = ["key"]
         if candidates:
             kinds += ["replace", "replace", "add"]
@@ -78,7 +78,7 @@ class Membership:
     def check_change(self) -> None:
         """Check P12: after healing, a validator change succeeds and every live machine enters the new epoch."""
         world = self._world
-        deadline = world.now + PATIENCE * world.options.timeout_ms
+        deadline = world.now + CHANGE_TIMEOUTS * world.options.timeout_ms
         if not world.run_until(deadline, lambda: world.reference.upcoming is None):
             raise Violation("P12", f"the change decided for block {world.reference.upcoming} never comes")
         epoch = world.reference.epoch + 1

@@ -35,7 +35,7 @@ class Misfortunes:
 
     # ---- events that trigger a nemesis -------------------------------------------------------------------------------
 
-    def hear(self, host: Host, message: pbft.Message) -> None:
+    def on_send(self, host: Host, message: pbft.Message) -> None:
         """Trigger a nemesis that waits for `host` to send a message of this type."""
         match message:
             case pbft.ViewChange():
@@ -44,6 +44,8 @@ class Misfortunes:
                 self.strike("first_prepare", host)
             case _:
                 pass
+
+    hear = on_send  # released name
 
     def releasing(self, host: Host, effects: Effects) -> None:
         """Trigger a nemesis that waits for the gap between persisting a step and sending its messages."""

@@ -1,6 +1,6 @@
 """The simulated network, which drops, duplicates, delays and reorders messages (ledger.md 19).
 
-`Network.fates` decides how many copies of a message arrive, and when. Each partition or filter ends at its deadline.
+`Network.draw_delays` decides how many copies of a message arrive, and when. Each partition or filter ends at its deadline.
 `Network.heal` ends them all at once.
 """
 
@@ -70,7 +70,7 @@ class Network:
         """Delay votes to the masked validators by several seconds."""
         self._vote_delays.append((mask, until_ms))
 
-    def fates(self, now_ms: int, source: int, target: int, message: pbft.Message) -> tuple[int, ...]:
+    def draw_delays(self, now_ms: int, source: int, target: int, message: pbft.Message) -> tuple[int, ...]:
         """Return the delay in ms of each copy of the message that arrives. The tuple is empty if it is lost."""
         options, rng = self._options, self._rng
         if self._healed:
@@ -88,3 +88,5 @@ class Network:
         if options.duplicate and rng.randrange(1_000) < options.duplicate:
             return (delay, delay + rng.randint(0, 300))
         return (delay,)
+
+    fates = draw_delays  # released name

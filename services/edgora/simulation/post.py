@@ -28,7 +28,7 @@ class Envelope(NamedTuple):
     message: pbft.Message | None
 
     @classmethod
-    def of(cls, data: bytes) -> "Envelope":
+    def from_bytes(cls, data: bytes) -> "Envelope":
         try:
             return cls(data, pbft.decode_message(data))
         except WireError:
@@ -67,14 +67,14 @@ class Post:
         options = self._world.options
         if self._byzantine is not None and host.index == options.byzantine and options.behaviours != ("twin",):
             for target, data, extra_ms in self._byzantine.rewrite(send):
-                self._send(host, target, Envelope.of(data), extra_ms)
+                self._send(host, target, Envelope.from_bytes(data), extra_ms)
             return
         message = send.message
         if isinstance(message, pbft.NewView) and (host.name, message.epoch, message.view) not in self._counted_views:
             self._counted_views.add((host.name, message.epoch, message.view))
             self.views += 1
-        self._misfortunes.hear(host, message)
-        envelope = Envelope.of(pbft.encode_message(message))
+        self._misfortunes.on_send(host, message)
+        envelope = Envelope.from_bytes(pbft.encode_message(message))
         if not isinstance(message, pbft.Status | pbft.TxGossip):
             self.sent += options.n - 1 if send.dest == ALL else 1
         targets = range(options.n + options.spares) if send.dest == ALL else (send.dest,)
@@ -90,7 +90,7 @@ class Post:
             if message is None:
                 world.at(world.now + 1, self.deliver, receiver, host.index, envelope)
             elif self._are_connected(host, receiver) and world.passes(host, receiver, message):
-                for delay in world.network.fates(world.now, host.index, target, message):
+                for delay in world.network.draw_delays(world.now, host.index, target, message):
                     world.at(world.now + delay + extra_ms, self.deliver, receiver, host.index, envelope)
 
     def _are_connected(self, host: Host, receiver: Host) -> bool:
@@ -105,14 +105,14 @@ class Post:
         world, message = self._world, envelope.message
         self.octets += len(envelope.data)
         world.note("to", receiver.name, source, len(envelope.data))
-        if world.tell is not None:
+        if world.log is not None:
             down = "" if receiver.up else " (down)"
-            world.tell(f"{world.now:>7} {source} -> {receiver.name}{down} {_describe(message)}")
+            world.log(f"{world.now:>7} {source} -> {receiver.name}{down} {_describe(message)}")
         if message is None:
             return  # a real link also drops undecodable bytes, and penalises the peer
         if self._byzantine is not None and receiver.index == world.options.byzantine:
             for target, data, extra_ms in self._byzantine.overhear(source, message):
-                self._send(receiver, target, Envelope.of(data), extra_ms)
+                self._send(receiver, target, Envelope.from_bytes(data), extra_ms)
         receiver.offer(Recv(source, message))
 
     def _tick(self) -> None:
@@ -121,7 +121,7 @@ class Post:
         assert world.options.byzantine is not None
         host = world.machines[world.options.byzantine][0]
         for target, data, extra_ms in self._byzantine.tick(host):
-            self._send(host, target, Envelope.of(data), extra_ms)
+            self._send(host, target, Envelope.from_bytes(data), extra_ms)
         world.at(world.now + TICK_MS, self._tick)
 
 

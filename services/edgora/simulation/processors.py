@@ -49,12 +49,12 @@ class Meter:
 
     def __init__(self, prices: Prices) -> None:
         self._prices: dict[str, int] = msgspec.structs.asdict(prices)
-        self.done = Counter[str]()
+        self.counts = Counter[str]()
         """The number of operations of each kind, keyed by the field name in `Prices`."""
 
     def cost(self, work: str, count: float = 1) -> int:
         """Record `count` operations of the kind `work` and return their CPU microseconds."""
-        self.done[work] += count  # type: ignore[assignment]
+        self.counts[work] += count  # type: ignore[assignment]
         return round(count * self._prices[work])
 
 

@@ -34,7 +34,7 @@ class Prediction(NamedTuple):
     high: float
 
     @classmethod
-    def of(cls, values: Sequence[float]) -> "Prediction":
+    def from_samples(cls, values: Sequence[float]) -> "Prediction":
         ordered = sorted(values)
         last = len(ordered) - 1
         return cls(sum(ordered) / len(ordered), ordered[int(0.025 * last)], ordered[math.ceil(0.975 * last)])
@@ -66,7 +66,7 @@ def predict(races: Sequence[Race], order_ms: float, runs: int) -> dict[str, Pred
         metrics |= {f"reward {server}": float(rewards[server]) for server in servers}
         for name, value in metrics.items():
             samples.setdefault(name, []).append(value)
-    return {name: Prediction.of(values) for name, values in samples.items()}
+    return {name: Prediction.from_samples(values) for name, values in samples.items()}
 
 
 def _first_proof_ms(rng: random.Random, race: Race, power: int) -> float:

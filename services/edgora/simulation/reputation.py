@@ -13,11 +13,11 @@ from edgora.market import grants, trust
 from edgora.market.work_records import Miner
 from edgora.wire.work import PPM, WorkParams
 
-__all__ = ["CONDUCTS", "Conduct", "Standing", "live_through"]
+__all__ = ["CONDUCTS", "Conduct", "Standing", "simulate_conducts"]
 
 SERVERS = 4
 DESIRED_MS = 5_000
-TASKS_A_BATCH = 10
+TASKS_PER_BATCH = 10
 LATE = 4
 """A late or wrong task counts as taking this multiple of the desired time (market.md 6)."""
 
@@ -67,7 +67,7 @@ class Standing(msgspec.Struct, frozen=True):
     """The server's working time, as a multiple of an honest server's."""
 
 
-def live_through(tasks: int = 10_000, seed: int = 1) -> list[Standing]:
+def simulate_conducts(tasks: int = 10_000, seed: int = 1) -> list[Standing]:
     """Simulate each of `CONDUCTS` on the same tasks and return the results."""
     baseline = _simulate(CONDUCTS[0], tasks, seed, 0.0)
     return [_simulate(conduct, tasks, seed, baseline.reward) for conduct in CONDUCTS]
@@ -94,7 +94,7 @@ def _simulate(conduct: Conduct, tasks: int, seed: int, honest_reward: float) -> 
         if conduct.own and server == 0:
             miners[0] = trust.add_latency(params, miners[0], 3_600_000, OWN_MS)
         scores.append(trust.trust_ppm(miners[0]) / PPM)
-        if task % TASKS_A_BATCH == 0:
+        if task % TASKS_PER_BATCH == 0:
             reputations = [(i, trust.trust_ppm(miner)) for i, miner in enumerate(miners)]
             powers = [power for _, power in grants.built_in(params, reputations)]
             shares.append(powers[0] / sum(powers))

@@ -248,7 +248,7 @@ class ScenarioWorld(World):
         self._stage_start_ms[view] = self.now
         self._base_height[view] = min(host.height for host in self.correct)
         self.note("stage", view)
-        for host in self.doors:
+        for host in self.hosts:
             if view and self._stage(view - 1).restart >> host.index & 1 and host.up:
                 self.at(self.now, self.misfortunes.crash, host, self.rng.randint(0, 30))
         self._clients.invoke(max(0, self._stage(view).txs - len(self._clients.unfinished())))
@@ -326,7 +326,7 @@ class ScenarioWorld(World):
         self.check_end()
 
     def start(self) -> None:
-        for host in self.doors:
+        for host in self.hosts:
             host.boot()
         self.post.start(50)
         self._clients.attach(self)
@@ -337,7 +337,7 @@ class ScenarioWorld(World):
         self.rng.shuffle(self._withheld)
         if self.scenario.late:
             for receiver, source, message in self._withheld:
-                envelope = Envelope.of(pbft.encode_message(message))
+                envelope = Envelope.from_bytes(pbft.encode_message(message))
                 self.at(self.now + self.rng.randint(1, 60), self.post.deliver, receiver, source, envelope)
         self._withheld = []
 

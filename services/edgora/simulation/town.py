@@ -16,13 +16,13 @@ from edgora.simulation.station import Station
 from edgora.simulation.town_life import Life, Plan
 from edgora.simulation.world import World
 
-__all__ = ["Plan", "Seen", "Town"]
+__all__ = ["Measurement", "Plan", "Town"]
 
 _BACKGROUND_MS = 100
 """The interval at which a server is charged its share of the background work, `Prices.second`."""
 
 
-class Seen(msgspec.Struct, kw_only=True):
+class Measurement(msgspec.Struct, kw_only=True):
     """The measurements over a span of virtual time."""
 
     seconds: float
@@ -45,11 +45,11 @@ class Town(World):
         registry = StubRegistry()
         life = Life(plan)
         self.meter = Meter(plan.prices)
-        life.keys(registry)
+        life.use_registry(registry)
         self.life = life
         self._cores = [Cores(self, 1)] if plan.shared else []
         """The cores of all servers."""
-        life.hands = Program(self._cores[0] if plan.shared else Cores(self, plan.phones or 1), self.meter)
+        life.phone_program = Program(self._cores[0] if plan.shared else Cores(self, plan.phones or 1), self.meter)
         life.stations = self.stations = list[Station]()
         delay, sync = (plan.delay_ms, plan.delay_ms), (plan.sync_ms, plan.sync_ms)
         super().__init__(Options(seed=plan.seed, n=plan.servers, delay_ms=delay, sync_ms=sync), registry, life)
@@ -79,17 +79,17 @@ class Town(World):
         station.api.do("second", count=_BACKGROUND_MS / 1_000)
         self.at(self.now + _BACKGROUND_MS, self._charge_background, station)
 
-    def watch(self, span_ms: int, tasks: int | None = None) -> Seen:
+    def watch(self, span_ms: int, tasks: int | None = None) -> Measurement:
         """Run for `span_ms`, or until `tasks` more results are delivered, and return the measurements."""
         start_ms, start_height, start_views = self.now, self.height, self.views
         start_sent, start_octets = self.post.sent, self.post.octets
         start_busy_us = sum(cores.busy_us for cores in self._cores)
-        start_counts = self.meter.done.copy()
-        start_results = len(self.life.took_ms)
-        is_done = None if tasks is None else lambda: len(self.life.took_ms) >= start_results + tasks
+        start_counts = self.meter.counts.copy()
+        start_results = len(self.life.deliveries)
+        is_done = None if tasks is None else lambda: len(self.life.deliveries) >= start_results + tasks
         self.run_until(start_ms + span_ms, is_done)
-        latencies = [ms for _, ms in self.life.took_ms[start_results:]]
-        return Seen(
+        latencies = [ms for _, ms in self.life.deliveries[start_results:]]
+        return Measurement(
             seconds=(self.now - start_ms) / 1000,
             delivered=len(latencies),
             latency_ms=sorted(latencies),
@@ -97,6 +97,6 @@ class Town(World):
             messages=self.post.sent - start_sent,
             octets=self.post.octets - start_octets,
             busy_us=sum(cores.busy_us for cores in self._cores) - start_busy_us,
-            done=dict(self.meter.done - start_counts),
+            done=dict(self.meter.counts - start_counts),
             views=self.views - start_views,
         )

@@ -65,7 +65,7 @@ class Shared:
 
     def __init__(self, market: Market) -> None:
         self.market = market
-        self.begin = dict(market.snapshot())
+        self.initial_state = dict(market.snapshot())
         self.blocks: dict[int, tuple[Applied, Millis | None]] = {0: (Applied((), {}, ()), market.wake_at())}
         """By height: the result of the block, and the market's `wake_at` after it."""
 
@@ -98,7 +98,7 @@ class _Replica:
         return True
 
     def snapshot(self) -> Mapping[bytes, bytes]:
-        return self._shared.begin
+        return self._shared.initial_state
 
     def restore(self, state: Mapping[bytes, bytes]) -> None:
         """Do nothing: the state is in the shared market."""
@@ -118,7 +118,7 @@ class Life(Load):
 
     stations: Sequence[Station]
     """The servers' machines."""
-    hands: Program
+    phone_program: Program
     """The program that the phones' own work is charged to."""
 
     def __init__(self, plan: Plan) -> None:
@@ -137,10 +137,10 @@ class Life(Load):
         """For each server, the phones that wait for a result from it, by offer id."""
         self._filed_at: dict[bytes, int] = {}
         """The height at which each result was filed, by offer id."""
-        self.took_ms: list[tuple[int, int]] = []
+        self.deliveries: list[tuple[int, int]] = []
         """The (delivery time, latency) of each result."""
 
-    def keys(self, registry: StubRegistry) -> None:
+    def use_registry(self, registry: StubRegistry) -> None:
         self._registry = registry
         self.validators = [registry.wrap(key) for key in self._consortium.keys]
 
@@ -189,7 +189,7 @@ class Life(Load):
         world = self._world
         phone.since_ms = world.now
         upload = partial(self.stations[phone.source].api.do, "request", partial(self._submit_offer, phone))
-        self.hands.do("phone", upload)
+        self.phone_program.do("phone", upload)
 
     def _submit_offer(self, phone: _Phone) -> None:
         """Sign and submit the phone's offer, after its input has reached the source."""
@@ -203,7 +203,7 @@ class Life(Load):
 
     def _on_delivered(self, phone: _Phone) -> None:
         now = self._world.now
-        self.took_ms.append((now, now - phone.since_ms))
+        self.deliveries.append((now, now - phone.since_ms))
         if not self._plan.once and not self._stopped:
             self._start_task(phone)
 

@@ -26,8 +26,8 @@ from edgora.simulation.liveness import (
     check_drained,
     check_message_count,
     check_progress,
+    check_same_view,
     check_takeover,
-    check_together,
 )
 from edgora.simulation.load import VALID_BLOCKS, CounterLoad, Load
 from edgora.simulation.membership import Membership
@@ -42,13 +42,13 @@ from edgora.wire.versions import NEWEST
 
 __all__ = ["EPOCH_MS", "LEDGER_DOMAIN", "Report", "World"]
 
-LEAST_EVENTS = 3_000
+MIN_EVENTS = 3_000
 """The safety phase is extended until the run has had this many events."""
 
-LEAST_BLOCKS = 20
+MIN_BLOCKS = 20
 """The safety phase is also extended until the chain has this many blocks."""
 
-LONGEST_MS = 90_000
+MAX_SAFETY_MS = 90_000
 """The virtual time after which the safety phase is no longer extended."""
 
 PROBE_MS = 500
@@ -107,7 +107,7 @@ class World(Environment):
                     names.append(f"{index}'")
             self.machines.append([self.machine(name, config, signer, conduct, index) for name in names])
         self.correct = [hosts[0] for i, hosts in enumerate(self.machines) if i != options.byzantine]
-        self.doors = [host for hosts in self.machines for host in hosts]
+        self.hosts = [host for hosts in self.machines for host in hosts]
         self.misfortunes = Misfortunes(self)
         self.membership = Membership(self, self.load)
         self.post = Post(self, byzantine, self.misfortunes)
@@ -197,13 +197,13 @@ class World(Environment):
             trace=self.trace.hexdigest(),
             rule=rule,
             detail=detail,
-            states=tuple(self._describe_host(host) for host in self.doors) if rule else (),
+            states=tuple(self._describe_host(host) for host in self.hosts) if rule else (),
         )
 
     def _run(self) -> None:
         self.start()
         self.run_until(self.options.safety_ms)
-        while (self.events < LEAST_EVENTS or self.height < LEAST_BLOCKS) and self.now < LONGEST_MS:
+        while (self.events < MIN_EVENTS or self.height < MIN_BLOCKS) and self.now < MAX_SAFETY_MS:
             self.run_until(self.now + 1_000)  # extend a slow run until it has enough events and blocks
         self.heal()
         check_progress(self)
@@ -211,7 +211,7 @@ class World(Environment):
             check_message_count(self, self.post.sent)
         if self.options.spares:
             self.membership.check_change()
-        check_together(self)
+        check_same_view(self)
         check_takeover(self)
         check_drained(self, self.load)
         self.check_end()
@@ -221,7 +221,7 @@ class World(Environment):
 
     def start(self) -> None:
         """Schedule the boots, faults, validator changes, client load and the upgrade."""
-        for host in self.doors:
+        for host in self.hosts:
             self.at(self.rng.randint(0, 20), host.boot)
         self.misfortunes.plan()
         self.membership.plan()
@@ -245,10 +245,10 @@ class World(Environment):
         self._calm = self._calm and self.views == 0
         self.misfortunes.end()
         self.network.heal()
-        for host in self.doors:
+        for host in self.hosts:
             host.paused_until = min(host.paused_until, self.now)
             host.slow_until = 0
-            host.stored()
+            host.finish_merge()
             self.at(self.now, host.resume)
             if host.index in self.options.dead:
                 host.crash()

@@ -235,7 +235,7 @@ def test_the_bound_of_prices_holds_for_every_association(seed):
             descend(market)
         elif prices == "bad":
             market.prices = market.prices * rng.uniform(0.2, 3, (2, 3))
-        upper, total = market.certified(np.inf)
+        upper, total = market.certify(np.inf)
         for _ in range(30):
             assoc = rng.integers(0, 3, 7)
             lost = (upper.max(axis=1) - upper[np.arange(7), assoc]).sum()

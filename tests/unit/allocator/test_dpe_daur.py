@@ -275,7 +275,7 @@ def test_a_point_beyond_the_budgets_is_scaled_into_them():
     at = model.average(np.array([0, 0, 0, 1]), 1.0, 0.5)
     beyond = Decision(at.assoc, at.phi, at.gamma, at.b * 1.5, at.p * 1.1, at.fu, at.fs * [2, 1, 1, 0])
     assert not model.audit(beyond).feasible
-    inside = fp.within(model, beyond)
+    inside = fp.fit_budgets(model, beyond)
     assert model.audit(inside).feasible
     assert np.bincount(inside.assoc, weights=inside.b) == pytest.approx(e.B)
     assert inside.fs[:3] / inside.fs[1] == pytest.approx([2, 1, 1])

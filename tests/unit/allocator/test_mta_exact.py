@@ -63,7 +63,7 @@ def test_a_plan_is_a_point_of_the_program_and_worth_as_much() -> None:
         plan = table.without_overload(np.where(useful[wished, np.arange(table.m)], wished, -1))
         point = program.start(plan)
         assert np.array_equal(point, np.round(point))
-        assert ((point >= 0.0) & (point <= program.greatest)).all()
+        assert ((point >= 0.0) & (point <= program.col_upper)).all()
         assert np.dot(lp.col_cost_, point) == pytest.approx(table.worth(plan) * program.scale)
         assert np.array_equal(program.plan(point), table.fill(plan))
         rows = program.rows @ point

@@ -10,7 +10,7 @@ from scipy.optimize import linprog
 
 from edgora.allocator.mta import Table, draw
 from edgora.allocator.mta.core_problem import core_of
-from edgora.allocator.mta.exchange import exchanged, worthwhile
+from edgora.allocator.mta.exchange import apply_exchanges, exchanges_help
 from edgora.allocator.mta.prices import priced
 from edgora.allocator.table import REJECTED
 
@@ -49,7 +49,7 @@ def test_with_one_weight_nothing_is_better(seed, n, m):
     prices = priced(table)
     for nu in (prices.nu, np.zeros(n)):  # wherever the search begins
         for start in (_greedy(table), table.rejected()):
-            plan = exchanged(core, nu, start)
+            plan = apply_exchanges(core, nu, start)
             assert table.allows(plan)
             assert table.worth(plan) == pytest.approx(_optimum(table), abs=1e-6)
 
@@ -58,7 +58,7 @@ def test_exchanges_that_are_cut_short_leave_the_other_weights_alone():
     table = _table(4, 5, 40, [5, 6, 9])
     core, start, nu = core_of(table, np.arange(40)), table.rejected(), np.zeros(5)
     for weights in range(4):
-        plan = exchanged(core, nu, start, iter([False] * weights + [True]).__next__)
+        plan = apply_exchanges(core, nu, start, iter([False] * weights + [True]).__next__)
         moved = set(table.weight[plan != start].tolist())
         assert moved == set([5, 6, 9][:weights])
         assert table.allows(plan)
@@ -69,7 +69,7 @@ def test_with_more_weights_no_two_of_one_weight_should_change_places(seed, n, m)
     table = _table(seed, n, m, [5, 6, 9])
     core = core_of(table, np.arange(m))
     start = _greedy(table)
-    plan = exchanged(core, priced(table).nu, start)
+    plan = apply_exchanges(core, priced(table).nu, start)
     assert table.allows(plan)
     assert table.worth(plan) >= table.worth(start)
     heaviest = int(table.weight.max())
@@ -85,7 +85,7 @@ def test_with_more_weights_no_two_of_one_weight_should_change_places(seed, n, m)
 def test_a_plan_of_a_wide_table_gains_and_keeps_to_its_rooms():
     table = draw(3, {"n": 20, "m": 800, "cap_scale": 20.0}).table
     found = priced(table)
-    assert worthwhile(found.core)
+    assert exchanges_help(found.core)
     start = np.full(len(found.core.tasks), REJECTED)
     for j in range(len(start)):  # each task somewhere it fits, in turn
         weight = found.core.weight[0]
@@ -93,7 +93,7 @@ def test_a_plan_of_a_wide_table_gains_and_keeps_to_its_rooms():
         fits = np.flatnonzero(np.isfinite(found.core.value[:, j]) & (loads + weight[j] <= found.core.room))
         if len(fits):
             start[j] = fits[j % len(fits)]
-    plan = exchanged(found.core, found.nu, start)
+    plan = apply_exchanges(found.core, found.nu, start)
     whole, before = table.rejected(), table.rejected()
     whole[found.core.tasks], before[found.core.tasks] = plan, start
     assert table.allows(before)
@@ -103,5 +103,5 @@ def test_a_plan_of_a_wide_table_gains_and_keeps_to_its_rooms():
 
 
 def test_few_tasks_of_each_weight_are_left_alone():
-    assert not worthwhile(priced(draw(0).table).core)
-    assert not worthwhile(priced(draw(0, {"draw": "real"}).table).core)
+    assert not exchanges_help(priced(draw(0).table).core)
+    assert not exchanges_help(priced(draw(0, {"draw": "real"}).table).core)

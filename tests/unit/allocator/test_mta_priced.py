@@ -43,7 +43,7 @@ def test_bounds_hold_and_plans_are_allowed_at_every_step(table: Table) -> None:
         anytime.first,
         lambda: anytime.improve(0.3),
         lambda: anytime.tighten(0.6),
-        lambda: anytime.selects and anytime.select(0.8),
+        lambda: anytime.can_select and anytime.select(0.8),
         lambda: anytime.improve(1.0),
     ]
     for step in steps:

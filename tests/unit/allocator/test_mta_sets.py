@@ -44,4 +44,4 @@ def test_the_plan_that_loses_least_is_the_best_one(n: int, m: int, real: bool, r
         if plan is not None:
             assert table.allows(plan)
             assert table.worth(plan) == pytest.approx(best)
-            assert top - search.least == pytest.approx(best)
+            assert top - search.best_loss == pytest.approx(best)

@@ -167,7 +167,7 @@ async def test_a_public_url_cannot_write_into_the_policy(url: str) -> None:
 
 
 async def test_a_platform_that_comes_up_later_is_learned(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("edgora.board.nodes.SOON_S", 0)
+    monkeypatch.setattr("edgora.board.nodes.STARTUP_POLL_S", 0)
     tries = []
 
     async def ask() -> Learned:

@@ -11,7 +11,17 @@ from typer.testing import CliRunner, Result
 
 from edgora.cli import app
 from edgora.cli import top as verbs
-from edgora.cli.top_model import Panel, Picture, document, plain, round_rows, server_rows, span, task_rows, voter_rows
+from edgora.cli.top_model import (
+    Panel,
+    Picture,
+    document,
+    format_duration,
+    plain,
+    round_rows,
+    server_rows,
+    task_rows,
+    voter_rows,
+)
 from edgora.cli.top_screen import Screen
 from edgora.cli.top_source import Watch
 from edgora.wire import rest
@@ -63,7 +73,7 @@ def test_a_task_row_says_how_long_by_the_nodes_clock_and_why() -> None:
     ],
 )
 def test_spans_are_short(ms: int, words: str) -> None:
-    assert span(ms) == words
+    assert format_duration(ms) == words
 
 
 def test_words_of_others_cannot_command_the_terminal() -> None:
@@ -197,7 +207,7 @@ async def test_one_node_is_enough_to_know_all() -> None:
     nodes = world.Nodes()
     async with nodes.client() as http:
         watch = Watch(http, ["http://node0.test/"])
-        picture = await watch.look()
+        picture = await watch.poll()
     assert watch.nodes == tuple(f"http://node{i}.test" for i in range(4))
     assert [view.server for view in picture.nodes] == [0, 1, 2, 3]
     assert [task.state for task in picture.under_way] == ["OPEN", "ASSIGNED"], "oldest first, ended ones left out"
@@ -208,21 +218,21 @@ async def test_a_dead_node_is_replaced_by_one_that_was_learnt_and_it_says_so() -
     nodes = world.Nodes()
     async with nodes.client() as http:
         watch = Watch(http, ["http://node0.test"])
-        assert (await watch.look()).node == "http://node0.test"
+        assert (await watch.poll()).node == "http://node0.test"
         nodes.dead = {0, 1}
-        after = await watch.look()
+        after = await watch.poll()
         assert after.node == "http://node2.test"
         (said,) = after.says
         assert "http://node0.test does not answer" in said
         assert "asking http://node2.test now" in said
         nodes.dead = set()
-        assert (await watch.look()).node == "http://node2.test", "it stays where it is well"
+        assert (await watch.poll()).node == "http://node2.test", "it stays where it is well"
         nodes.dead = {0, 1, 2, 3}
         with pytest.raises(Unavailable) as none:
-            await watch.look()
+            await watch.poll()
         assert all(f"node{i}" in none.value.detail for i in range(4))
         nodes.dead = {2}
-        assert (await watch.look()).node == "http://node3.test"
+        assert (await watch.poll()).node == "http://node3.test"
 
 
 async def test_what_answers_nonsense_is_no_node() -> None:
@@ -237,7 +247,7 @@ async def test_a_node_under_another_name_is_not_asked_twice() -> None:
     nodes = world.Nodes()
     async with nodes.client() as http:
         watch = Watch(http, ["http://alias0.test", "http://alias1.test"])
-        await watch.look()
+        await watch.poll()
     assert watch.nodes == ("http://alias0.test", "http://alias1.test", "http://node2.test", "http://node3.test")
 
 

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from edgora.client.journal import MemoryJournal
-from edgora.client.race import Running
+from edgora.client.race import RaceSchedule
 from edgora.client.steps import (
     Entropy,
     Flow,
@@ -58,9 +58,9 @@ class Played:
 
 def _race(race: Race, nodes: Nodes, seen: Played) -> Mapping[int, Reply | Unreachable | None]:
     """Whoever answers does so at once, or `Late`; `SILENT` never does."""
-    running, under_way = Running(race, seen.clock_ms), dict[int, Late]()
-    while not running.over():
-        begun = running.begin(seen.clock_ms)
+    running, under_way = RaceSchedule(race, seen.clock_ms), dict[int, Late]()
+    while not running.is_over():
+        begun = running.start_due(seen.clock_ms)
         for place in begun:
             request = race.requests[place]
             seen.asked.append(f"{request.method} {request.url}")
@@ -71,8 +71,8 @@ def _race(race: Race, nodes: Nodes, seen: Played) -> Mapping[int, Reply | Unreac
         for place in [place for place, late in under_way.items() if late.ms <= seen.clock_ms]:
             answer = under_way.pop(place).answer
             known = isinstance(answer, Reply | Unreachable)
-            running.answered(place, answer if known else Reply(200, msgspec.json.encode(answer)))
-        if not begun and not running.over():
+            running.record_answer(place, answer if known else Reply(200, msgspec.json.encode(answer)))
+        if not begun and not running.is_over():
             due = [late.ms for late in under_way.values()]
             seen.clock_ms = min(seen.clock_ms + running.wait_ms(seen.clock_ms), *due, 2**62)
     return running.answers()

@@ -116,8 +116,8 @@ async def test_nothing_is_sent_that_would_be_two_requests():
 
 @pytest.mark.parametrize("url", ["https://node", "http://user:word@node"])
 def test_what_it_does_not_know_is_left_to_httpx(url, monkeypatch):
-    assert not Connections().serves(Http("GET", url))
+    assert not Connections().can_send(Http("GET", url))
     monkeypatch.setenv("http_proxy", "")
-    assert Connections().serves(Http("GET", "http://node"))
+    assert Connections().can_send(Http("GET", "http://node"))
     monkeypatch.setenv("http_proxy", "http://proxy")
-    assert not Connections().serves(Http("GET", "http://node"))
+    assert not Connections().can_send(Http("GET", "http://node"))

@@ -5,8 +5,8 @@ from itertools import count
 import msgspec
 import pytest
 
-from edgora.client.flow import post_again
-from edgora.client.session import Session, ask, patiently, quorum
+from edgora.client.flow import post_submission
+from edgora.client.session import Session, ask, require_quorum, retry_unavailable
 from edgora.client.steps import Reply, Unreachable
 from edgora.client.trust import Trust
 from edgora.client.wallet import Wallet
@@ -133,10 +133,10 @@ def test_one_node_without_a_quorum_is_cut_off_and_all_of_them_are_the_cause() ->
     stopped = scripted.status("NO_QUORUM", words + "; since 7 ms")
     session = Session(NODES, WALLET, trust=Trust(WORLD.genesis))
     scripted.play(
-        quorum(session), lambda step: stopped if step.url.startswith("http://a") else scripted.status()
+        require_quorum(session), lambda step: stopped if step.url.startswith("http://a") else scripted.status()
     ).value()
     assert session.in_turn()[0] != 0, "another node gets the work"
-    seen = scripted.play(patiently(session, lambda: quorum(session), 5_000), lambda _: stopped)
+    seen = scripted.play(retry_unavailable(session, lambda: require_quorum(session), 5_000), lambda _: stopped)
     assert seen.told == [words]
     with pytest.raises(Unavailable, match=words):
         seen.value()
@@ -168,11 +168,12 @@ def test_what_some_refuse_is_not_held_back_by_a_busy_node() -> None:
 def test_an_order_that_ran_under_an_earlier_signature_is_accepted() -> None:
     """Its answer was lost, and a node that was behind had it signed again. It will be paid, so it must not be given up."""
     answers = lambda step: problem(422, "rule_refused", rule="OFFER_SEEN")
-    seen = scripted.play(post_again(Session(NODES, WALLET), bytes(32), b"{}"), answers)
+    seen = scripted.play(post_submission(Session(NODES, WALLET), bytes(32), b"{}"), answers)
     assert seen.error is None
     assert seen.told == ["on the ledger by an earlier signature, whose answer was lost"]
     refused = scripted.play(
-        post_again(Session(NODES, WALLET), bytes(32), b"{}"), lambda _: problem(422, "rule_refused", rule="TASKS_FULL")
+        post_submission(Session(NODES, WALLET), bytes(32), b"{}"),
+        lambda _: problem(422, "rule_refused", rule="TASKS_FULL"),
     )
     assert isinstance(refused.error, RuleRefused)
 
@@ -180,6 +181,6 @@ def test_an_order_that_ran_under_an_earlier_signature_is_accepted() -> None:
 def test_while_no_node_answers_a_person_reads_that_it_goes_on() -> None:
     session, left = Session(NODES, WALLET, trust=Trust(WORLD.genesis)), iter(range(40))
     restarting = lambda step: scripted.status() if next(left, None) is None else scripted.DEAD
-    seen = scripted.play(patiently(session, lambda: quorum(session), 60_000), restarting)
+    seen = scripted.play(retry_unavailable(session, lambda: require_quorum(session), 60_000), restarting)
     seen.value()
     assert seen.told == ["no node answers; it goes on by itself once one does"]

@@ -12,7 +12,7 @@ from edgora.node.garbage import short_gc_pauses
 class Circle:
     def __init__(self): self.own = self
 
-with brief_searches(float(sys.argv[1])):
+with short_gc_pauses(float(sys.argv[1])):
     kept, lost = Circle(), Circle()
     of_kept, of_lost = weakref.ref(kept), weakref.ref(lost)
     del lost

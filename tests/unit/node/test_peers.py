@@ -48,7 +48,7 @@ async def test_a_damaged_input_is_missing_and_does_not_make_a_server_look_old(mo
     blobs = SimpleNamespace(octets=lambda *_: 3, get=lambda *_: b"cut")
     member, storage = (
         cast(Any, SimpleNamespace(market=None)),
-        cast(Any, SimpleNamespace(blobs=blobs, used=lambda *_: None)),
+        cast(Any, SimpleNamespace(blobs=blobs, touch=lambda *_: None)),
     )
     answers = PeerAnswers(member, cast(Any, None), Bulk(member, storage, cast(Any, None)), cast(Any, None))
     answer = decode_answer(await answers.answer(3, encode(peer.GetInputShared(bytes(32), 0))))
@@ -63,7 +63,7 @@ async def test_a_large_result_is_read_once_for_all_its_chunks(monkeypatch: pytes
     blobs = SimpleNamespace(octets=lambda *_: 3, get=lambda _, key: reads.append(key) or stored[key])
     follower = SimpleNamespace(archive=SimpleNamespace(tasks={}))
     member: Any = SimpleNamespace(market=SimpleNamespace(task=lambda _: None), follower=follower)
-    storage: Any = SimpleNamespace(blobs=blobs, used=lambda *_: None)
+    storage: Any = SimpleNamespace(blobs=blobs, touch=lambda *_: None)
     answers = PeerAnswers(member, cast(Any, None), Bulk(member, storage, cast(Any, None)), cast(Any, None))
     peers = Peers(cast(Any, SimpleNamespace(call=lambda _server, request, _ms: answers.answer(3, request))))
 

@@ -11,7 +11,7 @@ from edgora.allocator.privacy.evaluation import Simulation
 from edgora.allocator.privacy.model import draw
 from edgora.compute.sandbox import Sandbox
 from edgora.ue.device import Device
-from edgora.ue.miner import BESIDE, KERNEL, Puzzle, Sent, beside, mine, prepared, puzzle
+from edgora.ue.miner import BESIDE, KERNEL, Puzzle, Sent, compare_policies, load_miner, mine, puzzle
 from edgora.ue.plan import Mining
 from edgora.wire.errors import NotFound, Unavailable
 from edgora.wire.inputs import TaskInput
@@ -63,7 +63,7 @@ async def run(mining: Mining, sandbox: Sandbox, seed: int = 3, **more: object) -
     device = Device(sandbox)
     site = Site(device, [0.1, 0.5, 0.9], **more)
     try:
-        return await mine(mining, prepared(mining), 4, seed, site, asyncio.Event()), site
+        return await mine(mining, load_miner(mining), 4, seed, site, asyncio.Event()), site
     finally:
         await device.close()
 
@@ -106,14 +106,14 @@ async def test_slots_are_the_models_and_puzzles_are_real(sandbox: Sandbox) -> No
 async def test_others_are_shown_on_the_same_draws(sandbox: Sandbox) -> None:
     mining = Mining(policy="EO", slots=8, slot_ms=10, bits=0)
     slots, site = await run(mining, sandbox)
-    lines = {line.policy: line for line in beside(mining, slots)[1:]}
+    lines = {line.policy: line for line in compare_policies(mining, slots)[1:]}
     assert tuple(lines) == BESIDE
-    own = beside(mining, slots)[0]
+    own = compare_policies(mining, slots)[0]
     assert own == lines["EO"], "the run's own policy, played again"
     assert (own.sent, lines["NO"].sent) == (1.0, 0.0)
     assert lines["myopic"].reward > max(lines["NO"].reward, lines["EO"].reward)
     assert not site.kept
-    assert beside(mining, []) == []
+    assert compare_policies(mining, []) == []
 
 
 async def test_a_failure_is_its_slots_error_and_ones_own_policy_decides(
@@ -138,7 +138,7 @@ async def test_a_failure_is_its_slots_error_and_ones_own_policy_decides(
         assert (slot.error, slot.verified) == (("no server is live", None) if slot.sent else (None, True))
     assert {slot.sent for slot in slots} == {True, False}
     with pytest.raises(NotFound, match="nobody"):
-        prepared(Mining(policy="nobody"))
+        load_miner(Mining(policy="nobody"))
 
 
 def test_a_puzzle_has_its_data_and_repeats() -> None:

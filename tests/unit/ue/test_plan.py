@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edgora.ue.plan import Fleet, Refunds, draw_arrivals, draw_positions, lasting, nearest
+from edgora.ue.plan import Fleet, Refunds, draw_arrivals, draw_positions, nearest, with_duration
 from edgora.wire.errors import Refused
 
 
@@ -42,13 +42,13 @@ def test_servers_are_near_in_order_of_distance_then_id() -> None:
 
 
 def test_a_lasting_fleet_asks_at_its_rate_for_its_time() -> None:
-    fleet = lasting(Fleet(ues=5), 60, 30)
+    fleet = with_duration(Fleet(ues=5), 60, 30)
     arrivals = draw_arrivals(fleet, Refunds(), 7)
     assert len(arrivals) == 1_800
     assert fleet.mining.slots * fleet.mining.slot_ms == 30 * 60_000
     assert 1_650_000 < arrivals[-1].at_ms < 1_950_000, "thirty minutes, as far as a Poisson process keeps them"
     assert {a.ue for a in arrivals} == set(range(5))
-    assert lasting(Fleet(tasks=30), 60, None).tasks == 30, "at another rate, the same tasks"
+    assert with_duration(Fleet(tasks=30), 60, None).tasks == 30, "at another rate, the same tasks"
 
 
 @pytest.mark.parametrize(
@@ -65,5 +65,5 @@ def test_a_lasting_fleet_asks_at_its_rate_for_its_time() -> None:
 )
 def test_a_lasting_fleet_is_bounded(per_minute: float, minutes: float, field: str) -> None:
     with pytest.raises(Refused) as refused:
-        lasting(Fleet(), per_minute, minutes)
+        with_duration(Fleet(), per_minute, minutes)
     assert refused.value.field == field

@@ -42,7 +42,7 @@ class Nodes:
 
 
 async def test_every_ue_is_told_in_reports_that_a_node_takes(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(positions, "AGAIN_S", 0)
+    monkeypatch.setattr(positions, "REPORT_INTERVAL_S", 0)
     nodes = Nodes(enough=12)
     telling = asyncio.create_task(tell_positions(UES, PLACES, URLS, httpx2.MockTransport(nodes.answer)))
     await nodes.enough.wait()

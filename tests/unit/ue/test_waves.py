@@ -11,8 +11,8 @@ from edgora.allocator.plan_files import PlanRequest, RadioPlan
 from edgora.allocator.radio_plan import nearest_equal, solve_plan
 from edgora.client.kernels import order_for_input
 from edgora.ue.plan import Arrival, Fleet, Planning
-from edgora.ue.radio import fades
-from edgora.ue.waves import PlanService, Waves, Works
+from edgora.ue.radio import draw_fading
+from edgora.ue.waves import PlanService, TaskCache, Waves
 from edgora.ue.workload import air_bits, draw_work
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NotFound, Refused, TooMany, Unavailable
@@ -77,7 +77,7 @@ class Stage:
             self.fleet,
             9,
             arrivals,
-            Works(arrivals),
+            TaskCache(arrivals),
             ADDRESSES,
             POSITIONS,
             PLACES,
@@ -126,7 +126,7 @@ async def test_a_request_holds_each_ues_next_tasks_and_the_live_servers() -> Non
 
 async def test_a_request_has_the_fading_of_links_to_live_servers() -> None:
     stage = Stage([arrival(0), arrival(1, at_ms=1)])
-    stage.waves.fading = fades(Fleet(ues=3, fading="rayleigh"), 9, PLACES)
+    stage.waves.fading = draw_fading(Fleet(ues=3, fading="rayleigh"), 9, PLACES)
     asked = await stage.waves.request(0)
     assert asked is not None
     drawn = stage.waves.fading
@@ -204,12 +204,12 @@ async def test_without_a_live_server_there_is_no_plan() -> None:
 
 
 async def test_works_are_drawn_once() -> None:
-    works = Works([arrival(0, "sobel")])
-    first, again = await asyncio.gather(works.of(0), works.of(0))
+    works = TaskCache([arrival(0, "sobel")])
+    first, again = await asyncio.gather(works.get(0), works.get(0))
     assert first is again
     assert first.order == order_for_input("sobel", first.order.plaintext)
     works.forget(0)
-    assert (await works.of(0)).order == first.order
+    assert (await works.get(0)).order == first.order
 
 
 # ---- the service -----------------------------------------------------------------------------------------------------

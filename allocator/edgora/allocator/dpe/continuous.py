@@ -28,7 +28,7 @@ __all__ = ["Continuous", "Groups", "Solved", "continuous", "decision", "solve_gr
 
 TOLERANCE = 1e-9
 """The iteration stops after a step that began with every member's relative KKT residual at most this."""
-LIMIT = 50
+MAX_STEPS = 50
 """The maximum number of damped Newton steps. A solve usually takes 4 to 9 steps, or 30 if users get almost nothing."""
 _CONTINUATION_LEVELS = 50
 """The number of continuation levels in `_Newton`."""
@@ -140,49 +140,51 @@ class _Newton:
     def __init__(self, pairs: Pairs, groups: Groups, start: Floats | None = None) -> None:
         """`start` holds the members' initial points; None starts from equal shares."""
         self.pairs, self.groups, self.newton = pairs, groups, kernels(pairs)
-        self.rows, self.of = pairs.rows.take(groups.columns, axis=1), groups.members
+        self.rows, self.group_of = pairs.rows.take(groups.columns, axis=1), groups.members
         self.budgets = pairs.budgets[:, groups.server]
-        size = np.bincount(self.of)
+        size = np.bincount(self.group_of)
         self.slack = 2.0 * size * pairs.g_star[groups.server] <= self.budgets[1]
-        self.taken = 0
-        self.reach, self.course = np.ones(len(self.of)), np.zeros(len(self.of))
+        self.steps = 0
+        self.reach, self.course = np.ones(len(self.group_of)), np.zeros(len(self.group_of))
         if start is None:
-            shares = (self.budgets / size)[:, self.of]
+            shares = (self.budgets / size)[:, self.group_of]
             root = np.sqrt(self.rows[ETA])
             clocks = root / (root[0] + root[1]) * shares[1]  # capped below g* next, where V is strictly concave
             start = np.vstack((log_snr_at(shares[0], self.rows), np.minimum(clocks, 0.97 * self.rows[G_STAR])))
         is_clock = np.array([[False], [True], [True]])  # the rows of a point: l, g1, g2
-        self.point = np.where(self.slack[self.of] & is_clock, self.rows[G_STAR], start)
+        self.point = np.where(self.slack[self.group_of] & is_clock, self.rows[G_STAR], start)
         # The initial multipliers are the members' marginal values, weighted by their shares of the budgets.
-        zeros = np.zeros(len(self.of))
+        zeros = np.zeros(len(self.group_of))
         probed = self.newton.probe(self.rows, pairs.w_t, self.point, zeros, zeros)
         gains = np.add.reduceat(probed[GAIN_B : GAIN_2 + 1], groups.start, axis=1)
         gains[1] = np.where(self.slack, 0.0, np.maximum(gains[1] + gains[2], 0.0))
         self.prices: Floats = gains[:2] / self.budgets
 
-    def look(self) -> Floats:
+    def probe(self) -> Floats:
         """Evaluate the members' points at the current multipliers. `newton` names the rows of the result."""
-        return self.newton.probe(self.rows, self.pairs.w_t, self.point, *self.prices.take(self.of, axis=1))
+        return self.newton.probe(self.rows, self.pairs.w_t, self.point, *self.prices.take(self.group_of, axis=1))
 
     def step(self, *, damped: bool) -> Floats:
         """Take one Newton step in all groups. Return each group's relative KKT residual before the step."""
-        self.taken += 1
-        probed = self.look()
+        self.steps += 1
+        probed = self.probe()
         balanced = self.newton.balance(probed, self.groups.start, self.budgets, self.slack, self.prices)
         step = balanced[:2]
-        self.newton.advance(self.rows, probed, self.point, *step.take(self.of, axis=1), self.reach, self.course, damped)
+        self.newton.advance(
+            self.rows, probed, self.point, *step.take(self.group_of, axis=1), self.reach, self.course, damped
+        )
         self.prices = self.prices + step
         residual: Floats = balanced[2]
         return residual
 
-    def ease(self) -> None:
+    def solve_by_continuation(self) -> None:
         """Solve by continuation: add a large constant to every user's cost, and halve it from level to level.
 
         High costs make V strictly concave and give every user some resources. Users with poor channels then lose their
         resources gradually, one after another.
         """
         true_tau = self.rows[TAU].copy()
-        extra_cost = 10.0 * self.rows[C] / self.look()[WORTH]
+        extra_cost = 10.0 * self.rows[C] / self.probe()[WORTH]
         for _ in range(_CONTINUATION_LEVELS):
             extra_cost *= 0.5
             self.rows[TAU] = true_tau + extra_cost
@@ -190,7 +192,7 @@ class _Newton:
                 if (self.step(damped=False) <= _LEVEL_TOLERANCE).all():
                     break
         self.rows[TAU] = true_tau
-        for _ in range(LIMIT):
+        for _ in range(MAX_STEPS):
             if (self.step(damped=True) <= TOLERANCE).all():
                 break
 
@@ -207,26 +209,26 @@ def solve_groups(pairs: Pairs, groups: Groups, start: Floats | None = None) -> S
         if done.all():
             break
     else:  # continue with only the groups that have not converged
-        unsolved = ~done[state.of]
+        unsolved = ~done[state.group_of]
         retry = _Newton(pairs, groups.only(~done), state.point[:, unsolved])
-        for _ in range(LIMIT):
+        for _ in range(MAX_STEPS):
             if (retry.step(damped=True) <= TOLERANCE).all():
                 break
         else:
             retry = _Newton(pairs, retry.groups)
-            retry.ease()
-        state.taken += retry.taken
+            retry.solve_by_continuation()
+        state.steps += retry.steps
         state.point[:, unsolved], state.prices[:, ~done] = retry.point, retry.prices
     return _finish(state)
 
 
 def _finish(state: _Newton) -> Solved:
     """Scale the points to meet both budgets exactly, then compute their values and certificates."""
-    group_of, start, budgets = state.of, state.groups.start, state.budgets
+    group_of, start, budgets = state.group_of, state.groups.start, state.budgets
     wanted = state.pairs.wanted[state.groups.columns]
     lam, mu = state.prices.take(group_of, axis=1)
     for _ in range(2):
-        probed, point = state.look(), state.point
+        probed, point = state.probe(), state.point
         scale = budgets / np.add.reduceat(probed[:2], start, axis=1)
         np.minimum(scale[1], 1.0, out=scale[1])
         scale_b, scale_f = scale.take(group_of, axis=1)
@@ -248,4 +250,4 @@ def _finish(state: _Newton) -> Solved:
     bound = np.maximum(np.where(top_wanted > 0.0, bound, 0.0), total)
     residual = top_residual / (state.prices * budgets).sum(axis=0)
     point = np.vstack((point[:1], point[1:] * scale_f))
-    return Solved(b * scale_b, point, state.prices, total, bound, residual, state.taken)
+    return Solved(b * scale_b, point, state.prices, total, bound, residual, state.steps)

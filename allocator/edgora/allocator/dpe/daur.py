@@ -84,7 +84,7 @@ class _Log:
     steps: list[dict[str, Any]] = field(default_factory=list)
     began: float = field(default_factory=time.process_time)
 
-    def note(self, kind: str, outer: int, decision: Decision, **details: object) -> float:
+    def record(self, kind: str, outer: int, decision: Decision, **details: object) -> float:
         """Record a step, keep its decision if it is the best so far, and return its DPE."""
         dpe = self.model.dpe(decision)
         cpu_s = time.process_time() - self.began
@@ -94,9 +94,9 @@ class _Log:
             self.search.keep(Found(decision), dpe)
         return dpe
 
-    def associated(self, step: Associated, outer: int, decision: Decision) -> None:
+    def record_association(self, step: Associated, outer: int, decision: Decision) -> None:
         rounds = step.rounds
-        self.note(
+        self.record(
             "association",
             outer,
             decision,
@@ -106,8 +106,8 @@ class _Log:
             solves=[solve.record() for solve in rounds.solves],
         )
 
-    def resourced(self, step: fp.Resourced, outer: int) -> None:
-        self.note(
+    def record_resources(self, step: fp.ResourceResult, outer: int) -> None:
+        self.record(
             "resources",
             outer,
             step.decision,
@@ -127,7 +127,7 @@ class Aauco(_Options, frozen=True):
         start = self.start(model)
         log = _Log(model, search, start, -np.inf)
         step = self.associate(model, start, start.p, search, np.random.default_rng(search.seed))
-        log.associated(step, 1, self.placed(model, step, start.p))
+        log.record_association(step, 1, self.placed(model, step, start.p))
         return log.found(search.status())
 
 
@@ -162,11 +162,11 @@ class Daur(_Options, frozen=True):
                 if kind == "association":
                     step = self.associate(model, current, current.p, search, rng)
                     current = self.placed(model, step, current.p)
-                    log.associated(step, outer, current)
+                    log.record_association(step, outer, current)
                 else:
                     result = self._allocate(model, current, search)
                     current = result.decision
-                    log.resourced(result, outer)
+                    log.record_resources(result, outer)
                 if search.over():
                     return search.status()
             if log.worth - previous <= _MIN_IMPROVEMENT * abs(log.worth):
@@ -174,7 +174,7 @@ class Daur(_Options, frozen=True):
             previous = log.worth
         return "done"
 
-    def _allocate(self, model: Model, start: Decision, search: Search) -> fp.Resourced:
+    def _allocate(self, model: Model, start: Decision, search: Search) -> fp.ResourceResult:
         return fp.allocate(
             model, start, solver=self.solver, tolerance=self.accuracy, rounds=self.fp_iters, over=search.over
         )

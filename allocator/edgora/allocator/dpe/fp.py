@@ -31,7 +31,7 @@ from edgora.allocator.arrays import Ints
 from edgora.allocator.conic.program import Program, Solved, Solver
 from edgora.allocator.dpe.model import Decision, Model
 
-__all__ = ["Resourced", "allocate", "program", "within"]
+__all__ = ["ResourceResult", "allocate", "fit_budgets", "program"]
 
 cp: Any = cvxpy  # partly typed
 Servers = Ints
@@ -43,7 +43,7 @@ _MIN_SHARE = 1e-9
 
 
 @dataclass(frozen=True, slots=True)
-class Resourced:
+class ResourceResult:
     """The result of the resource step."""
 
     decision: Decision
@@ -93,7 +93,7 @@ def allocate(
     rounds: int = 12,
     still: float = 1e-6,
     over: Callable[[], bool] = lambda: False,
-) -> Resourced:
+) -> ResourceResult:
     """Optimise the resources for the association, shares and splits of `start`, beginning with equal resource shares.
 
     Stops when the relative change of the sum of A/B is at most `still`, after `rounds` solves, or when `over` returns
@@ -101,7 +101,7 @@ def allocate(
     """
     inst, m = model.instance, start.assoc
     if not inst.c_s[np.arange(inst.N), m].any():  # all preferences are 0, so every allocation is optimal
-        return Resourced(start, [0.0], [], [])
+        return ResourceResult(start, [0.0], [], [])
     surrogate = program(inst.N, inst.M)
     served = (m == np.arange(inst.M)[:, None]).astype(np.float64)
     sharers = np.bincount(m, minlength=inst.M)[m]
@@ -137,16 +137,16 @@ def allocate(
         solves.append(solved)
         surrogates.append(solved.value)
         point = solved.values
-        current = within(model, replace(start, b=point["b"] * B, p=point["p"] * P, fs=point["f"] * F))
+        current = fit_budgets(model, replace(start, b=point["b"] * B, p=point["p"] * P, fs=point["f"] * F))
         server_parts.append(model.server_part(current))
         if server_parts[-1] >= max(server_parts[:-1]):
             best = current
         if abs(server_parts[-1] - server_parts[-2]) <= still * abs(server_parts[-1]) or over():
             break
-    return Resourced(best, server_parts, surrogates, solves)
+    return ResourceResult(best, server_parts, surrogates, solves)
 
 
-def within(model: Model, decision: Decision) -> Decision:
+def fit_budgets(model: Model, decision: Decision) -> Decision:
     """Scale a decision's resources into the budgets and caps, which the solver meets only up to its tolerance."""
     inst, m = model.instance, decision.assoc
     b = np.maximum(decision.b, _MIN_SHARE * inst.B[m])
@@ -155,3 +155,7 @@ def within(model: Model, decision: Decision) -> Decision:
     fs = fs / np.maximum(np.bincount(m, weights=fs, minlength=inst.M) / inst.fs_max, 1.0)[m]
     p = np.clip(decision.p, _MIN_SHARE * inst.p_max, inst.p_max)
     return replace(decision, b=b, p=p, fs=fs)
+
+
+within = fit_budgets  # released name
+Resourced = ResourceResult  # released name

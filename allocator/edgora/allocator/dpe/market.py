@@ -26,7 +26,7 @@ from edgora.allocator.arrays import Floats, Ints
 from edgora.allocator.dpe.newton import GAIN_2, GAIN_B, TAKEN_B, TAKEN_F, WORTH, kernels
 from edgora.allocator.dpe.pairs import ETA, G_STAR, Pairs, log_snr_at
 
-__all__ = ["Look", "Market", "descend"]
+__all__ = ["Evaluation", "Market", "descend"]
 
 _TEMPERATURES = (0.03, 0.0075, 0.002, 0.001, 0.0005)
 """The temperature of each stage, relative to the mean value of a pair."""
@@ -43,7 +43,7 @@ _TANGENT_TOLERANCE = 1e-11
 """A tangent bound is tight enough if it exceeds the surplus by at most this fraction of a pair's mean value."""
 
 
-class Look(NamedTuple):
+class Evaluation(NamedTuple):
     """The result of one evaluation of all pairs."""
 
     surplus: Floats
@@ -53,14 +53,14 @@ class Look(NamedTuple):
 
     @property
     def bound(self) -> float:
-        """An estimate of D that uses `surplus` for U. `Market.certified` gives a proven bound."""
+        """An estimate of D that uses `surplus` for U. `Market.certify` gives a proven bound."""
         return self.resources + float(self.surplus.max(axis=1).sum())
 
 
 class Market:
     """The multipliers, and every pair's current estimate of its optimal point at these multipliers."""
 
-    seen: Floats
+    probed: Floats
     """The output of `probe` in the last evaluation. `newton` names its rows."""
 
     def __init__(self, pairs: Pairs) -> None:
@@ -73,24 +73,24 @@ class Market:
         self.points = np.vstack((log_snr_at(budgets[0] / sharers, pairs.rows), clocks))
         self.prices = np.zeros((2, pairs.M))
         self.look()
-        gain = self.seen[GAIN_B : GAIN_2 + 1].reshape(3, pairs.N, pairs.M).mean(axis=1)
+        gain = self.probed[GAIN_B : GAIN_2 + 1].reshape(3, pairs.N, pairs.M).mean(axis=1)
         self.prices = np.maximum(np.array((gain[0], gain[1] + gain[2])) * sharers / pairs.budgets, 1e-300)
-        self.scale = float(self.seen[WORTH].mean())
+        self.scale = float(self.probed[WORTH].mean())
 
-    def look(self) -> Look:
+    def look(self) -> Evaluation:
         """Evaluate all pairs at the current multipliers and points."""
         pairs, (lam, mu) = self.pairs, self.prices[:, self.server]
-        self.seen = self.newton.probe(pairs.rows, pairs.w_t, self.points, lam, mu)
-        surplus = self.seen[WORTH] - lam * self.seen[TAKEN_B] - mu * self.seen[TAKEN_F]
-        return Look(surplus.reshape(pairs.N, pairs.M), float((self.prices * pairs.budgets).sum()))
+        self.probed = self.newton.probe(pairs.rows, pairs.w_t, self.points, lam, mu)
+        surplus = self.probed[WORTH] - lam * self.probed[TAKEN_B] - mu * self.probed[TAKEN_F]
+        return Evaluation(surplus.reshape(pairs.N, pairs.M), float((self.prices * pairs.budgets).sum()))
 
     def move(self, step: Floats) -> None:
         """Add `step` (2, M) to the multipliers, and move every pair's point by one Newton step. Call `look` first."""
         reach, course = np.ones(len(self.server)), np.zeros(len(self.server))
-        self.newton.advance(self.pairs.rows, self.seen, self.points, *step[:, self.server], reach, course, False)
+        self.newton.advance(self.pairs.rows, self.probed, self.points, *step[:, self.server], reach, course, False)
         self.prices = self.prices + step
 
-    def certified(self, margin: float) -> tuple[Floats, float]:
+    def certify(self, margin: float) -> tuple[Floats, float]:
         """Return proven upper bounds on every U (N, M), and the resulting bound on D.
 
         A pair whose bound comes within `margin` of its user's best surplus takes further Newton steps at fixed
@@ -98,7 +98,7 @@ class Market:
         """
         pairs, current = self.pairs, self.look()
         threshold = np.repeat(current.surplus.max(axis=1), pairs.M) - margin
-        columns, rows, points, probed = np.arange(len(threshold)), pairs.rows, self.points, self.seen
+        columns, rows, points, probed = np.arange(len(threshold)), pairs.rows, self.points, self.probed
         upper = np.full(len(threshold), np.inf)
         reach, course, no_step = np.ones(len(threshold)), np.zeros(len(threshold)), np.zeros(len(threshold))
         for step in range(60):
@@ -115,6 +115,8 @@ class Market:
             probed = self.newton.probe(rows, pairs.w_t, points, lam, mu)
         table = upper.reshape(pairs.N, pairs.M)
         return table, current.resources + float(table.max(axis=1).sum())
+
+    certified = certify  # released name
 
     def _tangent_bounds(self, columns: Ints, points: Floats, probed: Floats) -> Floats:
         """Bound U for the pairs in `columns`: maximise the surplus of V's tangent within the server's budgets."""
@@ -148,7 +150,7 @@ def descend(market: Market, over: Callable[[], bool] = lambda: False) -> list[fl
     return estimates
 
 
-def _smoothed_dual(market: Market, current: Look, heat: float) -> tuple[float, Floats, Floats]:
+def _smoothed_dual(market: Market, current: Evaluation, heat: float) -> tuple[float, Floats, Floats]:
     """Return the smoothed D, its gradient in the logarithms of the multipliers (2 M,), and the Newton step."""
     best = current.surplus.max(axis=1, keepdims=True)
     split = np.exp((current.surplus - best) / heat)  # each user's softmax weights over the servers
@@ -157,7 +159,7 @@ def _smoothed_dual(market: Market, current: Look, heat: float) -> tuple[float, F
     split /= total
     value = current.resources + float(best.sum() + heat * np.log(total).sum())
     M, (lam, mu) = market.pairs.M, market.prices
-    b, f, h_bb, h_bf, h_ff = market.seen[:5].reshape(5, *split.shape)  # see `newton.SUMS`
+    b, f, h_bb, h_bf, h_ff = market.probed[:5].reshape(5, *split.shape)  # see `newton.SUMS`
     b, f = b * lam, f * mu
     usage = np.concatenate((split * b, split * f), axis=1)
     gradient = (market.prices * market.pairs.budgets).ravel() - usage.sum(axis=0)
@@ -170,3 +172,6 @@ def _smoothed_dual(market: Market, current: Look, heat: float) -> tuple[float, F
     hessian[servers + M, servers + M] += (split * (f * f / heat + h_ff * (mu * mu))).sum(axis=0)
     hessian[diagonal, diagonal] += np.maximum(gradient, 0.0) + 1e-12 * np.trace(hessian)
     return value, gradient, np.maximum(np.linalg.solve(hessian, -gradient), -3.0)
+
+
+Look = Evaluation  # released name

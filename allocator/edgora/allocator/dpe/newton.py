@@ -42,11 +42,11 @@ from edgora.allocator.dpe.pairs import (
     Kernels,
     Pairs,
     air,
+    any_true,
     choose,
-    some,
 )
 
-__all__ = ["ARRAYS", "GAIN_2", "GAIN_B", "OFF", "ROWS", "SUMS", "TAKEN_B", "TAKEN_F", "WORTH", "kernels", "loops"]
+__all__ = ["ARRAYS", "GAIN_2", "GAIN_B", "RESIDUAL", "ROWS", "SUMS", "TAKEN_B", "TAKEN_F", "WORTH", "kernels", "loops"]
 
 # The rows of the output of `probe`.
 TAKEN_B = 0
@@ -58,7 +58,7 @@ SUMS = slice(0, 7)
 
 They are b, f, -db/dlam, -db/dmu = -df/dlam, -df/dmu, and the Newton steps of b and f at fixed multipliers.
 """
-WORTH, GAIN_B, GAIN_1, GAIN_2, OFF, SIGMA, U = range(7, 14)
+WORTH, GAIN_B, GAIN_1, GAIN_2, RESIDUAL, SIGMA, U = range(7, 14)
 """The remaining rows:
 
 WORTH                    V
@@ -94,7 +94,7 @@ def _probe_pair(rows: Any, w_t: float, point: Any, lam: Any, mu: Any, i: Any) ->
     inverse_2 = 1.0 / (q * (delay_2 + 4.0 * energy_2) + gain_2 + _TINY)
     err_1, err_2 = np.abs(r_1) / (q * delay_1 + _TINY), np.abs(r_2) / (q * delay_2 + _TINY)
     floor = (log_snr >= rows[L_MOST, i]) & (r_b < 0.0)
-    if some(floor):  # fix these pairs at the minimum bandwidth, and optimise only their CPU frequencies
+    if any_true(floor):  # fix these pairs at the minimum bandwidth, and optimise only their CPU frequencies
         r_b, slope_b, inverse_b = choose(floor, 0.0, r_b), choose(floor, 0.0, slope_b), choose(floor, 0.0, inverse_b)
         slowest = floor & (np.minimum(g1, g2) <= rows[LEAST_CLOCK, i] * (1.0 + 1e-9))
         stay_1, stay_2 = slowest & (r_1 < 0.0), slowest & (r_2 < 0.0)
@@ -127,7 +127,7 @@ def _balance_group(sums: Any, residual: Any, budgets: Any, slack: Any, prices: A
     h_ff = sums[4] + _MIN_CURVATURE * budgets[1] / (prices[1] + _MIN_CURVATURE**2)
     determinant = h_bb * h_ff - sums[3] * sums[3] + _TINY
     dlam, dmu = (t_b * h_ff - t_f * sums[3]) / determinant, (t_f * h_bb - t_b * sums[3]) / determinant
-    if some(slack):
+    if any_true(slack):
         dlam, dmu, excess_f = choose(slack, t_b / h_bb, dlam), choose(slack, 0.0, dmu), choose(slack, 0.0, excess_f)
     residual = np.maximum(residual, np.maximum(np.abs(excess_b) / budgets[0], np.abs(excess_f) / budgets[1]))
     # A multiplier changes by at most a factor of five per step.
@@ -154,7 +154,7 @@ def _advance_pair(
     g1 = np.minimum(point[1, i] * np.exp(np.minimum(np.maximum(g1, low), high)), rows[G_STAR, i])
     g2 = np.minimum(point[2, i] * np.exp(np.minimum(np.maximum(g2, low), high)), rows[G_STAR, i])
     slow = np.minimum(g1, g2) < rows[LEAST_CLOCK, i]
-    if some(slow):  # clamp to the minimum frequency, with the split that minimises delay
+    if any_true(slow):  # clamp to the minimum frequency, with the split that minimises delay
         root_1, root_2 = np.sqrt(rows[ETA_S, i]), np.sqrt(rows[ETA_B, i])
         scale = rows[LEAST_CLOCK, i] / np.minimum(root_1, root_2)
         g1, g2 = choose(slow, scale * root_1, g1), choose(slow, scale * root_2, g2)
@@ -166,7 +166,7 @@ def _probe(rows: Floats, w_t: float, point: Floats, lam: Floats, mu: Floats) -> 
 
 
 def _balance(probed: Floats, start: Ints, budgets: Floats, slack: Bools, prices: Floats) -> Floats:
-    sums, residual = np.add.reduceat(probed[SUMS], start, axis=1), np.maximum.reduceat(probed[OFF], start)
+    sums, residual = np.add.reduceat(probed[SUMS], start, axis=1), np.maximum.reduceat(probed[RESIDUAL], start)
     return np.array(_balance_group(sums, residual, budgets, slack, prices))
 
 
@@ -192,7 +192,7 @@ def _balance_each(probed: Floats, start: Ints, budgets: Floats, slack: Bools, pr
     for k in range(len(start)):
         sums[:], residual = 0.0, 0.0
         for i in range(start[k], start[k + 1] if k + 1 < len(start) else probed.shape[1]):
-            residual = np.maximum(residual, probed[OFF, i])
+            residual = np.maximum(residual, probed[RESIDUAL, i])
             for row in range(7):
                 sums[row] += probed[row, i]
         balanced[0, k], balanced[1, k], balanced[2, k] = _balance_group(
@@ -223,12 +223,15 @@ def loops() -> Kernels:
     from numba.extending import overload, register_jitable
 
     # Numba calls the outer functions with types, and compiles the inner ones.
-    overload(some)(lambda condition: lambda condition: condition)  # noqa: ARG005
+    overload(any_true)(lambda condition: lambda condition: condition)  # noqa: ARG005
     overload(choose)(lambda condition, one, other: lambda condition, one, other: one if condition else other)  # noqa: ARG005
-    for formula in (pairs.parts, air, _probe_pair, _balance_group, _advance_pair):
+    for formula in (pairs.e_and_k, air, _probe_pair, _balance_group, _advance_pair):
         register_jitable(error_model="numpy")(formula)  # no check for division by zero
     return Kernels(compiled(_probe_each), compiled(_balance_each), compiled(_advance_each))
 
 
 def kernels(all_pairs: Pairs) -> Kernels:
     return loops() if all_pairs.compiled else ARRAYS
+
+
+OFF = RESIDUAL  # released name

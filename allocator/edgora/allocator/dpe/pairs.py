@@ -57,9 +57,9 @@ __all__ = [
     "Kernels",
     "Pairs",
     "air",
+    "any_true",
     "choose",
     "log_snr_at",
-    "some",
 ]
 
 _LN2 = math.log(2.0)
@@ -148,7 +148,7 @@ class Pairs:
         return cls(inst.N, inst.M, table, inst.w_t, np.array([inst.B, inst.fs_max]), g_star, wanted, compiled)
 
 
-def some(condition: Any) -> bool:
+def any_true(condition: Any) -> bool:
     """Return whether any entry of `condition` is true. In compiled loops, `condition` is a scalar."""
     return bool(condition.any())
 
@@ -161,11 +161,11 @@ def choose(condition: Any, one: Any, other: Any) -> Any:
 def air(log_snr: Any, rows: Any, i: Any) -> Air:
     """Return the transmission cost and its derivatives at l = `log_snr` > 0, for the pairs in columns `i`."""
     growth = np.exp(log_snr)
-    e, k = parts(log_snr, growth)
+    e, k = e_and_k(log_snr, growth)
     share, b = k / log_snr, rows[CAP_B, i] / (e * growth)
     cost, sigma = rows[CAP_A, i] / (b * log_snr), e
     free = log_snr > rows[L_CAP, i]
-    if some(free):
+    if any_true(free):
         b = choose(free, rows[FREE_B, i] / (k * growth), b)
         cost = choose(free, rows[FREE_A, i] * growth, cost)
         sigma = choose(free, share, e)
@@ -173,11 +173,11 @@ def air(log_snr: Any, rows: Any, i: Any) -> Air:
     return Air(b, cost, slope, slope * share + cost * sigma * (log_snr * e - k) / (log_snr * log_snr), sigma)
 
 
-def parts(log_snr: Any, growth: Any) -> Any:
+def e_and_k(log_snr: Any, growth: Any) -> Any:
     """Return e and k, given l and exp(l). For small l, the series k = l^2/2 - l^3/6 + ... avoids cancellation."""
     e = 1.0 - 1.0 / growth
     k, small = log_snr - e, log_snr < 0.05
-    if some(small):
+    if any_true(small):
         tail = 1.0 - log_snr / 9.0
         for j in range(8, 2, -1):
             tail = 1.0 - log_snr / j * tail
@@ -193,7 +193,7 @@ def log_snr_at(b: Floats, rows: Floats) -> Floats:
     if free.any():
         x, target = log_snr[free], np.log(rows[FREE_B][free] / b[free])
         for _ in range(8):  # Newton on ln(k e^l), whose derivative is l / k
-            _, k = parts(x, np.exp(x))
+            _, k = e_and_k(x, np.exp(x))
             step = (np.log(k) + x - target) * k / x
             x = np.maximum(x - step, 0.05 * x)
             if (np.abs(step) <= 1e-5 * x).all():

@@ -5,8 +5,8 @@
    U_nm' - U_nm, and the loss of an association is the sum over its pairs. An association's value is at most D minus its
    loss. Only associations with a loss below D - best can therefore beat the best value so far (F9). `Listing`
    enumerates them by increasing loss.
-3. `Book` solves each association to optimality (F5). The problem separates into groups, the users of one server (F3).
-   Similar associations share most of their groups, so `Book` caches the optimum of every group.
+3. `GroupCache` solves each association to optimality (F5). The problem separates into groups, the users of one server (F3).
+   Similar associations share most of their groups, so `GroupCache` caches the optimum of every group.
 4. When no candidate is left, the best association is proven optimal. The reported bound is the largest certificate
    among the enumerated associations.
 
@@ -28,7 +28,7 @@ from edgora.allocator.dpe.model import Decision, Model
 from edgora.allocator.dpe.pairs import Pairs
 from edgora.allocator.solvers import Found, Options, Search, Status
 
-__all__ = ["Book", "Listing", "Priced", "Valued"]
+__all__ = ["GroupCache", "Listing", "Priced", "Valued"]
 
 _FAST_ASSOCIATIONS = 256
 """The number of associations after which the fast mode stops."""
@@ -110,7 +110,7 @@ class _Group(NamedTuple):
     point: Floats
 
 
-class Book:
+class GroupCache:
     """A cache of the optima of groups, so that each group is solved only once."""
 
     def __init__(self, pairs: Pairs, points: Floats) -> None:
@@ -165,7 +165,7 @@ class _Run:
 
     model: Model
     search: Search
-    book: Book
+    book: GroupCache
     best: Ints
     worth: float
     bound: float = np.inf
@@ -174,7 +174,7 @@ class _Run:
     curve: list[list[float]] = field(default_factory=list)
     """One entry per batch: the number of associations so far, the objective and the bound."""
 
-    def look(self, listing: Listing, dual_bound: float, limit: int) -> Status:
+    def solve_listing(self, listing: Listing, dual_bound: float, limit: int) -> Status:
         """Solve associations by increasing loss until none is left, `limit` are done, or time runs out."""
         certified, size = -np.inf, _FIRST_BATCH
         while True:
@@ -219,14 +219,14 @@ class Priced(Options, frozen=True):
         market = Market(pairs)
         descent = descend(market, search.over)
         evaluation = market.look()
-        book = Book(pairs, market.points)
+        book = GroupCache(pairs, market.points)
         ((first, worth, _),) = book.value([evaluation.surplus.argmax(axis=1)])
         run = _Run(model, search, book, first, worth)
         search.keep(run.found("interrupted"), model.user_part + run.worth)
-        upper, dual_bound = market.certified(evaluation.bound - worth)
+        upper, dual_bound = market.certify(evaluation.bound - worth)
         listing = Listing(upper)
         run.bound = dual_bound
-        status = run.look(listing, dual_bound, self.associations if self.proof else _FAST_ASSOCIATIONS)
+        status = run.solve_listing(listing, dual_bound, self.associations if self.proof else _FAST_ASSOCIATIONS)
         proven = run.bound - run.worth <= _PROOF_GAP * (model.user_part + run.worth)
         info: dict[str, object] = {
             "dual_bound": model.user_part + dual_bound,
@@ -236,3 +236,6 @@ class Priced(Options, frozen=True):
             "curve": run.curve,
         }
         return run.found("optimal" if proven and status in {"optimal", "done"} else status, info)
+
+
+Book = GroupCache  # released name

@@ -23,7 +23,7 @@ from edgora.allocator.dpe.pairs import Pairs
 from edgora.allocator.solvers import Found, Options, Search
 from edgora.wire.errors import Refused
 
-__all__ = ["MOST_USERS", "Exact", "Gucaa", "Gucro", "Rucaa"]
+__all__ = ["MAX_USERS", "Exact", "Gucaa", "Gucro", "Rucaa"]
 
 
 class Rucaa(Options, frozen=True):
@@ -84,7 +84,7 @@ def _equal_shares(model: Model, assoc: Ints) -> Decision:
     return model.average(assoc, float(np.clip(0.5, inst.phi_min, inst.phi_max)), 0.5)
 
 
-MOST_USERS = 12
+MAX_USERS = 12
 _CHUNK_GROUPS = 2048
 """The number of groups that are solved between two checks of the deadline."""
 
@@ -92,8 +92,8 @@ _CHUNK_GROUPS = 2048
 class Exact(Options, frozen=True):
     def solve(self, model: Model, search: Search) -> Found:
         inst = model.instance
-        if inst.N > MOST_USERS:
-            raise Refused(f"N is {inst.N}: exact takes at most {MOST_USERS} users; use priced", field="N")
+        if inst.N > MAX_USERS:
+            raise Refused(f"N is {inst.N}: exact takes at most {MAX_USERS} users; use priced", field="N")
         pairs = Pairs.of(model)
         greedy = continuous(model, model.gucaa(), pairs)
         search.keep(Found(greedy.decision, status="interrupted"), model.dpe(greedy.decision))
@@ -148,3 +148,6 @@ def _subsets(mask: int) -> Ints:
         subsets = np.concatenate((subsets, subsets | lowest_bit))
         mask ^= lowest_bit
     return subsets
+
+
+MOST_USERS = MAX_USERS  # released name

@@ -20,8 +20,8 @@ from edgora.allocator.arrays import Ints
 from edgora.allocator.compiled import COMPILED
 from edgora.allocator.mta.budget import Budget
 from edgora.allocator.mta.core_problem import CoreProblem, core_of
-from edgora.allocator.mta.exchange import exchanged, worthwhile
-from edgora.allocator.mta.lagrange import MOST_TASKS, Lagrangian, dive
+from edgora.allocator.mta.exchange import apply_exchanges, exchanges_help
+from edgora.allocator.mta.lagrange import MAX_SET_TASKS, Lagrangian, dive
 from edgora.allocator.mta.prices import COLD, TEPID, Priced, colder, priced
 from edgora.allocator.mta.ruin_recreate import Candidates, RuinRecreate, build, candidates
 from edgora.allocator.mta.selection import Selection
@@ -87,7 +87,7 @@ def ready() -> None:
     core, nu, plan = pricing.core, pricing.nu, np.array([0, REJECTED, REJECTED])
     build(core, nu, np.arange(2))
     RuinRecreate(core, nu, plan, candidates(core, nu, plan, 1.0, 1), 0).run(1, 1.0, _PRICE_NOISE)
-    exchanged(core, nu, plan)
+    apply_exchanges(core, nu, plan)
     lagrangian = Lagrangian(core, np.ones(2), 0.0, 4.0)
     lagrangian.run(3)
     dive(lagrangian, lambda: False)
@@ -164,13 +164,13 @@ class Anytime:
     def cool(self, until: float) -> None:
         """Repeatedly refine the prices at a lower temperature, construct a plan, and improve it by cyclic exchanges.
 
-        Does nothing unless exchanges are `worthwhile`. Exchanges hardly change how many tasks of each weight a server
+        Does nothing unless exchanges are `exchanges_help`. Exchanges hardly change how many tasks of each weight a server
         holds, so each pass constructs a new plan from the better prices.
         """
         pricing, last_pass = self._pricing, 0.0
         assert pricing is not None
         hot, cold = (TEPID if pricing.sampled else COLD), _COOLING * COLD
-        while worthwhile(pricing.core) and cold > _COLDEST and self._has_time_to_build():
+        while exchanges_help(pricing.core) and cold > _COLDEST and self._has_time_to_build():
             began = self.budget.share()
             if began + last_pass >= until:
                 return
@@ -179,7 +179,9 @@ class Anytime:
             if self._has_time_to_build():
                 self._build(pricing)
             if not self.over():
-                self._offer_core(pricing.core, exchanged(pricing.core, pricing.nu, self._last_built, self.budget.cut))
+                self._offer_core(
+                    pricing.core, apply_exchanges(pricing.core, pricing.nu, self._last_built, self.budget.cut)
+                )
             hot, cold, last_pass = cold, _COOLING * cold, self.budget.share() - began
 
     def _adopt_prices(self, pricing: Priced) -> Priced:
@@ -243,12 +245,12 @@ class Anytime:
             before = lagrangian.evaluations
             converged = lagrangian.run(evaluations, self.worth)
             self.evaluations += lagrangian.evaluations - before
-            self.bounded(lagrangian.bound)
+            self.adopt_bound(lagrangian.bound)
             tolerance = min(_GAP_TOLERANCE * (self.bound - self.worth), _BOUND_TOLERANCE * self.bound)
             return converged or self.proven or lagrangian.bundle.settled(tolerance)
 
         self.budget.in_slices(until, _EVALUATION_COST, work)
-        if not self.over() and lagrangian.evaluations >= lagrangian.probing:
+        if not self.over() and lagrangian.evaluations >= lagrangian.probe_after:
             lagrangian.probe(self.worth, self._search.over)
             self.budget.spend(_EVALUATION_COST * self.pairs // max(1, self.table.n))
             self._restrict_improvement()
@@ -260,14 +262,14 @@ class Anytime:
             self._offer_core(core, dive(lagrangian, self.budget.cut))
 
     @property
-    def selects(self) -> bool:
+    def can_select(self) -> bool:
         """Whether `select` can run.
 
         It needs the Lagrangian bound and few enough tasks for a bit mask. Under a time limit it also needs numba,
         because enumerating task sets in plain Python is too slow.
         """
         fast_enough = COMPILED or not self.budget.timed
-        return self._relaxation is not None and len(self._relaxation[1].tasks) <= MOST_TASKS and fast_enough
+        return self._relaxation is not None and len(self._relaxation[1].tasks) <= MAX_SET_TASKS and fast_enough
 
     def select(self, until: float) -> None:
         """Search the plans near the Lagrangian bound, allowing a larger distance from the bound in each pass."""
@@ -288,7 +290,7 @@ class Anytime:
             if plan is not None:
                 self._offer_core(core, plan)
             if selection.ended:
-                self.bounded(dual_value - selection.least)
+                self.adopt_bound(dual_value - selection.best_loss)
             if not selection.ended or plan is not None:
                 return
 
@@ -329,12 +331,14 @@ class Anytime:
             self.bound = max(self.bound, worth)
             self._search.keep(Found(plan, self.bound, "interrupted"), worth)
 
-    def bounded(self, bound: float) -> None:
+    def adopt_bound(self, bound: float) -> None:
         """Tighten the upper bound.
 
         `bound` only has to hold for plans without eliminated pairs, because no other plan beats the incumbent.
         """
         self.bound = max(self.worth, min(self.bound, bound))
+
+    bounded = adopt_bound  # released name
 
     def _incumbent_in(self, core: CoreProblem) -> Ints:
         """Return the incumbent restricted to the core's tasks, without pairs that have no positive value there."""

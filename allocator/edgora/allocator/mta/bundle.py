@@ -84,9 +84,9 @@ class Models(NamedTuple):
     """Value V_S of each set (g,k)."""
     share: Floats
     """Coefficient of each set in its group's convex combination (g,k)."""
-    seen: Ints
+    last_chosen: Ints
     """Number of the last evaluation that chose each set (g,k)."""
-    known: Ints
+    set_count: Ints
     """Number of sets stored for each group (g,)."""
     centre: Floats
     """The stability centre: the multipliers with the lowest L so far (c,)."""
@@ -143,7 +143,7 @@ class Bundle:
 
     def held(self) -> Floats:
         """Return the fractional assignment of tasks to groups that the shares imply (g,c)."""
-        held = np.zeros((len(self.models.known), len(self.models.centre)))
+        held = np.zeros((len(self.models.set_count), len(self.models.centre)))
         _add_held(self.models, held)
         return np.minimum(held, 1.0)  # rounding can push a sum of shares above 1
 
@@ -178,7 +178,7 @@ def _add_sets(models: Models, taken: Bools, worth: Floats) -> Any:
     """Add the chosen sets to their groups' models. Return whether any set was new."""
     now, share = int(models.state[_EVALUATIONS]), models.share
     tasks, any_new = np.empty(models.sets.shape[2], np.int64), False
-    for g in range(len(models.known)):
+    for g in range(len(models.set_count)):
         count = 0
         for j in range(taken.shape[1]):
             if taken[g, j]:
@@ -186,28 +186,28 @@ def _add_sets(models: Models, taken: Bools, worth: Floats) -> Any:
                 count += 1
         index = _find_set(models, g, tasks[:count])
         if index >= 0:
-            models.seen[g, index] = now
+            models.last_chosen[g, index] = now
             continue
         any_new = True
-        index = models.known[g]
+        index = models.set_count[g]
         if index < share.shape[1]:
-            models.known[g] += 1
+            models.set_count[g] += 1
         else:  # the model is full: evict the least recently chosen set with zero share
             index = -1
             for k in range(1, share.shape[1]):
-                if share[g, k] == 0.0 and (index < 0 or models.seen[g, k] < models.seen[g, index]):
+                if share[g, k] == 0.0 and (index < 0 or models.last_chosen[g, k] < models.last_chosen[g, index]):
                     index = k
         if index >= 0:
             models.sets[g, index, :count] = tasks[:count]
             models.size[g, index], models.worth[g, index] = count, worth[g]
-            share[g, index], models.seen[g, index] = 0.0, now
+            share[g, index], models.last_chosen[g, index] = 0.0, now
     return any_new
 
 
 @compiled
 def _find_set(models: Models, g: int, tasks: Ints) -> Any:
     """Return the index of the set `tasks` in the model of group g, or -1."""
-    for k in range(models.known[g]):
+    for k in range(models.set_count[g]):
         if models.size[g, k] == len(tasks):
             same = True
             for t in range(len(tasks)):
@@ -221,10 +221,10 @@ def _find_set(models: Models, g: int, tasks: Ints) -> Any:
 
 @compiled
 def _forget(models: Models, eliminated: Bools) -> None:
-    sets, size, worth, share, seen = models.sets, models.size, models.worth, models.share, models.seen
-    for g in range(len(models.known)):
+    sets, size, worth, share, seen = models.sets, models.size, models.worth, models.share, models.last_chosen
+    for g in range(len(models.set_count)):
         kept, total_share = 1, share[g, 0]
-        for k in range(1, models.known[g]):
+        for k in range(1, models.set_count[g]):
             intact = True
             for t in range(size[g, k]):
                 if eliminated[g, sets[g, k, t]]:
@@ -236,8 +236,8 @@ def _forget(models: Models, eliminated: Bools) -> None:
             share[g, kept], seen[g, kept] = share[g, k], seen[g, k]
             total_share += share[g, kept]
             kept += 1
-        share[g, kept : models.known[g]] = 0.0
-        models.known[g] = kept
+        share[g, kept : models.set_count[g]] = 0.0
+        models.set_count[g] = kept
         if total_share > 0.0:
             for k in range(kept):
                 share[g, k] /= total_share
@@ -254,7 +254,7 @@ def propose(models: Models, u: Floats) -> None:
     profit at u to the set with the highest.
     """
     sets, size, worth, share = models.sets, models.size, models.worth, models.share
-    count, state = models.known, models.state
+    count, state = models.set_count, models.state
     if state[_BOUND] == np.inf:
         u[:] = models.centre
         return
@@ -331,7 +331,7 @@ def _move_share(
 
 @compiled
 def _add_held(models: Models, held: Floats) -> None:
-    for g in range(len(models.known)):
-        for k in range(models.known[g]):
+    for g in range(len(models.set_count)):
+        for k in range(models.set_count[g]):
             for t in range(models.size[g, k]):
                 held[g, models.sets[g, k, t]] += models.share[g, k]

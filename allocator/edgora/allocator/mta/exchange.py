@@ -23,13 +23,13 @@ from edgora.allocator.arrays import Floats, Ints
 from edgora.allocator.compiled import compiled
 from edgora.allocator.mta.core_problem import CoreProblem
 
-__all__ = ["exchanged", "worthwhile"]
+__all__ = ["apply_exchanges", "exchanges_help"]
 
 _MIN_GAIN = 1e-9
 """Smallest improvement that Bellman-Ford accepts, as a fraction of the mean best task value; well above rounding."""
 
 
-def worthwhile(core: CoreProblem) -> bool:
+def exchanges_help(core: CoreProblem) -> bool:
     """Whether exchanges are likely to improve a plan.
 
     Weights must be integers and the same on every server. On average, each distinct weight must have at least as many
@@ -40,7 +40,7 @@ def worthwhile(core: CoreProblem) -> bool:
     return len(core.tasks) >= len(core.room) * len(np.unique(core.weight))
 
 
-def exchanged(core: CoreProblem, nu: Floats, plan: Ints, over: Callable[[], bool] = lambda: False) -> Ints:
+def apply_exchanges(core: CoreProblem, nu: Floats, plan: Ints, over: Callable[[], bool] = lambda: False) -> Ints:
     """Return a copy of the plan with all improving cycles applied, one weight after another. Capacities are respected.
 
     `over` is checked before each weight and stops the work early.
@@ -146,3 +146,7 @@ def _cancel_cycles(
                     left[u] -= size
         for k in range(count):
             _update_edges(value, tasks, size, plan, left, cycle[k], cost, mover)
+
+
+exchanged = apply_exchanges  # released name
+worthwhile = exchanges_help  # released name

@@ -43,11 +43,11 @@ class Workspace(NamedTuple):
     weight: Floats
     take: Bools
     """The solution: whether each item is packed."""
-    real: Floats
+    floats: Floats
     """Scratch rows of floats. Rows 0 and 1 hold the profits and weights of the free items."""
-    whole: Ints
+    ints: Ints
     """Scratch rows of indices: the free items, the fixed items, the best solution, and the current search path."""
-    kept: Bools
+    decisions: Bools
     """The decision table of dynamic programming, flattened."""
 
 
@@ -98,7 +98,7 @@ def pack(count: int, room: float, whole: bool, quick: bool, work: Workspace) -> 
         return value, max(value, bound)
 
     # Fix the items whose reduced cost exceeds the gap. The free items stay sorted by efficiency.
-    item, fixed, profit, weight = work.whole[0], work.whole[1], work.real[0], work.real[1]
+    item, fixed, profit, weight = work.ints[0], work.ints[1], work.floats[0], work.floats[1]
     left, free_count, fixed_profit, fixed_count = room, 0, 0.0, 0
     for at in range(len(order)):
         t = order[at]
@@ -113,7 +113,7 @@ def pack(count: int, room: float, whole: bool, quick: bool, work: Workspace) -> 
             free_count += 1
 
     cells = math.floor(left) + 1.0 if whole else math.inf
-    table_fits = cells * free_count <= len(work.kept) and cells <= work.real.shape[1]
+    table_fits = cells * free_count <= len(work.decisions) and cells <= work.floats.shape[1]
     packed, done = -1, False
     free_profit = value - fixed_profit  # the profit of the free items in the greedy solution
     if not (quick and table_fits):
@@ -123,7 +123,7 @@ def pack(count: int, room: float, whole: bool, quick: bool, work: Workspace) -> 
         if table_fits:
             free_profit, dp_packed = _dynamic_program(free_count, int(cells), 1.0, free_profit, work)
             done = True
-        elif quick and left > 0.0 and (_GRID + 1) * free_count <= len(work.kept):
+        elif quick and left > 0.0 and (_GRID + 1) * free_count <= len(work.decisions):
             free_profit, dp_packed = _dynamic_program(free_count, _GRID + 1, left / _GRID, free_profit, work)
         else:
             dp_packed = -1
@@ -133,7 +133,7 @@ def pack(count: int, room: float, whole: bool, quick: bool, work: Workspace) -> 
         for k in range(fixed_count):
             take[fixed[k]] = True
         for k in range(packed):
-            take[item[work.whole[2, k]]] = True
+            take[item[work.ints[2, k]]] = True
         value = fixed_profit + free_profit
     return value, min(bound, value * (1.0 + _TOLERANCE)) if done else max(value, bound)
 
@@ -155,8 +155,14 @@ def _branch_and_bound(count: int, room: float, to_beat: float, max_visits: int, 
     Return the best profit, the number of items in that solution (-1 if nothing beats `to_beat`), and whether the search
     completed. The solution's items are written to `work.whole[2]`.
     """
-    profit, weight, lightest, gained, left = work.real[0], work.real[1], work.real[2], work.real[3], work.real[4]
-    best, path = work.whole[2], work.whole[3]
+    profit, weight, lightest, gained, left = (
+        work.floats[0],
+        work.floats[1],
+        work.floats[2],
+        work.floats[3],
+        work.floats[4],
+    )
+    best, path = work.ints[2], work.ints[3]
     lightest[count] = math.inf
     for at in range(count - 1, -1, -1):
         lightest[at] = min(lightest[at + 1], weight[at])
@@ -202,12 +208,12 @@ def _dynamic_program(count: int, cells: int, cell: float, to_beat: float, work: 
     Return the best profit and the number of items in that solution (-1 if nothing beats `to_beat`). The solution's
     items are written to `work.whole[2]`.
     """
-    profit, weight, best = work.real[0], work.real[1], work.whole[2]
-    current, updated = work.real[5], work.real[6]
+    profit, weight, best = work.floats[0], work.floats[1], work.ints[2]
+    current, updated = work.floats[5], work.floats[6]
     current[:cells] = 0.0
     for at in range(count):
         need, gain = math.ceil(weight[at] / cell), profit[at]
-        row = work.kept[at * cells : (at + 1) * cells]
+        row = work.decisions[at * cells : (at + 1) * cells]
         updated[: min(need, cells)] = current[: min(need, cells)]
         row[: min(need, cells)] = False
         taken, before, after = row[need:], current[need:], updated[need:]  # zero-based slices let the loop vectorize
@@ -220,7 +226,7 @@ def _dynamic_program(count: int, cells: int, cell: float, to_beat: float, work: 
         return to_beat, -1
     packed, c = 0, cells - 1
     for at in range(count - 1, -1, -1):
-        if work.kept[at * cells + c]:
+        if work.decisions[at * cells + c]:
             best[packed] = at
             packed += 1
             c -= math.ceil(weight[at] / cell)

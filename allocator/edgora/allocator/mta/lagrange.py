@@ -31,9 +31,9 @@ from edgora.allocator.mta.core_problem import CoreProblem
 from edgora.allocator.mta.knapsack import Workspace, pack, workspace
 from edgora.allocator.table import REJECTED
 
-__all__ = ["MOST_TASKS", "Lagrangian", "dive", "evaluate"]
+__all__ = ["MAX_SET_TASKS", "Lagrangian", "dive", "evaluate"]
 
-MOST_TASKS = 62
+MAX_SET_TASKS = 62
 """Maximum number of tasks for which task sets can be enumerated: a set is a bit mask in a signed 64-bit integer."""
 _ROUNDING = 1e-12
 """Relative margin added to L(u), and to capacities if weights are real. It exceeds the rounding error of the sums."""
@@ -77,9 +77,11 @@ class Lagrangian:
         return self.bundle.evaluations
 
     @property
-    def probing(self) -> int:
+    def probe_after(self) -> int:
         """The number of evaluations after which the bound should be tight enough for probing to pay off."""
         return max(_MIN_EVALUATIONS_TO_PROBE, int((self.core.value > 0.0).sum()) // (4 * max(1, len(self._nu))))
+
+    probing = probe_after  # released name
 
     def run(self, evaluations: int, target: float = -math.inf) -> bool:
         """Run up to `evaluations` bundle steps, stopping early if the bound reaches `target`.

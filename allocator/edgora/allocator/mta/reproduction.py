@@ -41,10 +41,10 @@ class Panel(NamedTuple):
     curves: dict[tuple[str, str], list[Spread]]
     """(method, "settled utility" or "reward sum") -> means over seeds, one for each point."""
 
-    def of(self, method: str, measure: str = "settled utility") -> list[Spread]:
+    def means(self, method: str, measure: str = "settled utility") -> list[Spread]:
         return self.curves[method, measure]
 
-    def above(self, first: tuple[str, str], second: tuple[str, str]) -> int:
+    def count_above(self, first: tuple[str, str], second: tuple[str, str]) -> int:
         """Count the points at which the mean of curve `first` is above that of curve `second`."""
         return sum(a.mean > b.mean for a, b in zip(self.curves[first], self.curves[second], strict=True))
 
@@ -58,19 +58,23 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
     by_m = [draw(seed, {"n": 20, "m": tasks[-1]}) for seed in seeds]
     a = _sweep("a", "servers n, m = 50", servers, lambda n: [nested(inst, n, 50) for inst in by_n], note)
     b = _sweep("b", "tasks m, n = 20", tasks, lambda m: [nested(inst, 20, m) for inst in by_m], note)
-    best_a, best_b = _format_means(a.of("priced")), _format_means(b.of("priced"))
+    best_a, best_b = _format_means(a.means("priced")), _format_means(b.means("priced"))
     printed = []
     for name, paper_a, paper_b, method in (
         ("learning", "~28,200, flat", "~35,400, flat", "qlearning-paper"),
         ("greedy", "~27,200, flat", "~32,800, flat", "greedy-naive"),
         ("random", "~20,500, jumpy", "~23,800, flat", "random-naive"),
     ):
-        printed.append(Printed(f"(a) {name}, reward sum", paper_a, _format_means(a.of(method, "reward sum"))))
-        printed.append(Printed(f"(b) {name}, reward sum", paper_b, _format_means(b.of(method, "reward sum"))))
+        printed.append(Printed(f"(a) {name}, reward sum", paper_a, _format_means(a.means(method, "reward sum"))))
+        printed.append(Printed(f"(b) {name}, reward sum", paper_b, _format_means(b.means(method, "reward sum"))))
     printed.append(Printed("(a) optimum, settled utility (ours, within its bound)", "-", best_a))
     printed.append(Printed("(b) optimum, settled utility (ours, within its bound)", "-", best_b))
-    repaired_wins = [panel.above(("qlearning", "settled utility"), ("greedy", "settled utility")) for panel in (a, b)]
-    printed_wins = [panel.above(("qlearning-paper", "reward sum"), ("greedy-naive", "reward sum")) for panel in (a, b)]
+    repaired_wins = [
+        panel.count_above(("qlearning", "settled utility"), ("greedy", "settled utility")) for panel in (a, b)
+    ]
+    printed_wins = [
+        panel.count_above(("qlearning-paper", "reward sum"), ("greedy-naive", "reward sum")) for panel in (a, b)
+    ]
     paragraph = (
         "The curves are not flat. With one nested draw for all points the utility of a good plan rises with the number "
         f"of servers and saturates ({best_a} at n = {_format_points(servers)}), and rises with the number of tasks "
@@ -93,9 +97,9 @@ def fig3(setting: Setting, note: Note) -> Reproduction:
     scales = (1.0, 2.0) if setting.quick else tuple(1.0 + k / 10 for k in range(11))
     a = _sweep("a", "price scale", scales, lambda x: [draw(seed, {"price_scale": x}) for seed in seeds], note)
     b = _sweep("b", "data size scale", scales, lambda x: [draw(seed, {"size_scale": x}) for seed in seeds], note)
-    price, size = a.of("priced"), b.of("priced")
+    price, size = a.means("priced"), b.means("priced")
     by_price, by_size = price[-1].mean / price[0].mean, size[-1].mean / size[0].mean
-    learned = [_format_ends(panel.of("qlearning-paper", "reward sum")) for panel in (a, b)]
+    learned = [_format_ends(panel.means("qlearning-paper", "reward sum")) for panel in (a, b)]
     printed = [
         Printed("(a) learning, first to last point", "17,900 to 33,400, noisy", learned[0]),
         Printed("(b) learning, first to last point", "7,500 to 14,500", learned[1]),
@@ -245,7 +249,7 @@ def _max_gap(sweeps: Sequence[Panel]) -> float:
     return max(
         100.0 * (bound.mean - plan.mean) / bound.mean
         for panel in sweeps
-        for plan, bound in zip(panel.of("priced"), panel.of("bound"), strict=True)
+        for plan, bound in zip(panel.means("priced"), panel.means("bound"), strict=True)
     )
 
 

@@ -77,14 +77,14 @@ class Selection:
         self._path = _Path(server, row, held, np.zeros(n + 1), np.zeros(n + 1), free, given)
         self._path.free[0] = self._sets.start[:n]
         self._u, self._depth, self._rows = u, -1, np.full(n, -1)
-        self.least = max_loss
+        self.best_loss = max_loss
         """The loss of the best plan found, or else `max_loss`. After a complete search, no plan loses less."""
         self.ended = False
 
     def run(self, rounds: int) -> bool:
         """Search for about as long as `rounds` ruin-and-recreate iterations take. Return whether the search is done."""
-        self._depth, self.least = _search(
-            self._sets, self._u, self._path, self._depth, self.least, self._rows, _NODES_PER_ITERATION * rounds
+        self._depth, self.best_loss = _search(
+            self._sets, self._u, self._path, self._depth, self.best_loss, self._rows, _NODES_PER_ITERATION * rounds
         )
         self.ended = self._depth < 0
         return self.ended

@@ -21,7 +21,7 @@ from edgora.deploy.chaos.schedule import describe_fault, plan_faults, replay_tom
 from edgora.deploy.scenario import Chaos, PlannedFault, Scenario
 from edgora.deploy.wires import Wires
 from edgora.ue.fleet import run_fleet
-from edgora.ue.plan import draw_arrivals, lasting
+from edgora.ue.plan import draw_arrivals, with_duration
 from edgora.ue.records import TaskRecord
 from edgora.wire.errors import Refused
 
@@ -95,7 +95,7 @@ async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResu
     chaos = scenario.chaos
     wires = Wires()
     minutes = (chaos.seconds + _EXTRA_LOAD_S) / 60
-    fleet = lasting(scenario.fleet, 60 * scenario.fleet.rate_per_s, minutes)
+    fleet = with_duration(scenario.fleet, 60 * scenario.fleet.rate_per_s, minutes)
     arrivals = draw_arrivals(fleet, scenario.plan, scenario.seed)
     started = time.monotonic()
 

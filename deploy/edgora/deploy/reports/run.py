@@ -20,7 +20,7 @@ from edgora.node.duties.pacing import Pace
 from edgora.ports.bus import Skipped
 from edgora.ports.chain import Chain
 from edgora.ports.store import BlockReader
-from edgora.ue.miner import Means, MinedSlot, beside
+from edgora.ue.miner import Means, MinedSlot, compare_policies
 from edgora.ue.plan import Mining
 from edgora.ue.records import FleetRun, TaskRecord
 from edgora.wire.genesis import Genesis, work_params
@@ -234,7 +234,7 @@ async def report_run(
         waves=wave_lines(run),
         plans=plan_lines(run, paces),
         records=records,
-        privacy=beside(mining, run.mined),
+        privacy=compare_policies(mining, run.mined),
         mined=run.mined,
         problems=problems_of(records, run.mined, money, rounds),
     )

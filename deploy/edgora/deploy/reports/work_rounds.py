@@ -129,7 +129,9 @@ def _compare_latency(events: Sequence[TimedEvent]) -> list[Compared]:
     rng = random.Random("latency")
     times = [expected_ms[key] for key in keys]
     means = [statistics.fmean(rng.choices(times, k=len(times))) for _ in range(_DRAWS)]
-    return [_comparison("task, ms, mean", statistics.fmean(actual_ms[key] for key in keys), Prediction.of(means))]
+    return [
+        _comparison("task, ms, mean", statistics.fmean(actual_ms[key] for key in keys), Prediction.from_samples(means))
+    ]
 
 
 def _comparison(what: str, live: float, prediction: Prediction) -> Compared:

@@ -17,7 +17,7 @@ class Stage:
     """A box of the diagram."""
 
     name: str
-    says: str
+    problem: str
     code: Sequence[Callable[..., Any]]
     """The functions and classes that implement this stage. The box shows their names."""
     x: float
@@ -72,7 +72,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - the di
     by_name, boxes = {stage.name: stage for stage in STAGES}, {}
     for stage in STAGES:
         box_style = {"boxstyle": "round,pad=0.45", "facecolor": "#e3f2fd", "edgecolor": "#1565c0"}
-        text = f"{stage.name}: {stage.says}\n" + "\n".join(stage.names)
+        text = f"{stage.name}: {stage.problem}\n" + "\n".join(stage.names)
         boxes[stage.name] = axis.text(
             stage.x, stage.y, text, ha="center", va="center", fontsize=8, bbox=box_style, family="monospace", zorder=2
         )
@@ -86,7 +86,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - the di
         title="The chain of problems",
         how="Drawn from the names of the code that solves each problem.",
         columns=("item", "stage", "problem", "code"),
-        rows=[("fig4", s.name, s.says.replace("\n", " "), " ".join(s.names)) for s in STAGES],
+        rows=[("fig4", s.name, s.problem.replace("\n", " "), " ".join(s.names)) for s in STAGES],
         paragraph=(
             "The chain is the paper's, with three differences that the code had to decide. The user terms leave P3: "
             "alpha of a user with nothing left would be 1/0, and they are worth the same for every share. The "

@@ -25,9 +25,9 @@ __all__ = [
     "Spread",
     "compare",
     "figure",
-    "ours",
     "rows",
     "run",
+    "run_optimum",
     "spread",
     "warm",
 ]
@@ -73,18 +73,18 @@ def warm(users: int, servers: int, **settings: object) -> None:
     model = draw(0, {"N": users, "M": servers}).model
     run("daur", model, outer=1, dc_rounds=1, fp_iters=1, **settings)
     run("gucro", model)
-    ours(model)
+    run_optimum(model)
 
 
 def compare(model: Model) -> dict[str, Run]:
     """Run every method on one network. The optimum comes from `exact` up to 12 users, and from `priced` above that."""
-    runs = {name: ours(model) if name == "optimum" else run(name, model) for name in METHODS if name != "aauco"}
+    runs = {name: run_optimum(model) if name == "optimum" else run(name, model) for name in METHODS if name != "aauco"}
     first = runs["daur"].steps[0]
     aauco = Run(first["dpe"], first["dpe"] - model.user_part, first["cpu_s"], runs["daur"].found)
     return {name: runs.get(name, aauco) for name in METHODS}
 
 
-def ours(model: Model) -> Run:
+def run_optimum(model: Model) -> Run:
     return run("exact" if model.instance.N <= 12 else "priced", model)
 
 
@@ -92,3 +92,6 @@ def rows(item: str, x: Cell, seed: int, runs: Mapping[str, Run]) -> Iterator[tup
     """Yield one CSV row per method."""
     for method, result in runs.items():
         yield item, x, method, seed, result.dpe, result.server_part, result.cpu_s
+
+
+ours = run_optimum  # released name

@@ -12,7 +12,7 @@ import numpy as np
 from edgora.allocator.arrays import Floats, Ints
 from edgora.allocator.dpe import Model, draw
 from edgora.allocator.dpe.association import Rank, Rounding, Shares, StepOptions, associate, nominal, rounded
-from edgora.allocator.dpe.reproduction.methods import COLUMNS, Run, ours, rows, run, warm
+from edgora.allocator.dpe.reproduction.methods import COLUMNS, Run, rows, run, run_optimum, warm
 from edgora.allocator.goals.measured import timed
 from edgora.allocator.reproduce.item import SIZES, Note, Printed, Reproduction, Rows, Setting, lines, spread
 
@@ -136,7 +136,7 @@ def fig3(setting: Setting, note: Note) -> Reproduction:
         for seed in setting.seeds(SEEDS[users, servers]):
             model = draw(seed, {"N": users, "M": servers}).model
             runs: dict[str, Run] = {rank: run("daur", model, rank=rank, gamma="half") for rank in RANKS}
-            best = ours(model)
+            best = run_optimum(model)
             table += rows("fig3b", f"{users}x{servers}", seed, {**runs, "optimum": best})
             for rank, result in runs.items():
                 losses[size][rank].append(result.below(best))

@@ -11,7 +11,7 @@ import numpy as np
 from edgora.allocator.conic.program import ProgramFailed
 from edgora.allocator.dpe import Model, draw
 from edgora.allocator.dpe.association import gains, nominal, relaxation
-from edgora.allocator.dpe.reproduction.methods import COLUMNS, Run, ours, rows, run, warm
+from edgora.allocator.dpe.reproduction.methods import COLUMNS, Run, rows, run, run_optimum, warm
 from edgora.allocator.reproduce.item import SIZES, Note, Printed, Reproduction, Rows, Setting, lines
 
 __all__ = ["table2"]
@@ -56,7 +56,7 @@ def table2(setting: Setting, note: Note) -> Reproduction:
         costs, losses = [], []
         for seed in setting.seeds(20 if users == 10 else 10):
             model = draw(seed, {"N": users, "M": servers}).model
-            daur, best = run("daur", model), ours(model)
+            daur, best = run("daur", model), run_optimum(model)
             table += rows("table2", f"{users}x{servers}", seed, {"daur": daur, "optimum": best})
             costs.append(cost(daur))
             losses.append(daur.below(best))

@@ -93,7 +93,7 @@ class _Program:
         self.upper = np.concatenate((np.ones(inequalities.shape[0] - len(room)), room, zeros))
         self.lower = np.append(np.full(inequalities.shape[0], -np.inf), zeros)
         self.cost = np.append(value * self.scale, zeros)
-        self.greatest = np.append(np.ones(len(value)), sum_bounds)
+        self.col_upper = np.append(np.ones(len(value)), sum_bounds)
 
     def start(self, plan: Plan) -> Floats:
         """Convert a plan to column values, for the warm start."""
@@ -111,7 +111,7 @@ class _Program:
         lp, matrix = highspy.HighsLp(), self.rows
         lp.num_row_, lp.num_col_ = matrix.shape
         lp.sense_ = highspy.ObjSense.kMaximize
-        lp.col_cost_, lp.col_lower_, lp.col_upper_ = self.cost, np.zeros(len(self.cost)), self.greatest
+        lp.col_cost_, lp.col_lower_, lp.col_upper_ = self.cost, np.zeros(len(self.cost)), self.col_upper
         lp.integrality_ = [highspy.HighsVarType.kInteger] * len(self.cost)
         lp.row_lower_, lp.row_upper_ = self.lower, self.upper
         lp.a_matrix_.format_ = highspy.MatrixFormat.kColwise
@@ -270,7 +270,7 @@ class Exact(Options, frozen=True):
         run = _Run(anytime, search)
         run.run()
         anytime.offer(run.best)
-        anytime.bounded(run.bound)
+        anytime.adopt_bound(run.bound)
         found = anytime.found()
         unproven: Status = (
             "numerical" if run.status == "optimal" else run.status

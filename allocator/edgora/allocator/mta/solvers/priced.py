@@ -50,7 +50,7 @@ class Priced(Strict, frozen=True):
         improved, tightened, selected = map(budget.after, (_IMPROVE_UNTIL, _TIGHTEN_UNTIL, _SELECT_UNTIL))
         anytime.improve(improved)
         anytime.tighten(tightened)
-        if anytime.selects:
+        if anytime.can_select:
             anytime.select(selected)
         anytime.improve(1.0)
         return anytime.found()

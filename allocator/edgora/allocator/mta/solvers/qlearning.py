@@ -31,7 +31,7 @@ from edgora.allocator.mta.model import Model
 from edgora.allocator.solvers import Found, Options, Search
 from edgora.allocator.table import REJECTED, Plan, Table
 
-__all__ = ["Learner", "Learning", "Parameters", "QLearning", "QLearningPaper", "learned", "ready"]
+__all__ = ["Learner", "Learning", "Parameters", "QLearning", "QLearningPaper", "ready", "train"]
 
 
 @dataclass(frozen=True)
@@ -271,7 +271,7 @@ class QLearningPaper(Learning, frozen=True):
         def work(episodes: int) -> None:
             learner.paper(episodes, model.cycles, inst.capacity, inst.freq, inst.deadline)
 
-        return learned(learner, self.episodes, search, work, model.reward_sum)
+        return train(learner, self.episodes, search, work, model.reward_sum)
 
 
 class QLearning(Learning, frozen=True):
@@ -294,10 +294,10 @@ class QLearning(Learning, frozen=True):
         def work(episodes: int) -> None:
             learner.feasible(episodes, candidates, weight, room)
 
-        return learned(learner, self.episodes, search, work, table.worth)
+        return train(learner, self.episodes, search, work, table.worth)
 
 
-def learned(
+def train(
     learner: Learner, episodes: int, search: Search, work: Callable[[int], None], worth: Callable[[Plan], float]
 ) -> Found:
     """Run episodes in batches until all are done or the search is over. Return the best plan and the learning curve."""
@@ -309,3 +309,6 @@ def learned(
         if search.over():
             break
     return Found(learner.best, status=search.status(), info={"episodes": len(learner.curve), "curve": learner.curve})
+
+
+learned = train  # released name
