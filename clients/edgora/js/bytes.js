@@ -38,7 +38,7 @@ export function concat(...parts) {
 }
 
 /** @param {Uint8Array} a @param {Uint8Array} b */
-export const same = (a, b) => a.length === b.length && a.every((octet, index) => octet === b[index]);
+export const bytesEqual = (a, b) => a.length === b.length && a.every((octet, index) => octet === b[index]);
 
 /** @param {string} text @returns {Octets} */
 export const utf8 = (text) => new TextEncoder().encode(text);

@@ -1,8 +1,8 @@
 // Checks of certificates and proofs (ledger.md 8 and 15). They trust a list of validators and nothing else.
 //
-// Each `wrong...` function returns null if the check passes, or else one sentence that says what is wrong.
+// Each `...Error` function returns null if the check passes, or else one sentence that says what is wrong.
 
-import { bigEndian, concat, hex0x, same } from "./bytes.js";
+import { bigEndian, concat, hex0x, bytesEqual } from "./bytes.js";
 import { keccak, merkleVerify } from "./hashing.js";
 import { signedBy } from "./wallet.js";
 import { encode } from "./shapes.js";
@@ -24,7 +24,7 @@ export const quorum = (n) => Math.floor((n + faulty(n)) / 2) + 1;
  * @param {Uint8Array[]} validators
  * @param {Uint8Array} domain
  */
-function wrongCertificate({ vote, bitmap, signatures }, validators, domain) {
+function certificateError({ vote, bitmap, signatures }, validators, domain) {
   const signers = bitmap.toString(2).split("").reverse().flatMap((bit, index) => (bit === "1" ? [index] : []));
   const needed = quorum(validators.length);
   if (signers.some((index) => index >= validators.length)) {
@@ -44,11 +44,11 @@ function wrongCertificate({ vote, bitmap, signatures }, validators, domain) {
  * @param {Uint8Array} domain
  * @param {bigint} epoch
  */
-function wrongChain({ headers, certificate }, validators, domain, epoch) {
+function chainError({ headers, certificate }, validators, domain, epoch) {
   if (!headers.length) return "the proof holds no header";
   const hashes = headers.map(Header.hash);
   for (let index = 1; index < headers.length; index += 1) {
-    const follows = same(headers[index].parent, hashes[index - 1]) && headers[index].height === headers[index - 1].height + 1n;
+    const follows = bytesEqual(headers[index].parent, hashes[index - 1]) && headers[index].height === headers[index - 1].height + 1n;
     if (!follows) return "the proof's headers do not form a chain";
   }
   const last = headers[headers.length - 1];
@@ -56,10 +56,10 @@ function wrongChain({ headers, certificate }, validators, domain, epoch) {
   if (vote.phase !== COMMIT || vote.epoch !== epoch || last.epoch !== epoch) {
     return `the certificate is phase ${vote.phase} of epoch ${vote.epoch}; a commit of epoch ${epoch} is needed`;
   }
-  if (vote.height !== last.height || !same(vote.blockHash, hashes[hashes.length - 1])) {
+  if (vote.height !== last.height || !bytesEqual(vote.blockHash, hashes[hashes.length - 1])) {
     return "the certificate signs a different block than the proof's last header";
   }
-  return wrongCertificate(certificate, validators, domain);
+  return certificateError(certificate, validators, domain);
 }
 
 /**
@@ -70,13 +70,13 @@ function wrongChain({ headers, certificate }, validators, domain, epoch) {
  * @param {Uint8Array} domain
  * @param {bigint} epoch
  */
-export function wrongHandover({ header, certificate, members }, validators, domain, epoch) {
-  const failure = wrongChain({ headers: [header], certificate }, validators, domain, epoch);
+export function handoverError({ header, certificate, members }, validators, domain, epoch) {
+  const failure = chainError({ headers: [header], certificate }, validators, domain, epoch);
   if (failure) return failure;
   const validatorsHash = keccak(...members.map(({ address }) => address));
   const paramsHash = keccak(encode(Members, members));
   const nextEpochHash = Epoch.hash({ epoch: epoch + 1n, firstHeight: header.height + 1n, validatorsHash, paramsHash });
-  return same(nextEpochHash, header.nextEpoch) ? null : "the header names other validators for the next epoch";
+  return bytesEqual(nextEpochHash, header.nextEpoch) ? null : "the header names other validators for the next epoch";
 }
 
 /**
@@ -86,8 +86,8 @@ export function wrongHandover({ header, certificate, members }, validators, doma
  * @param {Uint8Array} domain
  * @param {bigint} epoch
  */
-export function wrongReceipt(proof, validators, domain, epoch) {
-  const failure = wrongChain(proof, validators, domain, epoch);
+export function receiptError(proof, validators, domain, epoch) {
+  const failure = chainError(proof, validators, domain, epoch);
   if (failure) return failure;
   const [first] = proof.headers;
   const included = merkleVerify(Receipt.hash(proof.receipt), proof.leaf, first.receiptCount, proof.path, first.receiptRoot);
@@ -101,8 +101,8 @@ export function wrongReceipt(proof, validators, domain, epoch) {
  * @param {Uint8Array} domain
  * @param {bigint} epoch
  */
-export function wrongTransaction(proof, validators, domain, epoch) {
-  const failure = wrongChain(proof, validators, domain, epoch);
+export function transactionError(proof, validators, domain, epoch) {
+  const failure = chainError(proof, validators, domain, epoch);
   if (failure) return failure;
   const [first] = proof.headers;
   const leaf = concat(Tx.digest(proof.tx.tx, domain), proof.tx.signature);
@@ -135,14 +135,14 @@ function stateRoot({ key, pairs, path }) {
  * @param {Uint8Array} domain
  * @param {bigint} epoch
  */
-export function wrongState(proof, validators, domain, epoch) {
-  const failure = wrongChain(proof, validators, domain, epoch);
+export function stateError(proof, validators, domain, epoch) {
+  const failure = chainError(proof, validators, domain, epoch);
   if (failure) return failure;
   const [first] = proof.headers;
   const included = proof.values.every((value) => {
     const keys = value.pairs.map(([key]) => hex0x(key));
     const wellFormed = value.path.length === STATE_DEPTH && value.pairs.every((pair) => pair.length === 2) && new Set(keys).size === keys.length;
-    return wellFormed && same(stateRoot(value), first.stateRoot);
+    return wellFormed && bytesEqual(stateRoot(value), first.stateRoot);
   });
   return included && first.execHeight === proof.height ? null : "bucket and path do not lead to the first header's state root";
 }

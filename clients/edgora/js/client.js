@@ -1,23 +1,23 @@
 // `connect`, and the client that it returns. A client acts for one key.
 
 import { hex0x } from "./bytes.js";
-import { leave, standing, withdraw } from "./exits.js";
-import { deposit, deposited } from "./funding.js";
+import { leave, exitStatus, withdraw } from "./exits.js";
+import { deposit, totalDeposits } from "./funding.js";
 import { Journal } from "./journal.js";
 import { Wallet } from "./wallet.js";
 import { runHere } from "./local.js";
 import { mostFuel, quote } from "./orders.js";
-import { merged } from "./images.js";
+import { mergeStrips } from "./images.js";
 import { nodeUrls } from "./nodes.js";
 import { Session } from "./session.js";
 import { Ticket } from "./ticket.js";
 import { cancel } from "./transactions.js";
-import { isPicture, readable, requestOf, workOf } from "./work.js";
+import { isPicture, decodeOutput, readRequest, planWork } from "./work.js";
 
 /** @import { Octets } from "./bytes.js" */
 /** @import { Entry } from "./journal.js" */
-/** @import { Wishes } from "./orders.js" */
-/** @import { Tell } from "./session.js" */
+/** @import { Preferences } from "./orders.js" */
+/** @import { Report } from "./session.js" */
 /** @import { Options, Settings, Source, UE as Interface } from "./types/index.d.ts" */
 /** @import { Request } from "./work.js" */
 
@@ -36,8 +36,8 @@ class UE {
     this.journal = journal;
     this.readPicture = settings.readPicture;
     this.onEvent = settings.onEvent ?? (() => {});
-    /** @type {Tell} */
-    this.tell = (stage, sentence, extra) => this.onEvent({ stage, sentence, ...extra });
+    /** @type {Report} */
+    this.report = (stage, sentence, extra) => this.onEvent({ stage, sentence, ...extra });
   }
 
   get address() {
@@ -58,13 +58,13 @@ class UE {
 
   /** @param {string | Octets} kernel @param {Source} [file] @param {Options} [options] */
   async quote(kernel, file, options = {}) {
-    const request = await requestOf(kernel, file, options, this.readPicture);
-    workOf(request); // throws early if the request is invalid, before any node is asked
-    const quotes = await this.session.patiently(async () => {
-      const work = workOf(request, isPicture(request) ? await mostFuel(this.session) : undefined);
+    const request = await readRequest(kernel, file, options, this.readPicture);
+    planWork(request); // throws early if the request is invalid, before any node is asked
+    const quotes = await this.session.retryUnavailable(async () => {
+      const work = planWork(request, isPicture(request) ? await mostFuel(this.session) : undefined);
       const orders = Array.from({ length: work.count }, (_, number) => work.order(number));
       return quote(this.session, orders, wishesOf(options));
-    }, 30_000, this.tell);
+    }, 30_000, this.report);
     const sum = (/** @type {"fuelLimit" | "expectedMs"} */ name) => quotes.reduce((total, terms) => total + terms[name], 0);
     const { source, sourceUrl, servers, refusals } = quotes[0];
     return {
@@ -84,9 +84,9 @@ class UE {
       kernel: typeof kernel === "string" ? kernel : "", remark: options.remark ?? "", beganMs: Date.now(), count: 1, strips: null,
       wishes: wishesOf(options), stage: "open", why: "",
     };
-    const request = requestOf(kernel, file, options, this.readPicture).then(async (loaded) => {
-      this.journal.keepInput(entry.id, loaded);
-      await this.journal.keep(entry);
+    const request = readRequest(kernel, file, options, this.readPicture).then(async (loaded) => {
+      this.journal.saveInput(entry.id, loaded);
+      await this.journal.saveEntry(entry);
       return loaded;
     });
     return this.#openTicket(entry, request);
@@ -99,11 +99,11 @@ class UE {
 
   /** @param {string} kernel @param {Source} [file] @param {Options} [options] */
   async computeHere(kernel, file, options = {}) {
-    const work = workOf(await requestOf(kernel, file, options, this.readPicture));
+    const work = planWork(await readRequest(kernel, file, options, this.readPicture));
     const outputs = [];
     for (let number = 0; number < work.count; number += 1) outputs.push(await runHere(work.order(number)));
-    const output = work.strips ? merged(work.strips, outputs) : outputs[0];
-    return { output, ...readable(kernel, output) };
+    const output = work.strips ? mergeStrips(work.strips, outputs) : outputs[0];
+    return { output, ...decodeOutput(kernel, output) };
   }
 
   /** @param {Entry} entry @param {Promise<Request | undefined>} request */
@@ -129,17 +129,17 @@ class UE {
 
   /** Close a ticket that is too old to resume: the nodes no longer have its result. @param {Entry} entry */
   async #expire(entry) {
-    const records = await this.journal.noted(entry);
+    const records = await this.journal.records(entry);
     const delivered = records.every((record) => record?.stage === "delivered");
     Object.assign(entry, delivered ? { stage: "delivered" } : { stage: "refused", why: "it was not finished within an hour" });
-    await this.journal.keep(entry);
+    await this.journal.saveEntry(entry);
     await this.journal.dropInput(entry.id);
   }
 
   async tasks() {
     const entries = (await this.journal.entries(this.address)).filter((entry) => entry.genesisId === this.genesisId);
     return Promise.all(entries.map(async (entry) => {
-      const records = await this.journal.noted(entry);
+      const records = await this.journal.records(entry);
       const delivered = records.every((record) => record?.stage === "delivered");
       const { id, kernel, remark, beganMs, why } = entry;
       const stage = entry.stage === "open" && delivered ? "delivered" : entry.stage;
@@ -158,28 +158,28 @@ class UE {
 
   /** @param {bigint} [wei] @param {import("./types/index.d.ts").Wallet} [wallet] */
   async deposit(wei = DEFAULT_DEPOSIT_WEI, wallet) {
-    const target = deposited(await this.session.account()) + wei;
-    return balanceOf(await deposit(this.session, wei, (account) => deposited(account) >= target, wallet, MAX_WAIT_MS, this.tell));
+    const target = totalDeposits(await this.session.account()) + wei;
+    return balanceOf(await deposit(this.session, wei, (account) => totalDeposits(account) >= target, wallet, MAX_WAIT_MS, this.report));
   }
 
   standing() {
-    return standing(this.session);
+    return exitStatus(this.session);
   }
 
   /** @param {Interface} [into] */
   leave(into) {
-    return leave(this.session, MAX_WAIT_MS, this.tell, /** @type {UE | undefined} */ (into)?.session.trust);
+    return leave(this.session, MAX_WAIT_MS, this.report, /** @type {UE | undefined} */ (into)?.session.trust);
   }
 
   withdraw() {
-    return withdraw(this.session, MAX_WAIT_MS, this.tell);
+    return withdraw(this.session, MAX_WAIT_MS, this.report);
   }
 }
 
 /** @param {any} account */
 const balanceOf = ({ free, reserved, spent }) => ({ free: BigInt(free), reserved: BigInt(reserved), spent: BigInt(spent) });
 
-/** @param {Options} options @returns {Wishes} */
+/** @param {Options} options @returns {Preferences} */
 const wishesOf = ({ agreed, maxPrice, deadlineMs }) => ({ price: agreed?.price, maxPrice, deadlineMs });
 
 /**
@@ -202,10 +202,10 @@ export async function connect(nodes, settings = {}) {
   const journal = new Journal(settings.storage ?? new Map());
   const urls = nodeUrls(nodes);
   const session = new Session(urls, await loadWallet(journal, settings.key), settings.genesisId ?? null, settings.urls ?? {});
-  session.listened = Boolean(settings.onEvent);
+  session.wantsEvents = Boolean(settings.onEvent);
   const ue = new UE(session, journal, settings);
-  session.tell = ue.tell;
-  await session.connect(ue.tell);
+  session.report = ue.report;
+  await session.connect(ue.report);
   return ue;
 }
 

@@ -4,22 +4,22 @@
 // If no result comes within about a second, the client asks another node, so that no single node can withhold a result.
 // If only one node knows the task, the client sends the task to more nodes.
 
-import { hex0x, same, unhex } from "./bytes.js";
+import { hex0x, bytesEqual, unhex } from "./bytes.js";
 import { EdgoraError, isRefusal, untrusted } from "./errors.js";
 import { keccak } from "./hashing.js";
-import { bring } from "./inputs.js";
+import { uploadToExecutor } from "./inputs.js";
 import { amount } from "./prices.js";
-import { contextOf, open, openResult, partsOf } from "./sealing.js";
+import { contextOf, open, openResult, decodeEnvelope } from "./sealing.js";
 import { FRESH_MS } from "./session.js";
 import { decode } from "./shapes.js";
 import { dispute } from "./transactions.js";
 import { now, pause } from "./transport.js";
 import { newestEpoch, offerOf } from "./trust.js";
-import { acknowledged, FILED, hasResult, Hearsay, tooLate, watch, WITHOUT_RESULT } from "./watch.js";
+import { retryNotFound, FILED, hasResult, EndReports, timeoutError, watch, WITHOUT_RESULT } from "./watch.js";
 import { RunLog } from "./wire.js";
 
-/** @import { Noted } from "./flow.js" */
-/** @import { Session, Tell } from "./session.js" */
+/** @import { TaskRecord } from "./flow.js" */
+/** @import { Session, Report } from "./session.js" */
 /** @import { OfferFields } from "./trust.js" */
 
 const FIRST_HOLD_MS = 600; // the first long-poll timeout if there are several nodes; halved for a node that may be dead
@@ -39,16 +39,16 @@ class Unopenable extends EdgoraError {
  * If the task ended without a result, return `why` (the reason) and `again` (whether to resubmit). `again` is true only
  * if more nodes report the end than may be Byzantine. Resubmitting after a false report could pay twice.
  * @param {Session} session
- * @param {Noted} record
+ * @param {TaskRecord} record
  * @param {boolean} ownModule whether the module is the user's own; if so, the run's log is fetched too
  * @param {boolean} wantsEvents whether the caller wants the ledger's events
- * @param {Tell} report
+ * @param {Report} report
  * @param {number} maxWaitMs
  */
 export async function deliver(session, record, ownModule, wantsEvents, report, maxWaitMs) {
   const { task } = record;
   const start = now();
-  const endReports = new Hearsay(session);
+  const endReports = new EndReports(session);
   let disputed = !record.secret; // without the secret we cannot tell who is at fault, so we never dispute
   let lastWhy = wantsEvents ? (await watch(session, task, FILED, 1_000, maxWaitMs, report)).why : "";
   let resubmitted = false;
@@ -58,7 +58,7 @@ export async function deliver(session, record, ownModule, wantsEvents, report, m
   const poll = async () => {
     try {
       const answer = await pollDelivery(session, task, polls);
-      const onlyOneKnows = informedNodes.has(session.first) && informedNodes.size < session.honest;
+      const onlyOneKnows = informedNodes.has(session.first) && informedNodes.size < session.honestCount;
       informedNodes.add(session.first);
       if (resubmitted || answer.result || !onlyOneKnows) return answer;
     } catch (error) {
@@ -68,8 +68,8 @@ export async function deliver(session, record, ownModule, wantsEvents, report, m
     await resubmit(session, record.submission);
     return pollDelivery(session, task, polls);
   };
-  for (let failures = 0; ; polls += 1, session.passOn()) {
-    const { task: state, proofs, result } = await acknowledged(poll, maxWaitMs);
+  for (let failures = 0; ; polls += 1, session.preferNext()) {
+    const { task: state, proofs, result } = await retryNotFound(poll, maxWaitMs);
     if (state.why !== lastWhy) {
       lastWhy = state.why;
       report(state.state.toLowerCase(), lastWhy, { task });
@@ -91,11 +91,11 @@ export async function deliver(session, record, ownModule, wantsEvents, report, m
         if (!isRefusal(error) || failures === session.nodes.length) throw error;
       }
     } else if (WITHOUT_RESULT.includes(state.state) || (FILED.includes(state.state) && !hasResult(state))) {
-      if (endReports.believed()) return { why: lastWhy, again: endReports.certain && state.reason?.code !== "CANCELLED" };
+      if (endReports.recordReport()) return { why: lastWhy, again: endReports.certain && state.reason?.code !== "CANCELLED" };
     } else {
-      endReports.denied();
-      if (now() - start > maxWaitMs) throw tooLate(state, maxWaitMs);
-      await bring(session, state, report);
+      endReports.recordDenial();
+      if (now() - start > maxWaitMs) throw timeoutError(state, maxWaitMs);
+      await uploadToExecutor(session, state, report);
       if (FILED.includes(state.state)) await pause(100); // this node cannot reach the servers that hold the result
     }
   }
@@ -107,8 +107,8 @@ export async function deliver(session, record, ownModule, wantsEvents, report, m
  * @param {string} body
  */
 async function resubmit(session, body) {
-  const options = { body, enough: session.honest, once: true };
-  await session.several("POST", `/v1/tasks?timeout_ms=${FIRST_HOLD_MS}`, () => null, options).catch(() => null);
+  const options = { body, enough: session.honestCount, once: true };
+  await session.askSeveral("POST", `/v1/tasks?timeout_ms=${FIRST_HOLD_MS}`, () => null, options).catch(() => null);
 }
 
 /**
@@ -122,7 +122,7 @@ async function pollDelivery(session, task, polls) {
   const firstMs = session.answering.has(session.first) ? FIRST_HOLD_MS : FIRST_HOLD_MS / 2;
   const heldMs = session.nodes.length > 1 ? Math.min(firstMs * 2 ** polls, MAX_HOLD_MS) : MAX_HOLD_MS;
   try {
-    const [[, answer]] = await session.several("GET", `/v1/tasks/${task}/delivery?timeout_ms=${heldMs}`, JSON.parse, { heldMs });
+    const [[, answer]] = await session.askSeveral("GET", `/v1/tasks/${task}/delivery?timeout_ms=${heldMs}`, JSON.parse, { heldMs });
     return answer;
   } catch (error) {
     if (!(error instanceof EdgoraError) || error.code !== "not_found" || error.field) throw error;
@@ -149,7 +149,7 @@ async function fetchInParts(session, task) {
 /**
  * Verify and decrypt the result. Throws if it is forged.
  * @param {Session} session
- * @param {Noted} record
+ * @param {TaskRecord} record
  * @param {any} result
  * @param {any} proofs
  * @param {boolean} ownModule
@@ -158,13 +158,13 @@ async function verifyAndOpen(session, { task, salt, secret, submission }, { enve
   const { trust, wallet } = session;
   const offer = offerOf(JSON.parse(submission).offer);
   await session.learn(newestEpoch(items));
-  const certified = trust.result(task, hex0x(partsOf(envelope).digest), items);
+  const certified = trust.result(task, hex0x(decodeEnvelope(envelope).digest), items);
   if (!certified) throw untrusted("the sealed result is not one that was certified for this task", { field: "result" });
   const { executor, code, resultDigest } = certified;
   const output = await openResult(envelope, wallet, contextOf(trust, offer), resultDigest, task, secret).catch((error) => {
     throw error.code === "bad_seal" ? new Unopenable(`server ${executor} sealed a result that does not open: ${error.detail}`) : error;
   });
-  if (!same(keccak(unhex(salt), Uint8Array.of(0, code), output), resultDigest)) {
+  if (!bytesEqual(keccak(unhex(salt), Uint8Array.of(0, code), output), resultDigest)) {
     throw new Unopenable(`server ${executor} sealed another result than it filed`);
   }
   const log = certified.code || ownModule ? await fetchRunLog(session, task, certified.executor, offer) : null;
@@ -176,7 +176,7 @@ async function verifyAndOpen(session, { task, salt, secret, submission }, { enve
  * @param {Session} session
  * @param {string} task
  * @param {Unopenable} fault
- * @param {Tell} report
+ * @param {Report} report
  * @param {number} maxWaitMs
  */
 async function disputeAndWait(session, task, fault, report, maxWaitMs) {
@@ -204,7 +204,7 @@ async function disputeAndWait(session, task, fault, report, maxWaitMs) {
 async function fetchRunLog(session, task, executor, offer) {
   try {
     const { servers } = await session.listing(FRESH_MS);
-    const node = session.reach(servers.find((/** @type {any} */ { id }) => id === executor)) ?? undefined;
+    const node = session.serverUrl(servers.find((/** @type {any} */ { id }) => id === executor)) ?? undefined;
     const envelope = JSON.parse(await session.ask("GET", `/v1/tasks/${task}/log`, { node, once: true, timeoutMs: 2_000 }));
     const log = decode(RunLog, await open(envelope, session.wallet, contextOf(session.trust, offer)));
     return { reason: log.reason, exitStatus: log.exitStatus, stderr: new TextDecoder().decode(log.stderr) };

@@ -2,7 +2,7 @@
 // and from this client in the same way.
 
 /**
- * @typedef {object} Particulars
+ * @typedef {object} ErrorDetails
  * @property {string | null} [field] the input that caused the error
  * @property {string | null} [fix] what the user can do about it
  * @property {string | null} [rule] the ledger rule that refused the request, such as VOUCHER_SHORT
@@ -13,7 +13,7 @@ export class EdgoraError extends Error {
   /**
    * @param {string} code
    * @param {string} detail one sentence that says what is wrong, including the offending value
-   * @param {Particulars} [particulars]
+   * @param {ErrorDetails} [details]
    */
   constructor(code, detail, { field = null, fix = null, rule = null, retryAfterS = null } = {}) {
     super(detail);
@@ -34,26 +34,26 @@ export class EdgoraError extends Error {
   }
 }
 
-/** @type {(detail: string, particulars?: Particulars) => EdgoraError} */
-export const refused = (detail, particulars) => new EdgoraError("bad_request", detail, particulars);
+/** @type {(detail: string, details?: ErrorDetails) => EdgoraError} */
+export const refused = (detail, details) => new EdgoraError("bad_request", detail, details);
 
-/** @type {(detail: string, particulars?: Particulars) => EdgoraError} Malformed data. */
-export const badEncoding = (detail, particulars) => new EdgoraError("bad_encoding", detail, particulars);
+/** @type {(detail: string, details?: ErrorDetails) => EdgoraError} Malformed data. */
+export const badEncoding = (detail, details) => new EdgoraError("bad_encoding", detail, details);
 
-/** @type {(detail: string, particulars?: Particulars) => EdgoraError} */
-export const tooLarge = (detail, particulars) => new EdgoraError("too_large", detail, particulars);
+/** @type {(detail: string, details?: ErrorDetails) => EdgoraError} */
+export const tooLarge = (detail, details) => new EdgoraError("too_large", detail, details);
 
-/** @type {(detail: string, particulars?: Particulars) => EdgoraError} */
-export const unavailable = (detail, particulars) => new EdgoraError("unavailable", detail, particulars);
+/** @type {(detail: string, details?: ErrorDetails) => EdgoraError} */
+export const unavailable = (detail, details) => new EdgoraError("unavailable", detail, details);
 
-/** @type {(detail: string, particulars?: Particulars) => EdgoraError} Unproven claim of a node. */
-export const untrusted = (detail, particulars) => new EdgoraError("untrusted", detail, particulars);
+/** @type {(detail: string, details?: ErrorDetails) => EdgoraError} Unproven claim of a node. */
+export const untrusted = (detail, details) => new EdgoraError("untrusted", detail, details);
 
-/** @type {(detail: string, particulars?: Particulars) => EdgoraError} Timeout; outcome unknown. */
-export const unknown = (detail, particulars) => new EdgoraError("unknown", detail, particulars);
+/** @type {(detail: string, details?: ErrorDetails) => EdgoraError} Timeout; outcome unknown. */
+export const unknown = (detail, details) => new EdgoraError("unknown", detail, details);
 
 /** @param {unknown} error @returns {error is EdgoraError} */
 export const isRefusal = (error) => error instanceof EdgoraError && !error.passing;
 
 /** @param {unknown} error @returns {error is EdgoraError} */
-export const isPassing = (error) => error instanceof EdgoraError && error.passing;
+export const isTransient = (error) => error instanceof EdgoraError && error.passing;

@@ -1,10 +1,10 @@
 // Withdrawing a deposit without owning coins for gas: the user signs, and a node sends the transaction and pays for it.
 
-import { hex0x, same } from "./bytes.js";
+import { hex0x, bytesEqual } from "./bytes.js";
 import { refused } from "./errors.js";
 import { Exit, Move } from "./wire.js";
 
-/** @import { Session, Tell } from "./session.js" */
+/** @import { Session, Report } from "./session.js" */
 /** @import { Trust } from "./trust.js" */
 
 const SIGNATURE_VALID_S = 600;
@@ -17,7 +17,7 @@ const parseExit = ({ deposit, exit_at_s: freeAtS }) => ({ deposit: BigInt(deposi
 const fetchExit = (session) => session.get(`/v1/accounts/${session.address}/exit`);
 
 /** Return the deposit on the chain, and the time of its pending exit, if any. @param {Session} session */
-export const standing = async (session) => parseExit(await fetchExit(session));
+export const exitStatus = async (session) => parseExit(await fetchExit(session));
 
 /**
  * Return the contract address of `other`. Throws unless `other` is a different region of the same shared contract.
@@ -25,7 +25,7 @@ export const standing = async (session) => parseExit(await fetchExit(session));
  * @param {Trust} other
  */
 function neighbourContract(own, other) {
-  if (own.shared && other.shared && same(own.shared, other.shared) && own.id !== other.id) return other.contract;
+  if (own.shared && other.shared && bytesEqual(own.shared, other.shared) && own.id !== other.id) return other.contract;
   throw refused(`consortium ${other.id} is not another region of this contract`, {
     field: "region", fix: "take the deposit out to your address, and deposit it there",
   });
@@ -33,7 +33,7 @@ function neighbourContract(own, other) {
 
 /**
  * Request an exit of the whole deposit, unless an exit is already pending.
- * @param {Session} session @param {number} maxWaitMs @param {Tell} report
+ * @param {Session} session @param {number} maxWaitMs @param {Report} report
  * @param {Trust} [into] another region of the same contract, to which the deposit moves
  */
 export async function leave(session, maxWaitMs, report, into) {
@@ -54,16 +54,16 @@ export async function leave(session, maxWaitMs, report, into) {
  * Finish the exit after its delay: the deposit goes to the key's address, or to the other region.
  * @param {Session} session
  * @param {number} maxWaitMs
- * @param {Tell} report
+ * @param {Report} report
  */
 export const withdraw = (session, maxWaitMs, report) => post(session, "withdraw", undefined, maxWaitMs, report);
 
 /**
  * Post to one node at a time. Otherwise several nodes would pay gas for the same transaction.
- * @param {Session} session @param {string} action @param {string | undefined} body @param {number} maxWaitMs @param {Tell} report
+ * @param {Session} session @param {string} action @param {string | undefined} body @param {number} maxWaitMs @param {Report} report
  */
 const post = (session, action, body, maxWaitMs, report) =>
-  session.patiently(async () => {
+  session.retryUnavailable(async () => {
     const options = { body, node: session.first, timeoutMs: SEND_TIMEOUT_MS, once: true };
     return parseExit(JSON.parse(await session.ask("POST", `/v1/accounts/${session.address}/${action}`, options)));
   }, maxWaitMs, report);

@@ -14,31 +14,31 @@
 import { fromBigEndian, hex0x, unhex } from "./bytes.js";
 import { EdgoraError, unavailable } from "./errors.js";
 import { voucherFor } from "./funding.js";
-import { funded, place } from "./offers.js";
-import { amount, mostShare } from "./prices.js";
+import { ensureFunds, placeOrder } from "./offers.js";
+import { amount, maxSettlementFee } from "./prices.js";
 import { encode } from "./shapes.js";
-import { taken, transaction } from "./transactions.js";
+import { isSeqConflict, nextTx } from "./transactions.js";
 import { now, pause } from "./transport.js";
 import { offerBody, offerOf } from "./trust.js";
 import { KIND, Offer, TaskPayload } from "./wire.js";
 
 /** @import { Octets } from "./bytes.js" */
-/** @import { Order, Wishes } from "./orders.js" */
-/** @import { Session, Tell } from "./session.js" */
+/** @import { Order, Preferences } from "./orders.js" */
+/** @import { Session, Report } from "./session.js" */
 /** @import { OfferFields } from "./trust.js" */
 
 /**
- * @typedef {object} Noted the journal's record of a task
+ * @typedef {object} TaskRecord the journal's record of a task
  * @property {string} task
  * @property {string} stage signed, accepted or delivered
  * @property {string} salt needed to check the output against the result's digest
  * @property {string} [secret] decrypts the sealed result; missing in records written by release 398c6e2
  * @property {string} submission the signed body, as it is sent
- * @property {Noted} [earlier] a previous, refused offer for the same order. Both offers have the same sequence number
- *   in the lane, so at most one is executed, even if the refusal was a lie
+ * @property {TaskRecord} [earlier] a previous, refused offer for the same order. Both offers have the same sequence
+ *   number in the lane, so at most one is executed, even if the refusal was a lie
  */
 
-/** @typedef {(noted: Noted) => Promise<void>} Note stores a record; resolves once it is durable */
+/** @typedef {(noted: TaskRecord) => Promise<void>} SaveRecord stores a record; resolves once it is durable */
 
 const ORDER_TIMEOUT_MS = 5_000; // how long a node waits for the ledger to execute a task
 // Rules that refuse an offer made from outdated adverts or an outdated clock.
@@ -54,33 +54,33 @@ const NOT_YET_RULES = ["LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUC
  * once more.
  * @param {Session} session
  * @param {Order} order
- * @param {Wishes} wishes
- * @param {Note} save
- * @param {Tell} report
+ * @param {Preferences} wishes
+ * @param {SaveRecord} save
+ * @param {Report} report
  * @param {number} maxWaitMs
- * @param {Noted} [earlier]
+ * @param {TaskRecord} [earlier]
  * @param {boolean} [sourceFailed] whether another source has failed already
- * @returns {Promise<Noted>}
+ * @returns {Promise<TaskRecord>}
  */
 export async function submit(session, order, wishes, save, report, maxWaitMs, earlier, sourceFailed = false) {
-  const { relies } = session;
-  const retryUncached = (/** @type {Noted | undefined} */ refusedRecord, /** @type {boolean} */ failed) => {
+  const { isFresh } = session;
+  const retryUncached = (/** @type {TaskRecord | undefined} */ refusedRecord, /** @type {boolean} */ failed) => {
     session.forget();
     return submit(session, order, wishes, save, report, maxWaitMs, refusedRecord, failed);
   };
   let placed;
   const uploading = { source: "" }; // the URL of the source while an upload to it is in progress
   try {
-    placed = await place(session, order, wishes, report, maxWaitMs, relies, sourceFailed, uploading);
+    placed = await placeOrder(session, order, wishes, report, maxWaitMs, isFresh, sourceFailed, uploading);
   } catch (error) {
-    if (uploading.source) session.rest(uploading.source);
-    if (sourceFailed || !(relies || uploading.source) || !(error instanceof EdgoraError)) throw error;
+    if (uploading.source) session.demoteNode(uploading.source);
+    if (sourceFailed || !(isFresh || uploading.source) || !(error instanceof EdgoraError)) throw error;
     return retryUncached(earlier, Boolean(uploading.source));
   }
   const { terms, offer, secrets, stored } = placed;
-  const account = await funded(session, terms.maximum, placed.account ?? (await session.account()), maxWaitMs, report);
+  const account = await ensureFunds(session, terms.maximum, placed.account ?? (await session.account()), maxWaitMs, report);
   let record = await signSubmission(session, offer, stored, { ...secrets, earlier }, account);
-  const saveLatest = async (/** @type {Noted} */ newest) => {
+  const saveLatest = async (/** @type {TaskRecord} */ newest) => {
     record = newest;
     await save(newest);
   };
@@ -88,8 +88,8 @@ export async function submit(session, order, wishes, save, report, maxWaitMs, ea
   try {
     return await post(session, record, saveLatest, report, maxWaitMs, terms.sourceUrl);
   } catch (error) {
-    if (!relies || !(error instanceof EdgoraError) || !OUTDATED_RULES.includes(error.rule ?? "")) throw error;
-    session.passOn(); // this node's clock may be wrong, so try the next node
+    if (!isFresh || !(error instanceof EdgoraError) || !OUTDATED_RULES.includes(error.rule ?? "")) throw error;
+    session.preferNext(); // this node's clock may be wrong, so try the next node
     return retryUncached(record, sourceFailed);
   }
 }
@@ -99,12 +99,12 @@ export async function submit(session, order, wishes, save, report, maxWaitMs, ea
  *
  * If another task has taken its sequence number in the meantime, the same offer is signed again.
  * @param {Session} session
- * @param {Noted} record
- * @param {Note} save
- * @param {Tell} report
+ * @param {TaskRecord} record
+ * @param {SaveRecord} save
+ * @param {Report} report
  * @param {number} maxWaitMs
  * @param {string} [first] the node to ask first
- * @returns {Promise<Noted>}
+ * @returns {Promise<TaskRecord>}
  */
 export async function post(session, record, save, report, maxWaitMs, first) {
   const deadline = now() + maxWaitMs;
@@ -121,15 +121,15 @@ export async function post(session, record, save, report, maxWaitMs, first) {
         }
         record = { ...record, earlier: undefined }; // its sequence number is used, so it can never be ordered
       } else {
-        const mayPassLater = NOT_YET_RULES.includes(rule) || taken(error);
+        const mayPassLater = NOT_YET_RULES.includes(rule) || isSeqConflict(error);
         const retry = (rule === "DEPOSIT_SHORT" && attempt < 4) || (mayPassLater && now() < deadline);
         if (!retry) {
-          if (rule) await session.quorum(); // throws if the real cause is that the ledger has no quorum
+          if (rule) await session.requireQuorum(); // throws if the real cause is that the ledger has no quorum
           throw error;
         }
       }
       if (attempt) {
-        session.passOn(); // re-signing with this node's account data did not help, so the node is behind
+        session.preferNext(); // re-signing with this node's account data did not help, so the node is behind
         await pause(250);
       }
       const { offer, stored } = JSON.parse(record.submission);
@@ -145,23 +145,23 @@ export async function post(session, record, save, report, maxWaitMs, first) {
 /**
  * Send the stored submission byte for byte, with retries. The ledger executes it at most once.
  * @param {Session} session
- * @param {Noted} record
- * @param {Tell} report
+ * @param {TaskRecord} record
+ * @param {Report} report
  * @param {number} maxWaitMs
  * @param {string} [first]
  */
 async function sendSubmission(session, { task, submission: body }, report, maxWaitMs, first) {
-  const send = () => session.several("POST", `/v1/tasks?timeout_ms=${ORDER_TIMEOUT_MS}`, (text) => {
+  const send = () => session.askSeveral("POST", `/v1/tasks?timeout_ms=${ORDER_TIMEOUT_MS}`, (text) => {
     const { height, task: state } = JSON.parse(text);
     return { height, why: String(state.why) };
   }, { body, first, timeoutMs: 2 * ORDER_TIMEOUT_MS, once: true }).catch((error) => {
     throw error.code === "conflict" ? unavailable(error.detail, error) : error; // another process with our key was faster
   });
   try {
-    const [[, { height, why }]] = await session.patiently(send, maxWaitMs, report);
+    const [[, { height, why }]] = await session.retryUnavailable(send, maxWaitMs, report);
     const { fuel_limit: fuel, price } = JSON.parse(body).offer;
-    session.ordered();
-    session.owed += amount(fuel, price) + mostShare(session.trust);
+    session.recordOrdered();
+    session.owed += amount(fuel, price) + maxSettlementFee(session.trust);
     report("ordered", `on the ledger at height ${height}: ${why}`, { task });
   } catch (error) {
     if (!(error instanceof EdgoraError) || error.rule !== "OFFER_SEEN") throw error;
@@ -172,8 +172,8 @@ async function sendSubmission(session, { task, submission: body }, report, maxWa
 /**
  * Resend a submission that may have arrived before, and return whether the ledger accepted it. A refusal is final.
  * @param {Session} session
- * @param {Noted} record
- * @param {Tell} report
+ * @param {TaskRecord} record
+ * @param {Report} report
  * @param {number} maxWaitMs
  */
 async function resendAndCheck(session, record, report, maxWaitMs) {
@@ -190,9 +190,9 @@ async function resendAndCheck(session, record, report, maxWaitMs) {
  * @param {Session} session
  * @param {OfferFields} offer
  * @param {Octets} stored
- * @param {{salt: string, secret?: string, earlier?: Noted}} carriedOver
+ * @param {{salt: string, secret?: string, earlier?: TaskRecord}} carriedOver
  * @param {any} account
- * @returns {Promise<Noted>}
+ * @returns {Promise<TaskRecord>}
  */
 async function signSubmission(session, offer, stored, { salt, secret, earlier }, account) {
   const seq = earlier && JSON.parse(earlier.submission).seq;
@@ -202,7 +202,7 @@ async function signSubmission(session, offer, stored, { salt, secret, earlier },
     offer: offerBody(offer),
     stored: hex0x(stored),
     voucher: { cap: String(fromBigEndian(voucher.cap)), valid_until_s: voucher.validUntil, signature: hex0x(voucher.signature) },
-    ...(await transaction(session, KIND.TASK, 0, payload, account, seq)),
+    ...(await nextTx(session, KIND.TASK, 0, payload, account, seq)),
     result_key: hex0x(session.wallet.spki),
   };
   const task = hex0x(Offer.digest(offer, session.trust.market));

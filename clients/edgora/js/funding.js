@@ -3,12 +3,12 @@
 import { bigEndian, concat, fromBigEndian, hex0x, utf8 } from "./bytes.js";
 import { refused, unavailable, unknown } from "./errors.js";
 import { keccak } from "./hashing.js";
-import { amount, mostShare } from "./prices.js";
+import { amount, maxSettlementFee } from "./prices.js";
 import { decode } from "./shapes.js";
 import { send } from "./transport.js";
 import { AccountTotals, Voucher } from "./wire.js";
 
-/** @import { Session, Tell } from "./session.js" */
+/** @import { Session, Report } from "./session.js" */
 
 /** @typedef {{request: (call: {method: string, params?: unknown[]}) => Promise<any>}} Provider a browser's wallet (EIP-1193) */
 
@@ -19,7 +19,7 @@ const DEPOSIT_FOR_SELECTOR = keccak(utf8("depositFor(address)")).slice(0, 4);
  * The balance plus all that was spent. Unlike the balance alone, this sum does not fall when earlier tasks are paid.
  * @param {any} account
  */
-export const deposited = ({ balance, spent }) => BigInt(balance) + BigInt(spent);
+export const totalDeposits = ({ balance, spent }) => BigInt(balance) + BigInt(spent);
 
 /**
  * Deposit from `wallet`, or without one from the development faucet. Then wait until `isEnough(account)` is true.
@@ -28,18 +28,18 @@ export const deposited = ({ balance, spent }) => BigInt(balance) + BigInt(spent)
  * @param {(account: any) => boolean} isEnough
  * @param {Provider | undefined} wallet
  * @param {number} maxWaitMs
- * @param {Tell} report
+ * @param {Report} report
  */
 export async function deposit(session, wei, isEnough, wallet, maxWaitMs, report) {
   await (wallet ? depositFromWallet(session, wei, wallet, report) : depositFromFaucet(session, wei, maxWaitMs, report));
-  return session.patiently(async () => {
+  return session.retryUnavailable(async () => {
     const account = await session.account();
     if (isEnough(account)) return account;
     throw unknown("the deposit is on the chain, and a quorum has not attested it yet", { field: "balance" });
   }, maxWaitMs, report);
 }
 
-/** @param {Session} session @param {bigint} wei @param {number} maxWaitMs @param {Tell} report */
+/** @param {Session} session @param {bigint} wei @param {number} maxWaitMs @param {Report} report */
 async function depositFromFaucet(session, wei, maxWaitMs, report) {
   const node = await findFaucet(session);
   if (!node) {
@@ -49,14 +49,14 @@ async function depositFromFaucet(session, wei, maxWaitMs, report) {
   }
   report("deposit", `asking the development faucet for ${wei} wei`);
   const body = JSON.stringify({ address: session.address, wei: String(wei) });
-  await session.patiently(() => session.ask("POST", "/v1/dev/faucet", { body, node, timeoutMs: 30_000 }), maxWaitMs, report);
+  await session.retryUnavailable(() => session.ask("POST", "/v1/dev/faucet", { body, node, timeoutMs: 30_000 }), maxWaitMs, report);
 }
 
 /** URL of a node with an open faucet; null if no node has one. @param {Session} session */
 async function findFaucet(session) {
   const unreachable = [];
   const { items } = await session.get("/v1/servers");
-  for (const url of new Set([session.first, ...session.nodes, ...items.map((/** @type {any} */ server) => session.reach(server))])) {
+  for (const url of new Set([session.first, ...session.nodes, ...items.map((/** @type {any} */ server) => session.serverUrl(server))])) {
     if (!url) continue;
     const reply = await send("GET", `${url}/v1/info`, 5_000);
     if ("reason" in reply) unreachable.push(url);
@@ -66,7 +66,7 @@ async function findFaucet(session) {
   return null;
 }
 
-/** @param {Session} session @param {bigint} wei @param {Provider} wallet @param {Tell} report */
+/** @param {Session} session @param {bigint} wei @param {Provider} wallet @param {Report} report */
 async function depositFromWallet(session, wei, wallet, report) {
   const { genesis, contract } = session.trust;
   const chainId = `0x${genesis.chainId.toString(16)}`;
@@ -99,7 +99,7 @@ async function depositFromWallet(session, wei, wallet, report) {
 export async function voucherFor(session, offer, account, timeMs) {
   const { market, exitDelayS, marginMs } = session.trust;
   const owedBefore = await verifiedOwed(session, BigInt(account.spent) + BigInt(account.reserved));
-  const cap = owedBefore + amount(offer.fuelLimit, offer.price) + mostShare(session.trust);
+  const cap = owedBefore + amount(offer.fuelLimit, offer.price) + maxSettlementFee(session.trust);
   const latestExpiry = Math.floor((timeMs + 1000 * exitDelayS - marginMs) / 1000);
   const validUntil = Math.max(latestExpiry - CLOCK_SLACK_S, Math.min(latestExpiry, account.voucher?.valid_until_s ?? 0));
   const signature = await session.wallet.sign(Voucher.digest({ cap, validUntil }, market));

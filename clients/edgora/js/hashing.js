@@ -1,6 +1,6 @@
 // keccak-256 and Merkle paths (ledger.md 2): leaf = H(0x00 || data), node = H(0x01 || left || right), an odd last node moves up.
 
-import { same } from "./bytes.js";
+import { bytesEqual } from "./bytes.js";
 import { keccak_256 } from "./vendor/noble-hashes/sha3.js";
 
 /** @import { Octets } from "./bytes.js" */
@@ -33,5 +33,5 @@ export function merkleVerify(data, index, count, path, root) {
     if (!sibling) return false;
     node = index % 2 ? keccak(NODE_PREFIX, sibling, node) : keccak(NODE_PREFIX, node, sibling);
   }
-  return siblings.length === 0 && same(node, root);
+  return siblings.length === 0 && bytesEqual(node, root);
 }

@@ -5,7 +5,7 @@
 
 import { base64, concat } from "./bytes.js";
 import { badEncoding, refused, tooLarge } from "./errors.js";
-import { limitsOf, shipped } from "./manifest.js";
+import { limitsOf, getManifest } from "./manifest.js";
 
 /** @import { Octets } from "./bytes.js" */
 
@@ -94,11 +94,11 @@ const sliceRows = ({ width, channels, data }, top, bottom) => ({
  * @param {number} [maxFuel] the fuel limit of one task
  * @returns {Strips}
  */
-export function stripsOf(kernel, { width, height, channels }, options, maxFuel = MAX_STRIP_FUEL) {
+export function planStrips(kernel, { width, height, channels }, options, maxFuel = MAX_STRIP_FUEL) {
   const halo = Number(options.radius ?? 1n);
   const probeRows = Math.min(height, 2 * halo + 64);
   const values = { ...options, width: BigInt(width), height: BigInt(probeRows), channels: BigInt(channels) };
-  const fuelPerRow = Math.ceil(limitsOf(shipped(kernel), values, probeRows * width * channels).fuelLimit / probeRows);
+  const fuelPerRow = Math.ceil(limitsOf(getManifest(kernel), values, probeRows * width * channels).fuelLimit / probeRows);
   const maxRows = Math.min(Math.floor(MAX_TASK_SAMPLES / (width * channels)), Math.floor(Math.min(maxFuel, MAX_STRIP_FUEL) / fuelPerRow));
   if (maxRows < height && maxRows <= 2 * halo) {
     throw tooLarge(`a row of ${width} pixels is too long for tiles`, { field: "FILE", fix: "scale it down first" });
@@ -117,7 +117,7 @@ function stripBounds({ height, halo, count }, number) {
 }
 
 /** @param {Picture} picture @param {Strips} strips @param {number} number */
-export function strip(picture, strips, number) {
+export function cutStrip(picture, strips, number) {
   const { top, bottom } = stripBounds(strips, number);
   return sliceRows(picture, top, bottom);
 }
@@ -142,7 +142,7 @@ function parseStrip(strips, number, output) {
  * @param {Strips} strips
  * @param {Octets[]} outputs
  */
-export function merged(strips, outputs) {
+export function mergeStrips(strips, outputs) {
   const parts = outputs.map((output, number) => {
     const { part, start, end } = parseStrip(strips, number, output);
     return sliceRows(part, start, end);
@@ -157,7 +157,7 @@ export function merged(strips, outputs) {
  * @param {number} number
  * @param {Octets} output
  */
-export function around(strips, number, output) {
+export function stripMargins(strips, number, output) {
   const { part, start, end } = parseStrip(strips, number, output);
   return { rows: end - start, above: base64(sliceRows(part, 0, start).data), below: base64(sliceRows(part, end, part.height).data) };
 }

@@ -9,7 +9,7 @@ import { Offer, Upload } from "./wire.js";
 
 /** @import { Octets } from "./bytes.js" */
 /** @import { Jwe } from "./sealing.js" */
-/** @import { Session, Tell } from "./session.js" */
+/** @import { Session, Report } from "./session.js" */
 /** @import { OfferFields } from "./trust.js" */
 
 export const UPLOAD_MS = 60_000;
@@ -38,7 +38,7 @@ export async function upload(session, offer, envelope, accept, options) {
   const id = Offer.digest(offer, session.trust.market);
   const query = `offer=${hex0x(id)}&${await uploadQuery(session, id)}`;
   const body = JSON.stringify({ offer: offerBody(offer), envelope, result_key: hex0x(session.wallet.spki) });
-  return session.several("PUT", `/v1/inputs/${hex0x(offer.inputDigest)}?${query}`, accept, { body, ...options });
+  return session.askSeveral("PUT", `/v1/inputs/${hex0x(offer.inputDigest)}?${query}`, accept, { body, ...options });
 }
 
 /**
@@ -46,7 +46,7 @@ export async function upload(session, offer, envelope, accept, options) {
  * @param {Session} session
  * @param {{offer: OfferFields, envelope: Jwe, key: Octets}} input
  */
-export function keep({ inputs, trust }, input) {
+export function cacheInput({ inputs, trust }, input) {
   inputs.set(hex0x(Offer.digest(input.offer, trust.market)), input);
   let octets = 0;
   for (const [task, { offer }] of [...inputs].reverse()) {
@@ -60,20 +60,20 @@ export function keep({ inputs, trust }, input) {
  * upload is ignored; the task may then end without a result.
  * @param {Session} session
  * @param {any} state
- * @param {Tell} report
+ * @param {Report} report
  */
-export async function bring(session, state, report) {
+export async function uploadToExecutor(session, state, report) {
   const input = session.inputs.get(state.id);
   const uploadKey = `${state.id} ${state.executor}`;
-  if (!input || state.state !== "ASSIGNED" || state.reason?.code !== "UNAVAILABLE" || session.brought.has(uploadKey)) return;
+  if (!input || state.state !== "ASSIGNED" || state.reason?.code !== "UNAVAILABLE" || session.uploadedToExecutor.has(uploadKey)) return;
   try {
     const { servers } = await session.listing(FRESH_MS);
     const executor = servers.find(({ id }) => id === state.executor);
-    const node = executor && session.reach(executor);
+    const node = executor && session.serverUrl(executor);
     if (!node) return;
     const envelope = await reseal(input.envelope, input.key, session.trust.serverKey(executor));
     await upload(session, input.offer, envelope, (text) => text, { node, timeoutMs: UPLOAD_MS, once: true });
-    session.brought.add(uploadKey);
+    session.uploadedToExecutor.add(uploadKey);
     report("brought", `server ${input.offer.source} forwarded no input; server ${executor.id} has it from here`, { task: state.id });
   } catch (error) {
     if (!(error instanceof EdgoraError)) throw error;

@@ -7,8 +7,8 @@
 //   ticket/ID          the ticket's Entry; ticket/ID/N holds its Nth task as it was signed
 //   input/ID           the request with its file
 
-/** @import { Noted } from "./flow.js" */
-/** @import { Wishes } from "./orders.js" */
+/** @import { TaskRecord } from "./flow.js" */
+/** @import { Preferences } from "./orders.js" */
 /** @import { Strips } from "./images.js" */
 /** @import { Storage } from "./types/index.d.ts" */
 /** @import { Request } from "./work.js" */
@@ -24,7 +24,7 @@
  * @property {number} count the number of tasks
  * @property {Strips | null} strips the split of a picture that takes several tasks
  * @property {number} [mostFuel] the fuel limit of one strip
- * @property {Wishes} wishes
+ * @property {Preferences} wishes
  * @property {string} stage "open", or how the ticket ended
  * @property {string} why
  */
@@ -53,27 +53,27 @@ export class Journal {
   }
 
   /** @param {Entry} entry */
-  async keep(entry) {
+  async saveEntry(entry) {
     await this.storage.set(`ticket/${entry.id}`, entry);
   }
 
-  /** @param {string} id @param {number} number @param {Noted} record */
-  async note(id, number, record) {
+  /** @param {string} id @param {number} number @param {TaskRecord} record */
+  async saveRecord(id, number, record) {
     await this.storage.set(`ticket/${id}/${number}`, record);
   }
 
   /**
    * Return a ticket's task records in order, with undefined for each task that is not signed yet.
    * @param {Entry} entry
-   * @returns {Promise<(Noted | undefined)[]>}
+   * @returns {Promise<(TaskRecord | undefined)[]>}
    */
-  async noted({ id, count }) {
-    return Promise.all(Array.from({ length: count }, (_, number) => this.one(id, number)));
+  async records({ id, count }) {
+    return Promise.all(Array.from({ length: count }, (_, number) => this.record(id, number)));
   }
 
-  /** @param {string} id @param {number} number @returns {Promise<Noted | undefined>} */
-  async one(id, number) {
-    return /** @type {Promise<Noted | undefined>} */ (this.storage.get(`ticket/${id}/${number}`));
+  /** @param {string} id @param {number} number @returns {Promise<TaskRecord | undefined>} */
+  async record(id, number) {
+    return /** @type {Promise<TaskRecord | undefined>} */ (this.storage.get(`ticket/${id}/${number}`));
   }
 
   /**
@@ -81,7 +81,7 @@ export class Journal {
    * @param {string} id
    * @param {Request} request
    */
-  keepInput(id, request) {
+  saveInput(id, request) {
     const write = Promise.resolve(this.storage.set(`input/${id}`, request)).catch(() => {});
     this.#inputWrites.set(id, write);
   }

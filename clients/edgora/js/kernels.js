@@ -3,7 +3,7 @@
 
 import { concat, hex0x, unhex, utf8 } from "./bytes.js";
 import { badEncoding, EdgoraError, refused } from "./errors.js";
-import { packed, shipped } from "./manifest.js";
+import { packArguments, getManifest } from "./manifest.js";
 import { shake256 } from "./vendor/noble-hashes/sha3.js";
 
 /** @import { Octets } from "./bytes.js" */
@@ -15,7 +15,7 @@ import { shake256 } from "./vendor/noble-hashes/sha3.js";
 const MAX_MATRIX_SIDE = 2048;
 
 /** Convert every option to a bigint. @param {Record<string, unknown>} options @returns {Options} */
-export const numbers = (options) =>
+export const toBigInts = (options) =>
   Object.fromEntries(Object.entries(options).map(([name, value]) => {
     try {
       if (value === "" || typeof value === "boolean") throw new SyntaxError();
@@ -60,7 +60,7 @@ function matmulCall(file, options) {
   if (!file.length) {
     const { seed = 0n, ...given } = options;
     const values = { m: 64n, k: 64n, n: 64n, ...given };
-    packed(shipped("matmul"), values); // throws on invalid sizes before the matrices are generated
+    packArguments(getManifest("matmul"), values); // throws on invalid sizes before the matrices are generated
     const randomOctets = shake256(utf8(`matmul ${seed}`), { dkLen: Number(4n * values.k * (values.m + values.n)) });
     return { values, data: packDoubles(Array.from(new Int32Array(Uint8Array.from(randomOctets).buffer), (x) => x / 2 ** 31)) };
   }
@@ -100,7 +100,7 @@ function nftcheckCall(file, options) {
   const path = proof.path.map((/** @type {unknown} */ text, /** @type {number} */ index) => parseHex(`path[${index}]`, text, 32));
   const values = {
     root: parseHex("root", proof.root, 32), token: parseHex("token", proof.token, 32), owner: parseHex("owner", proof.owner, 20),
-    ...numbers({ index: proof.index, count: proof.count }), levels: BigInt(path.length),
+    ...toBigInts({ index: proof.index, count: proof.count }), levels: BigInt(path.length),
   };
   return { values, data: concat(...path, utf8(proof.metadata)) };
 }
@@ -118,7 +118,7 @@ const CALL_BUILDERS = {
  * @param {Octets} file
  * @param {Options} options
  */
-export const callOf = (kernel, file, options) => CALL_BUILDERS[kernel](file, options);
+export const buildCall = (kernel, file, options) => CALL_BUILDERS[kernel](file, options);
 
 /**
  * Decode the output of a kernel that takes no picture, into the same fields that the command line prints.
@@ -126,7 +126,7 @@ export const callOf = (kernel, file, options) => CALL_BUILDERS[kernel](file, opt
  * @param {Octets} output
  * @returns {Record<string, unknown>}
  */
-export function valueOf(kernel, output) {
+export function decodeValue(kernel, output) {
   const view = new DataView(output.buffer, output.byteOffset, output.length);
   const hexSlice = (/** @type {number} */ from, /** @type {number} */ to) => hex0x(output.subarray(from, to)).slice(2);
   try {

@@ -8,7 +8,7 @@ import { TaskInput } from "./wire.js";
 /** @import { Octets } from "./bytes.js" */
 /** @import { Order } from "./orders.js" */
 
-/** @typedef {{memory: WebAssembly.Memory, alloc: (length: number) => number, run: (at: number, length: number) => bigint}} Bare */
+/** @typedef {{memory: WebAssembly.Memory, alloc: (length: number) => number, run: (at: number, length: number) => bigint}} KernelExports */
 
 /** @param {Order} order @returns {Promise<Octets>} */
 export async function runHere({ label, module, plaintext }) {
@@ -20,7 +20,7 @@ export async function runHere({ label, module, plaintext }) {
       field: "page", fix: "allow 'wasm-unsafe-eval' in the page's Content-Security-Policy",
     });
   });
-  const { memory, alloc, run } = /** @type {Bare} */ (/** @type {unknown} */ (instance.exports));
+  const { memory, alloc, run } = /** @type {KernelExports} */ (/** @type {unknown} */ (instance.exports));
   const pointer = alloc(input.length) >>> 0;
   if (!pointer) throw unavailable("this device has too little memory for it", { field: "FILE", fix: "send it to a server" });
   new Uint8Array(memory.buffer).set(input, pointer);

@@ -32,7 +32,7 @@ const WIDTHS = /** @type {Record<string, number>} */ ({ u32: 4, u64: 8, bytes20:
 const PAGE_OCTETS = 65_536;
 
 /** Look up a shipped kernel by name. Throws if there is none. @param {string} name */
-export function shipped(name) {
+export function getManifest(name) {
   if (Object.hasOwn(SHIPPED, name)) return SHIPPED[name];
   throw new EdgoraError("not_found", `no kernel '${name}'; there are ${Object.keys(SHIPPED).join(", ")}`, { field: "kernel" });
 }
@@ -74,7 +74,7 @@ function withDefaults(manifest, args) {
  * @param {Values} args
  * @returns {Octets}
  */
-export function packed(manifest, args) {
+export function packArguments(manifest, args) {
   const values = withDefaults(manifest, args);
   return concat(...manifest.arguments.map((argument) => packArgument(argument, values[argument.name])));
 }
@@ -102,4 +102,4 @@ export function limitsOf(manifest, args, dataOctets) {
 }
 
 /** Return the WASM binary of a shipped kernel. @param {string} name */
-export const binaryOf = (name) => fromBase64(shipped(name).wasm);
+export const binaryOf = (name) => fromBase64(getManifest(name).wasm);

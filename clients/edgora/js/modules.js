@@ -46,7 +46,7 @@ function* sections(wasm) {
  * @param {Uint8Array} wasm
  * @param {number} [memoryPages] the default is the module's initial memory plus 16 MiB, at most 64 MiB in all
  */
-export function ownModule(wasm, memoryPages) {
+export function prepareModule(wasm, memoryPages) {
   if (!MAGIC.slice(0, 4).every((octet, index) => wasm[index] === octet)) {
     throw refused("the module is not a WebAssembly binary", { field: "module", fix: "assemble text to .wasm first" });
   }

@@ -9,10 +9,10 @@ import { race } from "./race.js";
 import { now, pause, send } from "./transport.js";
 import { LaterEpoch, Trust } from "./trust.js";
 
-/** @import { Tell } from "./session.js" */
+/** @import { Report } from "./session.js" */
 /** @import { Reply } from "./transport.js" */
 
-/** @typedef {{body?: BodyInit, type?: string, node?: string, first?: string, timeoutMs?: number, heldMs?: number, once?: boolean}} How */
+/** @typedef {{body?: BodyInit, type?: string, node?: string, first?: string, timeoutMs?: number, heldMs?: number, once?: boolean}} RequestOptions */
 
 const UNREACHABLE_FIX = "check the URL, and that the node runs";
 const MAX_ATTEMPTS = 4;
@@ -59,13 +59,13 @@ export class Nodes {
   #demoted = new Map();
   #preferred = 0; // index of the node that answered last; it is asked first
   // Moving average of recent latency. Under load all nodes are slow, so asking more of them early would not help.
-  usualMs = 0;
+  latencyMs = 0;
   /** @type {Set<string>} nodes that answered their latest request */
   answering = new Set();
   development = false;
-  silent = false; // whether the user was told that no node answers
-  /** @type {Tell} called to report that no node answers */
-  tell = () => {};
+  outageReported = false; // whether the user was told that no node answers
+  /** @type {Report} called to report that no node answers */
+  report = () => {};
 
   /**
    * @param {string[]} nodes base URLs, asked in turn
@@ -93,18 +93,18 @@ export class Nodes {
   }
 
   /** Make the next node the one that is asked first. */
-  passOn() {
+  preferNext() {
     this.#preferred = [...this.#askOrder(), this.#preferred][1]; // a single node stays the preferred one
   }
 
   /** Ask a node last for a while. @param {string} base */
-  rest(base) {
+  demoteNode(base) {
     this.answering.delete(base);
     this.#demoted.set(base, now() + DEMOTION_MS);
   }
 
   /** @param {string} base */
-  rests(base) {
+  isDemoted(base) {
     return this.#demoted.has(base);
   }
 
@@ -120,11 +120,11 @@ export class Nodes {
    * later.
    * @param {string} method
    * @param {string} path
-   * @param {How} [options]
+   * @param {RequestOptions} [options]
    * @returns {Promise<string>}
    */
   async ask(method, path, options) {
-    const [[, text]] = await this.several(method, path, (/** @type {string} */ text) => text, options);
+    const [[, text]] = await this.askSeveral(method, path, (/** @type {string} */ text) => text, options);
     return text;
   }
 
@@ -134,22 +134,22 @@ export class Nodes {
    * @param {string} method
    * @param {string} path
    * @param {(text: string) => T} accept parses an answer; throws if it is malformed or its proof fails
-   * @param {How & {enough?: number, among?: string[]}} [options] `among` lists the nodes to ask, in order, instead of
-   *   the known nodes
+   * @param {RequestOptions & {enough?: number, among?: string[]}} [options] `among` lists the nodes to ask, in order,
+   *   instead of the known nodes
    * @returns {Promise<[string, T][]>}
    */
-  async several(method, path, accept, { node, among = node ? [node] : undefined, first, once = false, ...options } = {}) {
+  async askSeveral(method, path, accept, { node, among = node ? [node] : undefined, first, once = false, ...options } = {}) {
     for (let attempt = 0, busyMs = 0; ; ) {
       for (const [base, until] of this.#demoted) if (until <= now()) this.#demoted.delete(base);
       const candidates = among ?? this.#askOrder().map((index) => this.nodes[index]);
       const order = [...new Set(first ? [first, ...candidates] : candidates)];
       const beganMs = now();
-      const firstMs = Math.max(SILENT_MS, 8 * this.usualMs);
+      const firstMs = Math.max(SILENT_MS, 8 * this.latencyMs);
       const useShortTimeout = method === "GET" && !attempt && !options.heldMs && !once && firstMs < (options.timeoutMs ?? TIMEOUT_MS);
       const attemptOptions = useShortTimeout ? { ...options, timeoutMs: firstMs } : options;
       const { accepted, problems } = await this.#askOnce(method, path, accept, order, attemptOptions);
       if (accepted.length) {
-        this.silent = false;
+        this.outageReported = false;
         const index = this.nodes.indexOf(accepted[accepted.length - 1][0]);
         if (!among && index >= 0) this.#preferred = index;
         return accepted;
@@ -167,9 +167,9 @@ export class Nodes {
       }
       attempt += 1;
       if (once || isRefusal(bestError) || attempt === MAX_ATTEMPTS) throw bestError;
-      if (noAnswer && !this.silent && now() - beganMs >= SILENT_MS) {
-        this.silent = true;
-        this.tell("waiting", SILENCE);
+      if (noAnswer && !this.outageReported && now() - beganMs >= SILENT_MS) {
+        this.outageReported = true;
+        this.report("waiting", SILENCE);
       }
       await pause(BACKOFF_MS * attempt);
     }
@@ -182,7 +182,7 @@ export class Nodes {
    * @param {string} path
    * @param {(text: string) => T} accept
    * @param {string[]} order
-   * @param {How & {enough?: number}} options
+   * @param {RequestOptions & {enough?: number}} options
    */
   async #askOnce(method, path, accept, order, { body, type = "application/json", timeoutMs = TIMEOUT_MS, heldMs = 0, enough = 1 }) {
     /** @type {[string, T][]} */
@@ -194,18 +194,18 @@ export class Nodes {
     while (order.length && accepted.length < enough) {
       const requests = order.map((base) => (/** @type {AbortSignal} */ signal) => send(method, base + path, timeoutMs, body, headers, signal));
       const beganMs = now();
-      const hedgeMs = Math.min(heldMs + Math.max(MIN_HEDGE_MS, 2 * this.usualMs), MAX_HEDGE_MS);
+      const hedgeMs = Math.min(heldMs + Math.max(MIN_HEDGE_MS, 2 * this.latencyMs), MAX_HEDGE_MS);
       const answers = await race(requests, Math.min(enough - accepted.length, order.length), hedgeMs);
       const firstAnswered = answers.some(([index, reply]) => index === 0 && reply && "status" in reply);
       if (firstAnswered && method !== "PUT" && !heldMs) { // ignore uploads, long polls and dead nodes
-        this.usualMs = (3 * this.usualMs + now() - beganMs) / 4;
+        this.latencyMs = (3 * this.latencyMs + now() - beganMs) / 4;
       }
       for (const [index, reply] of answers) {
         const base = order[index];
         if (!reply) continue; // slow but perhaps healthy, so it keeps its place in the order
         if ("reason" in reply) {
           problems.push(unavailable(`${method} ${base}${path}: ${reply.reason}`, { field: "node", fix: UNREACHABLE_FIX }));
-          this.rest(base);
+          this.demoteNode(base);
         } else if (reply.status >= 300) {
           this.#demoted.delete(base);
           problems.push(problemOf(reply, `${method} ${base}${path}`));
@@ -217,7 +217,7 @@ export class Nodes {
           } catch (error) {
             const invalidAnswer = unavailable(`the answer of ${base} to ${path} is invalid: ${error}`, { field: "node" });
             problems.push(error instanceof EdgoraError ? error : invalidAnswer);
-            this.rest(base);
+            this.demoteNode(base);
           }
         }
       }
@@ -254,7 +254,7 @@ export class Nodes {
     const { trust } = this;
     while (trust.epoch < epoch) {
       const nextEpoch = trust.epoch + 1n;
-      await this.several("GET", `/v1/epochs/${nextEpoch}`, (text) => {
+      await this.askSeveral("GET", `/v1/epochs/${nextEpoch}`, (text) => {
         // A concurrent call may have learnt this epoch already.
         if (trust.epoch < nextEpoch) trust.learn(JSON.parse(text).handover ?? "");
       }, { first, once: true }).catch((error) => {
@@ -270,18 +270,18 @@ export class Nodes {
    * @returns {Promise<any>}
    */
   async get(path, node) {
-    const [[, answer]] = await this.several("GET", path, JSON.parse, { node });
+    const [[, answer]] = await this.askSeveral("GET", path, JSON.parse, { node });
     return answer;
   }
 
   /**
    * How many nodes to ask so that at least one is honest (f + 1). The newest of their certified answers is not stale.
    */
-  get honest() {
+  get honestCount() {
     return faulty(this.trust.validators.length) + 1;
   }
 
-  /** Fetch the genesis document and pin its id. From then on no other consortium is accepted. @param {Tell} report */
+  /** Fetch the genesis document and pin its id. From then on no other consortium is accepted. @param {Report} report */
   async connect(report) {
     for (;;) {
       const info = await this.get("/v1/info");

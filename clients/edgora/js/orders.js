@@ -2,7 +2,7 @@
 
 import { EdgoraError, refused, tooLarge, unavailable } from "./errors.js";
 import { faulty } from "./certificates.js";
-import { amount, leastPay, mostShare } from "./prices.js";
+import { amount, minPayment, maxSettlementFee } from "./prices.js";
 import { FRESH_MS } from "./session.js";
 
 /** @import { Octets } from "./bytes.js" */
@@ -18,7 +18,7 @@ import { FRESH_MS } from "./session.js";
  * @property {number} memoryPages
  */
 
-/** @typedef {{price?: number, maxPrice?: number, deadlineMs?: number}} Wishes */
+/** @typedef {{price?: number, maxPrice?: number, deadlineMs?: number}} Preferences */
 
 /**
  * @typedef {object} Terms what an order would cost, and how long it would take
@@ -30,7 +30,7 @@ import { FRESH_MS } from "./session.js";
  * @property {bigint} settling the settlement cost in wei if the task is alone in its batch; 0 where gas is free
  * @property {number} expectedMs the expected time on the fastest server that would take the task
  * @property {number} desiredMs
- * @property {number} patienceMs the time from submission to the deadline
+ * @property {number} timeToDeadlineMs the time from submission to the deadline
  * @property {number} fuelLimit
  * @property {number} servers how many servers would take the task
  * @property {string[]} refusals why each other live server would not
@@ -50,7 +50,7 @@ const room = ({ advert, credit }) => (advert ? Math.min(advert.capacity, credit)
  * Return the terms of each order, from adverts cached for at most `maxAgeMs`. Nothing is signed.
  * @param {Session} session
  * @param {Order[]} orders
- * @param {Wishes} wishes
+ * @param {Preferences} wishes
  * @param {number} [maxAgeMs]
  * @returns {Promise<Terms[]>}
  */
@@ -59,7 +59,7 @@ export async function quote(session, orders, wishes, maxAgeMs) {
   for (const order of orders) checkLimits(order, info.limits);
   const live = liveServers(servers);
   const source = await chooseSource(session, live);
-  return orders.map((order) => termsOf(session, order, wishes, info, servers, live, source));
+  return orders.map((order) => computeQuote(session, order, wishes, info, servers, live, source));
 }
 
 /**
@@ -83,14 +83,14 @@ function liveServers(listed) {
 /**
  * @param {Session} session
  * @param {Order} order
- * @param {Wishes} wishes
+ * @param {Preferences} wishes
  * @param {any} info
  * @param {any[]} listed
  * @param {any[]} live
  * @param {any} source
  * @returns {Terms}
  */
-function termsOf(session, order, wishes, info, listed, live, source) {
+function computeQuote(session, order, wishes, info, listed, live, source) {
   const { fuelLimit, plaintext, outputOctets } = order;
   // time to forward the input, compute, and return the output (market.md 4, without the slack)
   const durationMs = (/** @type {any} */ { id, advert }) => {
@@ -105,25 +105,25 @@ function termsOf(session, order, wishes, info, listed, live, source) {
   });
   const takers = live.filter((server) => fuelLimit <= room(server) && server.advert.ask <= price);
   if (!takers.length) throw noTakerError(fuelLimit, live, refusals);
-  const settling = settlingOf(session.trust, fuelLimit, price);
+  const settling = settlementFee(session.trust, fuelLimit, price);
   checkAuditable(fuelLimit, listed, info);
   const expectedMs = Math.min(...takers.map(durationMs));
   const desiredMs = Math.min(Math.max(DESIRED_FACTOR * expectedMs, 1_000), info.limits.desired_ms);
-  const patienceMs = wishes.deadlineMs ?? Math.max(DEFAULT_DEADLINE_MS, 4 * desiredMs);
-  if (patienceMs > info.limits.deadline_ms) {
-    throw refused(`the deadline is ${patienceMs} ms ahead, at most ${info.limits.deadline_ms} are allowed`, {
+  const timeToDeadlineMs = wishes.deadlineMs ?? Math.max(DEFAULT_DEADLINE_MS, 4 * desiredMs);
+  if (timeToDeadlineMs > info.limits.deadline_ms) {
+    throw refused(`the deadline is ${timeToDeadlineMs} ms ahead, at most ${info.limits.deadline_ms} are allowed`, {
       field: "deadline", fix: "ask for less fuel or set an earlier deadline",
     });
   }
   const quickestMs = Math.min(...listed.filter(({ advert }) => advert).map(durationMs)) + info.params.slack_ms;
-  if (patienceMs < quickestMs) {
-    throw new EdgoraError("rule_refused", `the deadline is ${patienceMs} ms ahead, the quickest server needs ${quickestMs} ms`, {
+  if (timeToDeadlineMs < quickestMs) {
+    throw new EdgoraError("rule_refused", `the deadline is ${timeToDeadlineMs} ms ahead, the quickest server needs ${quickestMs} ms`, {
       rule: "DEADLINE_TOO_SOON", field: "deadline", fix: "ask for less fuel or set a later deadline",
     });
   }
   return {
-    source: source.id, sourceUrl: /** @type {string} */ (session.reach(source)), price, maxPrice,
-    maximum: amount(fuelLimit, price) + settling, settling, expectedMs, desiredMs, patienceMs, fuelLimit, servers: takers.length, refusals,
+    source: source.id, sourceUrl: /** @type {string} */ (session.serverUrl(source)), price, maxPrice,
+    maximum: amount(fuelLimit, price) + settling, settling, expectedMs, desiredMs, timeToDeadlineMs, fuelLimit, servers: takers.length, refusals,
   };
 }
 
@@ -133,7 +133,7 @@ function termsOf(session, order, wishes, info, listed, live, source) {
  * The price is the lowest at which `maxFaulty` + 1 servers would take the task, as far as the maximum allows. If the
  * client offered only the lowest ask, one dishonest server could win every task and compute none.
  * @param {Order} order
- * @param {Wishes} wishes
+ * @param {Preferences} wishes
  * @param {any[]} live
  * @param {any[]} inTime
  * @param {any} source
@@ -158,10 +158,10 @@ function priceOf({ fuelLimit, plaintext }, wishes, live, inTime, source, maxFaul
  * @param {number} fuelLimit
  * @param {number} price
  */
-function settlingOf(trust, fuelLimit, price) {
+function settlementFee(trust, fuelLimit, price) {
   const maxPay = amount(fuelLimit, price);
-  const minPay = leastPay(trust);
-  if (maxPay >= minPay) return mostShare(trust);
+  const minPay = minPayment(trust);
+  if (maxPay >= minPay) return maxSettlementFee(trust);
   const minPrice = (minPay + 1000n * BigInt(fuelLimit) - 1n) / (1000n * BigInt(fuelLimit)); // rounded up
   throw new EdgoraError("rule_refused", `the task pays ${maxPay} wei at most, and settling it takes ${minPay} wei even in a full batch`, {
     rule: "TASK_TOO_SMALL", field: "price", fix: `offer at least ${minPrice} gwei/Mfuel, or put more work into one task`,
@@ -242,18 +242,18 @@ function checkAuditable(fuelLimit, listed, info) {
  * @param {any[]} live
  */
 async function chooseSource(session, live) {
-  const reachable = live.filter((server) => session.reach(server));
+  const reachable = live.filter((server) => session.serverUrl(server));
   if (!reachable.length) throw unavailable("no live server has published its key document yet", { field: "source" });
-  const url = (/** @type {any} */ server) => /** @type {string} */ (session.reach(server));
+  const url = (/** @type {any} */ server) => /** @type {string} */ (session.serverUrl(server));
   const sortKey = (/** @type {any} */ server) =>
-    [Number(session.rests(url(server))), Number(url(server) !== session.nodes[0]), server.tasks, server.id];
+    [Number(session.isDemoted(url(server))), Number(url(server) !== session.nodes[0]), server.tasks, server.id];
   const ranked = [...reachable].sort((a, b) => {
     const [left, right] = [sortKey(a), sortKey(b)];
     return left.map((value, index) => value - right[index]).find((difference) => difference) ?? 0;
   });
   if (session.answering.has(url(ranked[0]))) return ranked[0];
   try {
-    const [[base]] = await session.several("GET", "/v1/info", () => null, { among: ranked.map(url), once: true });
+    const [[base]] = await session.askSeveral("GET", "/v1/info", () => null, { among: ranked.map(url), once: true });
     return ranked.find((server) => url(server) === base);
   } catch {
     throw unavailable(`none of the ${reachable.length} live servers answers from here`, {

@@ -12,7 +12,7 @@ export const amount = (units, price) => 1000n * BigInt(units) * BigInt(price);
 const taskGas = (tasks, { genesis }) => Math.ceil((91_500 + 3_100 * Math.max(0, genesis.validators.length - 4)) / tasks) + 12_424;
 
 /** The highest settlement cost of a task, in wei: the cost when it is alone in its batch. @param {Priced} trust */
-export const mostShare = (trust) => amount(taskGas(1, trust), trust.gasPrice);
+export const maxSettlementFee = (trust) => amount(taskGas(1, trust), trust.gasPrice);
 
 /** The least that a task must offer its servers, in wei: its settlement cost in a full batch. @param {Priced} trust */
-export const leastPay = (trust) => amount(taskGas(100, trust), trust.gasPrice);
+export const minPayment = (trust) => amount(taskGas(100, trust), trust.gasPrice);

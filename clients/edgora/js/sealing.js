@@ -3,7 +3,7 @@
 // Content is encrypted with a fresh AES-256-GCM key, which is wrapped with RSA-OAEP for its recipient. The additional
 // authenticated data (AAD) binds the envelope to one task, so that it cannot be reused for another.
 
-import { base64url, bigEndian, concat, fromBase64url, hex0x, same, unhex, utf8 } from "./bytes.js";
+import { base64url, bigEndian, concat, fromBase64url, hex0x, bytesEqual, unhex, utf8 } from "./bytes.js";
 import { badEncoding, EdgoraError, tooLarge } from "./errors.js";
 import { keccak } from "./hashing.js";
 import { OAEP, subtle } from "./wallet.js";
@@ -101,7 +101,7 @@ export async function seal(plaintext, recipient, aad, random = (octets) => crypt
 }
 
 /** Decode the parts of an envelope and compute its digest. @param {Jwe} jwe */
-export function partsOf(jwe) {
+export function decodeEnvelope(jwe) {
   if (jwe.protected !== PROTECTED) {
     throw badEncoding('the protected header must be {"enc":"A256GCM"} and nothing else', { field: "protected" });
   }
@@ -131,8 +131,8 @@ export async function openResult(jwe, wallet, context, digest, task, secret) {
   const hkdfKey = await subtle().importKey("raw", unhex(secret), "HKDF", false, ["deriveBits"]);
   // 352 bits: a key of 32 bytes, then an iv of 12.
   const derived = new Uint8Array(await subtle().deriveBits({ name: "HKDF", hash: "SHA-256", salt: unhex(task), info }, hkdfKey, 352));
-  const parts = partsOf(jwe);
-  if (!same(parts.iv, derived.subarray(32))) return open(jwe, wallet, context);
+  const parts = decodeEnvelope(jwe);
+  if (!bytesEqual(parts.iv, derived.subarray(32))) return open(jwe, wallet, context);
   // Only iv, ciphertext and tag are certified. The node may have changed the other fields, so use our own AAD.
   return openWith({ ...parts, aad: context }, derived.slice(0, 32), context);
 }
@@ -144,13 +144,13 @@ export async function openResult(jwe, wallet, context, digest, task, secret) {
  * @param {Octets} context the expected AAD, from `contextOf`
  */
 export async function open(jwe, wallet, context) {
-  const parts = partsOf(jwe);
-  const keyId = hex0x(wallet.sealing);
+  const parts = decodeEnvelope(jwe);
+  const keyId = hex0x(wallet.rsaKeyId);
   const recipient = jwe.recipients.find(({ header }) => header.kid === keyId);
   if (!recipient) throw badSeal(`the envelope is not sealed to ${keyId}`);
   let key;
   try {
-    key = await subtle().decrypt(OAEP, wallet.opening, fromBase64url(recipient.encrypted_key, "encrypted_key"));
+    key = await subtle().decrypt(OAEP, wallet.privateRsaKey, fromBase64url(recipient.encrypted_key, "encrypted_key"));
   } catch {
     throw badSeal(`the content key for ${keyId} does not unwrap`);
   }
@@ -158,12 +158,12 @@ export async function open(jwe, wallet, context) {
 }
 
 /**
- * @param {ReturnType<typeof partsOf>} parts
+ * @param {ReturnType<typeof decodeEnvelope>} parts
  * @param {BufferSource} rawKey the content key
  * @param {Octets} context
  */
 async function openWith({ aad, iv, sealed }, rawKey, context) {
-  if (!same(aad, context)) throw badSeal("the envelope was sealed for another task, UE, module, chain or consortium");
+  if (!bytesEqual(aad, context)) throw badSeal("the envelope was sealed for another task, UE, module, chain or consortium");
   try {
     const key = await subtle().importKey("raw", rawKey, "AES-GCM", false, ["decrypt"]);
     return new Uint8Array(await subtle().decrypt({ name: "AES-GCM", iv, additionalData: jweAad(aad) }, key, sealed));

@@ -4,7 +4,7 @@
 // refuses or does not answer; the client then clears the cache and queries again.
 
 import { hex0x } from "./bytes.js";
-import { isPassing, unavailable, untrusted } from "./errors.js";
+import { isTransient, unavailable, untrusted } from "./errors.js";
 import { Nodes, SILENCE } from "./nodes.js";
 import { Feed, now, pause } from "./transport.js";
 import { serverKey } from "./trust.js";
@@ -16,7 +16,7 @@ import { serverKey } from "./trust.js";
 /** @import { OfferFields, Proven } from "./trust.js" */
 /** @import { LedgerEvent } from "./types/index.d.ts" */
 
-/** @typedef {(stage: string, sentence: string, more?: {task?: string, event?: LedgerEvent}) => void} Tell */
+/** @typedef {(stage: string, sentence: string, more?: {task?: string, event?: LedgerEvent}) => void} Report */
 /**
  * @typedef {{atMs: number, info: any, servers: any[]}} Listing `info` is as a node reported it; `servers` are certified
  *   by a quorum
@@ -26,7 +26,7 @@ const RETRY_MS = 300;
 export const FRESH_MS = 60_000; // how long cached data counts as fresh
 
 /** Return a sentence for the user that says why the client is waiting. @param {EdgoraError} error */
-export const waitingFor = ({ field, detail }) =>
+export const waitMessage = ({ field, detail }) =>
   field === "node" ? SILENCE : detail.split("; since ")[0];
 
 /** One client's view of a platform. */
@@ -38,11 +38,11 @@ export class Session extends Nodes {
   owed = 0n;
   /** @type {Set<string>} the URLs of the modules that we have uploaded */
   modules = new Set();
-  /** @type {Map<string, {offer: OfferFields, envelope: Jwe, key: Octets}>} sealed inputs by task, for `bring` */
+  /** @type {Map<string, {offer: OfferFields, envelope: Jwe, key: Octets}>} sealed inputs by task, to re-upload */
   inputs = new Map();
-  /** @type {Set<string>} "task executor" pairs for which `bring` has uploaded the input */
-  brought = new Set();
-  listened = false; // whether the user wants the ledger's events
+  /** @type {Set<string>} "task executor" pairs for which `uploadToExecutor` has succeeded */
+  uploadedToExecutor = new Set();
+  wantsEvents = false; // whether the user wants the ledger's events
 
   /**
    * @param {string[]} nodes
@@ -59,13 +59,13 @@ export class Session extends Nodes {
   }
 
   /** Whether the cache can be relied on: the ledger accepted one of our tasks within FRESH_MS. */
-  get relies() {
+  get isFresh() {
     const age = Date.now() - this.#orderedMs;
     return age >= 0 && age < FRESH_MS;
   }
 
   /** Record that the ledger has just accepted one of our tasks. */
-  ordered() {
+  recordOrdered() {
     this.#orderedMs = Date.now();
   }
 
@@ -85,7 +85,7 @@ export class Session extends Nodes {
     const age = Date.now() - (this.#listing?.atMs ?? 0);
     if (this.#listing && age >= 0 && age < maxAgeMs) return this.#listing;
     this.answering.clear();
-    const answers = await this.several("GET", "/v1/info", JSON.parse, { enough: this.honest });
+    const answers = await this.askSeveral("GET", "/v1/info", JSON.parse, { enough: this.honestCount });
     const atMs = Date.now();
     const clockSkew = (/** @type {any} */ info) => Math.abs(info.time_ms - atMs);
     // A node may lie about the time, so take the answer closest to our own clock.
@@ -96,12 +96,12 @@ export class Session extends Nodes {
 
   /** @param {number} nowMs @returns {Promise<any[]>} */
   async #certifiedServers(nowMs) {
-    const answers = await this.several("GET", "/v1/servers?read=certified", (text) => {
+    const answers = await this.askSeveral("GET", "/v1/servers?read=certified", (text) => {
       const { items, height, proof } = JSON.parse(text);
       return proof
         ? { height, servers: this.trust.servers(items, this.trust.states(proof, true), nowMs), proven: true }
         : { height: 0, servers: items, proven: false };
-    }, { enough: this.honest });
+    }, { enough: this.honestCount });
     const { servers, proven } = answers.map(([, answer]) => answer).reduce((a, b) => (a.height >= b.height ? a : b));
     if (proven) return servers;
     const proofs = []; // nodes of release 398c6e2 prove one value at a time
@@ -115,11 +115,11 @@ export class Session extends Nodes {
    * @returns {Promise<Proven>}
    */
   async state(key) {
-    const answers = await this.several("GET", `/v1/state/${key}?read=certified`, (text) => {
+    const answers = await this.askSeveral("GET", `/v1/state/${key}?read=certified`, (text) => {
       const [proven] = this.trust.states(JSON.parse(text).proof ?? "", false);
       if (proven.key !== key) throw untrusted(`the node proves another value than ${key}`, { field: "proof" });
       return proven;
-    }, { enough: this.honest });
+    }, { enough: this.honestCount });
     return answers.map(([, answer]) => answer).reduce((a, b) => (a.height >= b.height ? a : b));
   }
 
@@ -130,12 +130,12 @@ export class Session extends Nodes {
   }
 
   /** Throw if every node that answers reports that it has no quorum. The message comes from /v1/status. */
-  async quorum() {
+  async requireQuorum() {
     let status = null;
     for (const _ of this.nodes) {
       status = await this.get("/v1/status");
       if (status.waiting !== "NO_QUORUM") return;
-      this.passOn(); // perhaps only this node is cut off
+      this.preferNext(); // perhaps only this node is cut off
     }
     throw unavailable(status.sentence, {
       field: "consensus", fix: "start the silent nodes again; `edgora status` shows each of them",
@@ -147,28 +147,28 @@ export class Session extends Nodes {
    * @template T
    * @param {() => Promise<T>} work
    * @param {number} maxWaitMs
-   * @param {Tell} report
+   * @param {Report} report
    * @returns {Promise<T>}
    */
-  async patiently(work, maxWaitMs, report) {
+  async retryUnavailable(work, maxWaitMs, report) {
     const deadline = now() + maxWaitMs;
     for (let lastSentence = ""; ; ) {
       let cause;
       try {
         return await work();
       } catch (error) {
-        if (!isPassing(error)) throw error;
+        if (!isTransient(error)) throw error;
         cause = error;
       }
-      this.passOn();
+      this.preferNext();
       try {
-        await this.quorum();
+        await this.requireQuorum();
       } catch (error) {
-        if (!isPassing(error)) throw error;
+        if (!isTransient(error)) throw error;
         if (error.field === "consensus") cause = error;
       }
       if (now() >= deadline) throw cause;
-      const sentence = waitingFor(cause);
+      const sentence = waitMessage(cause);
       if (sentence !== lastSentence) report("waiting", sentence);
       lastSentence = sentence;
       await pause(RETRY_MS);
@@ -179,7 +179,7 @@ export class Session extends Nodes {
    * Return a server's URL: the configured one, else its public one, else null (it has no key document yet).
    * @param {any} server
    */
-  reach(server) {
+  serverUrl(server) {
     return this.urls[server.id] ?? server.keys?.public_url.replace(/\/+$/, "") ?? null;
   }
 

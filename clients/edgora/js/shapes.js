@@ -20,9 +20,9 @@ import { pack, unpack } from "./msgpack.js";
  * @property {(value: T) => Uint8Array} [word] the value's 32-byte EIP-712 encoding
  */
 
-/** @template S @typedef {S extends Shape<infer T> ? T : never} Of */
+/** @template S @typedef {S extends Shape<infer T> ? T : never} ValueOf */
 /** @typedef {Record<string, Shape<any>>} Fields */
-/** @template {Fields} F @typedef {{[K in keyof F]: Of<F[K]>}} Structure */
+/** @template {Fields} F @typedef {{[K in keyof F]: ValueOf<F[K]>}} Structure */
 
 /** @param {number} bits @returns {Shape<number>} */
 export const uint = (bits) => ({
@@ -36,7 +36,7 @@ export const uint = (bits) => ({
 });
 
 /** @param {number} bits @returns {Shape<bigint>} */
-export const wide = (bits) => ({
+export const bigUint = (bits) => ({
   read: (value) => {
     if (typeof value !== "number" && typeof value !== "bigint") throw badEncoding(`a number of ${bits} bits is needed`);
     return BigInt(value);

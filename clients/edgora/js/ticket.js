@@ -1,19 +1,19 @@
 // A ticket tracks one submission. It provides the events and the result, and can be resumed after a reload.
 
-import { isPassing, isRefusal, refused } from "./errors.js";
+import { isTransient, isRefusal, refused } from "./errors.js";
 import { deliver } from "./delivery.js";
 import { post, submit } from "./flow.js";
-import { around, merged } from "./images.js";
+import { stripMargins, mergeStrips } from "./images.js";
 import { mostFuel } from "./orders.js";
 import { proofDocument } from "./proofs.js";
-import { waitingFor } from "./session.js";
+import { waitMessage } from "./session.js";
 import { now, pause } from "./transport.js";
 import { finish } from "./watch.js";
-import { isPicture, readable, workOf } from "./work.js";
+import { isPicture, decodeOutput, planWork } from "./work.js";
 
-/** @import { Noted } from "./flow.js" */
+/** @import { TaskRecord } from "./flow.js" */
 /** @import { Entry, Journal } from "./journal.js" */
-/** @import { Session, Tell } from "./session.js" */
+/** @import { Session, Report } from "./session.js" */
 /** @import { Progress, Result, Ticket as Interface } from "./types/index.d.ts" */
 /** @import { Request, Work } from "./work.js" */
 
@@ -108,7 +108,7 @@ export class Ticket {
     for (const reader of this.#readers.splice(0)) reader();
   }
 
-  /** @type {Tell} */
+  /** @type {Report} */
   #report = (stage, sentence, extra = {}) => {
     const progress = { stage, sentence, ticket: this.id, ...extra };
     this.#history.push(progress);
@@ -128,8 +128,8 @@ export class Ticket {
       try {
         return await work();
       } catch (error) {
-        if (!isPassing(error) || now() > deadline) throw error;
-        const sentence = waitingFor(error);
+        if (!isTransient(error) || now() > deadline) throw error;
+        const sentence = waitMessage(error);
         if (sentence !== lastSentence) this.#report("waiting", sentence);
         lastSentence = sentence;
         await pause(RETRY_MS);
@@ -139,7 +139,7 @@ export class Ticket {
 
   /** Sign and send the tasks that are not on the ledger yet. @param {Promise<Request | undefined>} pendingRequest */
   async #placeTasks(pendingRequest) {
-    const records = await this.journal.noted(this.entry);
+    const records = await this.journal.records(this.entry);
     this.tasks = records.flatMap((record) => (record ? [record.task] : []));
     const request = await pendingRequest;
     if (!request && records.includes(undefined)) {
@@ -147,13 +147,13 @@ export class Ticket {
     }
     let maxFuel = this.entry.mostFuel;
     if (request && isPicture(request) && !this.tasks.length) {
-      workOf(request); // throws early if the request is invalid, before any node is asked
+      planWork(request); // throws early if the request is invalid, before any node is asked
       maxFuel = await this.#retry(() => mostFuel(this.session));
     }
-    const work = request ? workOf(request, maxFuel) : null;
+    const work = request ? planWork(request, maxFuel) : null;
     if (work && work.count !== this.entry.count) {
       Object.assign(this.entry, { count: work.count, strips: work.strips, mostFuel: maxFuel });
-      await this.journal.keep(this.entry);
+      await this.journal.saveEntry(this.entry);
     }
     const tasks = Array.from({ length: this.entry.count }, (_, number) => this.#retry(() => this.#placeTask(number, work)));
     for (const task of tasks) task.catch(() => {}); // `result()` reports the first failure
@@ -175,11 +175,11 @@ export class Ticket {
 
   /** @param {number} number @param {Work | null} work @param {string} [replacedTask] */
   async #sendTask(number, work, replacedTask) {
-    const stored = await this.journal.one(this.id, number); // another page may have continued this ticket
+    const stored = await this.journal.record(this.id, number); // another page may have continued this ticket
     const record = stored?.task === replacedTask ? undefined : stored;
     if (record && record.stage !== "signed") return record;
-    const save = async (/** @type {Noted} */ newRecord) => {
-      await this.journal.note(this.id, number, newRecord);
+    const save = async (/** @type {TaskRecord} */ newRecord) => {
+      await this.journal.saveRecord(this.id, number, newRecord);
       if (!this.tasks.includes(newRecord.task)) this.tasks.push(newRecord.task);
     };
     if (record) return post(this.session, record, save, this.#report, ORDER_WAIT_MS);
@@ -191,18 +191,18 @@ export class Ticket {
    * Return the result of one task. If the task ended unpaid and without a result, and was not cancelled, resubmit it
    * once.
    * @param {number} number
-   * @param {Promise<Noted>} task
+   * @param {Promise<TaskRecord>} task
    * @param {Work | null} work
    */
   async #taskResult(number, task, work) {
     for (let retriesLeft = work ? 1 : 0; ; retriesLeft -= 1) {
       const record = await task;
       const delivery = await this.#retry(() => {
-        const wantsEvents = this.#hasListener || this.session.listened;
+        const wantsEvents = this.#hasListener || this.session.wantsEvents;
         return deliver(this.session, record, this.kernel === "", wantsEvents, this.#report, RESULT_WAIT_MS);
       });
       if (!("why" in delivery)) {
-        await this.journal.note(this.id, number, { ...record, stage: "delivered" });
+        await this.journal.saveRecord(this.id, number, { ...record, stage: "delivered" });
         return { ...delivery, salt: record.salt };
       }
       if (!retriesLeft || !delivery.again) {
@@ -213,22 +213,22 @@ export class Ticket {
     }
   }
 
-  /** @param {Promise<Noted>[]} tasks @param {Work | null} work @returns {Promise<Result>} */
+  /** @param {Promise<TaskRecord>[]} tasks @param {Work | null} work @returns {Promise<Result>} */
   async #collect(tasks, work) {
     const parts = await Promise.all(tasks.map((task, number) => this.#taskResult(number, task, work)));
     this.journal.dropInput(this.id).catch(() => {});
     const failed = parts.find(({ certified }) => certified.code);
     const { certified, log, output } = failed ?? parts[0];
     const { strips } = this.entry;
-    const fullOutput = failed || !strips ? output : merged(strips, parts.map((part) => part.output));
+    const fullOutput = failed || !strips ? output : mergeStrips(strips, parts.map((part) => part.output));
     const proofs = parts.map((part, number) => {
-      const strip = strips && !part.certified.code ? around(strips, number, part.output) : null;
+      const strip = strips && !part.certified.code ? stripMargins(strips, number, part.output) : null;
       return proofDocument(this.session.trust, part, part.salt, strip);
     });
     return {
       code: certified.codeName,
       output: fullOutput,
-      ...(failed ? {} : readable(this.kernel, fullOutput)),
+      ...(failed ? {} : decodeOutput(this.kernel, fullOutput)),
       log,
       cost: parts.reduce((sum, { cost }) => sum + cost, 0n),
       fuelUsed: parts.reduce((sum, part) => sum + part.certified.fuelUsed, 0),
@@ -261,7 +261,7 @@ export class Ticket {
   /** @param {string} stage @param {string} why */
   async #end(stage, why) {
     Object.assign(this.entry, { stage, why });
-    await this.journal.keep(this.entry);
+    await this.journal.saveEntry(this.entry);
     await this.journal.dropInput(this.id);
     this.#close();
   }

@@ -16,7 +16,7 @@ const MAX_RETRIES = 10; // how often to retry when another process has taken the
  * Whether the error is a sequence number conflict, as when another process with our key used the number first.
  * @param {unknown} error
  */
-export const taken = (error) =>
+export const isSeqConflict = (error) =>
   error instanceof EdgoraError && (["DUPLICATE", "SEQ_GAP"].includes(error.rule ?? "") || (error.code === "conflict" && error.field === "seq"));
 
 /**
@@ -28,7 +28,7 @@ export const taken = (error) =>
  * @param {any} account
  * @param {number} [seq] the sequence number; by default the lane's next one
  */
-export async function transaction(session, kind, lane, payload, account, seq) {
+export async function nextTx(session, kind, lane, payload, account, seq) {
   /** @type {number} */
   const number = seq ?? account.lanes.find((/** @type {any} */ entry) => entry.lane === lane)?.next_seq ?? 0;
   const validUntil = BigInt(account.height) + VALID_BLOCKS;
@@ -38,10 +38,10 @@ export async function transaction(session, kind, lane, payload, account, seq) {
 }
 
 /** Cancel a task that no server is computing yet. @param {Session} session @param {string} task */
-export const cancel = (session, task) => postAboutTask(session, task, "cancel", KIND.CANCEL, 1, encode(Cancel, { offerId: unhex(task) }));
+export const cancel = (session, task) => postTaskAction(session, task, "cancel", KIND.CANCEL, 1, encode(Cancel, { offerId: unhex(task) }));
 
 /** Request an audit of a task whose result fails to decrypt. @param {Session} session @param {string} task */
-export const dispute = (session, task) => postAboutTask(session, task, "dispute", KIND.DISPUTE, 2, encode(Dispute, { offerId: unhex(task) }));
+export const dispute = (session, task) => postTaskAction(session, task, "dispute", KIND.DISPUTE, 2, encode(Dispute, { offerId: unhex(task) }));
 
 /**
  * Sign and post a transaction about one of our tasks. Retry if its sequence number is taken.
@@ -52,15 +52,15 @@ export const dispute = (session, task) => postAboutTask(session, task, "dispute"
  * @param {number} lane
  * @param {Octets} payload
  */
-async function postAboutTask(session, task, verb, kind, lane, payload) {
+async function postTaskAction(session, task, verb, kind, lane, payload) {
   for (let retriesLeft = MAX_RETRIES; ; retriesLeft -= 1) {
-    const signed = await transaction(session, kind, lane, payload, await session.account());
+    const signed = await nextTx(session, kind, lane, payload, await session.account());
     try {
       return JSON.parse(await session.ask("POST", `/v1/tasks/${task}/${verb}`, { body: JSON.stringify(signed), timeoutMs: 30_000 }));
     } catch (error) {
-      if (!retriesLeft || !taken(error)) throw error;
+      if (!retriesLeft || !isSeqConflict(error)) throw error;
     }
-    session.passOn(); // the node that reported the sequence number may be behind
+    session.preferNext(); // the node that reported the sequence number may be behind
     await pause(250);
   }
 }

@@ -5,8 +5,8 @@
 // next. The client believes a statement about the ledger only if a quorum of its epoch signed it. This includes each
 // server's ask and the hash of its key document.
 
-import { bigEndian, concat, hex0x, same, unhex, utf8 } from "./bytes.js";
-import { wrongHandover, wrongReceipt, wrongState, wrongTransaction } from "./certificates.js";
+import { bigEndian, concat, hex0x, bytesEqual, unhex, utf8 } from "./bytes.js";
+import { handoverError, receiptError, stateError, transactionError } from "./certificates.js";
 import { EdgoraError, refused, untrusted } from "./errors.js";
 import { keccak } from "./hashing.js";
 import { contractsOf } from "./region.js";
@@ -17,10 +17,10 @@ import {
 } from "./wire.js";
 
 /** @import { Octets } from "./bytes.js" */
-/** @import { Of, Shape } from "./shapes.js" */
+/** @import { ValueOf, Shape } from "./shapes.js" */
 
 /** @import { CertificateFields, HandoverFields, ServerTermsFields } from "./wire.js" */
-/** @typedef {Of<typeof Offer>} OfferFields */
+/** @typedef {ValueOf<typeof Offer>} OfferFields */
 /** @typedef {{key: string, height: bigint, value: Octets | null}} Proven a value of the ledger's state; its key in 0x-hex */
 /**
  * @typedef {{name: string, kind: string, tx_hash: string, proof: string}} StatedProof a proof as it appears in the REST
@@ -110,7 +110,7 @@ export class Trust {
   /** Verify a handover in 0x-hex, and advance to the next epoch's validators. @param {string} proof */
   learn(proof) {
     const handover = decode(Handover, unhex(proof));
-    const failure = wrongHandover(handover, this.validators, this.domain, this.epoch);
+    const failure = handoverError(handover, this.validators, this.domain, this.epoch);
     if (failure) throw untrusted(`handover to epoch ${this.epoch + 1n}: ${failure}`, { field: "handover" });
     this.#decodedHandovers.push(handover);
     this.handovers.push(proof);
@@ -138,9 +138,9 @@ export class Trust {
    */
   #serverOf(address) {
     const members = this.#decodedHandovers.flatMap((handover) => handover.members);
-    return this.genesis.servers.find(({ signer }) => same(signer, address))?.id
-      ?? members.find((member) => same(member.address, address))?.server
-      ?? [...this.#terms].find(([, { terms }]) => same(terms.signer, address))?.[0];
+    return this.genesis.servers.find(({ signer }) => bytesEqual(signer, address))?.id
+      ?? members.find((member) => bytesEqual(member.address, address))?.server
+      ?? [...this.#terms].find(([, { terms }]) => bytesEqual(terms.signer, address))?.[0];
   }
 
   /**
@@ -162,19 +162,19 @@ export class Trust {
   }
 
   /**
-   * Verify a state proof in 0x-hex and return its values. `several` selects the format with several keys.
+   * Verify a state proof in 0x-hex and return its values. `multiKey` selects the format with several keys.
    * @param {string} proof
-   * @param {boolean} several
+   * @param {boolean} multiKey
    * @returns {Proven[]}
    */
-  states(proof, several) {
+  states(proof, multiKey) {
     const octets = unhex(proof);
-    const single = several ? null : decode(StateProof, octets);
+    const single = multiKey ? null : decode(StateProof, octets);
     const decoded = single ? { ...single, values: [single] } : decode(StateProofs, octets);
-    const failure = wrongState(decoded, ...this.#signers(decoded.certificate));
+    const failure = stateError(decoded, ...this.#signers(decoded.certificate));
     if (failure) throw untrusted(`state proof: ${failure}`, { field: "proof" });
     return decoded.values.map(({ key, pairs }) => {
-      const pair = pairs.find(([pairKey]) => same(pairKey, key));
+      const pair = pairs.find(([pairKey]) => bytesEqual(pairKey, key));
       return { key: hex0x(key), height: decoded.height, value: pair ? pair[1] : null };
     });
   }
@@ -228,13 +228,13 @@ export class Trust {
       if (!transaction) continue;
       const receiptProof = decodeProof(item, ReceiptProof);
       const txProof = decodeProof(transaction, TxProof);
-      const receiptFailure = wrongReceipt(receiptProof, ...this.#signers(receiptProof.certificate));
+      const receiptFailure = receiptError(receiptProof, ...this.#signers(receiptProof.certificate));
       if (receiptFailure) throw untrusted(`receipt proof: ${receiptFailure}`, { field: "proof" });
-      const txFailure = wrongTransaction(txProof, ...this.#signers(txProof.certificate));
+      const txFailure = transactionError(txProof, ...this.#signers(txProof.certificate));
       if (txFailure) throw untrusted(`transaction proof: ${txFailure}`, { field: "proof" });
       const { tx } = txProof.tx;
       const { receipt } = receiptProof;
-      if (!same(Tx.digest(tx, this.domain), receipt.txHash) || receipt.code || tx.kind !== KIND.RESULT_HASH) continue;
+      if (!bytesEqual(Tx.digest(tx, this.domain), receipt.txHash) || receipt.code || tx.kind !== KIND.RESULT_HASH) continue;
       const filed = decode(ResultHash, tx.payload);
       if (hex0x(filed.offerId) !== task || !filed.cipherDigest || hex0x(filed.cipherDigest) !== cipherDigest) continue;
       const executor = this.#serverOf(tx.sender);
@@ -260,7 +260,7 @@ export class Trust {
  */
 function decodeKeyDocument({ id, keys }, certified) {
   const octets = unhex(keys.document);
-  if (!certified || !same(keccak(octets), certified)) {
+  if (!certified || !bytesEqual(keccak(octets), certified)) {
     throw untrusted(`the key document of server ${id} is not the certified one`, { field: "source" });
   }
   return decode(ServerMetadata, octets);

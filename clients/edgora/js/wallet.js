@@ -1,7 +1,7 @@
 // The keys of a UE: secp256k1 for signing and RSA-3072 for decrypting. The key file has the same format as the command
 // line's ~/.edgora/ue.key.
 
-import { base64, concat, fromBase64, fromBigEndian, hex0x, same, unhex } from "./bytes.js";
+import { base64, concat, fromBase64, fromBigEndian, hex0x, bytesEqual, unhex } from "./bytes.js";
 import { EdgoraError, refused } from "./errors.js";
 import { keccak } from "./hashing.js";
 import * as secp from "./vendor/noble-secp256k1/index.js";
@@ -49,22 +49,22 @@ export function recover(digest, signature) {
  */
 export const signedBy = (digest, signature, address) => {
   const signer = recover(digest, signature);
-  return !same(signer, ZERO_ADDRESS) && same(signer, address);
+  return !bytesEqual(signer, ZERO_ADDRESS) && bytesEqual(signer, address);
 };
 
 export class Wallet {
   /**
    * @param {Octets} secret
-   * @param {CryptoKey} opening the private RSA key
+   * @param {CryptoKey} privateRsaKey the private RSA key
    * @param {Octets} spki the public RSA key
    * @param {string} file
    */
-  constructor(secret, opening, spki, file) {
+  constructor(secret, privateRsaKey, spki, file) {
     this.secret = secret;
-    this.opening = opening;
+    this.privateRsaKey = privateRsaKey;
     this.spki = spki;
     /** The id of the RSA key in offers and envelopes. */
-    this.sealing = keccak(spki);
+    this.rsaKeyId = keccak(spki);
     this.address = addressOf(secp.getPublicKey(secret, false));
     /** The key file's text. */
     this.file = file;
@@ -92,11 +92,11 @@ export class Wallet {
       const file = JSON.parse(text);
       const pem = PEM.exec(file.sealing_key_pem);
       if (!pem) throw new TypeError("its sealing key is not a PKCS #8 PEM");
-      const opening = await subtle().importKey("pkcs8", fromBase64(pem[1].replace(/\s/g, "")), OAEP, true, ["decrypt"]);
-      const { n, e } = await subtle().exportKey("jwk", opening);
+      const privateRsaKey = await subtle().importKey("pkcs8", fromBase64(pem[1].replace(/\s/g, "")), OAEP, true, ["decrypt"]);
+      const { n, e } = await subtle().exportKey("jwk", privateRsaKey);
       const publicKey = await subtle().importKey("jwk", { kty: "RSA", n, e }, OAEP, true, ["encrypt"]);
       const spki = new Uint8Array(await subtle().exportKey("spki", publicKey));
-      const wallet = new Wallet(unhex(file.signing_key), opening, spki, text);
+      const wallet = new Wallet(unhex(file.signing_key), privateRsaKey, spki, text);
       if (file.address !== hex0x(wallet.address)) throw new TypeError(`it names ${file.address}, its key is ${hex0x(wallet.address)}`);
       return wallet;
     } catch (error) {

@@ -2,10 +2,10 @@
 
 import { faulty } from "./certificates.js";
 import { EdgoraError, unknown } from "./errors.js";
-import { bring } from "./inputs.js";
+import { uploadToExecutor } from "./inputs.js";
 import { now, pause } from "./transport.js";
 
-/** @import { Session, Tell } from "./session.js" */
+/** @import { Session, Report } from "./session.js" */
 
 const NOT_FOUND_RETRY_MS = 20_000; // how long to keep retrying while nodes answer that they do not know the task
 export const FILED = ["DONE", "FINAL", "CERTIFIED", "SETTLED", "EXPIRED", "CANCELLED", "LATE", "FAILED", "DISPUTED", "UNPAYABLE", "REFUNDED"];
@@ -21,7 +21,7 @@ export const hasResult = (state) => Boolean(state.result?.cipher_digest);
  * The report is believed when more nodes make it than may be Byzantine, or when all nodes that answer make it. Only the
  * first case is `certain`.
  */
-export class Hearsay {
+export class EndReports {
   #reporters = new Set();
   #undisputed = false;
 
@@ -34,12 +34,12 @@ export class Hearsay {
     return this.#reporters.size > faulty(this.session.trust.validators.length);
   }
 
-  denied() {
+  recordDenial() {
     this.#undisputed = false;
   }
 
   /** Count the report of the node that was just asked. Return whether the report can now be believed. */
-  believed() {
+  recordReport() {
     const node = this.session.first;
     const unanimous = this.#undisputed && this.#reporters.has(node);
     this.#reporters.add(node);
@@ -55,7 +55,7 @@ export class Hearsay {
  * @param {() => Promise<T>} work
  * @param {number} maxWaitMs
  */
-export async function acknowledged(work, maxWaitMs) {
+export async function retryNotFound(work, maxWaitMs) {
   for (const start = now(); ; ) {
     try {
       return await work();
@@ -68,14 +68,14 @@ export async function acknowledged(work, maxWaitMs) {
 }
 
 /** @param {any} state @param {number} maxWaitMs */
-export const tooLate = (state, maxWaitMs) =>
+export const timeoutError = (state, maxWaitMs) =>
   unknown(`task ${state.id} is ${state.state} after ${maxWaitMs} ms: ${state.why}`, { field: "task" });
 
 /**
  * Wait until the task is SETTLED or REFUNDED.
  * @param {Session} session
  * @param {string} task
- * @param {Tell} report
+ * @param {Report} report
  * @param {number} maxWaitMs
  */
 export const finish = (session, task, report, maxWaitMs) => watch(session, task, END_STATES, 5_000, maxWaitMs, report);
@@ -89,11 +89,11 @@ export const finish = (session, task, report, maxWaitMs) => watch(session, task,
  * @param {string[]} endStates
  * @param {number} quietMs
  * @param {number} maxWaitMs
- * @param {Tell} report
+ * @param {Report} report
  */
 export async function watch(session, task, endStates, quietMs, maxWaitMs, report) {
   const start = now();
-  const endReports = new Hearsay(session);
+  const endReports = new EndReports(session);
   let lastWhy = "";
   let wake = () => {};
   let gotEvent = false;
@@ -105,25 +105,25 @@ export async function watch(session, task, endStates, quietMs, maxWaitMs, report
   try {
     for (;;) {
       gotEvent = false;
-      const state = await acknowledged(() => session.get(`/v1/tasks/${task}`), maxWaitMs);
+      const state = await retryNotFound(() => session.get(`/v1/tasks/${task}`), maxWaitMs);
       if (state.why !== lastWhy) {
         lastWhy = state.why;
         report(state.state.toLowerCase(), lastWhy, { task });
       }
       if (endStates.includes(state.state)) {
-        if (hasResult(state) || endReports.believed()) return state;
-        session.passOn();
+        if (hasResult(state) || endReports.recordReport()) return state;
+        session.preferNext();
         continue;
       }
-      endReports.denied();
-      if (now() - start > maxWaitMs) throw tooLate(state, maxWaitMs);
-      await bring(session, state, report);
+      endReports.recordDenial();
+      if (now() - start > maxWaitMs) throw timeoutError(state, maxWaitMs);
+      await uploadToExecutor(session, state, report);
       const nextEvent = new Promise((resolve) => {
         if (gotEvent) resolve(null);
         else wake = () => resolve(null);
       });
       await Promise.race([pause(quietMs), nextEvent]);
-      if (!gotEvent) session.passOn();
+      if (!gotEvent) session.preferNext();
     }
   } finally {
     unsubscribe();

@@ -1,8 +1,8 @@
 // The wire structures that a UE needs. They mirror edgora.wire.ledger, market, genesis, metadata and inputs.
 
-import { list, octets, optional, structure, text, typed, uint, wide, anything } from "./shapes.js";
+import { list, octets, optional, structure, text, typed, uint, bigUint, anything } from "./shapes.js";
 
-/** @template S @typedef {import("./shapes.js").Of<S>} Of */
+/** @template S @typedef {import("./shapes.js").ValueOf<S>} ValueOf */
 
 const address = octets(20);
 const digest = octets(32);
@@ -14,43 +14,43 @@ export const RESULT_CODES = ["OK", "TRAP", "OUT_OF_FUEL", "MEMORY", "OUTPUT", "W
 
 // ---- the ledger
 
-/** @typedef {Of<typeof Tx>} TxFields */
-export const Tx = typed("Tx", { kind: uint(16), sender: address, lane: uint(32), seq: wide(64), validUntil: wide(64), payload: octets() });
+/** @typedef {ValueOf<typeof Tx>} TxFields */
+export const Tx = typed("Tx", { kind: uint(16), sender: address, lane: uint(32), seq: bigUint(64), validUntil: bigUint(64), payload: octets() });
 export const SignedTx = structure("SignedTx", { tx: Tx, signature });
 
-/** @typedef {Of<typeof Header>} HeaderFields */
+/** @typedef {ValueOf<typeof Header>} HeaderFields */
 export const Header = typed("Header", {
-  epoch: wide(64), height: wide(64), parent: digest, txRoot: digest, txCount: uint(32), execHeight: wide(64), stateRoot: digest,
-  receiptRoot: digest, receiptCount: uint(32), nextEpoch: digest, timeMs: wide(64), proposer: address,
+  epoch: bigUint(64), height: bigUint(64), parent: digest, txRoot: digest, txCount: uint(32), execHeight: bigUint(64), stateRoot: digest,
+  receiptRoot: digest, receiptCount: uint(32), nextEpoch: digest, timeMs: bigUint(64), proposer: address,
 });
-export const Vote = typed("Vote", { phase: uint(8), epoch: wide(64), view: wide(64), height: wide(64), blockHash: digest });
-export const Receipt = typed("Receipt", { txHash: digest, height: wide(64), index: uint(32), code: uint(16), output: octets() });
+export const Vote = typed("Vote", { phase: uint(8), epoch: bigUint(64), view: bigUint(64), height: bigUint(64), blockHash: digest });
+export const Receipt = typed("Receipt", { txHash: digest, height: bigUint(64), index: uint(32), code: uint(16), output: octets() });
 
-/** @typedef {Of<typeof Certificate>} CertificateFields */
-export const Certificate = structure("Certificate", { vote: Vote, bitmap: wide(64), signatures: list(signature) });
+/** @typedef {ValueOf<typeof Certificate>} CertificateFields */
+export const Certificate = structure("Certificate", { vote: Vote, bitmap: bigUint(64), signatures: list(signature) });
 
 const Member = structure("Member", { address, server: uint(16), linkKey: octets(), endpoint: text });
 export const Members = list(Member);
-export const Epoch = typed("Epoch", { epoch: wide(64), firstHeight: wide(64), validatorsHash: digest, paramsHash: digest });
+export const Epoch = typed("Epoch", { epoch: bigUint(64), firstHeight: bigUint(64), validatorsHash: digest, paramsHash: digest });
 
-/** @typedef {Of<typeof Handover>} HandoverFields an epoch's certified last header, and the next validators */
+/** @typedef {ValueOf<typeof Handover>} HandoverFields an epoch's certified last header, and the next validators */
 export const Handover = structure("Handover", { header: Header, certificate: Certificate, members: Members });
 
-/** @typedef {Of<typeof TxProof>} TxProofFields */
+/** @typedef {ValueOf<typeof TxProof>} TxProofFields */
 export const TxProof = structure("TxProof", {
   tx: SignedTx, index: uint(32), path: list(digest), headers: list(Header), certificate: Certificate,
 });
 
-/** @typedef {Of<typeof ReceiptProof>} ReceiptProofFields */
+/** @typedef {ValueOf<typeof ReceiptProof>} ReceiptProofFields */
 export const ReceiptProof = structure("ReceiptProof", {
   receipt: Receipt, leaf: uint(32), path: list(digest), headers: list(Header), certificate: Certificate,
 });
 
 // ---- the market
 
-/** @typedef {Of<typeof Offer>} OfferFields */
+/** @typedef {ValueOf<typeof Offer>} OfferFields */
 export const Offer = typed("Offer", {
-  ue: address, nonce: wide(64), moduleDigest: digest, inputDigest: digest, inputOctets: uint(32), outputOctets: uint(32),
+  ue: address, nonce: bigUint(64), moduleDigest: digest, inputDigest: digest, inputOctets: uint(32), outputOctets: uint(32),
   memoryPages: uint(16), fuelLimit: uint(48), price: uint(32), desiredMs: uint(32), deadlineMs: uint(48), resultKey: digest,
   keyCommit: digest, source: uint(16), flags: uint(8),
 });
@@ -58,7 +58,7 @@ export const AUDITABLE = 1; // offer flag: auditors may recompute the task
 
 export const Stored = typed("Stored", { offerId: digest });
 export const Upload = typed("Upload", { content: digest });
-export const Voucher = typed("Voucher", { cap: wide(96), validUntil: uint(40) });
+export const Voucher = typed("Voucher", { cap: bigUint(96), validUntil: uint(40) });
 export const Exit = typed("Exit", { nonce: uint(24), validUntil: uint(40) });
 export const Move = typed("Move", { nonce: uint(24), validUntil: uint(40), region: address });
 export const VoucherPart = structure("VoucherPart", { cap: octets(12), validUntil: uint(40), signature });
@@ -73,19 +73,19 @@ export const ResultHash = structure("ResultHash", {
 
 const pairs = list(list(octets()));
 const certifiedChain = { headers: list(Header), certificate: Certificate };
-export const StateProof = structure("StateProof", { key: octets(), height: wide(64), pairs, path: list(digest), ...certifiedChain });
+export const StateProof = structure("StateProof", { key: octets(), height: bigUint(64), pairs, path: list(digest), ...certifiedChain });
 
-/** @typedef {Of<typeof StateProofs>} StateProofsFields */
+/** @typedef {ValueOf<typeof StateProofs>} StateProofsFields */
 export const StateProofs = structure("StateProofs", {
-  height: wide(64), values: list(structure("StateValue", { key: octets(), pairs, path: list(digest) })), ...certifiedChain,
+  height: bigUint(64), values: list(structure("StateValue", { key: octets(), pairs, path: list(digest) })), ...certifiedChain,
 });
 
 const Advert = structure("Advert", {
-  speed: uint(48), capacity: uint(48), slots: uint(16), ask: uint(32), uplink: uint(40), forward: wide(64), untilMs: uint(48),
+  speed: uint(48), capacity: uint(48), slots: uint(16), ask: uint(32), uplink: uint(40), forward: bigUint(64), untilMs: uint(48),
   tip: optional(digest),
 });
 
-/** @typedef {Of<typeof ServerTerms>} ServerTermsFields */
+/** @typedef {ValueOf<typeof ServerTerms>} ServerTermsFields */
 export const ServerTerms = structure("ServerTerms", {
   id: uint(16), signer: address, metaHash: digest, registered: anything, leaving: anything, tip: optional(digest),
   advert: optional(Advert), advertMs: uint(48), fit: anything, credit: uint(48),
@@ -96,13 +96,13 @@ export const AccountTotals = structure("AccountTotals", {
 
 // ---- genesis document and server metadata
 
-/** @typedef {Of<typeof Genesis>} GenesisFields */
+/** @typedef {ValueOf<typeof Genesis>} GenesisFields */
 const genesis = {
-  version: uint(8), consortiumId: wide(64), chainId: wide(64),
+  version: uint(8), consortiumId: bigUint(64), chainId: bigUint(64),
   validators: list(structure("GenesisValidator", { address, linkKey: octets() })),
   servers: list(structure("GenesisServer", { id: uint(16), signer: address, metaHash: digest })),
   deployer: address, consensus: anything, market: list(anything), engine: text,
-  timeMs: wide(64), minStakeGwei: uint(32), unbondDelayS: uint(32),
+  timeMs: bigUint(64), minStakeGwei: uint(32), unbondDelayS: uint(32),
 };
 export const Genesis = structure("Genesis", genesis, true); // the parameters of work rounds may follow
 export const RegionGenesis = structure("RegionGenesis", { ...genesis, work: anything, regions: address });

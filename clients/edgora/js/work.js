@@ -2,10 +2,10 @@
 
 import { concat, utf8 } from "./bytes.js";
 import { refused } from "./errors.js";
-import { callOf, numbers, valueOf } from "./kernels.js";
-import { binaryOf, limitsOf, packed, shipped } from "./manifest.js";
-import { ownModule } from "./modules.js";
-import { arePixels, pictureOf, readRaster, strip, stripsOf, writeRaster } from "./images.js";
+import { buildCall, toBigInts, decodeValue } from "./kernels.js";
+import { binaryOf, limitsOf, packArguments, getManifest } from "./manifest.js";
+import { prepareModule } from "./modules.js";
+import { arePixels, pictureOf, readRaster, cutStrip, planStrips, writeRaster } from "./images.js";
 import { encode } from "./shapes.js";
 import { TaskInput } from "./wire.js";
 
@@ -47,7 +47,7 @@ async function readOctets(file) {
  * @param {Settings["readPicture"]} readPicture
  * @returns {Promise<Request>}
  */
-export async function requestOf(kernel, file, { args = {}, fuelLimit, outputOctets, memoryPages }, readPicture) {
+export async function readRequest(kernel, file, { args = {}, fuelLimit, outputOctets, memoryPages }, readPicture) {
   const limits = { args, fuelLimit, outputOctets, memoryPages };
   if (typeof kernel !== "string") return { kernel: "", module: kernel, input: await readOctets(file ?? ""), ...limits };
   if (!IMAGE_KERNELS.includes(kernel)) return { kernel, module: null, input: await readOctets(file ?? ""), ...limits };
@@ -68,8 +68,8 @@ export const isPicture = ({ kernel }) => IMAGE_KERNELS.includes(kernel);
 
 /** @param {string} kernel @param {Values} values @param {Octets} data @returns {Order} */
 function orderOf(kernel, values, data) {
-  const manifest = shipped(kernel);
-  const plaintext = encode(TaskInput, { args: packed(manifest, values), data });
+  const manifest = getManifest(kernel);
+  const plaintext = encode(TaskInput, { args: packArguments(manifest, values), data });
   return { label: kernel, module: binaryOf(kernel), plaintext, ...limitsOf(manifest, values, data.length) };
 }
 
@@ -79,17 +79,17 @@ function orderOf(kernel, values, data) {
  * @param {number} [maxFuel] the fuel limit of one task; a picture is split to fit it
  * @returns {Work}
  */
-export function workOf(request, maxFuel) {
+export function planWork(request, maxFuel) {
   const { kernel, module, input, args, fuelLimit } = request;
   if (module) return { count: 1, order: () => ownModuleOrder(request, module), strips: null };
-  shipped(kernel);
+  getManifest(kernel);
   if (typeof args === "string") {
     throw refused(`${kernel} takes its arguments by name`, { field: "args", fix: "give them as {name: value}" });
   }
-  const options = numbers(args);
+  const options = toBigInts(args);
   const withFuelLimit = (/** @type {Order} */ order) => ({ ...order, fuelLimit: fuelLimit ?? order.fuelLimit });
   if (!IMAGE_KERNELS.includes(kernel)) {
-    const { values, data } = callOf(kernel, input, options);
+    const { values, data } = buildCall(kernel, input, options);
     const order = withFuelLimit(orderOf(kernel, values, data));
     return { count: 1, order: () => order, strips: null };
   }
@@ -106,8 +106,8 @@ export function workOf(request, maxFuel) {
   /** @param {Picture} part */
   const pictureOrder = ({ width, height, channels, data }) =>
     orderOf(kernel, { width: BigInt(width), height: BigInt(height), channels: BigInt(channels), ...options }, data);
-  const strips = stripsOf(kernel, picture, options, maxFuel);
-  const order = (/** @type {number} */ number) => withFuelLimit(pictureOrder(strip(picture, strips, number)));
+  const strips = planStrips(kernel, picture, options, maxFuel);
+  const order = (/** @type {number} */ number) => withFuelLimit(pictureOrder(cutStrip(picture, strips, number)));
   return { count: strips.count, order, strips: strips.count > 1 ? strips : null };
 }
 
@@ -123,7 +123,7 @@ function ownModuleOrder({ args, input, fuelLimit, outputOctets = DEFAULT_OUTPUT_
   }
   const packedArgs = typeof args === "string" ? args.split(/\s+/).filter(Boolean).join("\0") : "";
   const plaintext = encode(TaskInput, { args: utf8(packedArgs), data: input });
-  return { label: "", plaintext, fuelLimit, outputOctets, ...ownModule(wasm, memoryPages) };
+  return { label: "", plaintext, fuelLimit, outputOctets, ...prepareModule(wasm, memoryPages) };
 }
 
 /**
@@ -131,5 +131,5 @@ function ownModuleOrder({ args, input, fuelLimit, outputOctets = DEFAULT_OUTPUT_
  * @param {string} kernel
  * @param {Octets} output
  */
-export const readable = (kernel, output) =>
-  kernel === "" ? {} : IMAGE_KERNELS.includes(kernel) ? { picture: readRaster(output) } : { value: valueOf(kernel, output) };
+export const decodeOutput = (kernel, output) =>
+  kernel === "" ? {} : IMAGE_KERNELS.includes(kernel) ? { picture: readRaster(output) } : { value: decodeValue(kernel, output) };

@@ -61,7 +61,7 @@ test("nodes that are all slow are waited for, instead of asked again and again",
 
 test("that the only known node hangs is told within seconds", async () => {
   const [session, told] = [sessionOf(["http://a"]), []];
-  session.tell = (stage, sentence) => told.push(`${stage}: ${sentence}`);
+  session.report = (stage, sentence) => told.push(`${stage}: ${sentence}`);
   let times = 0;
   const { ms } = await asked(session, () => [200, {}, times++ ? 5_000 : 1e9]);
   assert.deepEqual(told, ["waiting: no node answers; it goes on by itself once one does"]);
@@ -71,7 +71,7 @@ test("that the only known node hangs is told within seconds", async () => {
 test("a time to wait need not be a whole number", async () => {
   const session = sessionOf(["http://a"]);
   await asked(session, () => [200, {}, 210]);
-  const timeoutMs = 500 + 2 * session.usualMs + 0.5;
+  const timeoutMs = 500 + 2 * session.latencyMs + 0.5;
   mock.method(globalThis, "fetch", async () => new Response("{}"));
   assert.equal(await session.ask("PUT", "/v1/inputs/0x", { body: "", timeoutMs }).finally(() => mock.restoreAll()), "{}");
 });
@@ -79,7 +79,7 @@ test("a time to wait need not be a whole number", async () => {
 test("a node that is slower than another keeps its turn", async () => {
   const session = sessionOf(NODES);
   await asked(session, (node) => [200, {}, node === "http://a" ? 500 : 20]);
-  assert.deepEqual(NODES.filter((node) => session.rests(node)), []);
+  assert.deepEqual(NODES.filter((node) => session.isDemoted(node)), []);
 });
 
 test("what some refuse is not held back by a busy node", async () => {
@@ -99,10 +99,10 @@ async function replaced(taken) {
   const executed = taken ? ["first"] : [];
   let busy = "another process with this key";
   const session = {
-    trust, wallet, address: given.address, owed: 0n, passOn() {}, ordered() {}, quorum() {}, timeMs: () => 1_790_000_000_000,
-    patiently: (work) => work().catch((error) => (error.code === "unavailable" ? work() : Promise.reject(error))),
+    trust, wallet, address: given.address, owed: 0n, preferNext() {}, recordOrdered() {}, requireQuorum() {}, timeMs: () => 1_790_000_000_000,
+    retryUnavailable: (work) => work().catch((error) => (error.code === "unavailable" ? work() : Promise.reject(error))),
     account: async () => ({ lanes: [{ lane: 0, next_seq: 8 }], height: 7, spent: "0", reserved: "0", voucher: null }),
-    several: async (method, path, accept, { body }) => {
+    askSeveral: async (method, path, accept, { body }) => {
       const { seq, offer: { nonce } } = JSON.parse(body);
       const again = nonce === 5 && taken;
       if (busy) throw new EdgoraError("conflict", "another transaction has this number", { field: (busy = "") || "seq" });

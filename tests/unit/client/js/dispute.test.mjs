@@ -26,10 +26,10 @@ async function delivered(answer) {
   const asked = [];
   let state = { id: task, state: "DONE", why: "", result: { cipher_digest: task } };
   const session = {
-    trust, wallet, nodes: ["one"], first: "one", answering: new Set(), passOn() {}, learn() {}, feed: { listen: () => () => {} }, inputs: new Map(), brought: new Set(),
+    trust, wallet, nodes: ["one"], first: "one", answering: new Set(), preferNext() {}, learn() {}, feed: { listen: () => () => {} }, inputs: new Map(), uploadedToExecutor: new Set(),
     account: async () => ({ lanes: [], height: 7 }),
     get: async () => state,
-    several: async (method, path, accept) => [["one", accept(await session.ask(method, path))]],
+    askSeveral: async (method, path, accept) => [["one", accept(await session.ask(method, path))]],
     ask: async (method, path) => {
       asked.push(`${method} ${path.split("/").at(-1).split("?")[0]}`);
       if (method === "GET") return JSON.stringify({ task: state, proofs: { items: [] }, result: ["DONE", "FINAL"].includes(state.state) ? { envelope } : null });
@@ -69,10 +69,10 @@ test("an input that its source does not forward goes to the next executor, as so
   const key = crypto.getRandomValues(new Uint8Array(32));
   const session = {
     trust: Object.assign(new Trust(given.genesis, given.genesis_id), { serverKey: () => wallet.spki }),
-    wallet, nodes: ["one"], first: "one", answering: new Set(), passOn() {}, reach: ({ id }) => `server ${id}`,
-    inputs: new Map([[task, { offer: offerOf(offer), envelope, key }]]), brought: new Set(),
+    wallet, nodes: ["one"], first: "one", answering: new Set(), preferNext() {}, serverUrl: ({ id }) => `server ${id}`,
+    inputs: new Map([[task, { offer: offerOf(offer), envelope, key }]]), uploadedToExecutor: new Set(),
     listing: async () => ({ servers: [{ id: 1 }, { id: 2 }] }),
-    several: async (method, path, accept, how) => [["one", accept(await session.ask(method, path, how ?? {}))]],
+    askSeveral: async (method, path, accept, how) => [["one", accept(await session.ask(method, path, how ?? {}))]],
     ask: async (method, path, { body, node }) => {
       if (method !== "PUT") return JSON.stringify({ task: state, proofs: { items: [] }, result: null });
       if (busy--) throw unavailable("it restarts");
@@ -85,6 +85,6 @@ test("an input that its source does not forward goes to the next executor, as so
   const [[node, path, sealed], ...others] = put;
   assert.deepEqual([node, path, others], ["server 2", `/v1/inputs/${offer.input_digest}`, []]);
   assert.equal(sealed.ciphertext, envelope.ciphertext);
-  const unwrapped = await crypto.subtle.decrypt({ name: "RSA-OAEP" }, wallet.opening, Buffer.from(sealed.recipients[0].encrypted_key, "base64url"));
+  const unwrapped = await crypto.subtle.decrypt({ name: "RSA-OAEP" }, wallet.privateRsaKey, Buffer.from(sealed.recipients[0].encrypted_key, "base64url"));
   assert.deepEqual(new Uint8Array(unwrapped), key);
 });

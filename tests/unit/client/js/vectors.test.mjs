@@ -9,17 +9,17 @@ const load = (name) => import(new URL(name, CLIENT));
 const { hex0x, unhex, utf8 } = await load("bytes.js");
 const { EdgoraError } = await load("errors.js");
 const { keccak } = await load("hashing.js");
-const { valueOf } = await load("kernels.js");
+const { decodeValue } = await load("kernels.js");
 const { Wallet } = await load("wallet.js");
 const { mostFuel, quote } = await load("orders.js");
-const { around, merged, stripsOf, writeRaster } = await load("images.js");
+const { stripMargins, mergeStrips, planStrips, writeRaster } = await load("images.js");
 const { proofDocument } = await load("proofs.js");
-const { contextOf, open, openResult, partsOf, seal } = await load("sealing.js");
+const { contextOf, open, openResult, decodeEnvelope, seal } = await load("sealing.js");
 const { Session } = await load("session.js");
 const { decode, encode } = await load("shapes.js");
 const { Trust, offerBody, offerOf } = await load("trust.js");
 const { Offer, TaskPayload, Tx, Voucher } = await load("wire.js");
-const { requestOf, workOf } = await load("work.js");
+const { readRequest, planWork } = await load("work.js");
 
 const given = JSON.parse(readFileSync(process.env.VECTORS, "utf8"));
 const trust = new Trust(given.genesis, given.genesis_id);
@@ -59,7 +59,7 @@ test("a key file is read, and the same keys sign the same octets", async () => {
 
 test("what is sealed to a key opens with it, and for its own task only", async () => {
   const { envelope, digest, plaintext } = given.sealed;
-  assert.equal(hex0x(partsOf(envelope).digest), digest);
+  assert.equal(hex0x(decodeEnvelope(envelope).digest), digest);
   assert.equal(hex0x(await open(envelope, wallet, contextOf(trust, offer))), plaintext);
   await assert.rejects(open(envelope, wallet, contextOf(trust, { ...offer, nonce: 1n })), { code: "bad_seal" });
   const torn = { ...envelope, tag: `${envelope.tag[0] === "A" ? "B" : "A"}${envelope.tag.slice(1)}` };
@@ -114,7 +114,7 @@ test("a session asks for the handovers that it lacks, and only once", async (con
   });
   const session = new Session(["http://node"], wallet, given.genesis_id, {});
   await session.connect(() => {});
-  const look = () => session.several("GET", "/v1/x", (text) => session.trust.result(task, cipher, JSON.parse(text).items));
+  const look = () => session.askSeveral("GET", "/v1/x", (text) => session.trust.result(task, cipher, JSON.parse(text).items));
   for (const _ of [1, 2]) assert.equal((await look())[0][1].executor, 2);
   assert.deepEqual(asked, ["/v1/info", "/v1/x", "/v1/epochs/1", "/v1/epochs/2", "/v1/x"]);
 });
@@ -124,7 +124,7 @@ const orderOf = ({ module, plaintext, fuelLimit, outputOctets, memoryPages }) =>
 });
 
 async function ordersOf(kernel, file, options) {
-  const work = workOf(await requestOf(kernel, file, options));
+  const work = planWork(await readRequest(kernel, file, options));
   return Array.from({ length: work.count }, (_, number) => orderOf(work.order(number)));
 }
 
@@ -151,13 +151,13 @@ test("so are orders for modules of one's own", async () => {
 test("results are read as the command line writes them", () => {
   for (const { kernel, output, value } of given.results) {
     const number = (_, each) => (typeof each === "bigint" ? Number(each) : each);
-    assert.deepEqual(JSON.parse(JSON.stringify(valueOf(kernel, unhex(output)), number)), value);
+    assert.deepEqual(JSON.parse(JSON.stringify(decodeValue(kernel, unhex(output)), number)), value);
   }
 });
 
 test("strips of a picture give the whole, and each is proven as a part of it", () => {
   const [width, height] = [2000, 1600];
-  const strips = stripsOf("sobel", { width, height, channels: 1, data: new Uint8Array() }, {});
+  const strips = planStrips("sobel", { width, height, channels: 1, data: new Uint8Array() }, {});
   assert.ok(strips.count > 1);
   const row = (y) => new Uint8Array(width).fill(y % 251);
   const outputs = Array.from({ length: strips.count }, (_, number) => {
@@ -167,9 +167,9 @@ test("strips of a picture give the whole, and each is proven as a part of it", (
     return writeRaster({ width, height: bottom - top, channels: 1, data });
   });
   const whole = writeRaster({ width, height, channels: 1, data: Buffer.concat(Array.from({ length: height }, (_, y) => row(y))) });
-  assert.ok(Buffer.from(merged(strips, outputs)).equals(Buffer.from(whole)));
+  assert.ok(Buffer.from(mergeStrips(strips, outputs)).equals(Buffer.from(whole)));
   outputs.forEach((output, number) => {
-    const { rows, above, below } = around(strips, number, output); // what a proof has, so that the output follows from the whole
+    const { rows, above, below } = stripMargins(strips, number, output); // what a proof has, so that the output follows from the whole
     const beyond = [above, below].map((samples) => Buffer.from(samples, "base64").length / width);
     assert.deepEqual([beyond[0] + rows + beyond[1], beyond[0]], [output.length / width | 0, number ? 1 : 0]);
   });
@@ -182,11 +182,11 @@ test("the same servers make the same price, time and refusals", async () => {
     const session = {
       nodes: ["http://node0"], answering: new Set(), trust: Object.create(trust, { gasPrice: { value: gasPrice } }),
       listing: async () => ({ info: given.info, servers: trust.servers(each.servers, trust.states(each.proof, true), given.info.time_ms) }),
-      reach: ({ keys }) => keys?.public_url ?? null, rests: () => false, several: async (method, path, accept, { among }) => [[among[0], null]],
+      serverUrl: ({ keys }) => keys?.public_url ?? null, isDemoted: () => false, askSeveral: async (method, path, accept, { among }) => [[among[0], null]],
     };
     const found = await told(async () => {
       const [terms] = await quote(session, [order], { maxPrice, deadlineMs });
-      const { source, price, maxPrice: most, maximum, settling, expectedMs, desiredMs, patienceMs, servers, refusals } = terms;
+      const { source, price, maxPrice: most, maximum, settling, expectedMs, desiredMs, timeToDeadlineMs: patienceMs, servers, refusals } = terms;
       return { source, price, most, maximum: String(maximum), settling: String(settling), times: [expectedMs, desiredMs, patienceMs], servers, refusals };
     });
     assert.deepEqual(found, expected(each));

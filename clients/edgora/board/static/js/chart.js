@@ -2,7 +2,7 @@
 
 import uPlot from "../vendor/uplot/uPlot.esm.js";
 import { clear, h } from "./dom.js";
-import { clockText, figure } from "./formats.js";
+import { clockText, formatNumber } from "./formats.js";
 import { legendSample, markers, readColours, seriesStyle } from "./series.js";
 import { onThemeChange } from "./shell/themes.js";
 
@@ -14,8 +14,8 @@ const Y_STEPS = Array.from({ length: 30 }, (_, index) => [1, 2, 5].map((factor) 
 function yRange(min, max, includeZero) {
   if (!min && !max) return [0, 1];
   if (includeZero) return uPlot.rangeNum(Math.min(0, min), Math.max(0, max), 0.05, true);
-  // The ticks of a narrower range would need more digits than `figure` prints.
-  const margin = Math.abs(max) / (figure(min) === figure(max) ? 10 : 2000);
+  // The ticks of a narrower range would need more digits than `formatNumber` prints.
+  const margin = Math.abs(max) / (formatNumber(min) === formatNumber(max) ? 10 : 2000);
   return uPlot.rangeNum(min - margin, max + margin, 0.05, true);
 }
 
@@ -26,7 +26,7 @@ function lineOptions({ series, time, step }, columns, styles) {
   return {
     data: columns,
     xScale: { time: Boolean(time), range: [first - margin, last + margin] },
-    xAxis: { space: 90, values: (_, ticks, _axis, _space, tickStep) => ticks.map((x) => (time ? clockText(x, tickStep) : figure(x))) },
+    xAxis: { space: 90, values: (_, ticks, _axis, _space, tickStep) => ticks.map((x) => (time ? clockText(x, tickStep) : formatNumber(x))) },
     series: styles.map(({ colour, dash, shape }, index) => ({
       stroke: colour, width: 2, dash, paths: step ? uPlot.paths.stepped({ align: 1 }) : uPlot.paths.linear(),
       points: { show: true, width: 1.5, fill: colour, paths: (u) => markers(u, series[index].points, shape) },
@@ -102,7 +102,7 @@ export class Chart extends HTMLElement {
       scales: { x: xScale, y: { range: (_, min, max) => yRange(min, max, spec.zero ?? true) } },
       axes: [
         { ...axis, label: spec.xLabel, size: 28, grid: { show: false }, ...xAxis },
-        { ...axis, label: spec.yLabel, size: Y_AXIS_WIDTH - 18, grid: { stroke: grid, width: 1 }, values: (_, ticks) => ticks.map(figure), incrs: Y_STEPS.filter((step) => step >= 1 || !spec.whole) },
+        { ...axis, label: spec.yLabel, size: Y_AXIS_WIDTH - 18, grid: { stroke: grid, width: 1 }, values: (_, ticks) => ticks.map(formatNumber), incrs: Y_STEPS.filter((step) => step >= 1 || !spec.whole) },
       ],
       cursor: { y: false, dataIdx: (_, _series, index) => index, points: { size: 14, width: 2.5, fill: "transparent" } },
       hooks: { ready: [() => this.setCursor(this.cursorIndex)] },

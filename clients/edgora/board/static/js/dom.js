@@ -50,7 +50,7 @@ export function clear(element, ...children) {
 }
 
 // Set an element's text only if it differs, so that a text selection or a screen reader is not disturbed.
-export function say(element, text) {
+export function setText(element, text) {
   const newText = String(text);
   if (element.textContent !== newText) element.textContent = newText;
   return element;
@@ -87,7 +87,7 @@ export function tableRow(heads, row) {
 }
 
 // Create a description list from [name, node or text] pairs. Pairs with a null or undefined value are skipped.
-export function facts(pairs, attrs) {
+export function factList(pairs, attrs) {
   const shown = pairs.filter(([, value]) => value !== null && value !== undefined);
   return h("dl", { class: "facts", ...attrs }, shown.map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value))));
 }
@@ -131,7 +131,7 @@ export function download(name, content, type = "application/json") {
 }
 
 // Make a group of buttons a single tab stop (WAI-ARIA roving tabindex). Arrow keys, Home and End move within the group.
-export function roving(group) {
+export function addRovingFocus(group) {
   const buttons = () => [...group.querySelectorAll("button")];
   const setTabStop = (active) => { for (const button of buttons()) button.tabIndex = button === active ? 0 : -1; };
   group.addEventListener("focusin", (event) => setTabStop(event.target.closest("button")));
@@ -230,11 +230,11 @@ export function time(at) {
 }
 
 // Whether the viewer's time zone equals UTC, the ledger's zone, at time `at`.
-export const inUtc = (at) => new Date(at).getTimezoneOffset() === 0;
+export const isUtc = (at) => new Date(at).getTimezoneOffset() === 0;
 
 // Show a time in the viewer's time zone, followed by the UTC time if that differs.
-export function times(at) {
-  const omitUtc = at === null || at === undefined || inUtc(at);
+export function timeWithUtc(at) {
+  const omitUtc = at === null || at === undefined || isUtc(at);
   return h("span", { class: "times" }, time(at), omitUtc ? null : [" ", h("small", { class: "muted ledger-time" }, utc(at))]);
 }
 

@@ -4,7 +4,7 @@
 // cannot listen for all event names. Event ids come from the ledger and are the same on all nodes, so `?after=` resumes
 // at any node without gaps or duplicates. `?after=` is the query form of Last-Event-ID and needs no CORS preflight.
 
-import { parse } from "./exact.js";
+import { parseExact } from "./exact.js";
 
 // The node sends a keep-alive comment every 15 s, so this much silence means a dead connection.
 const IDLE_TIMEOUT_MS = 40_000;
@@ -39,7 +39,7 @@ export async function readEvents(url, { after, signal, onOpen, onEvent }) {
       pending = frames.pop();
       for (const frame of frames) {
         const data = frame.split("\n").filter((line) => line.startsWith("data:")).map((line) => line.slice(5).trimStart());
-        if (data.length) onEvent(parse(data.join("\n")));
+        if (data.length) onEvent(parseExact(data.join("\n")));
       }
     }
   } finally {
@@ -54,13 +54,13 @@ export class History extends Array {
   static get [Symbol.species]() { return Array; } // filter and map return plain arrays
 
   static SPAN_MS = 5 * 60_000;
-  static MOST = 60_000;
+  static MAX_EVENTS = 60_000;
 
   add(event) {
     this.push(event);
     const horizon = event.time_ms - History.SPAN_MS;
-    if (this.length <= History.MOST && this[0].time_ms >= horizon - 5_000) return; // drop in batches, not one by one
-    let stale = Math.max(0, this.length - History.MOST);
+    if (this.length <= History.MAX_EVENTS && this[0].time_ms >= horizon - 5_000) return; // drop in batches, not one by one
+    let stale = Math.max(0, this.length - History.MAX_EVENTS);
     while (stale < this.length && this[stale].time_ms < horizon) stale += 1;
     this.splice(0, stale);
   }

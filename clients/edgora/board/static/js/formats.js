@@ -9,7 +9,7 @@ const secondClock = new Intl.DateTimeFormat(undefined, { ...CLOCK_OPTIONS, secon
 const milliClock = new Intl.DateTimeFormat(undefined, { ...CLOCK_OPTIONS, second: "2-digit", fractionalSecondDigits: 3 });
 
 // Format a number with four or five significant digits: 1,234 or 12.35K or 1.5E-7.
-export function figure(value) {
+export function formatNumber(value) {
   const magnitude = Math.abs(value);
   if (magnitude >= 100_000) return compact.format(value);
   return magnitude !== 0 && magnitude < 0.001 ? scientific.format(value) : plain.format(value);

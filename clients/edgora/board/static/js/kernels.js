@@ -5,7 +5,7 @@ import { short } from "./dom.js";
 const names = new Map();
 
 // `kernels` is the [{digest, name, title}] list from /board.json.
-export function learnKernels(kernels) {
+export function registerKernels(kernels) {
   for (const { digest, name } of kernels ?? []) names.set(digest, name);
 }
 

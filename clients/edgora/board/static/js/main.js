@@ -5,12 +5,12 @@
 // `params` is {route, id, query: URLSearchParams, setQuery(pairs)}.
 
 import { announce, clear, h, link } from "./dom.js";
-import { learnKernels } from "./kernels.js";
+import { registerKernels } from "./kernels.js";
 import { connect } from "./platform.js";
-import { connectionBanner } from "./shell/banner.js";
-import { footer } from "./shell/foot.js";
-import { phoneButton } from "./shell/phone.js";
-import { themeButton } from "./shell/themes.js";
+import { mountBanner } from "./shell/banner.js";
+import { mountFooter } from "./shell/foot.js";
+import { mountPhoneButton } from "./shell/phone.js";
+import { mountThemeButton } from "./shell/themes.js";
 
 const VIEWS = {
   city: { title: "City", load: () => import("./views/city.js") },
@@ -109,7 +109,7 @@ class Router {
 
 async function start() {
   const root = document.getElementById("view");
-  themeButton(document.getElementById("theme"));
+  mountThemeButton(document.getElementById("theme"));
   document.querySelector(".skip").addEventListener("click", (event) => { // the router owns the URL fragment
     event.preventDefault();
     root.focus();
@@ -136,11 +136,11 @@ async function start() {
   for (const [route, view] of Object.entries(VIEWS)) {
     if (!view.under && (!view.when || view.when(config))) nav.append(link(`#/${route}`, view.title, { "data-route": route }));
   }
-  learnKernels(config.kernels);
-  phoneButton(document.querySelector(".top-end"), config.phones);
+  registerKernels(config.kernels);
+  mountPhoneButton(document.querySelector(".top-end"), config.phones);
   const platform = connect(config);
-  connectionBanner(platform, document.getElementById("link-state"), document.getElementById("banner"));
-  footer(platform, document.getElementById("foot"));
+  mountBanner(platform, document.getElementById("link-state"), document.getElementById("banner"));
+  mountFooter(platform, document.getElementById("foot"));
   await new Router(platform, root, nav).show(false);
   // Preload the other views, so that they open at once and still work if the board's server goes away.
   for (const view of Object.values(VIEWS)) if (!view.when || view.when(config)) view.load().catch(() => {});

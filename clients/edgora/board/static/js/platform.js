@@ -13,7 +13,7 @@
 //   platform.history                                      // array of the events of the last 5 minutes
 //   platform.now()                                        // the nodes' clock, ms
 
-import { parse } from "./exact.js";
+import { parseExact } from "./exact.js";
 import { History, readEvents } from "./feed.js";
 import { clock } from "./dom.js";
 
@@ -40,7 +40,7 @@ export class Unreachable extends Error {}
 
 // Whether an error is an expected request failure: an error response, no reachable node, or an aborted request. Any
 // other error is a bug in this page.
-export function isSilence(error) {
+export function isRequestFailure(error) {
   return error instanceof Problem || error instanceof Unreachable || error.name === "AbortError";
 }
 
@@ -101,8 +101,8 @@ class Platform {
     throw new Unreachable(`no node answers: tried ${candidates.map((node) => `node ${node.index}`).join(", ")}`);
   }
 
-  // Fetch the items of a paged list, newest first. Stop after `most` items, or once `enough(item)` returns true.
-  async list(path, { enough = () => false, most = PAGE_SIZE * MAX_PAGES, signal } = {}) {
+  // Fetch the items of a paged list, newest first. Stop after `maxItems` items, or once `stopAt(item)` returns true.
+  async list(path, { stopAt = () => false, maxItems = PAGE_SIZE * MAX_PAGES, signal } = {}) {
     const items = [];
     let cursor = null;
     do {
@@ -110,7 +110,7 @@ class Platform {
       const page = await this.get(`${path}${path.includes("?") ? "&" : "?"}${query}`, { signal });
       for (const item of page.items) {
         items.push(item);
-        if (enough(item) || items.length >= most) return items;
+        if (stopAt(item) || items.length >= maxItems) return items;
       }
       cursor = page.cursor;
     } while (cursor !== null && cursor !== undefined);
@@ -135,10 +135,10 @@ class Platform {
     // Phones reach the nodes through the board's proxy, which returns 502 for an unreachable node.
     if (response.status === 502) throw new TypeError("it does not answer");
     const text = await response.text();
-    if (response.ok) return parse(text);
+    if (response.ok) return parseExact(text);
     let body = null;
     try {
-      body = parse(text);
+      body = parseExact(text);
     } catch { /* not problem+json: use the status code alone */ }
     throw new Problem(response.status, body);
   }
@@ -271,7 +271,7 @@ class Platform {
   // or of the oldest task listed if none is that old.
   async #historyStart() {
     const horizon = this.now() - History.SPAN_MS;
-    const tasks = await this.list("/v1/tasks", { enough: (task) => task.opened_ms < horizon });
+    const tasks = await this.list("/v1/tasks", { stopAt: (task) => task.opened_ms < horizon });
     const oldest = tasks.at(-1);
     if (!oldest) return 0;
     let firstId = 0;

@@ -13,8 +13,8 @@
 // csv = { name: "rounds.csv", headings: [...], rows: () => [[...], ...] }. The default is the plotted values.
 
 import { Chart } from "./chart.js";
-import { clear, h, say } from "./dom.js";
-import { clockText, csvText, figure } from "./formats.js";
+import { clear, h, setText } from "./dom.js";
+import { clockText, csvText, formatNumber } from "./formats.js";
 import { LiveTable } from "./rows.js";
 
 const MAX_TABLE_ROWS = 200;
@@ -46,7 +46,7 @@ class Plot {
       class: "plot-canvas", role: "slider", tabindex: "0", "aria-describedby": `${id}-readout`, "aria-valuemin": "0",
       onpointermove: (event) => this.select(this.chart.indexAt(event.clientX)), onpointerdown: (event) => this.select(this.chart.indexAt(event.clientX)),
       onpointerleave: () => this.select(this.keyboardIndex), onkeydown: (event) => this.onKey(event),
-      onfocus: () => this.selectByKeyboard(this.selected ?? this.last), onblur: () => this.selectByKeyboard(null),
+      onfocus: () => this.selectByKeyboard(this.selected ?? this.lastIndex), onblur: () => this.selectByKeyboard(null),
     }, this.chart);
     this.readout = h("p", { class: "plot-readout", id: `${id}-readout` });
     this.legend = h("ul", { class: "plot-legend" });
@@ -64,10 +64,10 @@ class Plot {
   update(changes) {
     const spec = Object.assign(this.spec, changes);
     this.columns = spec.bars ? [spec.names, ...spec.series.map(({ values }) => values)] : lineColumns(spec);
-    this.last = this.columns[0].length - 1;
-    say(this.title, spec.title);
+    this.lastIndex = this.columns[0].length - 1;
+    setText(this.title, spec.title);
     this.slider.setAttribute("aria-label", `${spec.title}: values along ${spec.xLabel}`);
-    this.slider.setAttribute("aria-valuemax", Math.max(0, this.last));
+    this.slider.setAttribute("aria-valuemax", Math.max(0, this.lastIndex));
     this.draw();
     this.updateTable();
   }
@@ -104,16 +104,16 @@ class Plot {
       this.table = new LiveTable(caption, headings.map(String));
       this.details.append(this.table.element);
     }
-    this.table.titled(caption);
-    this.table.show(shown.map((row) => ({ key: row.join(), sign: "", cells: () => row.map((value) => String(value ?? "")) })));
+    this.table.setCaption(caption);
+    this.table.show(shown.map((row) => ({ key: row.join(), version: "", cells: () => row.map((value) => String(value ?? "")) })));
   }
 
   onKey(event) {
-    const current = this.selected ?? this.last;
-    const target = { ArrowLeft: current - 1, ArrowDown: current - 1, ArrowRight: current + 1, ArrowUp: current + 1, PageUp: current + 10, PageDown: current - 10, Home: 0, End: this.last }[event.key];
-    if (target === undefined || this.last < 0) return;
+    const current = this.selected ?? this.lastIndex;
+    const target = { ArrowLeft: current - 1, ArrowDown: current - 1, ArrowRight: current + 1, ArrowUp: current + 1, PageUp: current + 10, PageDown: current - 10, Home: 0, End: this.lastIndex }[event.key];
+    if (target === undefined || this.lastIndex < 0) return;
     event.preventDefault();
-    this.selectByKeyboard(Math.max(0, Math.min(this.last, target)));
+    this.selectByKeyboard(Math.max(0, Math.min(this.lastIndex, target)));
   }
 
   selectByKeyboard(index) {
@@ -123,23 +123,23 @@ class Plot {
 
   // Move the cursor and update the readout. With no selection it shows the last values or a usage hint.
   select(index) {
-    this.selected = index === null || this.last < 0 ? null : Math.min(index, this.last);
-    const xIndex = this.selected ?? this.last;
+    this.selected = index === null || this.lastIndex < 0 ? null : Math.min(index, this.lastIndex);
+    const xIndex = this.selected ?? this.lastIndex;
     const text = xIndex < 0 ? this.spec.empty : this.valueText(xIndex);
     const idleText = this.spec.bars ? "Point at a bar, or use the arrow keys, for its value." : `last: ${text}`;
     this.slider.setAttribute("aria-valuenow", Math.max(0, xIndex));
     this.slider.setAttribute("aria-valuetext", text);
     // Never let the readout shrink. The content below it could move between the press and the release of a click.
     if (this.readout.offsetHeight) this.readout.style.minHeight = `${this.readout.getBoundingClientRect().height}px`;
-    say(this.readout, xIndex < 0 || this.selected !== null ? text : idleText);
+    setText(this.readout, xIndex < 0 || this.selected !== null ? text : idleText);
     this.chart.setCursor(this.selected);
   }
 
   valueText(xIndex) {
     const { bars, time, xLabel, unit, series } = this.spec;
     const [x, ...ys] = this.columns.map((column) => column[xIndex]);
-    const values = series.flatMap(({ name }, index) => (Number.isFinite(ys[index]) ? [`${name} ${figure(ys[index])}${unit ? ` ${unit}` : ""}`] : []));
-    return `${bars ? x : time ? clockText(x) : `${xLabel} ${figure(x)}`}: ${values.join(", ") || "no value"}`;
+    const values = series.flatMap(({ name }, index) => (Number.isFinite(ys[index]) ? [`${name} ${formatNumber(ys[index])}${unit ? ` ${unit}` : ""}`] : []));
+    return `${bars ? x : time ? clockText(x) : `${xLabel} ${formatNumber(x)}`}: ${values.join(", ") || "no value"}`;
   }
 }
 

@@ -1,9 +1,9 @@
 // A table that updates while it is being read. Rows are kept by key, so an unchanged row keeps its focus and selection.
 //
 //   const list = new LiveTable("Blocks", ["Height", ...]);      // caption and headings as for dom.table
-//   list.show([{ key: 17, sign: "17 certified", cells: () => [...] }, ...]);   // a row is rebuilt if its sign changes
+//   list.show([{ key: 17, version: "17 certified", cells: () => [...] }, ...]);   // a new version rebuilds the row
 
-import { clear, h, say, table, tableRow } from "./dom.js";
+import { clear, h, setText, table, tableRow } from "./dom.js";
 
 export class LiveTable {
   #rows = new Map();
@@ -34,18 +34,18 @@ export class LiveTable {
     rows.forEach((row, index) => this.#placeRow(row, index));
   }
 
-  titled(caption) {
-    say(this.caption, caption);
+  setCaption(caption) {
+    setText(this.caption, caption);
     this.element.setAttribute("aria-label", caption);
   }
 
-  #placeRow({ key, sign, cells, attrs }, index) {
+  #placeRow({ key, version, cells, attrs }, index) {
     let row = this.#rows.get(key);
-    if (!row || row.sign !== sign) {
+    if (!row || row.version !== version) {
       const element = tableRow(this.heads, cells());
       for (const [name, value] of Object.entries(attrs ?? {})) element.setAttribute(name, value);
       row?.element.replaceWith(element);
-      row = { element, sign };
+      row = { element, version };
       this.#rows.set(key, row);
     }
     const rowAtIndex = this.body.children[index] ?? null;

@@ -1,6 +1,6 @@
 // The city's task filters: by UE, server, kernel and phase. They are kept in the URL, so a filtered view can be shared.
 
-import { append, h, roving, say, short, svg } from "../dom.js";
+import { append, h, addRovingFocus, setText, short, svg } from "../dom.js";
 import { PHASES } from "./phases.js";
 
 export class Filters {
@@ -10,25 +10,25 @@ export class Filters {
     this.params = params;
     this.#kernelNames = kernelNames;
     this.onChange = onChange;
-    this.chosen = { ue: params.query.get("ue") ?? "", server: params.query.get("server") ?? "", kernel: params.query.get("kernel") ?? "", state: params.query.get("state") ?? "" };
+    this.selection = { ue: params.query.get("ue") ?? "", server: params.query.get("server") ?? "", kernel: params.query.get("kernel") ?? "", state: params.query.get("state") ?? "" };
     this.#build();
   }
 
   // A predicate of (track, pose) for the current filters. A null pose skips the phase filter.
-  get fits() {
-    const { ue, server, kernel, state } = this.chosen;
+  get matches() {
+    const { ue, server, kernel, state } = this.selection;
     const serverId = server === "" ? null : Number(server);
     return (track, pose) => (ue === "" || track.ue === ue) && (kernel === "" || track.kernel === kernel)
       && (serverId === null || track.source === serverId || track.executor === serverId)
       && (state === "" || pose === null || pose.phase === state);
   }
 
-  get active() {
-    return Object.values(this.chosen).some((value) => value !== "");
+  get isActive() {
+    return Object.values(this.selection).some((value) => value !== "");
   }
 
   set(name, value) {
-    this.chosen[name] = value;
+    this.selection[name] = value;
     this.params.setQuery({ [name]: value });
     this.#syncControls();
     this.onChange();
@@ -36,17 +36,17 @@ export class Filters {
 
   // Set the filter `name` to `value`, or clear the filter if it already has that value.
   toggle(name, value) {
-    this.set(name, this.chosen[name] === value ? "" : value);
+    this.set(name, this.selection[name] === value ? "" : value);
   }
 
   // Update the options of the drop-down lists and the task count of each phase.
-  offer({ ues, servers, kernels, counts }) {
+  updateOptions({ ues, servers, kernels, counts }) {
     this.#fillSelect(this.selects.ue, "every UE", ues.map((ue) => [ue, short(ue)]));
     this.#fillSelect(this.selects.server, "every server", servers.map((id) => [String(id), `server ${id}`]));
     this.#fillSelect(this.selects.kernel, "every kernel", kernels.map((digest) => [digest, this.#kernelNames(digest)]));
     for (const [name, { count, button }] of this.phases) {
       const taskCount = counts.get(name) ?? 0;
-      say(count, taskCount);
+      setText(count, taskCount);
       button.dataset.none = String(taskCount === 0);
     }
   }
@@ -54,19 +54,19 @@ export class Filters {
   #fillSelect(select, allLabel, options) {
     const entries = [["", allLabel], ...options];
     const name = select.name;
-    if (this.chosen[name] !== "" && !entries.some(([value]) => value === this.chosen[name])) entries.push([this.chosen[name], short(this.chosen[name])]);
+    if (this.selection[name] !== "" && !entries.some(([value]) => value === this.selection[name])) entries.push([this.selection[name], short(this.selection[name])]);
     const key = entries.map(([value]) => value).join();
     if (select.dataset.options !== key && document.activeElement !== select) {
       select.dataset.options = key;
       select.replaceChildren(...entries.map(([value, text]) => h("option", { value }, text)));
     }
-    select.value = this.chosen[name];
+    select.value = this.selection[name];
   }
 
   #syncControls() {
-    for (const [name, select] of Object.entries(this.selects)) select.value = this.chosen[name];
-    for (const [name, { button }] of this.phases) button.setAttribute("aria-pressed", String(this.chosen.state === name));
-    this.all.disabled = !this.active;
+    for (const [name, select] of Object.entries(this.selects)) select.value = this.selection[name];
+    for (const [name, { button }] of this.phases) button.setAttribute("aria-pressed", String(this.selection.state === name));
+    this.clearButton.disabled = !this.isActive;
   }
 
   #build() {
@@ -82,14 +82,14 @@ export class Filters {
       const count = h("b", { class: "count" }, "0");
       const button = h("button", { type: "button", class: "phase", "aria-pressed": "false", "data-phase": phase.name, onclick: () => this.toggle("state", phase.name) },
         svg("svg", { viewBox: "-11 -11 22 22", width: 22, height: 22, "aria-hidden": "true", class: `token tone-${phase.tone}${phase.solid ? " solid" : ""}${phase.bold ? " bold" : ""}` }, svg("path", { class: "shape", d: phase.shape })),
-        h("span", { class: "phase-name" }, phase.name), h("span", { class: "phase-words" }, phase.words), count);
+        h("span", { class: "phase-name" }, phase.name), h("span", { class: "phase-words" }, phase.description), count);
       return [phase.name, { count, button }];
     }));
-    this.all = h("button", { type: "button", class: "quiet", onclick: () => { for (const name of Object.keys(this.chosen)) this.set(name, ""); } }, "Show all");
+    this.clearButton = h("button", { type: "button", class: "quiet", onclick: () => { for (const name of Object.keys(this.selection)) this.set(name, ""); } }, "Show all");
     this.element = append(h("section", { class: "city-side", "aria-label": "Filter" }),
       h("div", { class: "city-selects" }, ueBox, serverBox, kernelBox),
-      roving(h("div", { class: "city-phases", role: "group", "aria-label": "Filter by state" }, [...this.phases.values()].map(({ button }) => button))),
-      this.all);
+      addRovingFocus(h("div", { class: "city-phases", role: "group", "aria-label": "Filter by state" }, [...this.phases.values()].map(({ button }) => button))),
+      this.clearButton);
     this.#syncControls();
   }
 }

@@ -11,10 +11,10 @@ const UES_PER_ROW = 3; // UEs per row when several share a position
 const UE_SPACING = { x: 60, y: 58 }; // space for each UE in such a row, with its name and its tasks
 const RING_RADIUS = 0.34; // UEs without a position go on a ring with this radius, as a share of the servers' spread
 
-export class Places {
+export class Layout {
   servers = new Map(); // id -> {x, y} in points
   ues = new Map();
-  guessed = false; // true if some UE reported no position and was placed on a ring
+  hasGuessedPositions = false; // true if some UE reported no position and was placed on a ring
 
   constructor() {
     this.world = { servers: new Map(), ues: new Map(), sources: new Map() };
@@ -22,7 +22,7 @@ export class Places {
   }
 
   // Set the positions of servers and UEs, in metres. `sources` maps each UE to the server that it uploads to.
-  tell({ servers, ues, sources }) {
+  setPositions({ servers, ues, sources }) {
     this.world = { servers, ues, sources };
     this.#layOut();
   }
@@ -47,11 +47,11 @@ export class Places {
     });
     const spread = Math.max(200, span([...serverPositions.values()].map((point) => point[0])), span([...serverPositions.values()].map((point) => point[1])));
     const uePositions = new Map();
-    this.guessed = false;
+    this.hasGuessedPositions = false;
     const rings = new Map();
     for (const [ue, source] of sources) {
       if (ues.has(ue) || !serverPositions.has(source)) continue;
-      this.guessed = true;
+      this.hasGuessedPositions = true;
       const ring = rings.get(source) ?? [];
       rings.set(source, ring);
       ring.push(ue);
@@ -111,10 +111,10 @@ export class Places {
     return positions;
   }
 
-  // Place the tasks at time `t`. Return {spots: [{track, pose, x, y, fade, moving}], more: [{x, y, count}], links}.
-  // `more` holds the "+n" labels. `links` maps a key such as "s0>s1" to {from, to, phase} for each link that carries a
-  // task. Each end in the key is "u<ue>" or "s<id>".
-  spots(tasks, t) {
+  // Place the tasks at time `t`. Return {spots: [{track, pose, x, y, fade, moving}], overflow: [{x, y, count}], links}.
+  // `overflow` holds the "+n" labels. `links` maps a key such as "s0>s1" to {from, to, phase} for each link that
+  // carries a task. Each end in the key is "u<ue>" or "s<id>".
+  placeTasks(tasks, t) {
     const spots = [];
     const links = new Map();
     const grids = new Map();
@@ -132,9 +132,9 @@ export class Places {
         grid.tasks.push({ track, pose, fade });
       }
     }
-    const more = [];
-    for (const grid of grids.values()) this.#layOutGrid(grid, spots, more);
-    return { spots, more, links };
+    const overflow = [];
+    for (const grid of grids.values()) this.#layOutGrid(grid, spots, overflow);
+    return { spots, overflow, links };
   }
 
   #placement(track, pose) {
@@ -148,23 +148,23 @@ export class Places {
     if (pose.progress < 1) {
       if (pose.phase === "sealed") return { from: ue, fromKey: ueKey, to: source, toKey: sourceKey };
       if (pose.phase === "forwarded") return { from: source, fromKey: sourceKey, to: executor, toKey: executorKey };
-      if (pose.phase === "final" && pose.before !== "certified") return { from: executor, fromKey: executorKey, to: ue, toKey: ueKey };
+      if (pose.phase === "final" && pose.previousPhase !== "certified") return { from: executor, fromKey: executorKey, to: ue, toKey: ueKey };
     }
     switch (pose.phase) {
       case "sealed": case "ordered": case "allocated":
-        return { key: `${sourceKey} left`, at: source, side: "left", most: MAX_PER_GRID.ordered };
+        return { key: `${sourceKey} left`, at: source, side: "left", maxTasks: MAX_PER_GRID.ordered };
       case "forwarded": case "running":
-        return { key: `${executorKey} right`, at: executor, side: "right", most: MAX_PER_GRID.running };
+        return { key: `${executorKey} right`, at: executor, side: "right", maxTasks: MAX_PER_GRID.running };
       case "filed":
-        return { key: `${executorKey} below`, at: executor, side: "below", most: MAX_PER_GRID.filed };
+        return { key: `${executorKey} below`, at: executor, side: "below", maxTasks: MAX_PER_GRID.filed };
       default:
-        return { key: ueKey, at: ue, side: "ue", most: MAX_PER_GRID.ue };
+        return { key: ueKey, at: ue, side: "ue", maxTasks: MAX_PER_GRID.ue };
     }
   }
 
-  #layOutGrid({ at, side, most, tasks }, spots, overflowLabels) {
+  #layOutGrid({ at, side, maxTasks, tasks }, spots, overflowLabels) {
     const cell = this.cell;
-    const shown = tasks.length > most ? tasks.slice(tasks.length - most) : tasks;
+    const shown = tasks.length > maxTasks ? tasks.slice(tasks.length - maxTasks) : tasks;
     shown.forEach((task, index) => {
       let x;
       let y;

@@ -1,6 +1,6 @@
 // The table of the tasks in view: the text equivalent of the city's picture.
 
-import { h, ms, say, short, taskLink } from "../dom.js";
+import { h, ms, setText, short, taskLink } from "../dom.js";
 import { PHASE } from "./phases.js";
 
 const HEADINGS = ["Task", "State", "UE", "Kernel", "Source", "Executor", "For", "Why"];
@@ -19,7 +19,7 @@ export class TaskList {
 
   // Rows are updated in place, so a row keeps the reader's cursor.
   show(tasks, t, live) {
-    const newestFirst = [...tasks].sort((a, b) => b.track.first - a.track.first);
+    const newestFirst = [...tasks].sort((a, b) => b.track.startsAt - a.track.startsAt);
     const shown = newestFirst.slice(0, MAX_ROWS);
     const ids = new Set(shown.map(({ track }) => track.id));
     for (const [id, row] of this.#rows) {
@@ -37,15 +37,15 @@ export class TaskList {
       if (rowAtIndex !== row.element) this.body.insertBefore(row.element, rowAtIndex);
       if (row.element.dataset.phase !== pose.phase) {
         row.element.dataset.phase = pose.phase;
-        row.state.title = PHASE[pose.phase].words;
+        row.state.title = PHASE[pose.phase].description;
       }
-      say(row.state, track.end ?? pose.phase);
-      say(row.executor, pose.executor === null ? "none yet" : `server ${pose.executor}`);
-      say(row.since, ms(t - pose.since));
-      say(row.why, live ? track.why || PHASE[pose.phase].words : PHASE[pose.phase].words);
+      setText(row.state, track.endState ?? pose.phase);
+      setText(row.executor, pose.executor === null ? "none yet" : `server ${pose.executor}`);
+      setText(row.since, ms(t - pose.since));
+      setText(row.why, live ? track.why || PHASE[pose.phase].description : PHASE[pose.phase].description);
     });
     const omitted = newestFirst.length - shown.length;
-    say(this.caption, `${newestFirst.length} ${newestFirst.length === 1 ? "task" : "tasks"} in view${omitted > 0 ? `, the newest ${MAX_ROWS} listed` : ""}`);
+    setText(this.caption, `${newestFirst.length} ${newestFirst.length === 1 ? "task" : "tasks"} in view${omitted > 0 ? `, the newest ${MAX_ROWS} listed` : ""}`);
   }
 
   #newRow(track) {

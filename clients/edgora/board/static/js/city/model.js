@@ -5,8 +5,8 @@
 // its TASK), the forwarding (from the source's advertised uplink) and the result's return to the UE. `at(t)` is a pure
 // function of the marks, so pausing and stepping back need no other state.
 
-import { isSilence } from "../platform.js";
-import { OF_STATE, OVER, STATES } from "./phases.js";
+import { isRequestFailure } from "../platform.js";
+import { PHASE_BY_STATE, END_PHASES, STATES } from "./phases.js";
 
 export const UPLOAD_MS = 900;
 const ALLOCATED_MS = 350;
@@ -24,8 +24,8 @@ export class Track {
     this.kernel = offer.module_digest;
     this.octets = offer.input_octets;
     this.executor = null;
-    this.expected = null;
-    this.end = null; // the ledger's state name, if the task ended without pay
+    this.expectedMs = null;
+    this.endState = null; // the ledger's state name, if the task ended without pay
     this.why = "";
     this.marks = [];
   }
@@ -37,33 +37,33 @@ export class Track {
 
   // Drop the predicted marks that lie after `at`.
   #dropPredictions(at) {
-    this.marks = this.marks.filter((mark) => mark.at <= at || !mark.expected);
+    this.marks = this.marks.filter((mark) => mark.at <= at || !mark.predicted);
   }
 
-  opened(at) {
+  markOpened(at) {
     this.mark(at - UPLOAD_MS, "sealed", { until: at });
     this.mark(at, "ordered");
   }
 
-  assigned(at, executor, expected, uplink) {
+  markAssigned(at, executor, expected, uplink) {
     this.executor = executor;
-    this.expected = expected;
+    this.expectedMs = expected;
     this.mark(at, "allocated");
     let start = at + ALLOCATED_MS;
     if (executor !== this.source) {
       const transferMs = uplink ? (1000 * this.octets) / uplink : 0;
       const forwardMs = Math.min(MAX_FORWARD_MS, Math.max(MIN_FORWARD_MS, transferMs));
-      this.mark(start, "forwarded", { until: start + forwardMs, expected: true });
+      this.mark(start, "forwarded", { until: start + forwardMs, predicted: true });
       start += forwardMs;
     }
-    this.mark(start, "running", { expected: true });
+    this.mark(start, "running", { predicted: true });
   }
 
   // Record that the result was filed. If that happened before the predicted start of the run, spread the predicted
   // marks evenly between allocation and filing.
-  filed(at) {
+  markFiled(at) {
     const allocation = this.marks.findLast((mark) => mark.phase === "allocated");
-    const predictions = this.marks.filter((mark) => mark.expected && mark.at > allocation?.at);
+    const predictions = this.marks.filter((mark) => mark.predicted && mark.at > allocation?.at);
     if (allocation && predictions.some((mark) => mark.at >= at)) {
       const stepMs = (at - allocation.at) / (predictions.length + 1);
       predictions.forEach((mark, index) => {
@@ -71,37 +71,37 @@ export class Track {
         if (mark.until) mark.until = mark.at + stepMs;
       });
     }
-    for (const mark of predictions) mark.expected = false;
+    for (const mark of predictions) mark.predicted = false;
     this.mark(at, "filed");
   }
 
-  final(at) {
+  markFinal(at) {
     this.mark(at, "final", { until: at + RETURN_MS });
   }
 
-  over(at, phase, end = null) {
+  markEnded(at, phase, end = null) {
     this.#dropPredictions(at);
-    this.end = end;
+    this.endState = end;
     this.mark(at, phase, { until: at + RETURN_MS / 2 });
   }
 
-  reopened(at) {
+  markReopened(at) {
     this.#dropPredictions(at);
     this.executor = null;
     this.mark(at, "ordered");
   }
 
-  get first() {
+  get startsAt() {
     return this.marks[0]?.at ?? Infinity;
   }
 
-  get gone() {
+  get hiddenAt() {
     const last = this.marks.at(-1);
-    return last && OVER.has(last.phase) ? last.at + LINGER_MS : Infinity;
+    return last && END_PHASES.has(last.phase) ? last.at + LINGER_MS : Infinity;
   }
 
   // Return the task's pose at time `t`, {phase, since, progress, executor, before}, or null if the task is not visible.
-  // `progress` runs from 0 to 1 while the task moves. `before` is the previous phase.
+  // `progress` runs from 0 to 1 while the task moves. `previousPhase` is the previous phase.
   at(t) {
     let current = null;
     let previous = null;
@@ -110,9 +110,9 @@ export class Track {
       previous = current;
       current = mark;
     }
-    if (current === null || (OVER.has(current.phase) && t > current.at + LINGER_MS)) return null;
+    if (current === null || (END_PHASES.has(current.phase) && t > current.at + LINGER_MS)) return null;
     const progress = current.until ? Math.min(1, (t - current.at) / Math.max(1, current.until - current.at)) : 1;
-    return { phase: current.phase, since: current.at, progress, executor: current.executor, before: previous?.phase ?? null };
+    return { phase: current.phase, since: current.at, progress, executor: current.executor, previousPhase: previous?.phase ?? null };
   }
 }
 
@@ -125,12 +125,12 @@ export class CityModel {
     this.tracks = new Map();
     this.rounds = [];
     this.uplinks = new Map();
-    this.newest = 0;
+    this.newestMs = 0;
   }
 
   // Apply one ledger event.
-  take(event) {
-    this.newest = Math.max(this.newest, event.time_ms);
+  applyEvent(event) {
+    this.newestMs = Math.max(this.newestMs, event.time_ms);
     const fold = FOLDS[event.type];
     if (fold === undefined) return;
     if (event.task === null || event.type === "TaskOpened") fold.call(this, event);
@@ -145,7 +145,7 @@ export class CityModel {
   at(t, matches = () => true) {
     const visible = [];
     for (const track of this.tracks.values()) {
-      if (track.first > t) continue;
+      if (track.startsAt > t) continue;
       const pose = track.at(t);
       if (pose !== null && matches(track, pose)) visible.push({ track, pose });
     }
@@ -157,7 +157,7 @@ export class CityModel {
   }
 
   // Return the time of the nearest phase change before (`direction` -1) or after (+1) `t`, or null if there is none.
-  neighbour(t, direction, matches) {
+  nearestChange(t, direction, matches) {
     let nearest = null;
     for (const track of this.tracks.values()) {
       if (!matches(track, null)) continue;
@@ -171,21 +171,21 @@ export class CityModel {
 
   prune(now) {
     const horizon = now - KEEP_MS - LINGER_MS;
-    for (const [id, track] of this.tracks) if (track.gone < horizon) this.tracks.delete(id);
+    for (const [id, track] of this.tracks) if (track.hiddenAt < horizon) this.tracks.delete(id);
     this.rounds = this.rounds.filter((round, index) => round.at >= horizon || index === this.rounds.length - 1);
   }
 
   // Build a track from the REST record of a task that opened before the page's event history begins.
   adopt(task) {
     if (this.tracks.has(task.id)) return;
-    const phase = OF_STATE[task.state] ?? "ended";
+    const phase = PHASE_BY_STATE[task.state] ?? "ended";
     const track = new Track(task.id, task.offer);
-    track.opened(task.opened_ms);
+    track.markOpened(task.opened_ms);
     if (task.executor !== null && task.assigned_ms !== null) {
-      track.assigned(task.assigned_ms, task.executor, null, this.uplinks.get(task.offer.source));
-      if (task.done_ms !== null) track.filed(Math.max(task.done_ms, task.assigned_ms));
+      track.markAssigned(task.assigned_ms, task.executor, null, this.uplinks.get(task.offer.source));
+      if (task.done_ms !== null) track.markFiled(Math.max(task.done_ms, task.assigned_ms));
     }
-    if (phase === "ended") track.over(task.done_ms ?? task.assigned_ms ?? task.opened_ms, "ended", task.state);
+    if (phase === "ended") track.markEnded(task.done_ms ?? task.assigned_ms ?? task.opened_ms, "ended", task.state);
     else if (!["ordered", "running", "filed"].includes(phase)) track.mark((task.done_ms ?? task.opened_ms) + 1, phase);
     track.why = task.why;
     this.tracks.set(task.id, track);
@@ -197,7 +197,7 @@ export class CityModel {
     try {
       this.adopt(await this.platform.get(`/v1/tasks/${id}`));
     } catch (error) {
-      if (!isSilence(error)) throw error; // if the request fails, the task stays out of the picture
+      if (!isRequestFailure(error)) throw error; // if the request fails, the task stays out of the picture
     }
   }
 
@@ -216,7 +216,7 @@ export class CityModel {
     } catch (error) {
       // If the request fails, for example because the batch has left the node's archive, its tasks stay "final" until
       // they are paid.
-      if (!isSilence(error)) throw error;
+      if (!isRequestFailure(error)) throw error;
     }
   }
 }
@@ -225,18 +225,18 @@ const FOLDS = {
   TaskOpened(event) {
     if (this.tracks.has(event.task)) return;
     const track = new Track(event.task, event.data.offer);
-    track.opened(event.time_ms);
+    track.markOpened(event.time_ms);
     this.tracks.set(event.task, track);
   },
   TaskAssigned(event, track) {
-    track.assigned(event.time_ms, event.data.executor, event.data.expected_ms, this.uplinks.get(track.source));
+    track.markAssigned(event.time_ms, event.data.executor, event.data.expected_ms, this.uplinks.get(track.source));
   },
-  TaskReopened(event, track) { track.reopened(event.time_ms); },
-  ResultFiled(event, track) { track.filed(event.time_ms); },
-  TaskFinal(event, track) { track.final(event.time_ms); },
+  TaskReopened(event, track) { track.markReopened(event.time_ms); },
+  ResultFiled(event, track) { track.markFiled(event.time_ms); },
+  TaskFinal(event, track) { track.markFinal(event.time_ms); },
   TaskRequeued(event, track) { track.mark(event.time_ms, "final"); },
-  TaskSettled(event, track) { track.over(event.time_ms, "paid"); },
-  TaskEnded(event, track) { track.over(event.time_ms, "ended", STATES[event.data.state] ?? "ended"); },
+  TaskSettled(event, track) { track.markEnded(event.time_ms, "paid"); },
+  TaskEnded(event, track) { track.markEnded(event.time_ms, "ended", STATES[event.data.state] ?? "ended"); },
   BatchCertified(event) { this.certify(event.data.batch_id, event.time_ms); },
   RoundClosed(event) {
     const { round, policy, choices, winner } = event.data;

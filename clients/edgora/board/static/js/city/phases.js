@@ -4,23 +4,23 @@
 // ASSIGNED task on its way to the executor. A shape is an SVG path within 8 units of 0,0; `solid` fills it.
 
 export const PHASES = [
-  { name: "sealed", words: "sealed input on its way to the source", shape: "M-5-1h10v7h-10zM-3-1v-2.5a3 3 0 0 1 6 0v2.5", tone: "move" },
-  { name: "ordered", words: "on the ledger, waits for a round", shape: "M6 0a6 6 0 1 1-12 0a6 6 0 1 1 12 0z", tone: "wait" },
-  { name: "allocated", words: "a round gave it to a server", shape: "M0-7.5 7.5 0 0 7.5-7.5 0z", tone: "move" },
-  { name: "forwarded", words: "source forwards it to the executor", shape: "M-6-6.5 7.5 0-6 6.5-2.5 0z", tone: "move", solid: true },
-  { name: "running", words: "runs on its executor", shape: "M-3.5-6 6.5 0-3.5 6z", tone: "run", solid: true },
-  { name: "filed", words: "result filed, audit not decided", shape: "M-5.5-5.5h11v11h-11z", tone: "run", solid: true },
-  { name: "final", words: "result final, waits for its batch", shape: "M-3.2-6.5h6.4l5.3 6.5-5.3 6.5h-6.4l-5.3-6.5z", tone: "wait" },
-  { name: "certified", words: "batch certified, waits for the chain", shape: "M6.5 0a6.5 6.5 0 1 1-13 0a6.5 6.5 0 1 1 13 0zM-3 0l2.2 2.4 4-4.6", tone: "good" },
-  { name: "paid", words: "paid on the chain", shape: "M6.5 0a6.5 6.5 0 1 1-13 0a6.5 6.5 0 1 1 13 0zM-3-1.6h6M-3 1.6h6", tone: "good", bold: true },
-  { name: "ended", words: "ended without pay", shape: "M-5.5-5.5 5.5 5.5M5.5-5.5-5.5 5.5", tone: "bad", bold: true },
+  { name: "sealed", description: "sealed input on its way to the source", shape: "M-5-1h10v7h-10zM-3-1v-2.5a3 3 0 0 1 6 0v2.5", tone: "move" },
+  { name: "ordered", description: "on the ledger, waits for a round", shape: "M6 0a6 6 0 1 1-12 0a6 6 0 1 1 12 0z", tone: "wait" },
+  { name: "allocated", description: "a round gave it to a server", shape: "M0-7.5 7.5 0 0 7.5-7.5 0z", tone: "move" },
+  { name: "forwarded", description: "source forwards it to the executor", shape: "M-6-6.5 7.5 0-6 6.5-2.5 0z", tone: "move", solid: true },
+  { name: "running", description: "runs on its executor", shape: "M-3.5-6 6.5 0-3.5 6z", tone: "run", solid: true },
+  { name: "filed", description: "result filed, audit not decided", shape: "M-5.5-5.5h11v11h-11z", tone: "run", solid: true },
+  { name: "final", description: "result final, waits for its batch", shape: "M-3.2-6.5h6.4l5.3 6.5-5.3 6.5h-6.4l-5.3-6.5z", tone: "wait" },
+  { name: "certified", description: "batch certified, waits for the chain", shape: "M6.5 0a6.5 6.5 0 1 1-13 0a6.5 6.5 0 1 1 13 0zM-3 0l2.2 2.4 4-4.6", tone: "good" },
+  { name: "paid", description: "paid on the chain", shape: "M6.5 0a6.5 6.5 0 1 1-13 0a6.5 6.5 0 1 1 13 0zM-3-1.6h6M-3 1.6h6", tone: "good", bold: true },
+  { name: "ended", description: "ended without pay", shape: "M-5.5-5.5 5.5 5.5M5.5-5.5-5.5 5.5", tone: "bad", bold: true },
 ];
 
 export const PHASE = Object.fromEntries(PHASES.map((phase) => [phase.name, phase]));
-export const OVER = new Set(["paid", "ended"]);
+export const END_PHASES = new Set(["paid", "ended"]);
 
 // The phase shown for each ledger state. Used for tasks whose events are older than the page's history.
-export const OF_STATE = {
+export const PHASE_BY_STATE = {
   OPEN: "ordered", ASSIGNED: "running", DONE: "filed", FINAL: "final", CERTIFIED: "certified", SETTLED: "paid",
 };
 

@@ -5,7 +5,7 @@
 // glides. Assistive technology sees a single image, and the table below the picture is its text equivalent. Servers,
 // UEs and tasks can be clicked.
 
-import { clear, fuel, h, say, short, svg } from "../dom.js";
+import { clear, fuel, h, setText, short, svg } from "../dom.js";
 import { PHASE } from "./phases.js";
 
 const GLIDE_MS = 110; // time constant of gliding
@@ -21,13 +21,13 @@ export class Scene {
   #baseKey = "";
   #scaleKey = "";
 
-  constructor(places, { onPick, still }) {
-    this.places = places;
+  constructor(layout, { onPick, prefersReducedMotion }) {
+    this.layout = layout;
     this.onPick = onPick;
-    this.still = still; // returns true if the viewer prefers reduced motion
+    this.prefersReducedMotion = prefersReducedMotion; // returns true if the viewer prefers reduced motion
     this.layers = {
       base: svg("g", { class: "city-base" }), links: svg("g", { class: "city-links" }), ues: svg("g", { class: "city-ues" }),
-      servers: svg("g", { class: "city-servers" }), tokens: svg("g", { class: "city-tokens" }), more: svg("g", { class: "city-more" }),
+      servers: svg("g", { class: "city-servers" }), tokens: svg("g", { class: "city-tokens" }), overflow: svg("g", { class: "city-more" }),
     };
     this.caption = h("p", { class: "city-round" }, "no round yet");
     this.scale = svg("g", { class: "city-scale" });
@@ -47,14 +47,14 @@ export class Scene {
     const height = Math.round(Math.min(640, Math.max(width < 560 ? 420 : 380, width * 0.46)));
     this.picture.setAttribute("viewBox", `0 0 ${width} ${height}`);
     this.picture.setAttribute("height", height);
-    this.places.resize(width, height);
+    this.layout.resize(width, height);
     this.#tokens.forEach((token) => { token.placed = false; });
     this.#drawScale();
   }
 
   // Draw the servers and UEs. `records` maps a server's id to its REST record (`live`, `advert`) plus `reachable`.
-  stand(records) {
-    const { servers, ues } = this.places;
+  drawMap(records) {
+    const { servers, ues } = this.layout;
     syncElements(this.#servers, servers, this.layers.servers, (id) => this.#newServer(id));
     syncElements(this.#ues, ues, this.layers.ues, (ue) => this.#newUe(ue));
     for (const [id, point] of servers) {
@@ -63,8 +63,8 @@ export class Scene {
       move(marker.element, point);
       const state = serverState(record);
       setAttr(marker.element, "data-state", state);
-      say(marker.state, state === "gone" ? "does not answer" : state === "idle" ? "sells nothing" : "");
-      say(marker.title, record?.advert
+      setText(marker.state, state === "gone" ? "does not answer" : state === "idle" ? "sells nothing" : "");
+      setText(marker.title, record?.advert
         ? `server ${id}: ${record.advert.slots} slots of ${fuel(record.advert.speed)}/s, asks ${record.advert.ask} gwei/Mfuel; pick to filter by it`
         : `server ${id}: no advert; pick to filter by it`);
     }
@@ -76,20 +76,20 @@ export class Scene {
   // Draw the picture at time `t`. `frame_ms` is the time since the last frame and sets how far tasks glide. Return true
   // if a task is moving or gliding. Fading and progress rings do not count: they need no high frame rate.
   draw({ tasks, t, round, frame_ms }) {
-    const { spots, more, links } = this.places.spots(tasks, t);
-    const glide = this.still() || frame_ms > 400 ? 1 : 1 - Math.exp(-frame_ms / GLIDE_MS);
+    const { spots, overflow, links } = this.layout.placeTasks(tasks, t);
+    const glide = this.prefersReducedMotion() || frame_ms > 400 ? 1 : 1 - Math.exp(-frame_ms / GLIDE_MS);
     const frame = ++this.#frame;
     let animating = false;
     for (const spot of spots) animating = this.#drawToken(spot, t, glide, frame) || animating;
     for (const [id, token] of this.#tokens) {
-      if (token.seen === frame) continue;
+      if (token.lastFrame === frame) continue;
       token.element.remove();
       this.#tokens.delete(id);
     }
     this.#drawLinks(links);
-    this.#drawOverflow(more);
+    this.#drawOverflow(overflow);
     this.#drawLoads(tasks);
-    say(this.caption, round ? describeRound(round) : "no round yet");
+    setText(this.caption, round ? describeRound(round) : "no round yet");
     return animating;
   }
 
@@ -101,14 +101,14 @@ export class Scene {
       token = this.#newToken(track);
       this.#tokens.set(track.id, token);
     }
-    token.seen = frame;
+    token.lastFrame = frame;
     if (token.phase !== pose.phase) {
       token.phase = pose.phase;
       const phase = PHASE[pose.phase];
       setAttr(token.element, "class", `token tone-${phase.tone}${phase.solid ? " solid" : ""}${phase.bold ? " bold" : ""}`);
       setAttr(token.element, "data-phase", pose.phase);
       setAttr(token.shape, "d", phase.shape);
-      token.title.textContent = `task ${short(track.id)}: ${phase.words}${track.end ? ` (${track.end})` : ""}; pick to open`;
+      token.title.textContent = `task ${short(track.id)}: ${phase.description}${track.endState ? ` (${track.endState})` : ""}; pick to open`;
     }
     if (!token.placed || glide === 1) [token.x, token.y, token.placed] = [spot.x, spot.y, true];
     else if (spot.moving) { // follow closely, but do not jump onto the path
@@ -122,7 +122,7 @@ export class Scene {
     }
     move(token.element, token);
     setAttr(token.element, "opacity", spot.fade === 1 ? "1" : spot.fade.toFixed(2));
-    const progress = pose.phase === "running" && track.expected ? Math.min(1, (t - pose.since) / track.expected) : 0;
+    const progress = pose.phase === "running" && track.expectedMs ? Math.min(1, (t - pose.since) / track.expectedMs) : 0;
     setAttr(token.ring, "stroke-dasharray", progress ? `${(progress * 56.5).toFixed(1)} 60` : "0 60");
     return spot.moving || token.x !== spot.x || token.y !== spot.y;
   }
@@ -154,10 +154,10 @@ export class Scene {
   // Draw the static lines. Node statuses arrive every second but seldom move anything, so redraw only after a change.
   #drawBase() {
     const segments = [];
-    const servers = [...this.places.servers.values()];
+    const servers = [...this.layout.servers.values()];
     servers.forEach((one, index) => servers.slice(index + 1).forEach((other) => segments.push([one, other, "backhaul"])));
-    for (const [ue, source] of this.places.world.sources) {
-      const [from, to] = [this.places.ues.get(ue), this.places.servers.get(source)];
+    for (const [ue, source] of this.layout.world.sources) {
+      const [from, to] = [this.layout.ues.get(ue), this.layout.servers.get(source)];
       if (from && to) segments.push([from, to, "access"]);
     }
     const key = JSON.stringify(segments);
@@ -189,7 +189,7 @@ export class Scene {
     while (this.#overflowLabels.length < labels.length) {
       const text = svg("text", {});
       this.#overflowLabels.push(text);
-      this.layers.more.append(text);
+      this.layers.overflow.append(text);
     }
     this.#overflowLabels.forEach((text, index) => {
       const label = labels[index];
@@ -212,8 +212,8 @@ export class Scene {
 
   // Draw the scale bar. The axes are scaled independently, so the bar shows the same distance along both.
   #drawScale() {
-    if (!this.places.scale) return;
-    const { scale: { x, y }, size: { height } } = this.places;
+    if (!this.layout.scale) return;
+    const { scale: { x, y }, size: { height } } = this.layout;
     const key = `${x} ${y} ${height}`;
     if (key === this.#scaleKey) return;
     this.#scaleKey = key;

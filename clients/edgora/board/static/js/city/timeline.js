@@ -3,7 +3,7 @@
 // Live mode runs DELAY_MS behind the nodes' clock. The events of a block arrive all at once and slightly late. With a
 // constant delay, each task is drawn in the right place and never jumps back.
 
-import { announce, append, clock, h, inUtc, ms, say, utc } from "../dom.js";
+import { announce, append, clock, h, isUtc, ms, setText, utc } from "../dom.js";
 
 export const DELAY_MS = 1_200;
 export const SPAN_MS = 5 * 60_000;
@@ -11,9 +11,9 @@ export const SPAN_MS = 5 * 60_000;
 export class Timeline {
   #pausedAt = null; // null: live
 
-  constructor(platform, { neighbour, onMove }) {
+  constructor(platform, { nearestChange, onMove }) {
     this.platform = platform;
-    this.neighbour = neighbour; // (t, direction) -> instant or null
+    this.nearestChange = nearestChange; // (t, direction) -> instant or null
     this.onMove = onMove;
     this.#build();
   }
@@ -22,14 +22,14 @@ export class Timeline {
     return this.#pausedAt === null;
   }
 
-  get newest() {
+  get liveTime() {
     return this.platform.now() - DELAY_MS;
   }
 
   // Return the time to show now.
   at() {
-    if (this.#pausedAt === null) return this.newest;
-    this.#pausedAt = Math.max(this.#pausedAt, this.newest - SPAN_MS); // older data is dropped
+    if (this.#pausedAt === null) return this.liveTime;
+    this.#pausedAt = Math.max(this.#pausedAt, this.liveTime - SPAN_MS); // older data is dropped
     return this.#pausedAt;
   }
 
@@ -50,10 +50,10 @@ export class Timeline {
   }
 
   // Jump to the previous (`direction` -1) or next (+1) phase change of any task.
-  hop(direction) {
+  jumpToChange(direction) {
     const from = this.at();
-    const target = this.neighbour(from, direction);
-    if (target === null || target > this.newest) {
+    const target = this.nearestChange(from, direction);
+    if (target === null || target > this.liveTime) {
       this.#seek(from);
       announce(direction < 0 ? "nothing before this in the last five minutes" : "nothing after this yet");
       return;
@@ -63,13 +63,13 @@ export class Timeline {
   }
 
   // Handle a key press. Return true if the key is one of the timeline's shortcuts.
-  key(event) {
+  handleKey(event) {
     const handler = {
       " ": () => (this.live ? this.pause() : this.resume()),
-      ArrowLeft: () => (event.shiftKey ? this.hop(-1) : this.step(-1_000)),
-      ArrowRight: () => (event.shiftKey ? this.hop(1) : this.step(1_000)),
+      ArrowLeft: () => (event.shiftKey ? this.jumpToChange(-1) : this.step(-1_000)),
+      ArrowRight: () => (event.shiftKey ? this.jumpToChange(1) : this.step(1_000)),
       PageUp: () => this.step(-30_000), PageDown: () => this.step(30_000),
-      Home: () => this.#seek(this.newest - SPAN_MS), End: () => this.resume(),
+      Home: () => this.#seek(this.liveTime - SPAN_MS), End: () => this.resume(),
     }[event.key];
     handler?.();
     return handler !== undefined;
@@ -78,22 +78,22 @@ export class Timeline {
   // Update the slider and the clocks. The view calls this periodically, because they change without user input.
   tick() {
     const at = this.at();
-    const lagMs = this.newest - at;
+    const lagMs = this.liveTime - at;
     this.slider.value = String(Math.round((SPAN_MS - lagMs) / 100) / 10);
     const lagText = this.live ? "live" : `${ms(lagMs)} ago`;
     this.slider.setAttribute("aria-valuetext", `${clock(at)}, ${lagText}`);
-    say(this.yours, inUtc(at) ? "" : clock(at).slice(0, 10));
-    say(this.ledgers, utc(at).replace(/\.(\d)\d\d UTC$/, ".$1 UTC"));
-    say(this.words, lagText);
+    setText(this.localTime, isUtc(at) ? "" : clock(at).slice(0, 10));
+    setText(this.ledgerTime, utc(at).replace(/\.(\d)\d\d UTC$/, ".$1 UTC"));
+    setText(this.lagLabel, lagText);
   }
 
   #seek(at) {
-    this.#pausedAt = Math.min(this.newest, Math.max(this.newest - SPAN_MS, at));
+    this.#pausedAt = Math.min(this.liveTime, Math.max(this.liveTime - SPAN_MS, at));
     this.#showMove();
   }
 
   #showMove() {
-    say(this.toggle, this.live ? "Pause" : "Resume live");
+    setText(this.pauseButton, this.live ? "Pause" : "Resume live");
     this.element.dataset.live = String(this.live);
     this.tick();
     this.onMove();
@@ -101,19 +101,19 @@ export class Timeline {
 
   #build() {
     const button = (text, label, onclick) => h("button", { type: "button", "aria-label": label, onclick }, text);
-    this.toggle = h("button", { type: "button", class: "primary city-toggle", onclick: () => (this.live ? this.pause() : this.resume()) }, "Pause");
+    this.pauseButton = h("button", { type: "button", class: "primary city-toggle", onclick: () => (this.live ? this.pause() : this.resume()) }, "Pause");
     this.slider = h("input", {
       type: "range", min: 0, max: SPAN_MS / 1000, step: 0.1, value: SPAN_MS / 1000, id: "city-slider",
-      oninput: () => this.#seek(this.newest - SPAN_MS + Number(this.slider.value) * 1000),
+      oninput: () => this.#seek(this.liveTime - SPAN_MS + Number(this.slider.value) * 1000),
     });
-    this.yours = h("b", { id: "city-at" }, "");
-    this.ledgers = h("span", { class: "muted", id: "city-at-ledger" }, "");
-    this.words = h("span", { class: "tag", id: "city-behind" }, "live");
+    this.localTime = h("b", { id: "city-at" }, "");
+    this.ledgerTime = h("span", { class: "muted", id: "city-at-ledger" }, "");
+    this.lagLabel = h("span", { class: "tag", id: "city-behind" }, "live");
     this.element = h("div", { class: "city-time", role: "group", "aria-label": "Time shown" });
     append(this.element,
-      h("div", { class: "city-buttons" }, this.toggle, button("-10 s", "back 10 seconds", () => this.step(-10_000)), button("Previous", "back to the previous change", () => this.hop(-1)),
-        button("Next", "on to the next change", () => this.hop(1)), button("+10 s", "on 10 seconds", () => this.step(10_000))),
+      h("div", { class: "city-buttons" }, this.pauseButton, button("-10 s", "back 10 seconds", () => this.step(-10_000)), button("Previous", "back to the previous change", () => this.jumpToChange(-1)),
+        button("Next", "on to the next change", () => this.jumpToChange(1)), button("+10 s", "on 10 seconds", () => this.step(10_000))),
       h("label", { class: "city-slide" }, h("span", { class: "visually-hidden" }, "instant within the last five minutes"), this.slider),
-      h("p", { class: "city-clock" }, this.words, " ", this.yours, " ", this.ledgers));
+      h("p", { class: "city-clock" }, this.lagLabel, " ", this.localTime, " ", this.ledgerTime));
   }
 }

@@ -1,8 +1,8 @@
 // The page of one block: its header, its certificate's signers, and its transactions by kind with their outcomes.
 
-import { append, clear, digest, facts, h, integer, link, table, times } from "../dom.js";
-import { Repeat } from "../each.js";
-import { kindWords } from "./blocks.js";
+import { append, clear, digest, factList, h, integer, link, table, timeWithUtc } from "../dom.js";
+import { Poller } from "../requests.js";
+import { kindCountsText } from "./blocks.js";
 
 const POLL_MS = 1_000;
 const KIND_DESCRIPTIONS = {
@@ -21,7 +21,7 @@ export function mountBlock(root, platform, params) {
   }
   append(root, h("p", { class: "tools" }, height > 1 ? link(`#/block/${height - 1}`, "block before") : null, " ", link(`#/block/${height + 1}`, "block after")), body);
   let shownKey = "";
-  const repeat = new Repeat(POLL_MS, async (signal) => {
+  const repeat = new Poller(POLL_MS, async (signal) => {
     const [block, info] = await Promise.all([fetchBlock(platform, height, signal), platform.get("/v1/info", { signal })]);
     const key = JSON.stringify([block.missing, block.certified, block.signers]);
     if (key === shownKey) return;
@@ -53,9 +53,9 @@ function blockSections(block, info) {
   return [
     h("h2", {}, "Certificate"),
     h("p", { class: "certificate" }, certificateText(block, nodes, info.quorum)),
-    facts([
-      ["committed", block.certified ? "certified" : "not certified yet"], ["ledger time", times(header.time_ms)], ["proposer", `node ${info.validators.indexOf(header.proposer)}`],
-      ["transactions", kindWords(counts)], ["hash", digest(header.hash, "hash")], ["parent", header.height > 1 ? [link(`#/block/${header.height - 1}`, String(header.height - 1)), " ", digest(header.parent, "hash")] : digest(header.parent, "hash")],
+    factList([
+      ["committed", block.certified ? "certified" : "not certified yet"], ["ledger time", timeWithUtc(header.time_ms)], ["proposer", `node ${info.validators.indexOf(header.proposer)}`],
+      ["transactions", kindCountsText(counts)], ["hash", digest(header.hash, "hash")], ["parent", header.height > 1 ? [link(`#/block/${header.height - 1}`, String(header.height - 1)), " ", digest(header.parent, "hash")] : digest(header.parent, "hash")],
       ["transaction root", digest(header.tx_root, "transaction root")], ["results of height", String(header.exec_height)], ["their state root", digest(header.state_root, "state root")],
       ["state root after it", digest(block.state_root, "state root")], ["epoch", String(header.epoch)],
     ]),

@@ -3,8 +3,8 @@
 // A certificate holds only the first quorum of votes to arrive, so a missing validator was either late or silent. The
 // list just says "Not in it". The bar chart over many blocks tells the two cases apart.
 
-import { append, h, link, say, times } from "../dom.js";
-import { insist } from "../each.js";
+import { append, h, link, setText, timeWithUtc } from "../dom.js";
+import { getWithRetry } from "../requests.js";
 import { bars } from "../plot.js";
 import { LiveTable } from "../rows.js";
 
@@ -13,7 +13,7 @@ const OLDER_PAGE_SIZE = 100;
 const PLOTTED_BLOCKS = 200;
 
 // Format transaction counts by kind: "3 TASK, 1 ALLOCATION".
-export function kindWords(kinds) {
+export function kindCountsText(kinds) {
   return Object.entries(kinds).map(([name, count]) => `${count} ${name}`).join(", ") || "none";
 }
 
@@ -30,14 +30,14 @@ export class BlockList {
     this.table = new LiveTable("Blocks, newest first", [
       { text: "Height", class: "num" }, "Committed at", "Proposer", "Transactions", { text: "Refused", class: "num" }, "Votes in its certificate", "Not in it", { text: "View", class: "num" },
     ], { class: "blocks" });
-    this.hold = h("button", { type: "button", onclick: () => this.#togglePause() }, "Hold the list");
-    this.older = h("button", { type: "button", onclick: () => this.#loadOlder() }, "Older blocks");
+    this.pauseButton = h("button", { type: "button", onclick: () => this.#togglePause() }, "Hold the list");
+    this.olderButton = h("button", { type: "button", onclick: () => this.#loadOlder() }, "Older blocks");
     this.note = h("p", { class: "muted" }, "A certificate holds the first votes that suffice: who is not in it was late or silent.");
-    this.votes = bars({
+    this.votesPlot = bars({
       title: "Votes in certificates", xLabel: "node", yLabel: "certificates it is in", whole: true, names: [], series: [{ name: "votes", values: [] }], empty: "no certificate yet",
       csv: { name: "votes.csv", headings: ["height", "time_ms", "view", "proposer", "signers", "not_in_it"], rows: () => this.#csvRows() },
     });
-    this.element = append(h("div", {}), h("div", { class: "tools" }, this.hold, this.older), this.note, this.table.element, this.votes.element);
+    this.element = append(h("div", {}), h("div", { class: "tools" }, this.pauseButton, this.olderButton), this.note, this.table.element, this.votesPlot.element);
   }
 
   // Fetch the blocks committed since the last refresh.
@@ -58,20 +58,20 @@ export class BlockList {
     if (this.#loading) return;
     this.#loading = true; // a flag, because disabling the button would take its focus away
     try {
-      const { items, cursor } = await insist(this.platform, `/v1/blocks?limit=${OLDER_PAGE_SIZE}${this.#cursor ? `&cursor=${this.#cursor}` : ""}`);
+      const { items, cursor } = await getWithRetry(this.platform, `/v1/blocks?limit=${OLDER_PAGE_SIZE}${this.#cursor ? `&cursor=${this.#cursor}` : ""}`);
       for (const block of items) this.#blocks.set(block.height, block);
       this.#cursor = cursor;
       this.#paint();
     } finally {
       this.#loading = false;
-      this.older.disabled = this.#cursor === null;
-      say(this.older, this.#cursor === null ? "No older blocks here" : "Older blocks");
+      this.olderButton.disabled = this.#cursor === null;
+      setText(this.olderButton, this.#cursor === null ? "No older blocks here" : "Older blocks");
     }
   }
 
   #togglePause() {
     this.#paused = !this.#paused;
-    say(this.hold, this.#paused ? "Let the list go on" : "Hold the list");
+    setText(this.pauseButton, this.#paused ? "Let the list go on" : "Hold the list");
     if (!this.#paused) this.#paint();
   }
 
@@ -90,11 +90,11 @@ export class BlockList {
   #paint() {
     const blocks = this.#newestFirst();
     this.table.show(blocks.map((block) => ({
-      key: block.height, sign: `${block.hash} ${block.certified} ${block.signers}`, cells: () => this.#cells(block), attrs: { "data-height": block.height },
+      key: block.height, version: `${block.hash} ${block.certified} ${block.signers}`, cells: () => this.#cells(block), attrs: { "data-height": block.height },
     })));
     const plotted = blocks.filter(({ signers }) => signers.length).slice(0, PLOTTED_BLOCKS);
     const nodes = Array.from({ length: this.#validatorCount }, (_, index) => index);
-    this.votes.update({
+    this.votesPlot.update({
       title: `Votes in the newest ${plotted.length} certificates`, names: plotted.length ? nodes.map((index) => `node ${index}`) : [],
       series: [{ name: "votes", values: nodes.map((index) => plotted.filter(({ signers }) => signers.includes(index)).length) }],
     });
@@ -103,8 +103,8 @@ export class BlockList {
   #cells(block) {
     const signed = block.signers.length > 0;
     return [
-      link(`#/block/${block.height}`, String(block.height)), times(block.time_ms), block.proposer < 0 ? "unknown" : `node ${block.proposer}`,
-      kindWords(block.kinds), block.refused, signed ? block.signers.join(", ") : block.certified ? "covered by a later block's" : "not certified yet",
+      link(`#/block/${block.height}`, String(block.height)), timeWithUtc(block.time_ms), block.proposer < 0 ? "unknown" : `node ${block.proposer}`,
+      kindCountsText(block.kinds), block.refused, signed ? block.signers.join(", ") : block.certified ? "covered by a later block's" : "not certified yet",
       signed ? this.#absentVoters(block).join(", ") || "nobody" : "", block.view ?? "",
     ];
   }

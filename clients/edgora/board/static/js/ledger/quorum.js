@@ -12,10 +12,10 @@ const QUIET_MS = 2_000;
 const STALE_MS = 2_500; // older statuses are ignored
 
 // Keeps each node's last status with its arrival time, because the times in a status are relative ("n ms ago").
-export class Hearing {
+export class QuorumTracker {
   #latest = new Map();
 
-  take(statuses) {
+  update(statuses) {
     for (const { index, status } of statuses.values()) {
       const previous = this.#latest.get(index);
       if (status && previous?.status !== status) this.#latest.set(index, { status, at: Date.now() });
@@ -32,7 +32,7 @@ export class Hearing {
     const nodes = voters.map(({ index, address }) => assessNode(index, address, statuses.get(index), witnesses, now));
     const silent = nodes.filter((node) => !node.heard);
     const heard = nodes.length - silent.length;
-    return { nodes, silent, heard, quorum, validators: nodes.length, enough: heard >= quorum, newest: newest.status };
+    return { nodes, silent, heard, quorum, validators: nodes.length, hasQuorum: heard >= quorum, newest: newest.status };
   }
 }
 
@@ -47,7 +47,7 @@ function assessNode(index, address, pollState, witnesses, now) {
   const goneMs = pollState?.ok === false ? pollState.gone_ms : null;
   const silentSinceMs = lastHeardAgo === null ? goneMs : now - lastHeardAgo;
   return {
-    index, address, heard, answers: pollState?.ok ?? null, gone_ms: goneMs,
+    index, address, heard, reachable: pollState?.ok ?? null, gone_ms: goneMs,
     since_ms: heard ? null : silentSinceMs,
     height: selfReport?.status.committed_height ?? Math.max(0, ...reports.map(({ voter }) => voter.committed_height)),
     view: selfReport?.status.view ?? Math.max(0, ...reports.map(({ voter }) => voter.view)),
@@ -63,11 +63,11 @@ function silenceText({ index, since_ms }) {
 }
 
 // Describe the quorum. The text has no running timers, so it changes only when the state does.
-export function quorumWords(consensus) {
+export function describeQuorum(consensus) {
   const quorumText = `${consensus.quorum} of ${consensus.validators} votes are needed to commit a block`;
   const silentText = consensus.silent.map(silenceText).join(", ");
   if (consensus.newest.alarm) return `Voting has stopped for good: ${consensus.newest.alarm}`;
-  if (!consensus.enough) return `The ledger stands still: ${quorumText}, and only ${consensus.heard} of ${consensus.validators} nodes are heard. ${capitalize(silentText)}.`;
+  if (!consensus.hasQuorum) return `The ledger stands still: ${quorumText}, and only ${consensus.heard} of ${consensus.validators} nodes are heard. ${capitalize(silentText)}.`;
   if (consensus.silent.length) return `The ledger goes on: ${quorumText}, and ${plural(consensus.heard, "node")} are heard. ${capitalize(silentText)}.`;
   return `All ${consensus.validators} nodes are heard; ${quorumText}.`;
 }
@@ -75,16 +75,16 @@ export function quorumWords(consensus) {
 const capitalize = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 
 // Return a node's status sentence, with "since N ms" rewritten as a readable duration.
-export function nodeWords({ sentence, status }) {
+export function nodeStatusText({ sentence, status }) {
   return sentence === null ? null : sentence.replace(/; since \d+ ms$/, `, for ${ms(status.waiting_since_ms)}`);
 }
 
-export function heardWords(node, now = Date.now()) {
+export function heardText(node, now = Date.now()) {
   if (node.heard) return "yes";
   return node.since_ms === null ? "never" : `silent for ${ms(Math.max(0, now - node.since_ms))}`;
 }
 
-export function answerWords({ answers, gone_ms }) {
-  if (answers === null) return "asking";
-  return answers ? "yes" : `no, since ${clock(gone_ms)}`;
+export function reachableText({ reachable, gone_ms }) {
+  if (reachable === null) return "asking";
+  return reachable ? "yes" : `no, since ${clock(gone_ms)}`;
 }

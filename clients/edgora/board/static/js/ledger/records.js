@@ -1,43 +1,43 @@
 // Tables of the ledger's rare events: view changes with their reasons, checkpoints and evidence.
 
-import { digest, h, link, say, table, clear, times } from "../dom.js";
+import { digest, h, link, setText, table, clear, timeWithUtc } from "../dom.js";
 import { LiveTable } from "../rows.js";
 
 // A table of the views that each validator left and entered, merged over all nodes, newest first.
 export class ViewTable {
   constructor() {
-    this.now = h("p", {}, "");
+    this.summary = h("p", {}, "");
     this.table = new LiveTable("Views that were left and entered, as each node saw it (since its start)", ["When", "Node", "Step", "Reason", "What happened"], {
       empty: "No view was left since the nodes started: one primary has served all along.", class: "views",
     });
-    this.element = h("div", {}, this.now, this.table.element);
+    this.element = h("div", {}, this.summary, this.table.element);
   }
 
   // histories: [{index, value: rest.ViewHistory}]
   show(histories) {
-    if (histories.length) say(this.now, histories.map(({ value }) => `Node ${value.server} is in view ${value.view}${value.view_active ? "" : " (not active)"}, primary ${value.primary}`).join("; ") + ".");
+    if (histories.length) setText(this.summary, histories.map(({ value }) => `Node ${value.server} is in view ${value.view}${value.view_active ? "" : " (not active)"}, primary ${value.primary}`).join("; ") + ".");
     const steps = histories.flatMap(({ value }) => value.items.map((step) => ({ node: value.server, ...step })));
     steps.sort((a, b) => b.at_ms - a.at_ms || b.node - a.node);
     this.table.show(steps.map((step) => ({
-      key: `${step.node} ${step.at_ms} ${step.step} ${step.view}`, sign: "", attrs: { "data-step": step.step },
-      cells: () => [times(step.at_ms), `node ${step.node}`, step.step === "LEFT" ? "left" : "entered", step.reason || (step.asked.length ? `asked for by nodes ${step.asked.join(", ")}` : ""), step.sentence],
+      key: `${step.node} ${step.at_ms} ${step.step} ${step.view}`, version: "", attrs: { "data-step": step.step },
+      cells: () => [timeWithUtc(step.at_ms), `node ${step.node}`, step.step === "LEFT" ? "left" : "entered", step.reason || (step.asked.length ? `asked for by nodes ${step.asked.join(", ")}` : ""), step.sentence],
     })));
   }
 }
 
 export class CheckpointTable {
   constructor() {
-    this.now = h("p", {}, "");
+    this.summary = h("p", {}, "");
     this.table = new LiveTable("States that a quorum signed", [{ text: "Height", class: "num" }, "Stable at", "Signed by", "State root", "Block"], { empty: "none since the node's start", class: "checkpoints" });
-    this.element = h("div", {}, this.now, this.table.element);
+    this.element = h("div", {}, this.summary, this.table.element);
   }
 
   // found: rest.CheckpointList
   show(checkpoints) {
-    say(this.now, `${checkpoints.stable ? `The stable checkpoint is height ${checkpoints.stable}` : "There is no stable checkpoint yet"}; the next is due at height ${checkpoints.next}, one every ${checkpoints.every} blocks. A node that was away for longer than its peers keep blocks starts from the newest.`);
+    setText(this.summary, `${checkpoints.stable ? `The stable checkpoint is height ${checkpoints.stable}` : "There is no stable checkpoint yet"}; the next is due at height ${checkpoints.next}, one every ${checkpoints.every} blocks. A node that was away for longer than its peers keep blocks starts from the newest.`);
     this.table.show(checkpoints.items.map((item) => ({
-      key: item.height, sign: item.state_root,
-      cells: () => [link(`#/block/${item.height}`, String(item.height)), times(item.stable_ms), `nodes ${item.signers.join(", ")}`, digest(item.state_root, "state root"), digest(item.block_hash, "block hash")],
+      key: item.height, version: item.state_root,
+      cells: () => [link(`#/block/${item.height}`, String(item.height)), timeWithUtc(item.stable_ms), `nodes ${item.signers.join(", ")}`, digest(item.state_root, "state root"), digest(item.block_hash, "block hash")],
     })));
   }
 }
@@ -60,8 +60,8 @@ export class EvidenceTable {
     }
     const onLedger = lists[0].value.items;
     const contentKey = JSON.stringify([[...heldEvidence].map(([key, { by }]) => [key, by]), onLedger]);
-    if (contentKey === this.sign) return;
-    this.sign = contentKey;
+    if (contentKey === this.version) return;
+    this.version = contentKey;
     if (!heldEvidence.size && !onLedger.length) {
       clear(this.element, h("p", {}, "None: no node holds two signed messages of one validator that contradict each other, and the ledger has none."));
       return;

@@ -5,7 +5,7 @@ const END_EVENTS = new Set(["ResultFiled", "TaskReopened", "TaskEnded"]);
 
 // Return [{id, points: [[ms, tasks], ...]}], one step function per server. `events` are in ledger order. `servers` is a
 // list of rest.Server as of block `height`. `now` is the ledger's time in ms.
-export function loadOver(events, servers, height, now) {
+export function loadHistory(events, servers, height, now) {
   const executors = new Map(); // task -> server
   const ended = new Set(); // count each task's end once: a rejected result is followed by a second end event
   const changes = new Map(servers.map(({ id }) => [id, []]));

@@ -17,7 +17,7 @@ export function percent(part, whole) {
 }
 
 // Format how far `value` is above `greedyValue`: "+2.50 %", "equal", "-0.10 %".
-export function above(value, greedyValue) {
+export function percentAbove(value, greedyValue) {
   const [amount, base] = [BigInt(value), BigInt(greedyValue)];
   if (amount === base) return "equal";
   if (base === 0n) return "greedy: nothing";

@@ -1,11 +1,11 @@
 // The page of one round: the winner and why it won, all proposals, each task's server and the alternatives to it, and
 // the instance that the allocators were given.
 
-import { append, clear, digest, facts, fuel, gwei, h, integer, link, ms, octets, table, taskLink, times, wei } from "../dom.js";
-import { Repeat, askEach } from "../each.js";
+import { append, clear, digest, factList, fuel, gwei, h, integer, link, ms, octets, table, taskLink, timeWithUtc, wei } from "../dom.js";
+import { Poller, getFromAll } from "../requests.js";
 import { bars } from "../plot.js";
-import { above, asGwei, percent } from "./money.js";
-import { winnerWords } from "./rounds.js";
+import { percentAbove, asGwei, percent } from "./money.js";
+import { winnerText } from "./rounds.js";
 
 const POLL_MS = 1_000;
 
@@ -20,7 +20,7 @@ export function mountRound(root, platform, params) {
   const body = h("div", {}, h("p", {}, "Asking the node."));
   append(root, h("p", { class: "tools" }, number > 1 ? link(`#/round/${number - 1}`, "round before") : null, " ", link(`#/round/${number + 1}`, "round after")), body);
   let shownKey = "";
-  const repeat = new Repeat(POLL_MS, async (signal) => {
+  const repeat = new Poller(POLL_MS, async (signal) => {
     const path = `/v1/allocations/${number}`;
     let round;
     try {
@@ -30,7 +30,7 @@ export function mountRound(root, platform, params) {
       clear(body, h("p", {}, `${error.message}.`));
       return;
     }
-    const skipped = (await askEach(platform, path, signal)).flatMap(({ index, value }) => value.skipped.map((item) => ({ node: index, ...item })));
+    const skipped = (await getFromAll(platform, path, signal)).flatMap(({ index, value }) => value.skipped.map((item) => ({ node: index, ...item })));
     const key = JSON.stringify([round.closed_ms, round.proposals.length, skipped.length]);
     if (key === shownKey) return;
     shownKey = key;
@@ -43,11 +43,11 @@ function roundSections(round, skipped) {
   const closed = round.closed_ms !== null;
   return [
     h("p", { class: "verdict" }, round.verdict?.sentence ?? "The round is open: proposals are being taken."),
-    facts([
-      ["opened", [times(round.opened_ms), " in ", link(`#/block/${round.opened_height}`, `block ${round.opened_height}`)]],
-      ["closed", closed ? [times(round.closed_ms), " in ", link(`#/block/${round.closed_height}`, `block ${round.closed_height}`)] : "not yet"],
-      ["winner", winnerWords(round)], ["value", closed ? `${gwei(round.value)} = ${wei(round.value)}` : null],
-      ["greedy's value", closed ? gwei(round.greedy_value) : null], ["against greedy", closed ? above(round.value, round.greedy_value) : null],
+    factList([
+      ["opened", [timeWithUtc(round.opened_ms), " in ", link(`#/block/${round.opened_height}`, `block ${round.opened_height}`)]],
+      ["closed", closed ? [timeWithUtc(round.closed_ms), " in ", link(`#/block/${round.closed_height}`, `block ${round.closed_height}`)] : "not yet"],
+      ["winner", winnerText(round)], ["value", closed ? `${gwei(round.value)} = ${wei(round.value)}` : null],
+      ["greedy's value", closed ? gwei(round.greedy_value) : null], ["against greedy", closed ? percentAbove(round.value, round.greedy_value) : null],
       ["proven bound", closed ? (round.bound === null ? "no proposal proved one" : gwei(round.bound)) : null],
       ["of the bound", closed && round.bound !== null ? percent(round.value, round.bound) : null],
       ["asked about", `${round.tasks} tasks, ${round.servers} servers`], ["instance", digest(round.digest, "instance digest")],
@@ -93,7 +93,7 @@ function instanceTables(instance) {
   if (!instance) return h("p", {}, "This node no longer has it.");
   return [
     table("Tasks, in order of arrival", ["Task", "UE", "Source", { text: "Fuel limit", class: "num" }, { text: "Price, gwei/Mfuel", class: "num" }, { text: "Input", class: "num" }, "Deadline"], instance.tasks.map((task) => [
-      taskLink(task.offer_id), digest(task.ue, "address"), `server ${task.source}`, fuel(task.fuel_limit), integer(task.price), octets(task.input_octets), times(task.deadline_ms),
+      taskLink(task.offer_id), digest(task.ue, "address"), `server ${task.source}`, fuel(task.fuel_limit), integer(task.price), octets(task.input_octets), timeWithUtc(task.deadline_ms),
     ])),
     table("Servers", ["Server", { text: "Speed, fuel/s", class: "num" }, { text: "Slots", class: "num" }, { text: "Ask, gwei/Mfuel", class: "num" }, { text: "Capacity, fuel", class: "num" }, { text: "Credit, fuel", class: "num" }, { text: "Used, fuel", class: "num" }], instance.servers.map((server) => [
       `server ${server.id}`, integer(server.speed), server.slots, integer(server.ask), integer(server.capacity), integer(server.credit), integer(server.used),

@@ -1,10 +1,10 @@
 // The market view's allocation rounds: a cache of recent rounds, and the plots and tables that show them.
 
-import { gwei, h, link, times } from "../dom.js";
-import { askEach } from "../each.js";
+import { gwei, h, link, timeWithUtc } from "../dom.js";
+import { getFromAll } from "../requests.js";
 import { lines } from "../plot.js";
 import { LiveTable } from "../rows.js";
-import { above, asGwei, percent } from "./money.js";
+import { percentAbove, asGwei, percent } from "./money.js";
 
 const CACHE_SIZE = 300;
 const REFRESH_LIMIT = 20;
@@ -22,10 +22,10 @@ export class Rounds {
 
   async refresh(signal) {
     const firstLoad = this.#rounds.size === 0;
-    const items = firstLoad ? await this.platform.list("/v1/allocations", { most: CACHE_SIZE, signal }) : (await this.platform.get(`/v1/allocations?limit=${REFRESH_LIMIT}`, { signal })).items;
+    const items = firstLoad ? await this.platform.list("/v1/allocations", { maxItems: CACHE_SIZE, signal }) : (await this.platform.get(`/v1/allocations?limit=${REFRESH_LIMIT}`, { signal })).items;
     // Rounds were missed since the last refresh: fill the gap.
     if (!firstLoad && items.length && items.at(-1).round > Math.max(...this.#rounds.keys()) + 1) {
-      items.push(...await this.platform.list("/v1/allocations", { most: CACHE_SIZE, enough: ({ round }) => this.#rounds.has(round), signal }));
+      items.push(...await this.platform.list("/v1/allocations", { maxItems: CACHE_SIZE, stopAt: ({ round }) => this.#rounds.has(round), signal }));
     }
     for (const round of items) this.#rounds.set(round.round, round);
     const stale = [...this.#rounds.keys()].sort((a, b) => b - a).slice(CACHE_SIZE);
@@ -33,8 +33,8 @@ export class Rounds {
   }
 
   // Fetch the allocators that made no proposal. A node reports only its own, so every node is queried.
-  async askSkipped(signal) {
-    for (const { index, value } of await askEach(this.platform, `/v1/allocations?limit=${REFRESH_LIMIT}`, signal)) {
+  async fetchSkipped(signal) {
+    for (const { index, value } of await getFromAll(this.platform, `/v1/allocations?limit=${REFRESH_LIMIT}`, signal)) {
       for (const { round, skipped } of value.items) {
         for (const { policy, reason } of skipped) this.skipped.set(`${round} ${index} ${policy}`, { round, node: index, policy, reason });
       }
@@ -47,7 +47,7 @@ export class Rounds {
     return [...this.#rounds.values()].filter(({ closed_ms }) => closed_ms !== null).sort((a, b) => a.round - b.round);
   }
 
-  get newest() {
+  get newestFirst() {
     return [...this.#rounds.values()].sort((a, b) => b.round - a.round);
   }
 }
@@ -119,13 +119,13 @@ export class RoundTable {
   }
 
   paint() {
-    this.table.show(this.rounds.newest.slice(0, MAX_ROWS).map((round) => ({
-      key: round.round, sign: `${round.closed_ms} ${round.proposals.length}`, attrs: { "data-round": round.round }, cells: () => roundCells(round),
+    this.table.show(this.rounds.newestFirst.slice(0, MAX_ROWS).map((round) => ({
+      key: round.round, version: `${round.closed_ms} ${round.proposals.length}`, attrs: { "data-round": round.round }, cells: () => roundCells(round),
     })));
   }
 }
 
-export function winnerWords({ winner, winner_validator }) {
+export function winnerText({ winner, winner_validator }) {
   if (winner === null) return "still open";
   return winner_validator === null ? "greedy (built in)" : `${winner}, by node ${winner_validator}`;
 }
@@ -138,8 +138,8 @@ function proposalSummary({ proposals }) {
 function roundCells(round) {
   const open = round.closed_ms === null;
   return [
-    link(`#/round/${round.round}`, String(round.round)), open ? "open" : times(round.closed_ms), round.tasks, winnerWords(round), open ? "" : gwei(round.value),
-    open ? "" : above(round.value, round.greedy_value), open ? "" : round.bound === null ? "no bound" : percent(round.value, round.bound) ?? "bound 0", proposalSummary(round), round.verdict?.sentence ?? "",
+    link(`#/round/${round.round}`, String(round.round)), open ? "open" : timeWithUtc(round.closed_ms), round.tasks, winnerText(round), open ? "" : gwei(round.value),
+    open ? "" : percentAbove(round.value, round.greedy_value), open ? "" : round.bound === null ? "no bound" : percent(round.value, round.bound) ?? "bound 0", proposalSummary(round), round.verdict?.sentence ?? "",
   ];
 }
 
@@ -154,13 +154,13 @@ export class RefusedTable {
   }
 
   paint() {
-    const refused = this.rounds.newest.flatMap(({ round, proposals }) => proposals.flatMap((proposal, index) => (proposal.accepted ? [] : [{
+    const refused = this.rounds.newestFirst.flatMap(({ round, proposals }) => proposals.flatMap((proposal, index) => (proposal.accepted ? [] : [{
       key: `${round} refused ${index}`, round, node: proposal.validator, policy: proposal.policy, what: "proposal refused", reason: proposal.reason,
     }])));
     const skipped = [...this.rounds.skipped.entries()].map(([key, entry]) => ({ key, ...entry, what: "made no proposal" }));
     const shown = [...refused, ...skipped].sort((a, b) => b.round - a.round || (a.key < b.key ? -1 : 1)).slice(0, MAX_ROWS);
     this.table.show(shown.map(({ key, round, node, policy, what, reason }) => ({
-      key, sign: reason.code, attrs: { "data-code": reason.code },
+      key, version: reason.code, attrs: { "data-code": reason.code },
       cells: () => [link(`#/round/${round}`, String(round)), `node ${node}`, policy, what, h("span", { title: reason.code }, reason.sentence)],
     })));
   }

@@ -1,7 +1,7 @@
 // Plots of UEs' spending and of settlement gas, from the tasks and batches that the nodes still hold.
 
 import { short } from "../dom.js";
-import { askEach } from "../each.js";
+import { getFromAll } from "../requests.js";
 import { bars, lines } from "../plot.js";
 import { asGwei } from "./money.js";
 
@@ -35,9 +35,9 @@ export class Spending {
   }
 
   async refresh(signal) {
-    const tasks = this.#tasks.size ? (await this.platform.get(`/v1/tasks?limit=${REFRESH_TASKS}`, { signal })).items : await this.platform.list("/v1/tasks", { most: INITIAL_TASKS, signal });
+    const tasks = this.#tasks.size ? (await this.platform.get(`/v1/tasks?limit=${REFRESH_TASKS}`, { signal })).items : await this.platform.list("/v1/tasks", { maxItems: INITIAL_TASKS, signal });
     // Only the node that settled a batch knows the gas that it used, so query every node.
-    const lists = await askEach(this.platform, `/v1/batches?limit=${this.#batches.size ? 20 : INITIAL_BATCHES}`, signal);
+    const lists = await getFromAll(this.platform, `/v1/batches?limit=${this.#batches.size ? 20 : INITIAL_BATCHES}`, signal);
     // Store the data only after both requests are done, so that the CSV is never newer than the plot.
     for (const task of tasks) this.#tasks.set(task.id, task);
     for (const batch of lists.flatMap(({ value }) => value.items)) {

@@ -23,8 +23,8 @@ export class WorkRounds {
   async refresh(signal) {
     const { miners, items } = await this.platform.get(`/v1/work?limit=${MAX_ROWS}`, { signal });
     this.element.hidden = !miners.length;
-    this.miners.show(miners.map((miner) => ({ key: miner.server, sign: JSON.stringify(miner), attrs: { "data-server": miner.server }, cells: () => minerCells(miner) })));
-    this.rounds.show(items.map((round) => ({ key: round.round, sign: `${round.winner} ${round.orphans.length} ${round.published}`, attrs: { "data-work-round": round.round }, cells: () => roundCells(round) })));
+    this.miners.show(miners.map((miner) => ({ key: miner.server, version: JSON.stringify(miner), attrs: { "data-server": miner.server }, cells: () => minerCells(miner) })));
+    this.rounds.show(items.map((round) => ({ key: round.round, version: `${round.winner} ${round.orphans.length} ${round.published}`, attrs: { "data-work-round": round.round }, cells: () => roundCells(round) })));
   }
 }
 

@@ -3,31 +3,31 @@
 // An indicator in the page header always shows the current node and the state of the connection. A banner below the
 // header appears only when something is wrong or has just recovered.
 
-import { announce, clock, h, say } from "../dom.js";
-import { Hearing, quorumWords } from "../ledger/quorum.js";
+import { announce, clock, h, setText } from "../dom.js";
+import { QuorumTracker, describeQuorum } from "../ledger/quorum.js";
 
 const RECOVERY_NOTICE_MS = 8_000; // how long the "is back" notice stays
 const CONSENSUS_VIEWS = new Set(["ledger"]); // views that show the state of consensus themselves
 const MIN_REPORTED_WAIT_MS = 3_000; // a shorter view change or catch-up is normal and is not reported
 
-// Return a sentence on what is wrong with consensus, or null if nothing is. `quorum` comes from `Hearing.quorum`, and
+// Return a sentence on what is wrong with consensus, or null if nothing is. `quorum` comes from a QuorumTracker, and
 // `status` is the current node's status.
 function consensusTrouble(quorum, status, now) {
-  if (quorum && (!quorum.enough || quorum.newest.alarm)) return quorumWords(quorum);
+  if (quorum && (!quorum.hasQuorum || quorum.newest.alarm)) return describeQuorum(quorum);
   const isWaiting = status !== null && (status.waiting === "VIEW_CHANGE" || status.waiting === "SYNCING");
   if (!isWaiting || status.waiting_since_ms < MIN_REPORTED_WAIT_MS) return null;
   return `consensus waits since ${clock(now - status.waiting_since_ms).slice(0, 8)}: ${status.sentence.replace(/; since \d+ ms$/, "")}`;
 }
 
-export function connectionBanner(platform, indicator, banner) {
+export function mountBanner(platform, indicator, banner) {
   let hideTimer = 0;
   let trouble = null;
-  const hearing = new Hearing();
+  const tracker = new QuorumTracker();
 
   const paint = () => {
     const { kind, sentence } = platform.notice;
     indicator.dataset.kind = kind;
-    say(indicator, kind === "lost" ? "no node answers" : kind === "connecting" ? "connecting" : `node ${platform.node.index}`);
+    setText(indicator, kind === "lost" ? "no node answers" : kind === "connecting" ? "connecting" : `node ${platform.node.index}`);
     indicator.title = sentence;
     const lines = [];
     if (kind === "lost" || kind === "switched") lines.push(sentence);
@@ -49,8 +49,8 @@ export function connectionBanner(platform, indicator, banner) {
     paint();
   });
   platform.on("status", (statuses) => {
-    hearing.take(statuses);
-    trouble = consensusTrouble(hearing.quorum(statuses), statuses.get(platform.node.index).status, platform.now());
+    tracker.update(statuses);
+    trouble = consensusTrouble(tracker.quorum(statuses), statuses.get(platform.node.index).status, platform.now());
     paint();
   });
   paint();

@@ -1,8 +1,8 @@
 // The page footer: the ledger's height, the time of its last block, the viewer's time and the node's status.
 
-import { append, clock, h, integer, say, utc, zone } from "../dom.js";
+import { append, clock, h, integer, setText, utc, zone } from "../dom.js";
 
-export function footer(platform, container) {
+export function mountFooter(platform, container) {
   const height = h("b", { id: "foot-height" }, "not known");
   const ledgerTime = h("time", { id: "foot-ledger-time" }, "not known");
   const viewerTime = h("time", { id: "foot-your-time" }, "");
@@ -13,13 +13,13 @@ export function footer(platform, container) {
   const tick = () => {
     const status = platform.statuses.get(platform.node.index).status;
     if (status) {
-      say(height, integer(status.committed_height));
-      say(ledgerTime, utc(status.header_time_ms));
+      setText(height, integer(status.committed_height));
+      setText(ledgerTime, utc(status.header_time_ms));
       ledgerTime.dateTime = new Date(status.header_time_ms).toISOString();
-      say(sentence, status.sentence.replace(/; since \d+ ms$/, ""));
+      setText(sentence, status.sentence.replace(/; since \d+ ms$/, ""));
     }
     const now = Date.now();
-    say(viewerTime, clock(now).slice(0, 8));
+    setText(viewerTime, clock(now).slice(0, 8));
     viewerTime.dateTime = new Date(now).toISOString();
   };
   platform.on("status", tick);

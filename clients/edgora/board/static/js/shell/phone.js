@@ -3,7 +3,7 @@
 import { clear, h } from "../dom.js";
 
 // `phones` is {url, code} from /board.json, or null if phone access is off. `code` is the QR code as a data: URL.
-export function phoneButton(container, phones) {
+export function mountPhoneButton(container, phones) {
   if (!phones) return;
   const dialog = h("dialog", { class: "phone", "aria-label": "Open on a phone" });
   const show = () => {

@@ -1,6 +1,6 @@
 // The button that switches between the dark and light themes and saves the choice.
 
-import { announce, say } from "../dom.js";
+import { announce, setText } from "../dom.js";
 
 const prefersDark = matchMedia("(prefers-color-scheme: dark)");
 const forcedColours = matchMedia("(forced-colors: active)");
@@ -20,10 +20,10 @@ export function onThemeChange(listener) {
   };
 }
 
-export function themeButton(button) {
+export function mountThemeButton(button) {
   const updateLabel = () => {
     const other = currentTheme() === "dark" ? "light" : "dark";
-    say(button, other);
+    setText(button, other);
     button.setAttribute("aria-label", `use ${other} colours`);
   };
   button.addEventListener("click", () => {

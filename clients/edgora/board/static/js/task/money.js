@@ -1,6 +1,6 @@
 // The "Fuel and money" section of a task: the ledger's exact amounts, and how each is calculated (market.md 6).
 
-import { facts, fuel, gwei, h, integer, wei } from "../dom.js";
+import { factList, fuel, gwei, h, integer, wei } from "../dom.js";
 
 const PER_GWEI_MFUEL = 1000n; // a price of 1 gwei per Mfuel is 1000 wei per fuel
 
@@ -16,7 +16,7 @@ export function drawMoney({ task, events, round, info }) {
   const fuelUsed = task.result?.fuel_used ?? null;
   const ask = round?.instance?.servers.find((server) => server.id === task.executor)?.ask;
   const amountLines = (value) => [h("b", { "data-wei": String(value) }, wei(value)), h("br"), h("span", { class: "muted" }, gwei(value))];
-  return facts([
+  return factList([
     ["Fuel limit", fuel(offer.fuel_limit)],
     ["Fuel used", fuelUsed === null ? "not run yet" : [fuel(fuelUsed), h("span", { class: "muted" }, ` (${((100 * fuelUsed) / offer.fuel_limit).toFixed(1)} % of the limit)`)]],
     ["Price", [`${integer(offer.price)} gwei/Mfuel`, ask === undefined ? null : h("span", { class: "muted" }, `; server ${task.executor} asked ${integer(ask)}`)]],

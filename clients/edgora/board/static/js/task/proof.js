@@ -2,8 +2,8 @@
 //
 // This page offers the proof but does not verify it. A server that sends a forged proof could also send a forged check.
 
-import { clear, command, digest, download, facts, h, short } from "../dom.js";
-import { insist } from "../each.js";
+import { clear, command, digest, download, factList, h, short } from "../dom.js";
+import { getWithRetry } from "../requests.js";
 
 const PROOF_NAMES = ["TASK", "RESULT_HASH", "SETTLEMENT"];
 
@@ -19,7 +19,7 @@ export function proofDocument({ info, task, proofs, handovers }) {
 // Fetch the handover of every epoch before the newest epoch that certified one of `proofs`.
 async function fetchHandovers(platform, proofs) {
   const newestEpoch = Math.max(0, ...proofs.items.map(({ epoch }) => epoch));
-  const epochs = await Promise.all(Array.from({ length: newestEpoch }, (_, endedEpoch) => insist(platform, `/v1/epochs/${endedEpoch + 1}`)));
+  const epochs = await Promise.all(Array.from({ length: newestEpoch }, (_, endedEpoch) => getWithRetry(platform, `/v1/epochs/${endedEpoch + 1}`)));
   return epochs.map(({ handover }) => handover);
 }
 
@@ -31,7 +31,7 @@ export class ProofPanel {
   constructor(platform) {
     this.platform = platform;
     this.element = h("div", { id: "proof" });
-    this.shown = "";
+    this.shownKey = "";
   }
 
   show({ task, proofs }) {
@@ -39,14 +39,14 @@ export class ProofPanel {
     const info = this.platform.info;
     const ready = Boolean(info && task.result?.cipher_digest && names.includes("TASK") && names.includes("RESULT_HASH"));
     const key = JSON.stringify([names, ready, proofs === null, task.result?.cipher_digest]);
-    if (key === this.shown) return; // no redraw, so the buttons keep the focus
-    this.shown = key;
+    if (key === this.shownKey) return; // no redraw, so the buttons keep the focus
+    this.shownKey = key;
     const saveButton = h("button", {
       type: "button", class: "primary", disabled: !ready, id: "proof-save",
       onclick: async () => download(proofFileName(task), proofDocument({ info, task, proofs, handovers: await fetchHandovers(this.platform, proofs) })),
     }, "Download the proof");
     clear(this.element,
-      facts([
+      factList([
         ["Provable now", names.length ? names.join(", ") : proofs ? "nothing yet" : "asking a node"],
         ["Anchor", info ? ["genesis id ", digest(info.genesis_id, "genesis id")] : null],
       ]),

@@ -3,11 +3,11 @@
 // Nothing is verified here. The page only shows the signatures; the offline check verifies them (task/proof.js).
 
 import { decode } from "../msgpack.js";
-import { h, digest, integer, link, table, times, wei } from "../dom.js";
+import { h, digest, integer, link, table, timeWithUtc, wei } from "../dom.js";
 
 // Return {task, stored, voucher, result, held, settlement, certificates}. Parts that are not known yet are null or
 // empty. Signatures are 0x-hex.
-export function signedOf({ tx, proofs }) {
+export function decodeSignatures({ tx, proofs }) {
   const signed = { task: null, stored: null, voucher: null, result: null, held: [], settlement: null, certificates: [] };
   if (tx?.tx) {
     const [, stored, voucher] = decode(tx.tx.payload);
@@ -45,15 +45,15 @@ function signerIndexes(bitmap) {
   return signers;
 }
 
-export function drawSigned(signed, offer) {
+export function drawSignatures(signed, offer) {
   const rows = [];
   const addRow = (what, signer, when, signature) => rows.push([what, signer, when, digest(signature, "signature")]);
   const blockLink = (height) => (height === null || height === undefined ? "" : link(`#/block/${height}`, `block ${integer(height)}`));
   if (signed.stored) addRow("Stored: the sealed input is kept", `server ${offer.source}`, "", signed.stored);
-  if (signed.voucher) addRow(`Voucher up to ${wei(signed.voucher.cap)} in all`, "UE", ["valid until ", times(signed.voucher.valid_until_s * 1000)], signed.voucher.signature);
+  if (signed.voucher) addRow(`Voucher up to ${wei(signed.voucher.cap)} in all`, "UE", ["valid until ", timeWithUtc(signed.voucher.valid_until_s * 1000)], signed.voucher.signature);
   if (signed.task) addRow("TASK: the offer", ["UE ", digest(signed.task.sender, "UE's address")], blockLink(signed.task.height), signed.task.signature);
   for (const { server, seen_ms: seenMs, signature } of signed.held) {
-    addRow(seenMs ? "Held: the sealed result is kept" : "Computed: proof of the run", `server ${server}`, seenMs ? times(seenMs) : "", signature);
+    addRow(seenMs ? "Held: the sealed result is kept" : "Computed: proof of the run", `server ${server}`, seenMs ? timeWithUtc(seenMs) : "", signature);
   }
   if (signed.result) addRow("RESULT_HASH: code, digest, fuel", ["executor ", digest(signed.result.sender, "executor's address")], blockLink(signed.result.height), signed.result.signature);
   if (signed.settlement) addRow("SETTLEMENT: the batch to be paid", ["validator ", digest(signed.settlement.sender, "validator's address")], blockLink(signed.settlement.height), signed.settlement.signature);

@@ -4,12 +4,12 @@
 // also changes without events (fuel used, votes, holders), so it is polled every second.
 
 import { readEvents } from "../feed.js";
-import { isSilence } from "../platform.js";
+import { isRequestFailure } from "../platform.js";
 
 const WHY_POLL_MS = 1_000;
 const PROOF_POLL_MS = 3_000;
-export const FINISHED = new Set(["SETTLED", "REFUNDED"]);
-export const UNPAID = new Set(["EXPIRED", "CANCELLED", "LATE", "FAILED", "DISPUTED", "UNPAYABLE", "REFUNDED"]);
+export const FINAL_STATES = new Set(["SETTLED", "REFUNDED"]);
+export const UNPAID_STATES = new Set(["EXPIRED", "CANCELLED", "LATE", "FAILED", "DISPUTED", "UNPAYABLE", "REFUNDED"]);
 
 export class TaskSource {
   #stop = new AbortController();
@@ -43,8 +43,8 @@ export class TaskSource {
   }
 
   // Whether the task is settled or refunded, so that it will not change any more.
-  get settled() {
-    return this.task !== null && FINISHED.has(this.task.state);
+  get isFinal() {
+    return this.task !== null && FINAL_STATES.has(this.task.state);
   }
 
   async #follow() {
@@ -62,7 +62,7 @@ export class TaskSource {
           },
         });
         await this.#fetchTask();
-        if (this.settled) return; // the stream ends when the task is finished
+        if (this.isFinal) return; // the stream ends when the task is finished
       } catch { /* the banner reports an unreachable node, and `missing` an unknown task */ }
       await new Promise((resolve) => { this.#timers.push(setTimeout(resolve, 1_000)); });
     }
@@ -70,13 +70,13 @@ export class TaskSource {
 
   // Schedule a refetch. The short delay merges the events of one block into a single refetch.
   #scheduleRefetch() {
-    if (this.pending) return;
-    this.pending = setTimeout(() => {
-      this.pending = 0;
+    if (this.refetchTimer) return;
+    this.refetchTimer = setTimeout(() => {
+      this.refetchTimer = 0;
       this.#fetchTask();
       this.#fetchWhy();
     }, 50);
-    this.#timers.push(this.pending);
+    this.#timers.push(this.refetchTimer);
   }
 
   async #fetchTask() {
@@ -109,7 +109,7 @@ export class TaskSource {
   }
 
   async #fetchWhy() {
-    if (this.settled && this.why && FINISHED.has(this.why.state)) return;
+    if (this.isFinal && this.why && FINAL_STATES.has(this.why.state)) return;
     const why = await this.#read(`/v1/tasks/${this.id}/why`);
     if (why === null) return;
     this.why = why;
@@ -126,15 +126,15 @@ export class TaskSource {
 
   #hasFinalProof() {
     const names = new Set(this.proofs?.items.map((item) => item.name));
-    const finalProof = UNPAID.has(this.task.state) ? (this.task.result ? "RESULT_HASH" : "TASK") : "SETTLEMENT";
-    return names.has(finalProof) && this.settled;
+    const finalProof = UNPAID_STATES.has(this.task.state) ? (this.task.result ? "RESULT_HASH" : "TASK") : "SETTLEMENT";
+    return names.has(finalProof) && this.isFinal;
   }
 
   async #read(path, onProblem) {
     try {
       return await this.platform.get(path, { signal: this.#stop.signal });
     } catch (error) {
-      if (!isSilence(error)) throw error;
+      if (!isRequestFailure(error)) throw error;
       if (error.status) onProblem?.(error);
       return null;
     }

@@ -8,7 +8,7 @@ import { kernelName } from "../kernels.js";
 
 // Return the stages in order, as [{key, title, at, height, notes: [node or text], kind}]. `at` is null if the ledger
 // has no time for the stage.
-export function stagesOf(source, signed) {
+export function buildStages(source, signed) {
   const { task, events, round, batch, settlement } = source;
   const stages = [];
   const add = (key, title, at, extra = {}) => stages.push({ key, title, at, height: null, notes: [], ...extra });
@@ -154,7 +154,7 @@ function sortByTime(stages) {
 // ---- drawing
 
 // Draw the list of stages, with bars that show each stage's share of the total time.
-export function drawStages(stages, { times }) {
+export function drawStages(stages, formatTime) {
   const timed = stages.filter((stage) => stage.at !== null);
   const startMs = timed[0]?.at ?? 0;
   const totalMs = Math.max(1, (timed.at(-1)?.at ?? startMs) - startMs);
@@ -167,7 +167,7 @@ export function drawStages(stages, { times }) {
       h("div", { class: "stage-head" }, h("h3", {}, stage.title),
         tookMs === null ? null : h("span", { class: "stage-took", title: "since the stage before" }, `+${ms(tookMs)}`)),
       h("div", { class: "stage-when" },
-        stage.at === null ? h("span", { class: "muted" }, "the ledger has no instant for it") : times(stage.at),
+        stage.at === null ? h("span", { class: "muted" }, "the ledger has no instant for it") : formatTime(stage.at),
         stage.height === null ? null : link(`#/block/${stage.height}`, `block ${integer(stage.height)}`, { class: "stage-block" })),
       tookMs === null ? null : h("div", { class: "stage-bar", "aria-hidden": "true" }, h("span", { style: { "margin-left": `${(100 * offsetMs) / totalMs}%`, width: `${Math.max(0.4, (100 * tookMs) / totalMs)}%` } })),
       stage.notes.filter(Boolean).map((note) => h("p", { class: "stage-note" }, note)));

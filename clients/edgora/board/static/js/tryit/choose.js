@@ -1,7 +1,7 @@
 // The form on which a visitor chooses a file, a kernel and its options, sees the price, and submits the task.
 
-import { clear, command, h, price, say } from "../dom.js";
-import { optionFault, resultName, submitCommand } from "./command.js";
+import { clear, command, h, price, setText } from "../dom.js";
+import { optionError, resultName, submitCommand } from "./command.js";
 
 const OWN_MODULE = "own"; // the kernel option for the visitor's own WASM module
 const DEFAULT_OWN_FUEL = 100_000_000;
@@ -15,23 +15,23 @@ export class Chooser {
   #quoteTimer = 0;
   #missingWei = 0n;
 
-  // `sent` is called with the id of each submission.
-  constructor(platform, desk, account, sent) {
-    Object.assign(this, { platform, desk, account, sent });
+  // `onSent` is called with the id of each submission.
+  constructor(platform, client, account, onSent) {
+    Object.assign(this, { platform, client, account, onSent });
     const priority = (name) => ["blur", "sobel"].indexOf(name);
     this.kernels = [...platform.config.kernels].sort((a, b) => priority(b.name) - priority(a.name));
     this.kernel = h("select", { id: "try-kernel", onchange: () => this.#onKernelChange() },
       this.kernels.map(({ name, title }) => h("option", { value: name }, title)), h("option", { value: OWN_MODULE }, "Your own WASM module"));
-    const onPick = (event) => this.take(event.target.files[0]);
+    const onPick = (event) => this.setFile(event.target.files[0]);
     this.camera = h("input", { type: "file", id: "try-camera", accept: "image/*", capture: "environment", onchange: onPick });
     this.input = h("input", { type: "file", id: "try-file", onchange: onPick });
     this.inputLabel = h("label", { for: "try-file", class: "button" });
-    this.buttons = h("div", { class: "drop" },
-      this.photo = h("span", { class: "pick pick-camera" }, this.camera, h("label", { for: "try-camera", class: "button primary" }, "Take a picture")),
+    this.pickers = h("div", { class: "drop" },
+      this.cameraButton = h("span", { class: "pick pick-camera" }, this.camera, h("label", { for: "try-camera", class: "button primary" }, "Take a picture")),
       h("span", { class: "pick" }, this.input, this.inputLabel), h("p", { class: "muted pick-drop" }, "or drop it here"));
     this.preview = h("img", { alt: "the picture that you chose" });
     this.chosen = h("figure", { class: "chosen", hidden: true }, this.preview,
-      h("figcaption", {}, this.caption = h("span"), " ", h("button", { type: "button", class: "quiet", onclick: () => this.take(null) }, "another one")));
+      h("figcaption", {}, this.caption = h("span"), " ", h("button", { type: "button", class: "quiet", onclick: () => this.setFile(null) }, "another one")));
     this.size = h("select", { id: "try-size", onchange: () => this.#onChange() });
     this.place = h("select", { id: "try-place", onchange: () => this.#onChange() },
       h("option", { value: "server" }, "A server, paid and proven"), h("option", { value: "here" }, "This device"), h("option", { value: "advised" }, "Whichever hides more of me"));
@@ -39,13 +39,13 @@ export class Chooser {
     this.price = h("p", { class: "try-price", role: "status" });
     this.button = h("button", { class: "primary", disabled: true }, "Compute it");
     this.deposit = h("button", { type: "button", class: "primary", hidden: true, onclick: () => this.#deposit() }, "Deposit from a wallet");
-    this.terminal = h("div", {}, h("p", {}, "The same in a terminal:"), this.line = h("div"));
-    this.more = h("details", { class: "try-more", hidden: true }, h("summary", {}, "More"),
-      h("div", { class: "try-fields" }, this.sizes = field("Size", this.size), this.places = field("Computed by", this.place)), this.terminal);
+    this.terminal = h("div", {}, h("p", {}, "The same in a terminal:"), this.commandBox = h("div"));
+    this.advanced = h("details", { class: "try-more", hidden: true }, h("summary", {}, "More"),
+      h("div", { class: "try-fields" }, this.sizeField = field("Size", this.size), this.placeField = field("Computed by", this.place)), this.terminal);
     this.element = h("form", { class: "try-form", onsubmit: (event) => this.#send(event) },
-      this.buttons, this.chosen,
+      this.pickers, this.chosen,
       h("div", { class: "try-fields" }, field("What to do", this.kernel), this.options),
-      this.go = h("div", { class: "try-go", hidden: true }, this.price, this.deposit, this.button), this.more);
+      this.submitRow = h("div", { class: "try-go", hidden: true }, this.price, this.deposit, this.button), this.advanced);
     this.#onKernelChange();
   }
 
@@ -56,9 +56,9 @@ export class Chooser {
   #onKernelChange() {
     const { file, options, summary } = this.#selectedKernel;
     const takesPicture = file === "picture";
-    this.photo.hidden = !takesPicture;
+    this.cameraButton.hidden = !takesPicture;
     this.input.accept = takesPicture ? "image/*" : file === "json" ? ".json,application/json" : "";
-    say(this.inputLabel, takesPicture ? "Choose a picture" : file === "any" ? "Choose its input" : "Choose a file");
+    setText(this.inputLabel, takesPicture ? "Choose a picture" : file === "any" ? "Choose its input" : "Choose a file");
     const textInput = (name, attrs) => h("input", { type: "text", id: `try-${name}`, name, oninput: () => this.#onChange(), ...attrs });
     clear(this.options,
       file !== "any" ? null : [
@@ -69,20 +69,20 @@ export class Chooser {
       options.map(({ name, meaning, default: defaultValue }) => field(name, textInput(name, { inputmode: "numeric", placeholder: defaultValue ?? "as it fits" }), meaning)));
     this.kernel.title = summary ?? "";
     if (takesPicture && this.#file && !this.#file.type.startsWith("image/")) this.#file = null;
-    this.take(this.#file);
+    this.setFile(this.#file);
   }
 
   // Use a picked or dropped file as the input. null clears the input.
-  async take(file) {
+  async setFile(file) {
     this.#file = file ?? null;
     this.camera.value = this.input.value = "";
     URL.revokeObjectURL(this.preview.src);
     this.preview.removeAttribute("src");
     const { file: kind } = this.#selectedKernel;
-    this.buttons.hidden = Boolean(file) || kind === "nothing";
+    this.pickers.hidden = Boolean(file) || kind === "nothing";
     this.chosen.hidden = !file || kind === "nothing";
-    this.sizes.hidden = true;
-    say(this.caption, file?.name ?? "");
+    this.sizeField.hidden = true;
+    setText(this.caption, file?.name ?? "");
     this.preview.hidden = kind !== "picture";
     if (file && kind === "picture") {
       this.preview.src = URL.createObjectURL(file);
@@ -97,7 +97,7 @@ export class Chooser {
     const scale = QUICK_SIDE / Math.max(width, height);
     clear(this.size, scale < 1 ? h("option", { value: QUICK_SIDE }, `${Math.round(width * scale)} x ${Math.round(height * scale)}, quick`) : null,
       h("option", { value: "" }, `${width} x ${height}, as it is`));
-    this.sizes.hidden = scale >= 1;
+    this.sizeField.hidden = scale >= 1;
   }
 
   // Return the form's content as a job for the worker, or null if a file is still missing. Throw on an invalid option.
@@ -108,14 +108,14 @@ export class Chooser {
     const job = { kernel: name, file, name: file?.name ?? "", picture: kind === "picture", side: Number(this.size.value), place: kind === "any" ? "server" : this.place.value };
     if (kind === "any") {
       const [module] = this.options.querySelector("[name=module]").files;
-      const problem = optionFault({ name: "fuel", least: 1, most: null }, value("fuel"));
+      const problem = optionError({ name: "fuel", least: 1, most: null }, value("fuel"));
       if (problem) throw new Error(problem);
       return module ? { ...job, module, name: module.name, args: value("words"), fuelLimit: Number(value("fuel")) } : null;
     }
     const args = {};
     for (const option of options) {
       const text = value(option.name);
-      const problem = optionFault(option, text);
+      const problem = optionError(option, text);
       if (problem) throw new Error(problem);
       if (text) args[option.name] = BigInt(text);
     }
@@ -125,7 +125,7 @@ export class Chooser {
   #onChange() {
     this.#revision += 1;
     this.button.disabled = true;
-    say(this.price, "");
+    setText(this.price, "");
     clearTimeout(this.#quoteTimer);
     this.#quoteTimer = setTimeout(() => this.#showQuote(this.#revision), DEBOUNCE_MS);
   }
@@ -134,28 +134,28 @@ export class Chooser {
     this.price.classList.remove("try-fault");
     try {
       const job = this.#readJob();
-      this.go.hidden = !job;
-      this.more.hidden = !job || Boolean(job.module);
+      this.submitRow.hidden = !job;
+      this.advanced.hidden = !job || Boolean(job.module);
       if (!job) return;
-      if (!job.module) clear(this.line, command(this.#commandLine(job)));
-      say(this.price, "Asking for the price");
-      await this.desk.ready;
-      const { here, why, maximum, settling, expectedMs, missing = 0n } = await this.desk.call("quote", job);
+      if (!job.module) clear(this.commandBox, command(this.#commandLine(job)));
+      setText(this.price, "Asking for the price");
+      await this.client.ready;
+      const { here, why, maximum, settling, expectedMs, missing = 0n } = await this.client.call("quote", job);
       if (revision !== this.#revision) return;
       this.#missingWei = missing;
       this.deposit.hidden = !missing;
       this.button.hidden = Boolean(missing);
-      if (missing) return say(this.price, `This may cost ${price(maximum)}; your key lacks ${price(missing)}.`);
+      if (missing) return setText(this.price, `This may cost ${price(maximum)}; your key lacks ${price(missing)}.`);
       this.button.disabled = false;
-      if (here) return say(this.price, why || "Free, and nothing is sent.");
+      if (here) return setText(this.price, why || "Free, and nothing is sent.");
       const moneyNote = this.platform.config.development ? " of play money" : "";
       const gasNote = settling ? `, ${price(settling)} of that for gas` : "";
-      say(this.price, `At most ${price(maximum)}${moneyNote}${gasNote}, and ${Math.ceil(expectedMs / 1000)} s of computing, usually far less. Nothing is sent yet. ${why}`);
+      setText(this.price, `At most ${price(maximum)}${moneyNote}${gasNote}, and ${Math.ceil(expectedMs / 1000)} s of computing, usually far less. Nothing is sent yet. ${why}`);
     } catch (error) {
       if (revision !== this.#revision) return;
-      this.go.hidden = false;
+      this.submitRow.hidden = false;
       this.price.classList.add("try-fault");
-      say(this.price, [error.message, error.fix].filter(Boolean).join(": "));
+      setText(this.price, [error.message, error.fix].filter(Boolean).join(": "));
       if (error.passing) this.#quoteTimer = setTimeout(() => this.#showQuote(revision), RETRY_MS);
     }
   }
@@ -175,12 +175,12 @@ export class Chooser {
   async #send(event) {
     event.preventDefault();
     this.button.disabled = true;
-    const id = await this.desk.call("send");
-    this.take(null);
-    this.sent(id);
+    const id = await this.client.call("send");
+    this.setFile(null);
+    this.onSent(id);
   }
 
-  drop() {
+  dispose() {
     clearTimeout(this.#quoteTimer);
     URL.revokeObjectURL(this.preview.src);
   }

@@ -5,7 +5,7 @@ const IMAGE_KERNELS = new Set(["sobel", "blur"]);
 
 // Quote one word for sh. Throw if it contains a control character, because a terminal would act on that character when
 // the command is pasted.
-export function quoted(word) {
+export function shellQuote(word) {
   if (/[\u0000-\u001f\u007f-\u009f\u2028\u2029]/.test(word)) throw new Error("the name holds a control character: rename the file");
   return SHELL_SAFE.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }
@@ -29,11 +29,11 @@ export function submitCommand({ kernel, path, options, nodes, out }) {
   for (const [name, value] of Object.entries(options)) words.push("--arg", `${name}=${value}`);
   for (const url of nodes) words.push("--node", url);
   words.push("--out", asPath(out), "--settled", "--yes");
-  return words.map(quoted).join(" ");
+  return words.map(shellQuote).join(" ");
 }
 
 // Return an error message unless `text` is empty or a whole number within the option's bounds. Otherwise return null.
-export function optionFault({ name, least, most }, text) {
+export function optionError({ name, least, most }, text) {
   if (text === "") return null;
   if (!/^[0-9]{1,20}$/.test(text)) return `${name}: a whole number is needed`;
   const value = BigInt(text);

@@ -2,7 +2,7 @@
 
 import { h } from "../dom.js";
 
-export function compare(before, after, name) {
+export function compareSlider(before, after, name) {
   const slider = h("input", {
     type: "range", min: "0", max: "100", value: "50", "aria-label": `How much of the original of ${name} is shown`,
     oninput: () => frame.style.setProperty("--cut", `${slider.value}%`),

@@ -1,7 +1,7 @@
 // The card of one submission: its progress and status, then its result and the checks that the result passed.
 
-import { announce, clear, clock, download, gwei, h, link, ms, price, say, time } from "../dom.js";
-import { compare } from "./compare.js";
+import { announce, clear, clock, download, gwei, h, link, ms, price, setText, time } from "../dom.js";
+import { compareSlider } from "./compare.js";
 
 const STEPS = ["seal", "order", "compute", "check", "pay"];
 
@@ -9,18 +9,18 @@ export class SlipCard {
   #urls = [];
   #shownKey = "";
 
-  // `checks` maps each check's name to its description. `again(file)` puts a slip's file back into the form.
-  constructor(slip, checks, again) {
+  // `checks` maps each check's name to its description. `onRetry(file)` puts a slip's file back into the form.
+  constructor(slip, checks, onRetry) {
     this.checks = checks;
-    this.again = again;
+    this.onRetry = onRetry;
     this.picture = h("div", { class: "slip-picture" });
     this.steps = STEPS.map((step) => h("li", {}, step));
-    this.way = h("ol", { class: "slip-steps", "aria-label": "How far it is" }, this.steps);
-    this.why = h("p", { class: "slip-why" });
-    this.end = h("div");
-    this.story = h("ol", { class: "slip-story" });
+    this.stepList = h("ol", { class: "slip-steps", "aria-label": "How far it is" }, this.steps);
+    this.status = h("p", { class: "slip-why" });
+    this.outcome = h("div");
+    this.historyList = h("ol", { class: "slip-story" });
     this.element = h("article", { class: "slip", "data-slip": slip.id, "aria-label": slip.name || slip.kernel || "own module", tabindex: "-1" },
-      this.picture, this.way, this.why, this.end, this.past = h("details", { hidden: true }, h("summary", {}, "What happened"), this.story));
+      this.picture, this.stepList, this.status, this.outcome, this.historyPanel = h("details", { hidden: true }, h("summary", {}, "What happened"), this.historyList));
     this.show(slip);
   }
 
@@ -32,17 +32,17 @@ export class SlipCard {
       if (step.dataset.step === "now") step.setAttribute("aria-current", "step");
       else step.removeAttribute("aria-current");
     });
-    this.way.hidden = Boolean(ended || local);
+    this.stepList.hidden = Boolean(ended || local);
     const latest = story.at(-1)?.sentence ?? (local ? "computing on this device" : "reading and sealing your file");
-    say(this.why, ended ? "" : parts > 1 && !result ? `${back ?? 0} of ${parts} parts are back; ${latest}` : latest);
-    this.past.hidden = !story.length;
-    clear(this.story, story.map(({ atMs, sentence }) => h("li", {}, h("time", {}, clock(atMs).slice(0, 8)), " ", sentence)));
+    setText(this.status, ended ? "" : parts > 1 && !result ? `${back ?? 0} of ${parts} parts are back; ${latest}` : latest);
+    this.historyPanel.hidden = !story.length;
+    clear(this.historyList, story.map(({ atMs, sentence }) => h("li", {}, h("time", {}, clock(atMs).slice(0, 8)), " ", sentence)));
     const key = error ? `error ${error.detail}` : result ? `result ${ended}` : slip.before ? "before" : "none";
     if (key === this.#shownKey) return;
     const firstDraw = !this.#shownKey;
     this.#shownKey = key;
     this.#showPictures(slip);
-    clear(this.end, error ? this.#errorContent(slip) : result ? this.#resultContent(slip) : ended ? this.#endedContent(slip) : null);
+    clear(this.outcome, error ? this.#errorContent(slip) : result ? this.#resultContent(slip) : ended ? this.#endedContent(slip) : null);
     if (!firstDraw) announce(error ? `${slip.name}: ${error.detail}` : ended === "settled" ? `${slip.name} is paid` : `${slip.name} is back`);
   }
 
@@ -54,7 +54,7 @@ export class SlipCard {
   #showPictures({ name, before, result }) {
     if (result?.picture && this.picture.querySelector(".compare")) return; // the user may be dragging the slider
     const after = result?.picture && result.file;
-    if (after && before) clear(this.picture, compare(this.#objectUrl(before), this.#objectUrl(after), name));
+    if (after && before) clear(this.picture, compareSlider(this.#objectUrl(before), this.#objectUrl(after), name));
     else if (after || before) clear(this.picture, h("img", { src: this.#objectUrl(after || before), alt: name }));
     else clear(this.picture);
   }
@@ -62,7 +62,7 @@ export class SlipCard {
   #errorContent({ before, error, kernel, name }) {
     return [
       h("p", { class: "slip-fault" }, `${name || kernel}: ${error.detail}`), error.fix ? h("p", {}, error.fix) : null,
-      before ? h("button", { type: "button", onclick: () => this.again(before) }, "Try this picture again") : null,
+      before ? h("button", { type: "button", onclick: () => this.onRetry(before) }, "Try this picture again") : null,
     ];
   }
 
@@ -91,7 +91,7 @@ export class SlipCard {
     ];
   }
 
-  drop() {
+  dispose() {
     for (const url of this.#urls) URL.revokeObjectURL(url);
   }
 }

@@ -4,7 +4,7 @@
 // pictures, because the client discards a result once it is paid for. Essential state is in the client's own journal.
 
 import { CHECKS, connect, pageStorage, readPicture, toPng } from "../../edgora/page.js";
-import { line } from "./line.js";
+import { connectRpc } from "./rpc.js";
 import { advise } from "./privacy.js";
 
 const MAX_STORED_SLIPS = 20; // number of recent slips that stay stored with their pictures
@@ -19,7 +19,7 @@ let connectWith = null; // connects to the page's nodes
 let prepared = null; // the last quoted job, which `send` submits
 let quoteCount = 0;
 
-const callPage = line(self, {
+const callPage = connectRpc(self, {
   // Connect with the browser's stored key, or with a new key. `nodes` comes from /board.json.
   async start(nodes) {
     const urls = Object.fromEntries(nodes.map(({ index, url }) => [index, url]));
@@ -73,7 +73,7 @@ const callPage = line(self, {
     return slip.id;
   },
   // Send the page a slip for each of this key's submissions, and resume the unfinished ones.
-  async recall() {
+  async loadSlips() {
     const openTickets = new Map((await ue.resume()).map((ticket) => [ticket.id, ticket]));
     const submissions = await ue.tasks();
     for (const { id, kernel, remark: name, beganMs, why, stage, tasks } of submissions) {

@@ -4,11 +4,11 @@
 // city/layout places those tasks, city/scene draws them, and city/list shows them as a table. While the page is
 // visible, it draws at the screen's refresh rate if a task is moving, and at ten frames a second otherwise.
 
-import { append, h, say } from "../dom.js";
+import { append, h, setText } from "../dom.js";
 import { kernelName } from "../kernels.js";
-import { isSilence } from "../platform.js";
+import { isRequestFailure } from "../platform.js";
 import { Filters } from "../city/filters.js";
-import { Places } from "../city/layout.js";
+import { Layout } from "../city/layout.js";
 import { TaskList } from "../city/list.js";
 import { CityModel } from "../city/model.js";
 import { Papers } from "../city/papers.js";
@@ -44,15 +44,15 @@ class CityView {
 
   constructor(root, platform, params) {
     this.platform = platform;
-    this.motion = matchMedia("(prefers-reduced-motion: reduce)");
+    this.reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
     this.model = new CityModel(platform);
-    this.places = new Places();
+    this.layout = new Layout();
     this.filters = new Filters(params, kernelName, () => this.#onChange());
     this.timeline = new Timeline(platform, {
-      neighbour: (t, direction) => this.model.neighbour(t, direction, this.filters.fits), onMove: () => this.#onChange(),
+      nearestChange: (t, direction) => this.model.nearestChange(t, direction, this.filters.matches), onMove: () => this.#onChange(),
     });
     this.list = new TaskList(kernelName);
-    this.scene = new Scene(this.places, { still: () => this.motion.matches, onPick: (kind, id) => this.#onPick(kind, id) });
+    this.scene = new Scene(this.layout, { prefersReducedMotion: () => this.reducedMotion.matches, onPick: (kind, id) => this.#onPick(kind, id) });
     this.papers = new Papers(platform);
     this.note = h("p", { class: "muted city-note" }, "Reading where servers and UEs stand.");
     append(root,
@@ -66,7 +66,7 @@ class CityView {
   }
 
   start() {
-    for (const event of this.platform.history) this.model.take(event);
+    for (const event of this.platform.history) this.model.applyEvent(event);
     this.#cleanups.push(this.platform.on("event", (event) => this.#onEvent(event)));
     this.#cleanups.push(this.platform.on("status", () => this.#updateMap()));
     const resizeObserver = new ResizeObserver(() => { this.scene.resize(); this.#updateMap(); this.#onChange(); });
@@ -92,7 +92,7 @@ class CityView {
   #runFrame() {
     if (this.#stopped.signal.aborted) return;
     this.#animating = this.#draw(performance.now());
-    this.#scheduleFrame(this.#animating && !this.motion.matches);
+    this.#scheduleFrame(this.#animating && !this.reducedMotion.matches);
   }
 
   // Schedule the next frame: at the next screen refresh if `soon` is set, otherwise on a timer.
@@ -103,7 +103,7 @@ class CityView {
       const frame = requestAnimationFrame(run);
       this.#cancelFrame = () => cancelAnimationFrame(frame);
     } else {
-      const timer = setTimeout(run, this.motion.matches ? REDUCED_MOTION_MS : IDLE_FRAME_MS);
+      const timer = setTimeout(run, this.reducedMotion.matches ? REDUCED_MOTION_MS : IDLE_FRAME_MS);
       this.#cancelFrame = () => clearTimeout(timer);
     }
   }
@@ -113,16 +113,16 @@ class CityView {
     if (document.hidden || (!this.timeline.live && !this.#dirty)) return false;
     const t = this.timeline.at();
     // A paused scene is redrawn only for half a second after a change, which is enough for gliding to end.
-    this.#dirty = this.#dirty && now - this.changed < REDUCED_MOTION_MS;
+    this.#dirty = this.#dirty && now - this.changedMs < REDUCED_MOTION_MS;
     const elapsed = now - this.#lastFrameMs;
     this.#lastFrameMs = now;
     const frame_ms = !this.#animating && elapsed < REDUCED_MOTION_MS ? FRAME_MS : elapsed; // no jump after an idle period
-    return this.scene.draw({ tasks: this.model.at(t, this.filters.fits), t, round: this.model.roundAt(t), frame_ms });
+    return this.scene.draw({ tasks: this.model.at(t, this.filters.matches), t, round: this.model.roundAt(t), frame_ms });
   }
 
   #onChange() {
     this.#dirty = true;
-    this.changed = performance.now();
+    this.changedMs = performance.now();
     if (this.list) this.#refreshPanels();
     if (this.#cancelFrame) this.#scheduleFrame(true); // show the change at once
   }
@@ -131,11 +131,11 @@ class CityView {
     if (document.hidden) return;
     const t = this.timeline.at();
     const visibleTasks = this.model.at(t);
-    this.list.show(visibleTasks.filter(({ track, pose }) => this.filters.fits(track, pose)), t, this.timeline.live);
+    this.list.show(visibleTasks.filter(({ track, pose }) => this.filters.matches(track, pose)), t, this.timeline.live);
     const counts = new Map();
     for (const { pose } of visibleTasks) counts.set(pose.phase, (counts.get(pose.phase) ?? 0) + 1);
     const tracks = [...this.model.tracks.values()];
-    this.filters.offer({
+    this.filters.updateOptions({
       ues: unique(tracks.map((track) => track.ue)), kernels: unique(tracks.map((track) => track.kernel)),
       servers: this.#servers.map((server) => server.id), counts,
     });
@@ -145,15 +145,15 @@ class CityView {
 
   #onKey(event) {
     if (event.ctrlKey || event.altKey || event.metaKey || event.target.closest(KEY_CONSUMERS)) return;
-    if (this.timeline.key(event)) event.preventDefault();
+    if (this.timeline.handleKey(event)) event.preventDefault();
   }
 
   // ---- data
 
   #onEvent(event) {
     const trackCount = this.model.tracks.size;
-    this.model.take(event);
-    if (this.model.tracks.size !== trackCount && event.type === "TaskOpened" && !this.places.ues.has(event.data.offer.ue)) this.#updateMap();
+    this.model.applyEvent(event);
+    if (this.model.tracks.size !== trackCount && event.type === "TaskOpened" && !this.layout.ues.has(event.data.offer.ue)) this.#updateMap();
   }
 
   async #fetchPositions() {
@@ -184,7 +184,7 @@ class CityView {
     try {
       return await this.platform.get(path, { signal: this.#stopped.signal });
     } catch (error) {
-      if (isSilence(error)) return null;
+      if (isRequestFailure(error)) return null;
       throw error;
     }
   }
@@ -193,12 +193,12 @@ class CityView {
     if (!this.#servers.length) return;
     const sources = new Map([...this.model.tracks.values()].map((track) => [track.ue, track.source]));
     const ues = new Map([...this.#positions].filter(([ue]) => sources.has(ue)));
-    this.places.tell({ servers: new Map(this.#servers.map(({ id, position_m }) => [id, position_m])), ues, sources });
-    this.scene.stand(new Map(this.#servers.map((server) => {
+    this.layout.setPositions({ servers: new Map(this.#servers.map(({ id, position_m }) => [id, position_m])), ues, sources });
+    this.scene.drawMap(new Map(this.#servers.map((server) => {
       const pollState = this.platform.statuses.get(server.id);
       return [server.id, { ...server, reachable: pollState ? pollState.ok : null }];
     })));
-    say(this.note, this.places.guessed
+    setText(this.note, this.layout.hasGuessedPositions
       ? "UEs that told no position stand on a ring around the server that they upload to. "
         + "The ledger does not record uploads: one is drawn over the 0.9 s before its task is ordered."
       : "The ledger does not record uploads: one is drawn over the 0.9 s before its task is ordered.");

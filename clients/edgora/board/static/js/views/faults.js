@@ -4,8 +4,8 @@
 // public REST API and events. Each action needs confirmation in a dialog that explains its effect. Elements are updated
 // in place, so that focus and selection are kept.
 
-import { announce, append, clear, clock, h, integer, link, ms, say, short, taskLink, time, wei } from "../dom.js";
-import { ACT_NAMES, LIES, STATES, consequences, isFaulty, noticed, stateWords } from "../faults/words.js";
+import { announce, append, clear, clock, h, integer, link, ms, setText, short, taskLink, time, wei } from "../dom.js";
+import { ACT_NAMES, LIES, STATES, describeAction, isFaulty, describeFault, stateText } from "../faults/texts.js";
 
 const POLL_MS = 1_000;
 const TIMEOUT_MS = 40_000; // restarting a container on a busy machine is slow
@@ -43,29 +43,29 @@ class FaultView {
     this.faults = [];
     this.cards = new Map();
     this.rows = new Map();
-    this.viewSeen = null;
+    this.highestView = null;
     this.problems = { act: null, reading: null };
     this.sentence = h("p", { class: "fault-sentence" }, "Reading what consensus waits for.");
-    this.count = h("p", { class: "muted" }, "");
+    this.faultySummary = h("p", { class: "muted" }, "");
     this.grid = h("div", { class: "cards fault-cards" });
     this.problem = h("p", { class: "fault-problem", role: "alert", hidden: true });
     this.taskRows = h("tbody");
-    this.noTask = h("p", { class: "muted" }, "No task is under way. ", link("#/try", "Send one"), ", or let a fleet do it: ", h("code", {}, "edgora fleet"), ".");
+    this.noTasksHint = h("p", { class: "muted" }, "No task is under way. ", link("#/try", "Send one"), ", or let a fleet do it: ", h("code", {}, "edgora fleet"), ".");
     this.taskTable = h("div", { class: "table-frame", tabindex: "0", role: "region", "aria-label": "Tasks under way" },
       h("table", {}, h("caption", {}, "Tasks under way, and those that ended in the last minute"),
         h("thead", {}, h("tr", {}, ["Task", "User", "Pays at most", "Server", "State", "Why"].map((name) => h("th", { scope: "col" }, name)))),
         this.taskRows));
     this.notes = h("ol", { class: "fault-notes" });
-    this.noNote = h("p", { class: "muted" }, "Nothing yet.");
+    this.noNotesHint = h("p", { class: "muted" }, "Nothing yet.");
     this.dialog = h("dialog", { class: "fault-dialog", "aria-labelledby": "fault-dialog-title" });
     append(root,
       h("div", { class: "view-head" }, h("h1", {}, "Faults"),
         h("p", { class: "muted" }, "Everything here happens for real to this platform's own nodes.")),
-      h("section", { "aria-label": "Consensus", class: "panel" }, h("h2", { class: "fault-first" }, "Consensus now"), this.sentence, this.count),
+      h("section", { "aria-label": "Consensus", class: "panel" }, h("h2", { class: "fault-first" }, "Consensus now"), this.sentence, this.faultySummary),
       this.problem,
       h("section", { "aria-label": "Nodes" }, h("h2", {}, "Nodes"), this.grid),
-      h("section", { "aria-label": "Users' tasks" }, h("h2", {}, "What it does to paying users"), this.noTask, this.taskTable),
-      h("section", { "aria-label": "What the others noticed" }, h("h2", {}, "What the others noticed"), this.noNote, this.notes),
+      h("section", { "aria-label": "Users' tasks" }, h("h2", {}, "What it does to paying users"), this.noTasksHint, this.taskTable),
+      h("section", { "aria-label": "What the others noticed" }, h("h2", {}, "What the others noticed"), this.noNotesHint, this.notes),
       this.dialog);
   }
 
@@ -119,7 +119,7 @@ class FaultView {
     this.problems[kind] = text;
     const message = this.problems.act ?? this.problems.reading;
     this.problem.hidden = message === null;
-    if (message !== null) say(this.problem, message);
+    if (message !== null) setText(this.problem, message);
   }
 
   #draw() {
@@ -135,14 +135,14 @@ class FaultView {
     const primary = this.#latestStatus()?.primary;
     for (const node of this.faults) this.cards.get(node.index).draw(node, this.platform.statuses.get(node.index), primary === node.index);
     const faultyIndexes = this.faults.filter(isFaulty).map((node) => node.index);
-    say(this.count, faultyIndexes.length === 0 ? "No node is broken on purpose." : `Broken on purpose: node${faultyIndexes.length === 1 ? "" : "s"} ${faultyIndexes.join(", ")}.`);
+    setText(this.faultySummary, faultyIndexes.length === 0 ? "No node is broken on purpose." : `Broken on purpose: node${faultyIndexes.length === 1 ? "" : "s"} ${faultyIndexes.join(", ")}.`);
   }
 
   // ---- actions
 
   #confirm(index, act, lie) {
     const title = act === "lie" ? `Make node ${index} lie: ${LIES[lie].name.toLowerCase()}?` : `${ACT_NAMES[act]} node ${index}?`;
-    const paragraphs = consequences(index, act, lie, this.faults);
+    const paragraphs = describeAction(index, act, lie, this.faults);
     const confirmButton = h("button", { type: "button", class: "primary", onclick: () => this.#applyAction(index, act, lie) }, act === "heal" ? "Heal it" : "Do it");
     const cancelButton = h("button", { type: "button", onclick: () => this.dialog.close() }, "Leave it");
     clear(this.dialog, h("h2", { id: "fault-dialog-title", class: "fault-first" }, title), paragraphs.map((sentence) => h("p", {}, sentence)),
@@ -154,7 +154,7 @@ class FaultView {
   async #applyAction(index, act, lie) {
     this.dialog.close();
     this.#setProblem("act", null);
-    this.cards.get(index)?.busy(ACT_NAMES[act]);
+    this.cards.get(index)?.setBusy(ACT_NAMES[act]);
     announce(`${ACT_NAMES[act]} node ${index}: under way`);
     try {
       const updatedNode = await this.#requestFaults({
@@ -162,14 +162,14 @@ class FaultView {
         body: JSON.stringify({ node: index, act, ...(act === "lie" ? { lie } : {}) }),
       });
       this.faults = this.faults.map((node) => (node.index === index ? updatedNode : node));
-      announce(`node ${index} is ${stateWords(updatedNode)}`);
-      this.#addNote({ at: this.platform.now(), text: act === "heal" ? `you healed node ${index}` : `you: ${ACT_NAMES[act].toLowerCase()}, node ${index}${lie ? ` (${LIES[lie].name.toLowerCase()})` : ""}`, mine: true });
+      announce(`node ${index} is ${stateText(updatedNode)}`);
+      this.#addNote({ at: this.platform.now(), text: act === "heal" ? `you healed node ${index}` : `you: ${ACT_NAMES[act].toLowerCase()}, node ${index}${lie ? ` (${LIES[lie].name.toLowerCase()})` : ""}`, byUser: true });
     } catch (error) {
       if (this.#stopped.signal.aborted) return;
       this.#setProblem("act", `Node ${index}: ${error.message}`);
       announce(`node ${index}: ${error.message}`);
     } finally {
-      this.cards.get(index)?.busy(null);
+      this.cards.get(index)?.setBusy(null);
     }
     this.#draw();
   }
@@ -184,14 +184,14 @@ class FaultView {
   #showConsensus() {
     const current = this.platform.statuses.get(this.platform.node.index);
     const status = current.status ?? this.#latestStatus();
-    if (!status) say(this.sentence, "No node answers: nothing can be said, and nothing can be ordered.");
-    else say(this.sentence, `${dropShortWait(status.sentence)} (as node ${status.own_index ?? this.platform.node.index} sees it, view ${status.view})`);
+    if (!status) setText(this.sentence, "No node answers: nothing can be said, and nothing can be ordered.");
+    else setText(this.sentence, `${dropShortWait(status.sentence)} (as node ${status.own_index ?? this.platform.node.index} sees it, view ${status.view})`);
     const latest = this.#latestStatus();
     if (latest) {
-      if (this.viewSeen !== null && latest.view > this.viewSeen) {
-        this.#addNote({ at: this.platform.now(), text: `view change: from view ${this.viewSeen} to ${latest.view}; node ${latest.primary} is the primary now` });
+      if (this.highestView !== null && latest.view > this.highestView) {
+        this.#addNote({ at: this.platform.now(), text: `view change: from view ${this.highestView} to ${latest.view}; node ${latest.primary} is the primary now` });
       }
-      this.viewSeen = Math.max(this.viewSeen ?? 0, latest.view);
+      this.highestView = Math.max(this.highestView ?? 0, latest.view);
     }
     if (this.faults.length) this.#draw();
   }
@@ -212,7 +212,7 @@ class FaultView {
       if (ENDED.has(task.state) && !existingRow) continue;
       const shown = existingRow ?? new TaskRow(task);
       shown.draw(task, now);
-      if (shown.ended !== null && now - shown.ended > LINGER_MS) continue;
+      if (shown.endedMs !== null && now - shown.endedMs > LINGER_MS) continue;
       entries.push([task.id, shown]);
     }
     this.rows = new Map(entries);
@@ -221,19 +221,19 @@ class FaultView {
       this.taskRows.replaceChildren(...elements);
     }
     this.taskTable.hidden = entries.length === 0;
-    this.noTask.hidden = entries.length > 0;
+    this.noTasksHint.hidden = entries.length > 0;
   }
 
   // ---- faults that other nodes detected
 
   #onEvent(event) {
-    const note = noticed(event);
+    const note = describeFault(event);
     if (note) this.#addNote({ at: event.time_ms, ...note });
   }
 
-  #addNote({ at, text, task, mine }) {
-    this.noNote.hidden = true;
-    this.notes.prepend(h("li", { class: mine ? "mine" : null }, time(at), " ", task ? [taskLink(task), " "] : null, text));
+  #addNote({ at, text, task, byUser }) {
+    this.noNotesHint.hidden = true;
+    this.notes.prepend(h("li", { class: byUser ? "mine" : null }, time(at), " ", task ? [taskLink(task), " "] : null, text));
     while (this.notes.childElementCount > MAX_NOTES) this.notes.lastElementChild.remove();
   }
 }
@@ -249,8 +249,8 @@ class NodeCard {
     this.state = h("span", {});
     this.tag = h("p", { class: "fault-state" }, this.mark, " ", this.state);
     this.since = h("p", { class: "muted fault-since" });
-    this.role = h("span", { class: "tag", "data-kind": "good", hidden: true }, "primary");
-    this.rest = h("p", { class: "fault-rest" });
+    this.primaryTag = h("span", { class: "tag", "data-kind": "good", hidden: true }, "primary");
+    this.apiStatus = h("p", { class: "fault-rest" });
     this.lie = h("select", { "aria-label": `lie of node ${index}` }, Object.entries(LIES).map(([value, { name }]) => h("option", { value }, name)));
     for (const act of ["kill", "pause", "cut", "lie", "heal"]) {
       this.#buttons[act] = h("button", {
@@ -260,15 +260,15 @@ class NodeCard {
     }
     const { kill, pause, cut, lie, heal } = this.#buttons;
     this.element = h("article", { class: "panel fault-card", "data-node": index, "aria-labelledby": `fault-node-${index}` },
-      h("h3", { id: `fault-node-${index}` }, `Node ${index} `, this.role), this.tag, this.since, this.rest,
+      h("h3", { id: `fault-node-${index}` }, `Node ${index} `, this.primaryTag), this.tag, this.since, this.apiStatus,
       h("div", { class: "fault-buttons" }, kill, pause, cut, heal),
       h("div", { class: "fault-buttons" }, this.lie, lie));
   }
 
   // Show that the action `name` is in progress and disable the buttons. null means that the action has ended.
-  busy(name) {
+  setBusy(name) {
     this.#pendingAction = name;
-    if (name !== null) say(this.state, `${name.toLowerCase()}: under way`);
+    if (name !== null) setText(this.state, `${name.toLowerCase()}: under way`);
     this.#updateButtons();
   }
 
@@ -278,11 +278,11 @@ class NodeCard {
     this.tag.dataset.kind = node.lie !== null && node.state === "up" ? "bad" : tone;
     this.element.dataset.state = node.state;
     this.element.dataset.lie = node.lie ?? "none";
-    say(this.mark, node.lie !== null && node.state === "up" ? "≠" : mark);
-    if (this.#pendingAction === null) say(this.state, stateWords(node));
-    say(this.since, isFaulty(node) ? `since ${clock(node.since_ms).slice(0, 8)} (${ms(Math.max(0, Date.now() - node.since_ms))})` : "");
-    this.role.hidden = !isPrimary;
-    say(this.rest, apiStatusText(status));
+    setText(this.mark, node.lie !== null && node.state === "up" ? "≠" : mark);
+    if (this.#pendingAction === null) setText(this.state, stateText(node));
+    setText(this.since, isFaulty(node) ? `since ${clock(node.since_ms).slice(0, 8)} (${ms(Math.max(0, Date.now() - node.since_ms))})` : "");
+    this.primaryTag.hidden = !isPrimary;
+    setText(this.apiStatus, apiStatusText(status));
     this.#updateButtons();
   }
 
@@ -311,7 +311,7 @@ function apiStatusText(pollState) {
 }
 
 class TaskRow {
-  ended = null;
+  endedMs = null;
 
   constructor(task) {
     this.state = h("td", { "data-label": "State" });
@@ -323,9 +323,9 @@ class TaskRow {
   }
 
   draw(task, now) {
-    say(this.state, task.state);
-    say(this.server, task.executor === null ? "none yet" : `node ${task.executor}`);
-    say(this.why, task.why);
-    if (ENDED.has(task.state)) this.ended ??= now;
+    setText(this.state, task.state);
+    setText(this.server, task.executor === null ? "none yet" : `node ${task.executor}`);
+    setText(this.why, task.why);
+    if (ENDED.has(task.state)) this.endedMs ??= now;
   }
 }

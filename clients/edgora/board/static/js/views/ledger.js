@@ -1,12 +1,12 @@
 // The ledger view: active and silent validators, blocks with their voters, view changes, checkpoints and evidence. This
 // module also mounts the page of a single block.
 
-import { announce, append, h, say } from "../dom.js";
-import { Repeat, askEach } from "../each.js";
+import { announce, append, h, setText } from "../dom.js";
+import { Poller, getFromAll } from "../requests.js";
 import { mountBlock } from "../ledger/block.js";
 import { BlockList } from "../ledger/blocks.js";
 import { CheckpointTable, EvidenceTable, ViewTable } from "../ledger/records.js";
-import { Hearing, answerWords, heardWords, nodeWords, quorumWords } from "../ledger/quorum.js";
+import { QuorumTracker, reachableText, heardText, nodeStatusText, describeQuorum } from "../ledger/quorum.js";
 import { LiveTable } from "../rows.js";
 
 const TICK_MS = 250;
@@ -19,8 +19,8 @@ export function mount(root, platform, params) {
 }
 
 function mountLedger(root, platform) {
-  const hearing = new Hearing();
-  const consensus = new Consensus(platform, hearing);
+  const tracker = new QuorumTracker();
+  const consensus = new Consensus(platform, tracker);
   const blocks = new BlockList(platform);
   const views = new ViewTable();
   const checkpoints = new CheckpointTable();
@@ -32,14 +32,14 @@ function mountLedger(root, platform) {
     h("section", { "aria-labelledby": "views-title" }, h("h2", { id: "views-title" }, "View changes"), views.element),
     h("section", { "aria-labelledby": "checkpoints-title" }, h("h2", { id: "checkpoints-title" }, "Checkpoints"), checkpoints.element),
     h("section", { "aria-labelledby": "evidence-title" }, h("h2", { id: "evidence-title" }, "Evidence of misbehaviour"), evidence.element));
-  const unsubscribe = platform.on("status", (statuses) => consensus.take(statuses));
-  consensus.take(platform.statuses);
+  const unsubscribe = platform.on("status", (statuses) => consensus.update(statuses));
+  consensus.update(platform.statuses);
   const paintTimer = setInterval(() => consensus.paint(), TICK_MS);
   const repeats = [
-    new Repeat(BLOCKS_POLL_MS, (signal) => blocks.refresh(signal)),
-    new Repeat(RECORDS_POLL_MS, async (signal) => {
+    new Poller(BLOCKS_POLL_MS, (signal) => blocks.refresh(signal)),
+    new Poller(RECORDS_POLL_MS, async (signal) => {
       const [viewHistories, checkpointList, evidenceLists] = await Promise.all([
-        askEach(platform, "/v1/views", signal), platform.get("/v1/checkpoints", { signal }), askEach(platform, "/v1/evidence", signal),
+        getFromAll(platform, "/v1/views", signal), platform.get("/v1/checkpoints", { signal }), getFromAll(platform, "/v1/evidence", signal),
       ]);
       views.show(viewHistories);
       checkpoints.show(checkpointList);
@@ -55,41 +55,41 @@ function mountLedger(root, platform) {
 
 // The consensus section: a sentence about the quorum, and a table with one row per node.
 class Consensus {
-  constructor(platform, hearing) {
+  constructor(platform, tracker) {
     this.platform = platform;
-    this.hearing = hearing;
-    this.words = h("p", { class: "quorum", id: "quorum" }, STILL_CONNECTING);
+    this.tracker = tracker;
+    this.summary = h("p", { class: "quorum", id: "quorum" }, STILL_CONNECTING);
     this.table = new LiveTable("Validators, as the page and the other nodes see them", [
       "Node", "Answers this page", "Heard by the others", { text: "Height", class: "num" }, { text: "View", class: "num" }, "Part in the next block", "What it says",
     ], { class: "voters" });
-    this.element = h("section", { class: "consensus", "aria-label": "Consensus now" }, this.words, this.table.element);
-    this.silent = "";
+    this.element = h("section", { class: "consensus", "aria-label": "Consensus now" }, this.summary, this.table.element);
+    this.silentKey = "";
   }
 
-  take(statuses) {
-    this.hearing.take(statuses);
+  update(statuses) {
+    this.tracker.update(statuses);
     this.paint();
   }
 
   paint() {
     const now = Date.now();
-    const quorum = this.hearing.quorum(this.platform.statuses, now);
+    const quorum = this.tracker.quorum(this.platform.statuses, now);
     if (quorum === null) {
       const statuses = [...this.platform.statuses.values()];
       const unreachable = statuses.filter(({ ok }) => ok === false);
-      this.words.dataset.kind = unreachable.length ? "bad" : "wait";
-      say(this.words, unreachable.length === statuses.length ? "No node answers this page, so nothing can be said of the ledger; trying again each second." : STILL_CONNECTING);
+      this.summary.dataset.kind = unreachable.length ? "bad" : "wait";
+      setText(this.summary, unreachable.length === statuses.length ? "No node answers this page, so nothing can be said of the ledger; trying again each second." : STILL_CONNECTING);
       return;
     }
-    this.words.dataset.kind = quorum.newest.alarm || !quorum.enough ? "bad" : quorum.silent.length ? "warn" : "good";
-    const text = quorumWords(quorum);
-    say(this.words, text);
+    this.summary.dataset.kind = quorum.newest.alarm || !quorum.hasQuorum ? "bad" : quorum.silent.length ? "warn" : "good";
+    const text = describeQuorum(quorum);
+    setText(this.summary, text);
     const silentKey = quorum.silent.map(({ index }) => index).join();
-    if (silentKey !== this.silent) announce(text);
-    this.silent = silentKey;
+    if (silentKey !== this.silentKey) announce(text);
+    this.silentKey = silentKey;
     this.table.show(quorum.nodes.map((node) => {
-      const cells = [`node ${node.index}`, answerWords(node), heardWords(node, now), node.height, node.view, roleText(node, quorum), nodeWords(node) ?? "nothing: it cannot be asked"];
-      return { key: node.index, sign: cells.join("|"), cells: () => cells, attrs: { "data-heard": node.heard } };
+      const cells = [`node ${node.index}`, reachableText(node), heardText(node, now), node.height, node.view, roleText(node, quorum), nodeStatusText(node) ?? "nothing: it cannot be asked"];
+      return { key: node.index, version: cells.join("|"), cells: () => cells, attrs: { "data-heard": node.heard } };
     }));
   }
 }

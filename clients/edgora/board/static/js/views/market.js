@@ -2,7 +2,7 @@
 // settlement costs. This module also mounts the page of a single round.
 
 import { append, h, link } from "../dom.js";
-import { Repeat } from "../each.js";
+import { Poller } from "../requests.js";
 import { mountRound } from "../market/round.js";
 import { RefusedTable, RoundTable, Rounds, UtilityPlots } from "../market/rounds.js";
 import { Spending } from "../market/spending.js";
@@ -33,18 +33,18 @@ function mountMarket(root, platform) {
       h("p", { class: "muted" }, "Charged: tasks that ended with pay. Reserved: the most that tasks still under way may cost. Servers' load, earnings and reputation stand under ", link("#/servers", "Servers"), "."),
       h("div", { class: "plots" }, spending.elements)));
   const repeats = [
-    new Repeat(ROUNDS_POLL_MS, async (signal) => {
+    new Poller(ROUNDS_POLL_MS, async (signal) => {
       await rounds.refresh(signal);
       plots.paint();
       list.paint();
       refused.paint();
     }),
-    new Repeat(SKIPPED_POLL_MS, async (signal) => {
-      await rounds.askSkipped(signal);
+    new Poller(SKIPPED_POLL_MS, async (signal) => {
+      await rounds.fetchSkipped(signal);
       refused.paint();
     }),
-    new Repeat(ROUNDS_POLL_MS, (signal) => work.refresh(signal)),
-    new Repeat(SPENDING_POLL_MS, async (signal) => {
+    new Poller(ROUNDS_POLL_MS, (signal) => work.refresh(signal)),
+    new Poller(SPENDING_POLL_MS, async (signal) => {
       await spending.refresh(signal);
       spending.paint();
     }),

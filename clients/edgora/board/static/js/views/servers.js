@@ -1,10 +1,10 @@
 // The servers view: each server's advert, load, earnings and reputation.
 
-import { append, digest, gwei, h, integer, say, times } from "../dom.js";
-import { Repeat } from "../each.js";
+import { append, digest, gwei, h, integer, setText, timeWithUtc } from "../dom.js";
+import { Poller } from "../requests.js";
 import { bars, lines } from "../plot.js";
 import { LiveTable } from "../rows.js";
-import { loadOver } from "../market/load.js";
+import { loadHistory } from "../market/load.js";
 import { asGwei } from "../market/money.js";
 
 const POLL_MS = 1_500;
@@ -12,7 +12,7 @@ const MAX_LINES = 6;
 
 export function mount(root, platform) {
   const view = new ServersView(root, platform);
-  const repeat = new Repeat(POLL_MS, (signal) => view.refresh(signal));
+  const repeat = new Poller(POLL_MS, (signal) => view.refresh(signal));
   return () => repeat.stop();
 }
 
@@ -38,11 +38,11 @@ class ServersView {
       title, xLabel: "server", yLabel, unit, whole: yLabel === "tasks", names: [], series: series.map((label) => ({ name: label, values: [] })), empty: "no server is registered yet",
       csv: { name, headings, rows: () => this.#servers.map(csvRow) },
     });
-    this.load = serverBars("Load", "part of its room in use, %", "%", ["load"], "load.csv", ["server", "used_fuel", "credit_fuel", "capacity_fuel", "tasks"], (s) => [s.id, s.used, s.credit, s.advert?.capacity, s.tasks]);
-    this.earned = serverBars("Earned", "gwei for settled tasks", "gwei", ["earned"], "earned.csv", ["server", "earned_wei"], (s) => [s.id, s.earned]);
-    this.score = serverBars("Reputation", "desired time / actual time", "", ["score"], "reputation.csv", ["server", "desired_ms", "actual_ms", "score", "done", "late", "failed", "disputed"], ({ id, reputation: r }) => [id, r.desired_ms, r.actual_ms, r.score, r.done, r.late, r.failed, r.disputed]);
-    this.ends = serverBars("How tasks ended there", "tasks", "", ["done", "late", "failed", "disputed"], "ends.csv", ["server", "done", "late", "failed", "disputed"], ({ id, reputation: r }) => [id, r.done, r.late, r.failed, r.disputed]);
-    this.held = lines({ title: "Tasks held, the last five minutes", xLabel: "ledger time", yLabel: "tasks", unit: "", time: true, step: true, whole: true, series: [], empty: "nothing happened yet" });
+    this.loadPlot = serverBars("Load", "part of its room in use, %", "%", ["load"], "load.csv", ["server", "used_fuel", "credit_fuel", "capacity_fuel", "tasks"], (s) => [s.id, s.used, s.credit, s.advert?.capacity, s.tasks]);
+    this.earnedPlot = serverBars("Earned", "gwei for settled tasks", "gwei", ["earned"], "earned.csv", ["server", "earned_wei"], (s) => [s.id, s.earned]);
+    this.scorePlot = serverBars("Reputation", "desired time / actual time", "", ["score"], "reputation.csv", ["server", "desired_ms", "actual_ms", "score", "done", "late", "failed", "disputed"], ({ id, reputation: r }) => [id, r.desired_ms, r.actual_ms, r.score, r.done, r.late, r.failed, r.disputed]);
+    this.outcomesPlot = serverBars("How tasks ended there", "tasks", "", ["done", "late", "failed", "disputed"], "ends.csv", ["server", "done", "late", "failed", "disputed"], ({ id, reputation: r }) => [id, r.done, r.late, r.failed, r.disputed]);
+    this.tasksPlot = lines({ title: "Tasks held, the last five minutes", xLabel: "ledger time", yLabel: "tasks", unit: "", time: true, step: true, whole: true, series: [], empty: "nothing happened yet" });
     this.table = new LiveTable("Servers", [
       "Server", "Standing", { text: "Tasks", class: "num" }, { text: "Load", class: "num" }, { text: "Credit, fuel", class: "num" }, { text: "Ask, gwei/Mfuel", class: "num" }, { text: "Speed, fuel/s", class: "num" },
       { text: "Slots", class: "num" }, { text: "Earned", class: "num" }, { text: "Reputation", class: "num" }, "Advert until", "Address",
@@ -51,7 +51,7 @@ class ServersView {
     append(root,
       h("div", { class: "view-head" }, h("h1", {}, "Servers"), h("p", { class: "muted" }, "Reputation is desired time over actual time: 1 is exactly as promised, more is quicker; late and false results count as four times the desired time.")),
       this.table.element, this.note,
-      h("section", { "aria-label": "Plots" }, h("div", { class: "plots" }, [this.held, this.load, this.earned, this.score, this.ends].map(({ element }) => element))));
+      h("section", { "aria-label": "Plots" }, h("div", { class: "plots" }, [this.tasksPlot, this.loadPlot, this.earnedPlot, this.scorePlot, this.outcomesPlot].map(({ element }) => element))));
   }
 
   async refresh(signal) {
@@ -59,25 +59,25 @@ class ServersView {
     this.#servers = items;
     this.table.show(items.map((server) => {
       const cells = this.#cells(server);
-      return { key: server.id, sign: JSON.stringify([server, loadPercent(server)]), cells: () => cells, attrs: { "data-server": server.id } };
+      return { key: server.id, version: JSON.stringify([server, loadPercent(server)]), cells: () => cells, attrs: { "data-server": server.id } };
     }));
-    say(this.note, `As of height ${integer(height)}. Earned: over the settled tasks that the answering node has seen.`);
+    setText(this.note, `As of height ${integer(height)}. Earned: over the settled tasks that the answering node has seen.`);
     const names = items.map(({ id }) => `server ${id}`);
     const updateBars = (plot, values) => plot.update({ names, series: plot.spec.series.map((series, index) => ({ ...series, values: values[index] })) });
-    updateBars(this.load, [items.map(loadPercent)]);
-    updateBars(this.earned, [items.map(({ earned }) => asGwei(earned))]);
-    updateBars(this.score, [items.map(({ reputation }) => reputation.score ?? undefined)]);
-    updateBars(this.ends, ["done", "late", "failed", "disputed"].map((end) => items.map(({ reputation }) => reputation[end])));
-    const load = loadOver(this.platform.history, items, height, Math.max(time_ms, this.platform.now()));
+    updateBars(this.loadPlot, [items.map(loadPercent)]);
+    updateBars(this.earnedPlot, [items.map(({ earned }) => asGwei(earned))]);
+    updateBars(this.scorePlot, [items.map(({ reputation }) => reputation.score ?? undefined)]);
+    updateBars(this.outcomesPlot, ["done", "late", "failed", "disputed"].map((end) => items.map(({ reputation }) => reputation[end])));
+    const load = loadHistory(this.platform.history, items, height, Math.max(time_ms, this.platform.now()));
     const mostActive = load.filter(({ points }) => points.length > 1).sort((a, b) => b.points.length - a.points.length).slice(0, MAX_LINES).sort((a, b) => a.id - b.id);
-    this.held.update({ series: mostActive.map(({ id, points }) => ({ name: `server ${id}`, points })) });
+    this.tasksPlot.update({ series: mostActive.map(({ id, points }) => ({ name: `server ${id}`, points })) });
   }
 
   #cells(server) {
     const { advert, reputation } = server;
     return [
       `server ${server.id}`, standing(server), server.tasks, `${loadPercent(server).toFixed(1)} %`, integer(server.credit), advert ? integer(advert.ask) : "", advert ? integer(advert.speed) : "", advert?.slots ?? "",
-      gwei(server.earned), reputation.score === null ? "no task yet" : reputation.score.toFixed(3), advert ? times(advert.until_ms) : "", digest(server.signer, "address"),
+      gwei(server.earned), reputation.score === null ? "no task yet" : reputation.score.toFixed(3), advert ? timeWithUtc(advert.until_ms) : "", digest(server.signer, "address"),
     ];
   }
 }

@@ -3,14 +3,14 @@
 // A section is redrawn only when its data changes, so that open details, selection and focus are kept. The status
 // sentence at the top updates live.
 
-import { announce, append, clear, clock, digest, facts, fuel, h, integer, link, ms, octets, say, short, time, times } from "../dom.js";
+import { announce, append, clear, clock, digest, factList, fuel, h, integer, link, ms, octets, setText, short, time, timeWithUtc } from "../dom.js";
 import { kernelName } from "../kernels.js";
 import { drawChoice } from "../task/choice.js";
 import { drawMoney } from "../task/money.js";
 import { ProofPanel } from "../task/proof.js";
-import { drawCertificates, drawSigned, signedOf } from "../task/signed.js";
-import { TaskSource, UNPAID } from "../task/source.js";
-import { drawStages, stagesOf } from "../task/stages.js";
+import { drawCertificates, drawSignatures, decodeSignatures } from "../task/signed.js";
+import { TaskSource, UNPAID_STATES } from "../task/source.js";
+import { drawStages, buildStages } from "../task/stages.js";
 
 const TASK_ID = /^0x[0-9a-f]{64}$/;
 
@@ -29,7 +29,7 @@ export async function mount(root, platform, params) {
 }
 
 // Replace the Unix times in ms in a reason's sentence (market.reasons) with clock times in the viewer's time zone.
-export function readable(sentence) {
+export function withClockTimes(sentence) {
   return sentence.replace(/\b1\d{12}\b/g, (at) => clock(Number(at)));
 }
 
@@ -39,7 +39,7 @@ class TaskView {
     this.id = id;
     this.source = new TaskSource(platform, id, () => this.show());
     this.proof = new ProofPanel(platform);
-    this.drawn = {};
+    this.drawnKeys = {};
     this.state = h("span", { class: "tag", id: "task-state" }, "asking");
     this.sentence = h("p", { id: "task-why", class: "task-why" }, "asking a node");
     this.since = h("span", { class: "muted", id: "task-since" }, "");
@@ -52,12 +52,12 @@ class TaskView {
         h("div", {}, section("Timeline", this.parts.stages)),
         h("div", {}, section("Why this server", this.parts.choice), section("Fuel and money", this.parts.money), section("Proof", this.proof.element))),
       section("Signatures", this.parts.signed, this.parts.certificates));
-    this.reading = h("p", { class: "muted" }, "Reading the task.");
+    this.loadingNote = h("p", { class: "muted" }, "Reading the task.");
     append(root,
       h("p", { class: "crumb" }, link("#/city", "City"), " / task"),
       h("h1", { class: "task-title" }, "Task ", h("code", { title: id }, short(id, 8, 6))),
       h("div", { class: "panel task-now" }, h("p", { class: "task-now-head" }, this.state, " ", this.since), this.sentence),
-      this.reading, this.body);
+      this.loadingNote, this.body);
   }
 
   show() {
@@ -65,24 +65,24 @@ class TaskView {
     const { task, why } = source;
     const state = why?.state ?? task?.state;
     if (state) {
-      say(this.state, state);
-      this.state.dataset.kind = state === "SETTLED" || state === "CERTIFIED" ? "good" : UNPAID.has(state) ? "bad" : "";
+      setText(this.state, state);
+      this.state.dataset.kind = state === "SETTLED" || state === "CERTIFIED" ? "good" : UNPAID_STATES.has(state) ? "bad" : "";
     }
-    say(this.sentence, why ? capitalize(readable(why.sentence)) : source.missing ? `${capitalize(source.missing)}. It is asked for again each second.` : "Asking a node.");
+    setText(this.sentence, why ? capitalize(withClockTimes(why.sentence)) : source.missing ? `${capitalize(source.missing)}. It is asked for again each second.` : "Asking a node.");
     this.#announceChange(why);
     this.tick();
-    this.reading.hidden = task !== null || source.missing !== null;
-    if (this.reading.hidden) say(this.reading, "");
+    this.loadingNote.hidden = task !== null || source.missing !== null;
+    if (this.loadingNote.hidden) setText(this.loadingNote, "");
     if (!task) return;
     this.body.hidden = false;
-    const signed = signedOf(source);
+    const signed = decodeSignatures(source);
     const info = this.platform.info;
     this.#updatePart("summary", [task.state, task.executor, task.result], () => this.#summary(task));
     this.#updatePart("stages", [source.events.length, source.round?.closed_ms, source.batch, source.settlement, signed.task?.hash, signed.result?.hash],
-      () => drawStages(stagesOf(source, signed), { times }));
+      () => drawStages(buildStages(source, signed), timeWithUtc));
     this.#updatePart("choice", [source.round?.round, source.round?.closed_ms, why?.choice, task.round], () => drawChoice(source));
     this.#updatePart("money", [task.amount, task.result, source.events.length, source.round?.round, Boolean(info)], () => drawMoney({ ...source, info }));
-    this.#updatePart("signed", [signed.task?.hash, signed.result?.hash, signed.settlement?.hash, signed.stored], () => drawSigned(signed, task.offer));
+    this.#updatePart("signed", [signed.task?.hash, signed.result?.hash, signed.settlement?.hash, signed.stored], () => drawSignatures(signed, task.offer));
     const proofsFetched = source.proofs !== null;
     this.#updatePart("certificates", [signed.certificates.length, proofsFetched], () => drawCertificates(signed, proofsFetched));
     this.proof.show(source);
@@ -91,9 +91,9 @@ class TaskView {
   // Notify screen readers only when the state or the reason codes change. The sentence changes every second of a run.
   #announceChange(why) {
     const key = why && [why.state, ...why.reasons.map(({ code }) => code)].join(" ");
-    if (!why || key === this.told) return;
-    this.told = key;
-    announce(`${why.state}: ${readable(why.sentence)}`);
+    if (!why || key === this.announcedKey) return;
+    this.announcedKey = key;
+    announce(`${why.state}: ${withClockTimes(why.sentence)}`);
   }
 
   tick() {
@@ -101,26 +101,26 @@ class TaskView {
     if (since === null || since === undefined) return;
     if (this.sinceMs !== since) clear(this.since, "since ", time(since), this.waited);
     this.sinceMs = since;
-    say(this.waited, this.source.settled ? "" : `, ${ms(Math.max(0, this.platform.now() - since))}`);
+    setText(this.waited, this.source.isFinal ? "" : `, ${ms(Math.max(0, this.platform.now() - since))}`);
   }
 
   #updatePart(name, inputs, draw) {
     const key = JSON.stringify(inputs);
-    if (this.drawn[name] === key) return;
-    this.drawn[name] = key;
+    if (this.drawnKeys[name] === key) return;
+    this.drawnKeys[name] = key;
     clear(this.parts[name], draw());
   }
 
   #summary(task) {
     const { offer } = task;
-    return facts([
+    return factList([
       ["Task id", digest(task.id, "task id")],
       ["UE", digest(offer.ue, "UE's address")],
       ["Kernel", [kernelName(offer.module_digest), " ", digest(offer.module_digest, "module digest")]],
       ["Source", `server ${offer.source}`],
       ["Executor", task.executor === null ? "none yet" : `server ${task.executor}`],
       ["Input", [octets(offer.input_octets), ", sealed: ", digest(offer.input_digest, "digest of the sealed input")]],
-      ["Deadline", times(offer.deadline_ms)],
+      ["Deadline", timeWithUtc(offer.deadline_ms)],
       ["Desired", ms(offer.desired_ms)],
       ["Limits", `${fuel(offer.fuel_limit)}, ${integer(offer.memory_pages)} pages, ${octets(offer.output_octets)} out`],
       ["Result", task.result ? [h("code", {}, task.result.code), " ", digest(task.result.result_digest, "result digest")] : "none yet"],

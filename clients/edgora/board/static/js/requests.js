@@ -1,7 +1,7 @@
 // Request helpers: query every node for its own local data, retry a request, and poll periodically.
 
-import { parse } from "./exact.js";
-import { Unreachable, isSilence } from "./platform.js";
+import { parseExact } from "./exact.js";
+import { Unreachable, isRequestFailure } from "./platform.js";
 
 const TIMEOUT_MS = 2_500;
 const RETRY_MS = 1_000;
@@ -9,17 +9,17 @@ const HIDDEN_SLOWDOWN = 5; // polling is this many times slower while the page i
 
 // Fetch `path` from every node. Return [{index, value}] in node order, where `value` is the parsed JSON. Nodes that
 // time out or return an error are left out; `platform.statuses` shows which nodes are down.
-export async function askEach(platform, path, signal) {
+export async function getFromAll(platform, path, signal) {
   const requests = platform.nodes.map(async ({ index, url }) => {
     const response = await fetch(url + path, { signal: AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]), cache: "no-store" });
-    return response.ok ? { index, value: parse(await response.text()) } : null;
+    return response.ok ? { index, value: parseExact(await response.text()) } : null;
   });
   const answers = await Promise.allSettled(requests);
   return answers.flatMap(({ status, value }) => (status === "fulfilled" && value ? [value] : []));
 }
 
 // Fetch JSON, and retry every second while no node answers. Meant for requests that the user starts with a button.
-export async function insist(platform, path) {
+export async function getWithRetry(platform, path) {
   for (;;) {
     try {
       return await platform.get(path);
@@ -32,8 +32,8 @@ export async function insist(platform, path) {
 
 // A view's polling loop. It calls `work(signal)` at once, and again `intervalMs` after each call ends, so calls never
 // overlap. A failed request is ignored: the banner reports unreachable nodes, and the next call tries again. `stop()`
-// ends the loop, and `now()` skips the wait.
-export class Repeat {
+// ends the loop, and `pollNow()` skips the wait.
+export class Poller {
   #stop = new AbortController();
   #wake = null;
   #skipWait = false;
@@ -50,7 +50,7 @@ export class Repeat {
         await work(signal);
       } catch (error) {
         if (signal.aborted) return;
-        if (!isSilence(error)) console.error(error);
+        if (!isRequestFailure(error)) console.error(error);
       }
       if (this.#skipWait) continue;
       await new Promise((wake) => {
@@ -60,7 +60,7 @@ export class Repeat {
     }
   }
 
-  now() {
+  pollNow() {
     this.#skipWait = true;
     this.#wake?.();
   }

@@ -6,13 +6,13 @@ const serializeError = (error) => ({ detail: error.detail ?? error.message, fix:
 // Answer calls that arrive on `port`, a Worker or a worker's global scope, with the functions in `handlers`. Return a
 // function that calls the other side: `call("quote", job)` resolves to the result of the other side's `quote(job)`, or
 // rejects with an Error that has `fix` and `field`.
-export function line(port, handlers) {
+export function connectRpc(port, handlers) {
   const pending = new Map();
   let lastId = 0;
   port.addEventListener("message", async ({ data }) => {
     if (data.name) {
       try {
-        port.postMessage({ id: data.id, value: await handlers[data.name](...data.given) });
+        port.postMessage({ id: data.id, value: await handlers[data.name](...data.args) });
       } catch (error) {
         port.postMessage({ id: data.id, error: serializeError(error) });
       }
@@ -23,9 +23,9 @@ export function line(port, handlers) {
     if (data.error) reject(Object.assign(new Error(data.error.detail), data.error));
     else resolve(data.value);
   });
-  return (name, ...given) => new Promise((resolve, reject) => {
+  return (name, ...args) => new Promise((resolve, reject) => {
     lastId += 1;
     pending.set(lastId, { resolve, reject });
-    port.postMessage({ id: lastId, name, given });
+    port.postMessage({ id: lastId, name, args });
   });
 }

@@ -1,28 +1,28 @@
 // The texts of the fault panel: node states, the effects of each action, and faults that other nodes detected. No DOM.
 
 export const STATES = {
-  up: { mark: "●", tone: "good", words: "up" },
-  paused: { mark: "❚❚", tone: "warn", words: "paused: it stands still" },
-  killed: { mark: "✕", tone: "bad", words: "killed: its processes are gone" },
-  cut: { mark: "⇹", tone: "warn", words: "cut off from the other nodes" },
+  up: { mark: "●", tone: "good", description: "up" },
+  paused: { mark: "❚❚", tone: "warn", description: "paused: it stands still" },
+  killed: { mark: "✕", tone: "bad", description: "killed: its processes are gone" },
+  cut: { mark: "⇹", tone: "warn", description: "cut off from the other nodes" },
 };
 
 export const LIES = {
   equivocate: {
     name: "Equivocate", state: "proposes another block to each node",
-    does: "Whenever it is the primary, it proposes a different block to each of the others for one height. Each votes for the one it got, so none gets a quorum; after a timeout the others move to the next primary. Its two signatures convict it for good: its stake goes, and it gets no more work.",
+    effect: "Whenever it is the primary, it proposes a different block to each of the others for one height. Each votes for the one it got, so none gets a quorum; after a timeout the others move to the next primary. Its two signatures convict it for good: its stake goes, and it gets no more work.",
   },
   false_allocation: {
     name: "False allocation", state: "proposes false plans",
-    does: "In every round it orders a plan that claims twice its worth, and one that the rules forbid. Every node recomputes both, refuses them, and the reason stands in the round's event.",
+    effect: "In every round it orders a plan that claims twice its worth, and one that the rules forbid. Every node recomputes both, refuses them, and the reason stands in the round's event.",
   },
   false_result: {
     name: "False result", state: "files false results",
-    does: "Whatever it runs, for a user or as an auditor, comes out with a wrong octet, sealed and signed as usual. Only another run can tell: where a task is audited the user does not pay, and the liar does.",
+    effect: "Whatever it runs, for a user or as an auditor, comes out with a wrong octet, sealed and signed as usual. Only another run can tell: where a task is audited the user does not pay, and the liar does.",
   },
   false_seal: {
     name: "False seal", state: "seals results that it did not compute",
-    does: "Whatever it runs is computed and digested as it should be, but other octets are sealed to the user, who cannot open them. Whoever runs the task again seals the same octets as every honest server, and so finds the lie.",
+    effect: "Whatever it runs is computed and digested as it should be, but other octets are sealed to the user, who cannot open them. Whoever runs the task again seals the same octets as every honest server, and so finds the lie.",
   },
 };
 
@@ -36,8 +36,8 @@ const ACTION_TEXTS = {
 export const ACT_NAMES = { kill: "Kill", pause: "Pause", cut: "Cut off", lie: "Make it lie", heal: "Heal" };
 
 // Return the confirmation dialog's paragraphs, which say what an action will do.
-export function consequences(index, action, lie, nodes) {
-  const effect = action === "lie" ? `Node ${index} lies under its own key. ${LIES[lie].does}` : ACTION_TEXTS[action](index);
+export function describeAction(index, action, lie, nodes) {
+  const effect = action === "lie" ? `Node ${index} lies under its own key. ${LIES[lie].effect}` : ACTION_TEXTS[action](index);
   return [effect, quorumForecast(index, action, nodes)];
 }
 
@@ -58,18 +58,18 @@ export function isFaulty(node) {
   return node.state !== "up" || node.lie !== null;
 }
 
-export function stateWords(node) {
+export function stateText(node) {
   const lie = node.lie === null ? "" : `${LIES[node.lie].state}`;
-  const { words } = STATES[node.state];
-  if (!lie) return words;
-  return node.state === "up" ? `up, and lying: ${lie}` : `${words}; it was lying: ${lie}`;
+  const { description } = STATES[node.state];
+  if (!lie) return description;
+  return node.state === "up" ? `up, and lying: ${lie}` : `${description}; it was lying: ${lie}`;
 }
 
 const DISPUTE_CODES = new Set(["LOST_DISPUTE", "NO_VERDICT", "NO_KEY"]);
 const nodeList = (indexes) => `node${indexes.length === 1 ? "" : "s"} ${indexes.join(", ")}`;
 
 // Describe a ledger event that points to a fault, as {text, task}. Return null for any other event.
-export function noticed(event) {
+export function describeFault(event) {
   const { data } = event;
   switch (event.type) {
     case "ProposalRefused":

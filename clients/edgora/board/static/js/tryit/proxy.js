@@ -1,19 +1,19 @@
 // The page's handle on the client, which runs in worker.js. It forwards calls to the worker and keeps the slips
-// (submission records) that the worker sends. One Desk exists for the lifetime of the page.
+// (submission records) that the worker sends. One proxy exists for the lifetime of the page.
 
-import { line } from "./line.js";
+import { connectRpc } from "./rpc.js";
 
-let desk = null;
+let client = null;
 
-export const openDesk = (platform) => (desk ??= new Desk(platform));
+export const getClient = (platform) => (client ??= new ClientProxy(platform));
 
-class Desk {
+class ClientProxy {
   slips = new Map();
   #listeners = new Set();
 
   constructor(platform) {
     const worker = new Worker(new URL("./worker.js", import.meta.url), { type: "module" });
-    this.call = line(worker, {
+    this.call = connectRpc(worker, {
       slip: (slip) => {
         this.slips.set(slip.id, slip);
         for (const listener of this.#listeners) listener(slip);
@@ -25,13 +25,13 @@ class Desk {
     });
     // Resolves to {address, development, checks} once a node has answered.
     this.ready = this.call("start", platform.nodes);
-    this.recall();
+    this.loadSlips();
   }
 
   // Ask the worker for the slips of all this key's submissions, including those made in other tabs.
-  async recall() {
+  async loadSlips() {
     await this.ready;
-    await this.call("recall");
+    await this.call("loadSlips");
   }
 
   // Call `listener` with every existing slip, then with each new or changed one. Return a function that unsubscribes.
