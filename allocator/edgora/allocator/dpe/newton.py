@@ -63,7 +63,7 @@ WORTH, GAIN_B, GAIN_1, GAIN_2, RESIDUAL, SIGMA, U = range(7, 14)
 
 WORTH                    V
 GAIN_B, GAIN_1, GAIN_2   b dV/db, g1 dV/dg1, g2 dV/dg2
-OFF                      the largest relative KKT residual
+RESIDUAL                 the largest relative KKT residual
 SIGMA                    -dl/d ln b
 U                        the first of nine rows, three for each of ln b, ln g1 and ln g2: the Newton step at fixed
                          multipliers, the decrease per unit of lam, and the decrease per unit of mu

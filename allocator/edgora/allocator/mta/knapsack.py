@@ -153,7 +153,7 @@ def _branch_and_bound(count: int, room: float, to_beat: float, max_visits: int, 
     """Search the free items by branch and bound for a solution with a profit above `to_beat`.
 
     Return the best profit, the number of items in that solution (-1 if nothing beats `to_beat`), and whether the search
-    completed. The solution's items are written to `work.whole[2]`.
+    completed. The solution's items are written to `work.ints[2]`.
     """
     profit, weight, lightest, gained, left = (
         work.floats[0],
@@ -206,7 +206,7 @@ def _dynamic_program(count: int, cells: int, cell: float, to_beat: float, work: 
     """Pack the free items by dynamic programming, with weights rounded up to multiples of `cell`.
 
     Return the best profit and the number of items in that solution (-1 if nothing beats `to_beat`). The solution's
-    items are written to `work.whole[2]`.
+    items are written to `work.ints[2]`.
     """
     profit, weight, best = work.floats[0], work.floats[1], work.ints[2]
     current, updated = work.floats[5], work.floats[6]

@@ -30,7 +30,7 @@ from edgora.wire.errors import Broken, NotFound, Refused, Unavailable
 __all__ = ["Folder", "exclusive", "folders"]
 
 _LOG_TAIL = 2_000
-"""Number of bytes at the end of the log in which `complaint` looks for the last line."""
+"""Number of bytes at the end of the log in which `last_log_line` looks for the last line."""
 
 
 class Folder:
