@@ -248,3 +248,20 @@ def test_each_papers_part_is_named_as_text_and_leads_to_where_it_is_seen(platfor
     )
     listed.nth(1).get_by_role("link").click()
     expect(page).to_have_url(f"{platform.url}/#/task/{task}")
+
+
+def test_a_task_shows_its_final_state_only_after_it_ended(platform: BoardPlatform, page: Page) -> None:
+    _open(platform, page)
+    states = page.evaluate("""async () => {
+        const { Track } = await import('/static/js/city/model.js');
+        const { TaskList } = await import('/static/js/city/list.js');
+        const track = new Track('0x01', { ue: '0x02', source: 0 });
+        track.markOpened(1000);
+        track.markEnded(5000, 'ended', 'EXPIRED');
+        const list = new TaskList(() => 'spin');
+        return [6000, 2000].map((t) => {
+            list.show([{ track, pose: track.at(t) }], t, false);
+            return list.body.rows[0].cells[1].textContent;
+        });
+    }""")
+    assert states == ["EXPIRED", "ordered"]

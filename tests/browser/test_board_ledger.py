@@ -199,3 +199,38 @@ def test_a_view_change_is_told_with_its_reason(
     shot("ledger-view-change")
     own_platform.start_node(primary)
     expect(page.locator("#quorum")).to_contain_text("All 4 nodes are heard")
+
+
+def test_the_quorum_is_known_while_nodes_list_different_validators(platform: BoardPlatform, page: Page) -> None:
+    page.goto(f"{platform.url}/#/ledger")
+    heard = page.evaluate("""async () => {
+        const { QuorumTracker } = await import('/static/js/ledger/quorum.js');
+        const voter = (index) => ({ index, connected: true, last_heard_ms: 0, committed_height: 9, view: 0 });
+        const node = (index, committed_height, voters) =>
+            [index, { index, ok: true, status: { committed_height, quorum: 4, voters: voters.map(voter) } }];
+        const statuses = new Map([node(0, 10, [0, 1, 2, 3, 4]), node(1, 9, [0, 1, 2, 3])]);
+        const tracker = new QuorumTracker();
+        tracker.update(statuses);
+        return tracker.quorum(statuses).heard;
+    }""")
+    assert heard == 5
+
+
+def test_a_block_is_compared_with_the_validators_of_its_epoch(platform: BoardPlatform, page: Page) -> None:
+    page.goto(f"{platform.url}/#/ledger")
+    absent = page.evaluate("""async () => {
+        const { BlockList } = await import('/static/js/ledger/blocks.js');
+        const block = (height, signers) => ({ height, signers, time_ms: 0, proposer: 0, kinds: {}, refused: 0 });
+        const answers = { '/v1/blocks': { items: [block(1, [0, 1, 2])], cursor: null } };
+        const beginEpoch = (epoch, first_height, count) => {
+            answers['/v1/info'] = answers[`/v1/epochs/${epoch}`] = { epoch, first_height, validators: Array(count) };
+        };
+        const list = new BlockList({ get: async (path) => answers[path.split('?')[0]] });
+        beginEpoch(0, 1, 4);
+        await list.refresh();
+        beginEpoch(1, 2, 5);
+        answers['/v1/blocks'].items.unshift(block(2, [0, 1, 2, 3]));
+        await list.refresh();
+        return [...list.element.querySelectorAll('td[data-label="Not in it"]')].map((cell) => cell.textContent);
+    }""")
+    assert absent == ["4", "3"]

@@ -82,7 +82,7 @@ async def _read_order(request: Request) -> FaultOrder:
             raise TooLarge(f"a fault order has at most {_MAX_ORDER_OCTETS} octets", field="body")
     try:
         return _order_decoder.decode(bytes(body))
-    except (msgspec.ValidationError, msgspec.DecodeError) as error:
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
         sentence, _, path = str(error).partition(" - at ")
         field = path.strip("`$.") or "body"
         raise Refused(

@@ -102,8 +102,9 @@ async def test_a_refusal_says_what_was_wrong(
     assert pretended.known == before
 
 
-async def test_a_body_that_is_no_json(board: httpx2.AsyncClient) -> None:
-    reply = await board.post("/faults", content=b"\xff{", headers=GOOD)
+@pytest.mark.parametrize("body", [b"\xff{", b'{"node": 0, "act": "\xff"}', b'{"\xff": 0}'])
+async def test_a_body_that_is_no_json(board: httpx2.AsyncClient, body: bytes) -> None:
+    reply = await board.post("/faults", content=body, headers=GOOD)
     assert (reply.status_code, reply.json()["field"]) == (400, "body")
 
 

@@ -39,7 +39,7 @@ export class TaskList {
         row.element.dataset.phase = pose.phase;
         row.state.title = PHASE[pose.phase].description;
       }
-      setText(row.state, track.endState ?? pose.phase);
+      setText(row.state, pose.phase === "ended" ? track.endState : pose.phase);
       setText(row.executor, pose.executor === null ? "none yet" : `server ${pose.executor}`);
       setText(row.since, ms(t - pose.since));
       setText(row.why, live ? track.why || PHASE[pose.phase].description : PHASE[pose.phase].description);

@@ -108,7 +108,7 @@ export class Scene {
       setAttr(token.element, "class", `token tone-${phase.tone}${phase.solid ? " solid" : ""}${phase.bold ? " bold" : ""}`);
       setAttr(token.element, "data-phase", pose.phase);
       setAttr(token.shape, "d", phase.shape);
-      token.title.textContent = `task ${short(track.id)}: ${phase.description}${track.endState ? ` (${track.endState})` : ""}; pick to open`;
+      token.title.textContent = `task ${short(track.id)}: ${phase.description}${pose.phase === "ended" ? ` (${track.endState})` : ""}; pick to open`;
     }
     if (!token.placed || glide === 1) [token.x, token.y, token.placed] = [spot.x, spot.y, true];
     else if (spot.moving) { // follow closely, but do not jump onto the path

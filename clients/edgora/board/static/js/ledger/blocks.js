@@ -5,6 +5,7 @@
 
 import { append, h, link, setText, timeWithUtc } from "../dom.js";
 import { getWithRetry } from "../requests.js";
+import { isRequestFailure } from "../platform.js";
 import { bars } from "../plot.js";
 import { LiveTable } from "../rows.js";
 
@@ -20,7 +21,7 @@ export function kindCountsText(kinds) {
 export class BlockList {
   #blocks = new Map();
   #cursor = null;
-  #validatorCount = 0;
+  #epochs = []; // rest.EpochInfo by epoch number
   #newestHeight = -1;
   #paused = false;
   #loading = false;
@@ -44,14 +45,29 @@ export class BlockList {
   async refresh(signal) {
     const { items, cursor } = await this.platform.get(`/v1/blocks?limit=${REFRESH_LIMIT}`, { signal });
     const newest = items[0]?.height ?? 0;
-    if (newest < this.#newestHeight - REFRESH_LIMIT) this.#blocks.clear(); // a different ledger now runs at this URL
+    if (newest < this.#newestHeight - REFRESH_LIMIT) { // a different ledger now runs at this URL
+      this.#blocks.clear();
+      this.#epochs = [];
+    }
     // Start over if blocks were missed since the last refresh.
     if (this.#blocks.size && items.length && items.at(-1).height > Math.max(...this.#blocks.keys()) + 1) this.#blocks.clear();
     if (!this.#blocks.size) this.#cursor = cursor;
     for (const block of items) this.#blocks.set(block.height, block);
-    this.#validatorCount ||= (await this.platform.get("/v1/info", { signal })).validators.length;
+    await this.#fetchEpochs(signal);
     this.#newestHeight = newest;
     if (!this.#paused) this.#paint();
+  }
+
+  // Fetch the epochs that are not known yet. Each epoch has its own validators.
+  async #fetchEpochs(signal) {
+    const info = await this.platform.get("/v1/info", { signal });
+    for (let epoch = 0; epoch <= info.epoch; epoch += 1) {
+      try {
+        this.#epochs[epoch] ??= await this.platform.get(`/v1/epochs/${epoch}`, { signal });
+      } catch (error) {
+        if (!isRequestFailure(error)) throw error; // if the request fails, the next refresh tries again
+      }
+    }
   }
 
   async #loadOlder() {
@@ -79,8 +95,12 @@ export class BlockList {
     return [...this.#blocks.values()].sort((a, b) => b.height - a.height);
   }
 
-  #absentVoters({ signers }) {
-    return Array.from({ length: this.#validatorCount }, (_, index) => index).filter((index) => !signers.includes(index));
+  #validatorCount({ height }) {
+    return this.#epochs.findLast((epoch) => epoch && epoch.first_height <= height)?.validators.length ?? 0;
+  }
+
+  #absentVoters(block) {
+    return Array.from({ length: this.#validatorCount(block) }, (_, index) => index).filter((index) => !block.signers.includes(index));
   }
 
   #csvRows() {
@@ -90,10 +110,11 @@ export class BlockList {
   #paint() {
     const blocks = this.#newestFirst();
     this.table.show(blocks.map((block) => ({
-      key: block.height, version: `${block.hash} ${block.certified} ${block.signers}`, cells: () => this.#cells(block), attrs: { "data-height": block.height },
+      key: block.height, version: `${block.hash} ${block.certified} ${block.signers} ${this.#validatorCount(block)}`, cells: () => this.#cells(block), attrs: { "data-height": block.height },
     })));
     const plotted = blocks.filter(({ signers }) => signers.length).slice(0, PLOTTED_BLOCKS);
-    const nodes = Array.from({ length: this.#validatorCount }, (_, index) => index);
+    const nodeCount = Math.max(0, ...plotted.map((block) => this.#validatorCount(block)));
+    const nodes = Array.from({ length: nodeCount }, (_, index) => index);
     this.votesPlot.update({
       title: `Votes in the newest ${plotted.length} certificates`, names: plotted.length ? nodes.map((index) => `node ${index}`) : [],
       series: [{ name: "votes", values: nodes.map((index) => plotted.filter(({ signers }) => signers.includes(index)).length) }],

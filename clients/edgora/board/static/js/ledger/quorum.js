@@ -38,9 +38,10 @@ export class QuorumTracker {
 
 function assessNode(index, address, pollState, witnesses, now) {
   const selfReport = witnesses.find((witness) => witness.index === index);
-  const reports = witnesses.filter((witness) => witness.index !== index).map(({ status, age }) => {
+  const reports = witnesses.filter((witness) => witness.index !== index).flatMap(({ status, age }) => {
     const voter = status.voters.find((candidate) => candidate.index === index);
-    return { connected: voter.connected, ago: voter.last_heard_ms === null ? null : voter.last_heard_ms + age, voter };
+    if (!voter) return []; // during a handover, this witness may still list the previous validators
+    return [{ connected: voter.connected, ago: voter.last_heard_ms === null ? null : voter.last_heard_ms + age, voter }];
   });
   const lastHeardAgo = reports.reduce((min, { ago }) => (ago !== null && (min === null || ago < min) ? ago : min), null);
   const heard = reports.length ? reports.some(({ connected, ago }) => connected && ago !== null && ago < QUIET_MS) : Boolean(selfReport);
