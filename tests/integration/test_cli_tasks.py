@@ -155,6 +155,7 @@ def test_a_result_that_is_a_trap_exits_1_and_is_paid(edgora: Edgora, tmp_path: P
     assert told["code"] == "TRAP"
     assert told["fuel_used"] > 0
     assert told["out"] is None
+    assert document(edgora("tasks", "fetch", told["task"], "--json"), 1)["code"] == "TRAP"
 
 
 def test_raw_output(edgora: Edgora, tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ from edgora.cli.papers import bench_allocator, bench_env, reproduce
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
-    from edgora.deploy.benchmarks.load import Wanted
+    from edgora.deploy.benchmarks.load import LoadOptions
 
 __all__ = ["app_commands"]
 
@@ -117,7 +117,7 @@ def bench_spine(
             help="With --clients: complete this many tasks first, then compare the platform with a fresh one."
         ),
     ] = 0,
-    causes: Annotated[bool, typer.Option("--causes", help="With --clients: " + _CAUSES_HELP.lower())] = False,
+    causes: Annotated[bool, typer.Option("--causes", help=f"{_CAUSES_HELP} Needs --clients.")] = False,
     overload: Annotated[
         bool,
         typer.Option(
@@ -132,12 +132,12 @@ def bench_spine(
 
     Also compares the latency with calling the same kernels directly.
     """
-    from edgora.deploy.benchmarks.load import Wanted
+    from edgora.deploy.benchmarks.load import LoadOptions
 
     if quick:
-        return _bench_load(clients or 2, 3.0, Wanted(history, causes, overload, allocators=False))
+        return _bench_load(clients or 2, 3.0, LoadOptions(history, causes, overload, allocators=False))
     if clients is not None:
-        return _bench_load(clients, seconds, Wanted(history, causes, overload))
+        return _bench_load(clients, seconds, LoadOptions(history, causes, overload))
     from edgora.deploy.benchmarks.spine import bench_spine as measure
 
     result = measure(tasks, mode or ["embedded", "processes"], progress)
@@ -154,10 +154,10 @@ def bench_spine(
     return Answer(result, *stages, grid("the same kernels called directly", columns, direct))
 
 
-def _bench_load(clients: int, seconds: float, wanted: "Wanted") -> Answer:
+def _bench_load(clients: int, seconds: float, options: "LoadOptions") -> Answer:
     from edgora.deploy.benchmarks.load import bench_load
 
-    result = bench_load(clients, seconds, progress, wanted)
+    result = bench_load(clients, seconds, progress, options)
     nodes_cpu_ms = sum(ms for part, ms in result.cpu_ms.items() if part != "client")
     rows = [
         ("delivered a second", f"{result.delivered_per_s:.2f}", ""),
@@ -306,10 +306,10 @@ def bench_growth(
     Runs consortia of growing size live, simulates larger ones in virtual time, and reports where each part reaches its
     limit.
     """
-    from edgora.deploy.benchmarks.growth import Wanted
+    from edgora.deploy.benchmarks.growth import GrowthOptions
     from edgora.deploy.benchmarks.growth import bench_growth as measure
 
-    result = measure(Wanted(min(phones, 50) if quick else phones, quick), progress)
+    result = measure(GrowthOptions(min(phones, 50) if quick else phones, quick), progress)
     runs = [*result.steady, result.crowd]
     columns = (
         "servers | phones | tasks/s | simulated | ratio | median ms | simulated | ratio | messages a block | simulated"

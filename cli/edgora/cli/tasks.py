@@ -110,7 +110,7 @@ def tasks_fetch(
     """Fetch the result of a task that you submitted earlier.
 
     This works even if `edgora submit` was interrupted. If the task is one tile of a large picture, the whole picture is
-    fetched.
+    fetched. Like `edgora submit`, it exits with 1 if the kernel failed.
     """
     with ue_client(node, key, genesis_id) as client:
         task_id = _resolve_task_id(client, task)
@@ -126,6 +126,8 @@ def tasks_fetch(
         deliveries = [client.deliver(ticket, **timeout_options(timeout)) for ticket in tickets]
         document = write_results(client, tickets, deliveries, out_path, proof, raw=raw, tiles=tiles)
     print_result(document, as_json=as_json)
+    if any(delivery.code for delivery in deliveries):
+        raise typer.Exit(1)
 
 
 def _tickets_and_tiles(

@@ -17,7 +17,7 @@ from edgora.client.steps import Done, Flow, Http, Note, Now, Pause, Tell, UnixTi
 from edgora.client.ticket import Ticket
 from edgora.client.transactions import post_task_action
 from edgora.client.trust import CertifiedResult, Untrusted, hex0x, newest_epoch
-from edgora.client.watch import FILED, WITHOUT_RESULT, Hearsay, has_result, retry_not_found, timeout_error, watch
+from edgora.client.watch import FILED, WITHOUT_RESULT, EndReports, has_result, retry_not_found, timeout_error, watch
 from edgora.crypto.results import open_result
 from edgora.crypto.seal import Context, Envelope, SealError, open_sealed
 from edgora.wire import rest
@@ -85,7 +85,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int) -> Flow[Deliver
     if session.listened:
         last_why = (yield from watch(session, ticket.task, FILED, patience_ms)).why
     path = f"/v1/tasks/{hex0x(ticket.task)}"
-    end_reports = Hearsay(session)
+    end_reports = EndReports(session)
     responders: set[int] = set()
     polls = bad_results = 0
     disputed = resubmitted = False

@@ -227,7 +227,8 @@ def _check_payment(certified: Mapping[str, tuple[Receipt, Tx]]) -> Sequence[Chec
         return ()
     receipt, tx = certified["SETTLEMENT"]
     batch = decode(tx.payload, SettlementPayload).batch_id
-    return (Check("payment", ok=True, sentence=f"batch {batch} was certified for payment at height {receipt.height}"),)
+    sentence = f"batch {batch} was certified for payment at height {receipt.height}"
+    return (Check("payment", ok=True, sentence=f"{sentence}; the document does not prove that this task is in it"),)
 
 
 def _check_output(document: ProofDocument, output: bytes, code: int, digest: bytes) -> Check:

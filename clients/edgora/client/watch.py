@@ -13,7 +13,7 @@ from edgora.wire.errors import NotFound, Unknown
 from edgora.wire.ledger import faulty
 from edgora.wire.market import TaskState
 
-__all__ = ["FILED", "WITHOUT_RESULT", "Hearsay", "finish", "has_result", "retry_not_found", "timeout_error", "watch"]
+__all__ = ["FILED", "WITHOUT_RESULT", "EndReports", "finish", "has_result", "retry_not_found", "timeout_error", "watch"]
 
 T = TypeVar("T")
 
@@ -25,7 +25,7 @@ _NOT_FOUND_RETRY_MS = 20_000
 """How long NotFound is retried for an accepted task, because the nodes may be behind."""
 
 
-class Hearsay:
+class EndReports:
     """Counts the nodes that report that a task ended without a result. Such a report comes without a proof.
 
     The client believes the report once f + 1 nodes make it, or all nodes that answer.
@@ -92,7 +92,7 @@ def watch(session: Session, task: bytes, until_states: frozenset[str], patience_
     last_event_id, last_why = 0, ""
     start_ms = yield Now()
     event_node = session.first
-    end_reports = Hearsay(session)
+    end_reports = EndReports(session)
     while True:
         state = yield from retry_not_found(lambda: get(session, path, rest.Task), patience_ms)
         if state.why != last_why:

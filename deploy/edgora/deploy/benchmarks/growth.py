@@ -29,7 +29,7 @@ from edgora.wire.errors import Refused
 from edgora.wire.genesis import ConsensusParams
 from edgora.wire.settlement import MAX_VALIDATORS
 
-__all__ = ["Compared", "GrowthResult", "Many", "Wanted", "bench_growth"]
+__all__ = ["Compared", "GrowthOptions", "GrowthResult", "Many", "bench_growth"]
 
 _LIVE_SIZES = (4, 7, 10, 13, 16, 22, 31, 43, 64)
 """The numbers of servers in the live runs."""
@@ -127,12 +127,12 @@ class GrowthResult(msgspec.Struct, kw_only=True):
     growth: list[Growth]
 
 
-class Wanted(NamedTuple):
+class GrowthOptions(NamedTuple):
     phones: int = 1_000
     quick: bool = False
 
 
-def bench_growth(wanted: Wanted, progress: Console) -> GrowthResult:
+def bench_growth(wanted: GrowthOptions, progress: Console) -> GrowthResult:
     """Run the benchmark. Raises Refused unless there are 1 to 10,000 phones, the market's limit on tasks."""
     if not 1 <= wanted.phones <= 10_000:
         raise Refused(f"phones is {wanted.phones}; 1 to 10,000 can have a task at a time", field="phones")
@@ -140,7 +140,7 @@ def bench_growth(wanted: Wanted, progress: Console) -> GrowthResult:
 
 
 class _GrowthBenchmark:
-    def __init__(self, wanted: Wanted, progress: Console) -> None:
+    def __init__(self, wanted: GrowthOptions, progress: Console) -> None:
         self._options, self._progress = wanted, progress
         self._scale = _QUICK if wanted.quick else _FULL
         self._prices, self._tls_us = measure_prices()

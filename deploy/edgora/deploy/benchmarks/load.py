@@ -33,7 +33,7 @@ from edgora.deploy.scenario import load
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.market_events import BatchFrozen, TaskSettled
 
-__all__ = ["LoadResult", "Overload", "Wanted", "bench_load", "paid_per_s", "picture"]
+__all__ = ["LoadOptions", "LoadResult", "Overload", "bench_load", "paid_per_s", "picture"]
 
 _PICTURE_SIDE = 48
 """The width and height of the picture, in pixels."""
@@ -113,7 +113,7 @@ class LoadResult(Steady, kw_only=True):
     overload: Overload | None
 
 
-class Wanted(NamedTuple):
+class LoadOptions(NamedTuple):
     """Options for measurements in addition to the steady load."""
 
     history: int = 0
@@ -123,7 +123,7 @@ class Wanted(NamedTuple):
     allocators: bool = True
 
 
-def bench_load(clients: int, seconds: float, progress: Console, wanted: Wanted) -> LoadResult:
+def bench_load(clients: int, seconds: float, progress: Console, options: LoadOptions) -> LoadResult:
     """Run the benchmark.
 
     Raises Refused if `clients` or `seconds` is not positive, or if py-spy is needed but missing.
@@ -131,12 +131,12 @@ def bench_load(clients: int, seconds: float, progress: Console, wanted: Wanted) 
     for name, value in (("clients", clients), ("seconds", seconds)):
         if value <= 0:
             raise Refused(f"{name} is {value}; it must be above 0", field=name)
-    if wanted.causes:
+    if options.causes:
         spy_program()
-    return asyncio.run(_measure(clients, seconds, progress, wanted))
+    return asyncio.run(_measure(clients, seconds, progress, options))
 
 
-async def _measure(clients: int, seconds: float, progress: Console, options: Wanted) -> LoadResult:
+async def _measure(clients: int, seconds: float, progress: Console, options: LoadOptions) -> LoadResult:
     machine = Machine.now()
     order = order_for_kernel("sobel", picture(), {})
     async with _platform(clients, order, progress, options) as (nodes, ues):
@@ -170,7 +170,7 @@ async def _measure(clients: int, seconds: float, progress: Console, options: Wan
 
 @asynccontextmanager
 async def _platform(
-    clients: int, order: Order, progress: Console, options: Wanted
+    clients: int, order: Order, progress: Console, options: LoadOptions
 ) -> AsyncIterator[tuple[NodeProcesses, Sequence[AsyncClient]]]:
     """Start a new platform and funded clients, and warm them up with as many tasks as there are clients."""
     scenario = load(None, ["name=bench", "market.batch_ms=3000"])
