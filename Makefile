@@ -17,8 +17,8 @@ PYTEST = $(BIN)/pytest -q -n 6 --dist loadfile --no-loadscope-reorder --ignore t
 # The linters see all folders of the package as one.
 HOUSE = PYTHONPATH=$(VENV)/layers $(BIN)/python docs/house_picture.py
 
-.PHONY: help demo test test-all test-docker test-browser test-chains test-ray test-release check layers house quick images \
-	release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long gas artifacts docs clean
+.PHONY: help demo test test-all test-processes test-docker test-browser test-chains test-ray test-release check layers house \
+	quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long gas artifacts docs clean
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 14
@@ -56,7 +56,7 @@ node_modules/.ready: package.json package-lock.json
 demo: $(VENV)/.lab ## four nodes, a fleet, >= 24 real tasks, in one process; under a minute
 	$(BIN)/edgora demo $(DEMO_ARGS)
 
-test: $(VENV)/.collected node_modules/.ready ## the tests that need no container engine
+test: $(VENV)/.collected node_modules/.ready ## the quick tests; they need no container engine
 	@command -v redis-server >/dev/null || { [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null \
 	  && { apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq redis-server >/dev/null; }; } \
 	  || echo "redis-server is not installed: the Redis tests will be skipped" >&2
@@ -64,6 +64,9 @@ test: $(VENV)/.collected node_modules/.ready ## the tests that need no container
 
 test-all: $(VENV)/.references node_modules/.ready ## the slow ones too, with examples that nobody has seen
 	$(PYTEST) --hypothesis-profile random -m 'not docker and not ray'
+
+test-processes: $(VENV)/.dev node_modules/.ready ## whole consortia as processes: chaos, a lost disk, hosts on a lossy network
+	$(BIN)/pytest -q -n 2 tests/e2e/test_hosts.py tests/e2e/test_node_processes.py tests/e2e/test_chaos.py --dist loadfile
 
 test-docker: $(VENV)/.dev node_modules/.ready ## the container tests: needs a running engine
 	EDGORA_REQUIRE_DOCKER=1 $(BIN)/pytest -q -m docker tests/e2e

@@ -16,6 +16,7 @@ from edgora.adapters.anvil_chain import find_anvil
 from edgora.client.images import photo
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.timeout(3_600),
     pytest.mark.skipif(bool(missing()), reason=missing()),
     pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found"),

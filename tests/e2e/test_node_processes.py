@@ -30,6 +30,7 @@ from edgora.deploy.members import read_member
 from edgora.deploy.scenario import load
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.asyncio(loop_scope="module"),
     pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found"),
 ]
