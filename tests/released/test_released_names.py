@@ -1,22 +1,27 @@
 """Programs written against a release keep working: its modules, names, arguments, commands, flags and routes.
 
-names_398c6e2.json lists what that release offered. A name that moved needs an alias: a module in `edgora.renamed`, a
-class or function beside its new name.
+names_398c6e2.json lists what that release offered, and signatures_398c6e2.json the arguments and class members. A name
+that moved needs an alias: a module in `edgora.renamed`, a class or function beside its new name. Changed arguments need
+a shim from `edgora.released`. The exceptions are in withdrawn.toml.
 """
 
 import ast
 import importlib
 import inspect
 import json
+import pkgutil
 import re
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import typer.main
 
 from edgora import renamed
+from released.signatures import difference
 
 RELEASED = json.loads(Path(__file__).with_name("names_398c6e2.json").read_text())
 ROOT = Path(__file__).parents[2]
@@ -25,52 +30,58 @@ SOURCES = {
     for source in ROOT.glob("*/edgora/**/*.py")
 }
 
+SIGNATURES = json.loads(Path(__file__).with_name("signatures_398c6e2.json").read_text())
+GROUPS = tomllib.loads(Path(__file__).with_name("withdrawn.toml").read_text())["group"]
 WITHDRAWN = {
-    "edgora.allocator.allocd.child": "what the service and a process of its own said to each other",
-    "edgora.allocator.allocd.frames": "as child",
-    "edgora.allocator.allocd.jobs_child": "as child",
-    "edgora.allocator.allocd.plan_child": "as child",
-    "edgora.allocator.baas.checkpointing": "what a learner writes down of its own environment, for itself",
-    "edgora.allocator.baas.features": "what learned policies read, in units that only their weights know",
-    "edgora.allocator.baas.learned.BlockScorer": "as features",
-    "edgora.allocator.baas.learned.PairScorer": "as features",
-    "edgora.allocator.conic.cone_data": "a map inside conic.program, in cvxpy's own arrays",
-    "edgora.allocator.learn.run.Tally": "a sum that a training loop kept for itself",
-    "edgora.allocator.learn.shallow": "a network with one layer that a learner could train; learn.network has any number",
-    "edgora.allocator.learn.torch_state": "weights taken out of torch, which no learner uses any more",
-    "edgora.allocator.mta.blocks": "lists of bit sets inside the solver of mta, in arrays that only it could make",
-    "edgora.allocator.mta.branch": "a tree search over such arrays; others of the solver's steps do what it did",
-    "edgora.allocator.mta.descent": "a step of merging",
-    "edgora.allocator.mta.lagrange.losses": "a loop over scratch space of the solver",
-    "edgora.allocator.mta.lagrange.tables": "that scratch space",
-    "edgora.allocator.mta.merging": "a step inside the solver `exact`, which ends with the same proofs without it",
-    "edgora.allocator.mta.nearby": "as branch",
-    "edgora.allocator.mta.prices.refined": "as `colder`, from another temperature",
-    "edgora.allocator.mta.selection": "as branch",
-    "edgora.allocator.mta.subsets": "as blocks",
-    "edgora.allocator.privacy.coupling.alone": "a step of the search that decides for all miners together",
-    "edgora.allocator.privacy.problem.trainable": "whether torch was installed, which no learner uses any more",
-    "edgora.allocator.tcr.newton": "steps inside the solver of tcr.resources, in arrays that only it could make",
-    "edgora.cli.allocate.registry_for": "an import with a message, of the command line's own verbs",
-    "edgora.node.api.node.Node": "routes are made from the parts that they use; there is no object of all parts",
-    "edgora.node.api.node.NodeApi": "as Node",
-    "edgora.node.api.tx.OPENAPI_PATHS": "a part of /openapi.json, which a node serves whole",
-    "edgora.node.api.tx.SCHEMAS": "as OPENAPI_PATHS",
-    "edgora.node.ledger_reads": "as Node: a route and its answer are one function",
-    "edgora.node.service.Parts": "as Node",
+    f"edgora.{module}" if name == "*" else f"edgora.{module}:{name}"
+    for group in GROUPS
+    for module, names in group.items()
+    if module != "reason"
+    for name in names.split()
 }
-"""Modules, or names in them, that no program could use for itself and that have no successor; each with the reason."""
+FORWARDED = {
+    "edgora.allocator.dpe.association:associate": "edgora.allocator.dpe.association:StepOptions",
+    "edgora.allocator.privacy.evaluation:score": "edgora.allocator.privacy.evaluation:play",
+    "edgora.allocator.privacy.instance:make": "edgora.allocator.privacy.model:System",
+    "edgora.node.consensus:ConsensusNode": "edgora.node.consensus:ConsensusNode",
+}
+"""The callables that take released arguments as `**kwargs`, each with the callable that they pass them on to."""
 
 
-def test_every_module_can_be_imported_and_has_its_names():
-    missing = []
-    for module, names in RELEASED["names"].items():
-        if module in WITHDRAWN:
+def test_every_name_member_and_argument_is_there_or_withdrawn():
+    differences = {}
+    for place, names in RELEASED["names"].items():
+        if place in WITHDRAWN:
             continue
-        found = importlib.import_module(module)
-        missing += [f"{module}.{name}" for name in names.split() if not hasattr(found, name)]
-    missing = [name for name in missing if name not in WITHDRAWN]
-    assert missing == []
+        module = importlib.import_module(place)
+        differences |= {f"{place}:{name}": "is gone" for name in names.split() if not hasattr(module, name)}
+        for path, released in SIGNATURES.get(place, {}).items():
+            if not hasattr(module, path.partition(".")[0]):
+                continue
+            target = FORWARDED.get(f"{place}:{path}")
+            if why := difference(module, path, released, target and pkgutil.resolve_name(target)):
+                differences[f"{place}:{path}" + ("" if why == "is gone" else "()")] = why
+    assert [f"{name} {why}" for name, why in differences.items() if name not in WITHDRAWN] == []
+    assert {name for name in WITHDRAWN if ":" in name} - differences.keys() == set(), "these are not withdrawn"
+
+
+def test_a_withdrawal_has_a_reason_and_spares_what_was_documented():
+    assert all(group["reason"] for group in GROUPS)
+    documented = {f"{place}{call}" for place in RELEASED["arguments"] for call in ("", "()")}
+    assert WITHDRAWN & (documented | {place.partition(":")[0] for place in documented}) == set()
+
+
+@pytest.mark.parametrize(
+    ("today", "why"),
+    [
+        (lambda a, b=0, c=0, *, d=0: None, None),
+        (lambda a, b=0, **more: None, "no longer takes d"),
+        (lambda a, b, *, d=0: None, "now needs b"),
+        (lambda a, c=0, b=0, *, d=0: None, "takes (a c b) by position, not (a b)"),
+    ],
+)
+def test_a_changed_signature_is_noticed(today, why):
+    assert difference(SimpleNamespace(f=today), "f", "a b= * d=") == why
 
 
 def test_a_module_that_moved_can_be_imported_from_its_old_package():
@@ -87,17 +98,20 @@ def test_an_alias_hides_no_module_of_today():
 
 def test_old_names_are_for_old_programs_alone():
     """The source has one word for one thing. It imports an old name only to offer it where a release did."""
+    texts = {module: source.read_text() for module, source in SOURCES.items()}
     old = {
         (module, name)
-        for module, source in SOURCES.items()
-        for names in re.findall(r"^(\w.*) = .*# released name", source.read_text(), re.MULTILINE)
+        for module, text in texts.items()
+        if "# released name" in text
+        for names in re.findall(r"^(\w.*) = .*# released name", text, re.MULTILINE)
         for name in re.findall(r"\w+", names)
     }
     assert ("edgora.wire.market", "Instance") in old
     used = [
         f"{module}: {imported.name}"
-        for module, source in SOURCES.items()
-        for line in ast.walk(ast.parse(source.read_text()))
+        for module, text in texts.items()
+        if any(f"from {place} import" in text and name in text for place, name in old)
+        for line in ast.walk(ast.parse(text))
         if isinstance(line, ast.ImportFrom)
         for imported in line.names
         if (line.module, imported.name) in old and imported.name not in RELEASED["names"].get(module, "").split()

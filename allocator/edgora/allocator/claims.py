@@ -10,6 +10,7 @@ from numpy.typing import NDArray
 from edgora.allocator.arrays import NotNegative, Seed
 from edgora.allocator.files import write_json
 from edgora.allocator.solvers import Found
+from edgora.released import ReleasedFields
 
 __all__ = [
     "Score",
@@ -27,7 +28,13 @@ Name = TypeVar("Name")
 
 
 class Solution(
-    msgspec.Struct, Generic[Name], frozen=True, forbid_unknown_fields=True, omit_defaults=True, kw_only=True
+    msgspec.Struct,
+    Generic[Name],
+    metaclass=ReleasedFields,
+    frozen=True,
+    forbid_unknown_fields=True,
+    omit_defaults=True,
+    kw_only=True,
 ):
     """The fields of every solution's JSON document. A paper adds its plan and any further claims."""
 
@@ -46,7 +53,7 @@ class Solution(
     info: Mapping[str, object] | None = None
 
 
-class Score(msgspec.Struct, frozen=True, kw_only=True):
+class Score(msgspec.Struct, metaclass=ReleasedFields, frozen=True, kw_only=True):
     """The fields that `edgora score` reports for every solution. A paper adds its own."""
 
     problem: str

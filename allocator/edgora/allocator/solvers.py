@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, ClassVar, Literal, Protocol
 
+from edgora.allocator import papers
 from edgora.allocator.arrays import Settings, Strict
 from edgora.allocator.files import check_writable, indices, read_settings
 from edgora.allocator.table import Table
@@ -74,7 +75,7 @@ class Search:
 
     def left_s(self) -> float:
         """Seconds until the deadline, never negative; infinite without one."""
-        return float("inf") if self.deadline is None else max(0.0, self.deadline - self.clock())
+        return math.inf if self.deadline is None else max(0.0, self.deadline - self.clock())
 
     def over(self) -> bool:
         """Whether the caller has stopped the search or the deadline has passed."""
@@ -126,12 +127,12 @@ class PaperProblem(ABC):
 
     def __init__(self) -> None:
         self.solvers = tuple(sorted(self.places))
-        self.draw, self.load_instance, self.dump_instance = (
-            getattr(self.instances, name) for name in ("draw", "load", "dump")
-        )
-        self.load_solution, self.dump_solution, self.score = (
-            getattr(self.solutions, name) for name in ("load", "dump", "score")
-        )
+        self.draw = self.instances.draw
+        self.load_instance = self.instances.load
+        self.dump_instance = self.instances.dump
+        self.load_solution = self.solutions.load
+        self.dump_solution = self.solutions.dump
+        self.score = self.solutions.score
 
     @abstractmethod
     def nothing(self, instance: object) -> Found:
@@ -156,6 +157,10 @@ class TracedProblem(PaperProblem):
 
     def solver(self, name: str, settings: Settings) -> "Traced":
         return traced_of(self.name, self.places, name, settings)
+
+    @property
+    def learning(self) -> Any:  # released name
+        return papers.part(self.name, "learners")
 
 
 @dataclass(frozen=True, slots=True)

@@ -174,9 +174,9 @@ def score(
     return Answer(report, *lines, *(f"  {sentence}" for sentence in report.problems), good=report.holds)
 
 
-def settings_of(given: list[str] | None) -> dict[str, object]:
+def settings_of(pairs: list[str] | None) -> dict[str, object]:
     """Parse the `--set key=value` pairs, converting each value with `parse_value`."""
-    return {key: parse_value(text) for key, text in parse_pairs(given, "set", field="--set").items()}
+    return {key: parse_value(text) for key, text in parse_pairs(pairs, "set", field="--set").items()}
 
 
 def parse_value(text: str) -> object:

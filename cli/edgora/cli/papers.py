@@ -11,6 +11,7 @@ from rich.table import Table
 from edgora.cli.allocate import PAPERS
 from edgora.cli.options import On
 from edgora.cli.output import Answer, grid, progress, verb
+from edgora.released import released_order
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
 __all__ = ["bench_allocator", "bench_env", "one_thread", "reproduce"]
 
 
+@released_order("item out quick as_json")
 @verb("lab")
 def reproduce(
     item: Annotated[
@@ -77,6 +79,7 @@ def _reproduce_live(items: list[str], out: Path, setting: "Setting") -> Answer:
     return Answer({"items": results, "out": str(out)}, *parts, f"written to {out}")
 
 
+@released_order("only growth out as_json")
 @verb("lab")
 def bench_allocator(
     only: Annotated[
@@ -142,6 +145,7 @@ def bench_allocator(
     return Answer(document, goals, sizes)
 
 
+@released_order("as_json")
 @verb("learn")
 def bench_env() -> Answer:
     """Measure the speed of the learning environments.

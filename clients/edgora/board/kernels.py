@@ -43,6 +43,8 @@ class BoardKernel:
     title: str
     summary: str
     file: FileKind
+    args_octets: int  # released name
+    """The length of the kernel's packed arguments."""
     options: list[KernelOption]
 
 
@@ -65,6 +67,7 @@ def shipped_kernels() -> list[BoardKernel]:
             title=load(name).manifest.title,
             summary=load(name).manifest.summary,
             file=_FILE_KINDS[name],
+            args_octets=load(name).manifest.arguments_octets,
             options=_options(load(name).manifest),
         )
         for name in names()

@@ -13,6 +13,7 @@ import msgspec
 
 from edgora.client.steps import Flow, Http, Now, Pause, Race, Reply, Tell, Unreachable
 from edgora.client.trust import LaterEpoch, Trust, hex0x, unhex
+from edgora.released import released_keywords
 from edgora.wire import errors, rest
 from edgora.wire.ledger import faulty
 from edgora.wire.problems import error_in
@@ -107,6 +108,7 @@ class Nodes:
         self.preferred = [*self.in_turn(), self.preferred][1]  # a single node stays the preferred one
 
 
+@released_keywords(session="nodes")
 def ask(
     nodes: Nodes,
     method: str,
@@ -285,6 +287,7 @@ def _restore_demoted(nodes: Nodes) -> Flow[None]:
         nodes.resting = {base: until_ms for base, until_ms in nodes.resting.items() if until_ms > now_ms}
 
 
+@released_keywords(session="nodes")
 def get(nodes: Nodes, path: str, kind: type[R], node: str | None = None) -> Flow[R]:
     """Fetch any resource of the REST API.
 
@@ -305,6 +308,7 @@ def read(reply: Reply, kind: type[R]) -> R:
         raise errors.Unavailable(f"the node's answer is not a {kind.__name__}: {error}") from None
 
 
+@released_keywords(session="nodes")
 def connect(nodes: Nodes) -> Flow[rest.Info]:
     """Fetch the consortium's genesis document and return the platform's description.
 
@@ -337,6 +341,7 @@ def honest_count(nodes: Nodes) -> int:
     return faulty(len(trust.validators)) + 1
 
 
+@released_keywords(session="nodes")
 def answers(nodes: Nodes, base: str) -> Flow[bool]:
     """Return whether a node answers within `PROBE_TIMEOUT_MS`. A node that answered its latest request is not probed."""
     if base in nodes.answering:

@@ -25,6 +25,7 @@ from edgora.client.steps import Flow, Http, Now, Pause, Reply, Tell, UnixTime
 from edgora.client.trust import Untrusted, hex0x
 from edgora.client.wallet import Wallet
 from edgora.crypto.seal import ContentKey, Envelope
+from edgora.released import released_order
 from edgora.wire import errors, rest
 from edgora.wire.market import Offer
 from edgora.wire.state_proof import StateProof
@@ -70,6 +71,7 @@ class Listing(NamedTuple):
         return self.info.time_ms + now_ms - self.at_ms
 
 
+@released_order("nodes wallet pinned trust info inside headers")
 @dataclass(slots=True)
 class Session(Nodes):
     """One client's view of a platform."""

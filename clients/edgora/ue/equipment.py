@@ -21,6 +21,7 @@ import httpx2
 from edgora.allocator.plan_files import UeShare
 from edgora.client import AsyncClient, Done, Order, Tell, Ticket, Wallet
 from edgora.client.trust import hex0x, unhex
+from edgora.released import released_call
 from edgora.ue.follow import Parts, follow, measure
 from edgora.ue.miner import KERNEL, Puzzle, Sent
 from edgora.ue.plan import Arrival, Fleet
@@ -84,6 +85,35 @@ class Equipment:
     This class also implements `miner.Site`.
     """
 
+    def _without_fleet(  # released arguments: the fleet comes with each task
+        self,
+        index: int,
+        wallet: Wallet,
+        urls: list[str],
+        near: list[int],
+        rate: float,
+        genesis_id: str | None,
+        inside: bool,
+        works: TaskCache,
+        device: "Device | None",
+        on_done: Callable[[Done], None] | None,
+    ) -> None:
+        Equipment.__init__(
+            self,
+            Fleet(),
+            index,
+            wallet,
+            dict(enumerate(urls)),
+            rate,
+            works,
+            device,
+            genesis_id=genesis_id,
+            inside=inside,
+            on_done=on_done,
+        )
+        self.near = near
+
+    @released_call(_without_fleet)
     def __init__(
         self,
         fleet: Fleet,
@@ -99,8 +129,8 @@ class Equipment:
         on_done: Callable[[Done], None] | None,
     ) -> None:
         """`servers` maps server ids to URLs, nearest server first."""
-        self._fleet, self._index, self._nearest_servers = fleet, index, list(servers)
-        self._works, self._device = works, device
+        self._fleet, self.index, self.near = fleet, index, list(servers)
+        self._works, self.device = works, device
         self.radio = RadioTransport(httpx2.AsyncHTTPTransport(retries=0), rate_bits_s, aired=self._on_transmission)
         self._http = httpx2.AsyncClient(transport=self.radio)
         self.client = AsyncClient(
@@ -115,8 +145,8 @@ class Equipment:
 
     async def close(self) -> None:
         await self._http.aclose()
-        if self._device is not None:
-            await self._device.close()
+        if self.device is not None:
+            await self.device.close()
 
     def tune(self, share: UeShare) -> None:
         """Set the radio rates from a new plan."""
@@ -143,6 +173,18 @@ class Equipment:
             active.record.ledger_ms.setdefault(progress.event.type, progress.event.time_ms)
             active.record_stage(progress.event.type)
 
+    async def _play_in(  # released arguments
+        self,
+        fleet: Fleet,
+        arrival: Arrival,
+        record: TaskRecord,
+        planned: tuple[int, UeShare] | None,
+        changed: Callable[[TaskRecord], None],
+    ) -> None:
+        self._fleet = fleet
+        await self.play(arrival, record, planned, changed)
+
+    @released_call(_play_in)
     async def play(
         self,
         arrival: Arrival,
@@ -161,7 +203,7 @@ class Equipment:
             work = await self._works.get(record.number)
             order = work.order
             if planned is not None and arrival.fate == "settle":
-                parts = follow(work, record, *planned, self._device)
+                parts = follow(work, record, *planned, self.device)
                 order = parts.order
             active.record_stage("sealing", "SEALING")
             ticket = await self._submit(arrival, order)
@@ -228,7 +270,7 @@ class Equipment:
         asks = {s.id: s.advert.ask for s in listed if s.live and s.advert is not None and s.keys is not None}
         if not asks:
             raise Unavailable("no server is live", field="servers")
-        candidates = [s for s in self._nearest_servers if s in asks]
+        candidates = [s for s in self.near if s in asks]
         followed = _active_task.get().record.followed
         if followed is not None and followed.server in asks:
             candidates.insert(0, followed.server)
@@ -265,15 +307,20 @@ class Equipment:
         """Return the load of the nearest live server, from 0 to 1. Return 1 if the load cannot be read."""
         with contextlib.suppress(EdgoraError):
             live = {s.id: s for s in await self.client.servers() if s.live and s.advert is not None}
-            nearest = next((live[server] for server in self._nearest_servers if server in live), None)
+            nearest = next((live[server] for server in self.near if server in live), None)
             if nearest is not None and nearest.advert is not None:
                 return min(1.0, nearest.used / max(1, nearest.advert.capacity))
         return 1.0
 
     async def send(self, puzzle: Puzzle) -> Sent:
-        self._begin(TaskRecord(number=-1, ue=self._index, kernel=KERNEL, fate="settle", at_ms=0))
-        arrival = Arrival(0, self._index, KERNEL, 0, self._fleet.margin[0], "settle")
-        ticket = await self._submit(arrival, puzzle.order)
+        arrival = Arrival(0, self.index, KERNEL, 0, self._fleet.margin[0], "settle")
+        return await self.have_done(self._fleet, arrival, puzzle.order)
+
+    async def have_done(self, fleet: Fleet, bids: Arrival, order: Order) -> Sent:
+        """Send a task that has no record in the run, and follow it to its end. Raises EdgoraError."""
+        self._fleet = fleet
+        self._begin(TaskRecord(number=-1, ue=self.index, kernel=bids.kernel, fate="settle", at_ms=0))
+        ticket = await self._submit(bids, order)
         delivery = await self._retry(partial(self.client.deliver, ticket))
         final = await self._retry(partial(self.client.finish, ticket.task))
         if delivery.code is not ResultCode.OK:
@@ -281,8 +328,8 @@ class Equipment:
         return Sent(hex0x(ticket.task), int(final.amount), delivery.output)
 
     async def compute(self, puzzle: Puzzle) -> bytes:
-        assert self._device is not None
-        return (await self._device.run(KERNEL, puzzle.plaintext, self._fleet.mining.clock)).output
+        assert self.device is not None
+        return (await self.device.run(KERNEL, puzzle.plaintext, self._fleet.mining.clock)).output
 
 
 def _is_transient(error: EdgoraError) -> bool:

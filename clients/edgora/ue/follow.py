@@ -26,26 +26,26 @@ class Parts:
     """A planned task: the order for the server, and the part that the UE computes meanwhile."""
 
     order: Order
-    _halves: Halves | None
-    _local: "asyncio.Future[LocalRun] | None"
-    _followed: Followed
+    halves: Halves | None
+    local: "asyncio.Future[LocalRun] | None"
+    followed: Followed
 
     async def merge(self, remote: bytes) -> bytes:
         """Wait for the UE's part, merge its output with the server's output `remote`, and return the result."""
-        if self._halves is None or self._local is None:
+        if self.halves is None or self.local is None:
             return remote
-        local_run = await self._local
-        self._followed.met_ms["local"] = round(local_run.ms, 2)
-        self._followed.local_fuel = local_run.fuel_used
-        return self._halves.merge(remote, local_run.output)
+        local_run = await self.local
+        self.followed.met_ms["local"] = round(local_run.ms, 2)
+        self.followed.local_fuel = local_run.fuel_used
+        return self.halves.merge(remote, local_run.output)
 
     whole = merge  # released name
 
     async def cancel_local(self) -> None:
         """Cancel the UE's part if it is still running."""
-        if self._local is not None and not self._local.done():
-            self._local.cancel()
-            await asyncio.gather(self._local, return_exceptions=True)
+        if self.local is not None and not self.local.done():
+            self.local.cancel()
+            await asyncio.gather(self.local, return_exceptions=True)
 
     give_up = cancel_local  # released name
 

@@ -24,6 +24,7 @@ from edgora.allocator.mining import Miner, Miners, Seen
 from edgora.client import Order
 from edgora.client.checks import verify_output
 from edgora.client.kernels import order_for_kernel
+from edgora.released import released_keywords
 from edgora.ue.plan import Mining
 from edgora.wire.errors import EdgoraError
 
@@ -151,6 +152,7 @@ def load_miner(mining: Mining) -> Miner:
     return miners.miner(name, mining.beta)
 
 
+@released_keywords(ready="miner")
 async def mine(
     mining: Mining,
     miner: Miner,

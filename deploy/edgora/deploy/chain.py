@@ -24,6 +24,7 @@ from edgora.crypto.sign import SigningKey
 from edgora.deploy.run_folder import Setup
 from edgora.deploy.stakes import DEVELOPMENT_CHAIN
 from edgora.ports.chain import Chain, Mined
+from edgora.released import released_keywords
 from edgora.wire.coins import ether
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.genesis import Genesis, RegionGenesis
@@ -166,6 +167,7 @@ async def deploy_once(chain: Chain, deployer: SigningKey, genesis: Genesis, fold
     return deployment
 
 
+@released_keywords(ground="setup")
 async def open_chain(kind: str, setup: Setup, port: int = 0) -> RunningChain:
     """Start a chain ("anvil", "evm") or connect to the scenario's ("rpc"). Then fund the accounts and deploy."""
     market = setup.genesis.market_address

@@ -12,6 +12,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from itertools import combinations
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -24,6 +25,7 @@ from edgora.ports.clock import Clock
 from edgora.ports.faults import Act, FaultOrder, Lie, NodeFault, State, allowed_order
 from edgora.ports.runner import Runner
 from edgora.ports.transport import Transport
+from edgora.released import released_call
 
 __all__ = ["EmbeddedFaults", "Gate"]
 
@@ -55,6 +57,14 @@ class Gate:
 class EmbeddedFaults:
     """Injects and heals faults one at a time, in the cluster's event loop."""
 
+    def _from_cluster(self, cluster: Any, clock: Clock) -> None:  # released arguments
+        async def restart(index: int) -> None:
+            cluster.nodes[index] = await cluster.start_node(index)
+
+        count = cluster.scenario.consortium.nodes
+        EmbeddedFaults.__init__(self, cluster.network, count, lambda i: cluster.nodes[i].kill(), restart, clock)
+
+    @released_call(_from_cluster)
     def __init__(
         self,
         network: MemoryNetwork,

@@ -40,6 +40,7 @@ from edgora.deploy.supervise import (
     until_signal,
 )
 from edgora.deploy.web import bind_socket
+from edgora.released import released_keywords
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger import quorum
 
@@ -111,6 +112,7 @@ class _BackingService:
         self.running.stop()
 
 
+@released_keywords(ground="setup")
 async def prepare_chain(url: str, setup: Setup, folder: Path) -> None:
     """Fund the deployer and the validators, deploy the contract, and write deployment.json. Idempotent."""
     remote = RpcChain(url, setup.genesis.market_address)
@@ -121,6 +123,7 @@ async def prepare_chain(url: str, setup: Setup, folder: Path) -> None:
         await remote.close()
 
 
+@released_keywords(ground="setup")
 def node_plans(
     setup: Setup, folder: Path, links: Sequence[int], rpc: str, redis_url: str, origins: Sequence[str] = ()
 ) -> list[NodePlan]:

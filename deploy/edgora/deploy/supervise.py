@@ -59,6 +59,8 @@ class Child:
     module: str
     arguments: Sequence[str]
     environment: Mapping[str, str] = field(default_factory=dict)
+    stop_s: float = _STOP_GRACE_S
+    """How long the process may take to exit after SIGTERM."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -203,13 +205,13 @@ async def start_children(
     return running
 
 
-async def stop_children(running: Sequence[asyncio.subprocess.Process]) -> None:
-    """Send SIGTERM to all processes, and SIGKILL to those that outlast `_STOP_GRACE_S`. Wait until all have exited."""
+async def stop_children(running: Sequence[asyncio.subprocess.Process], within_s: float = _STOP_GRACE_S) -> None:
+    """Send SIGTERM to all processes, and SIGKILL to those that outlast `within_s`. Wait until all have exited."""
     for process in running:
         if process.returncode is None:
             with contextlib.suppress(ProcessLookupError):
                 process.terminate()
-    deadline = asyncio.get_running_loop().time() + _STOP_GRACE_S
+    deadline = asyncio.get_running_loop().time() + within_s
     for process in running:
         try:
             async with asyncio.timeout_at(deadline):
@@ -228,7 +230,7 @@ async def run_until_one_ends(children: Sequence[Child], group: ChildGroup | None
         first = done.pop()
         return exits[first].name, first.result()
     finally:
-        await stop_children(running)
+        await stop_children(running, max((child.stop_s for child in children), default=0))
 
 
 async def until_signal(work: Collection[Awaitable[T]]) -> T | None:

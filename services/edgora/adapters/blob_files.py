@@ -14,6 +14,7 @@ from typing import Any
 
 from edgora.adapters.durable import write_file
 from edgora.ports.blobs import Room, Stored
+from edgora.wire.errors import TooMany
 
 __all__ = ["DEFAULT_QUOTA", "BlobFiles"]
 
@@ -58,8 +59,9 @@ class _Rows:
 class BlobFiles:
     """`ports.blobs.Blobs` in a folder. Any thread may read while one thread writes."""
 
-    def __init__(self, folder: Path) -> None:
-        self._folder = folder
+    def __init__(self, folder: Path, quota: Mapping[Room, int] | None = None) -> None:
+        """With a `quota` (released name), `put` raises TooMany for a full room. A node counts its own quota."""
+        self._folder, self._quota = folder, quota
         for room in Room:
             room_folder = folder / room
             room_folder.mkdir(parents=True, exist_ok=True)
@@ -73,6 +75,10 @@ class BlobFiles:
         return self._folder / room / key.hex()
 
     def put(self, room: Room, key: bytes, data: bytes, *, durable: bool = True) -> None:
+        if self._quota is not None:
+            used = sum(blob.octets for blob in self.all(room) if blob.key != key)
+            if used + len(data) > self._quota[room]:
+                raise TooMany(f"the store for {room} is full ({self._quota[room]} octets)", retry_after_s=60)
         path = self._path(room, key)
         if len(data) <= SMALL:
             row = (room, key, time.time_ns() // 1_000_000, data)

@@ -15,9 +15,10 @@ import rlp
 from edgora.adapters.contract_abi import Interface, Log, facts, interface
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import AccountView, ChainBlock, EarnedView, FoundFact, HeadView, LockView, Mined, ServerView
+from edgora.released import released_call
 from edgora.wire.errors import RuleRefused
 from edgora.wire.hashing import keccak
-from edgora.wire.ledger import ReceiptProof
+from edgora.wire.ledger import Certificate, Header, ReceiptProof
 from edgora.wire.members import Handover, members_hash
 from edgora.wire.pbft import SignedVote
 from edgora.wire.region import Parameters, shared_code
@@ -200,16 +201,34 @@ class ContractChain(ABC):
         trimmed = msgspec.structs.replace(proof, certificate=quorum)
         return await self.transact(key, "settle", batch_id, task_root, payload, certificate_arguments(trimmed))
 
+    async def _slash(
+        self,
+        key: SigningKey,
+        phase: int,
+        epoch: int,
+        view: int,
+        height: int,
+        vote_a: tuple[bytes, bytes],
+        vote_b: tuple[bytes, bytes],
+    ) -> Mined:
+        return await self.transact(key, "slash", phase, epoch, view, height, *vote_a, *vote_b)
+
+    @released_call(_slash)
     async def slash(self, key: SigningKey, first: SignedVote, second: SignedVote) -> Mined:
         vote = first.vote
-        pair = (first.vote.block_hash, first.signature, second.vote.block_hash, second.signature)
-        return await self.transact(key, "slash", vote.phase, vote.epoch, vote.view, vote.height, *pair)
+        pair = (vote.block_hash, first.signature), (second.vote.block_hash, second.signature)
+        return await self._slash(key, vote.phase, vote.epoch, vote.view, vote.height, *pair)
 
+    async def _advance_epoch(
+        self, key: SigningKey, header: Header, certificate: Certificate, validators: Sequence[bytes], params_hash: bytes
+    ) -> Mined:
+        quorum = exact_quorum(certificate, len(await self.validators()))
+        return await self.transact(key, "advanceEpoch", *epoch_arguments(header, quorum, validators, params_hash))
+
+    @released_call(_advance_epoch)
     async def advance_epoch(self, key: SigningKey, handover: Handover) -> Mined:
-        quorum = exact_quorum(handover.certificate, len(await self.validators()))
         params_hash = members_hash(handover.members)
-        arguments = epoch_arguments(handover.header, quorum, handover.addresses, params_hash)
-        return await self.transact(key, "advanceEpoch", *arguments)
+        return await self._advance_epoch(key, handover.header, handover.certificate, handover.addresses, params_hash)
 
     # ---- views
 

@@ -1,8 +1,8 @@
 """An in-process EVM (py-evm through eth-tester). The demo uses it when anvil is not installed.
 
 Pending transactions are mined together, at most one block per second. Block timestamps follow the wall clock and are
-never ahead of it. While no transaction is pending, `latest` mines an empty block once the newest block is `_IDLE_S`
-old, so that chain time advances. The EVM runs in a worker thread.
+never ahead of it. While no transaction is pending, `latest` mines an empty block once the newest block is
+`idle_block_s` old, so that chain time advances. The EVM runs in a worker thread.
 """
 
 import asyncio
@@ -34,7 +34,6 @@ _BLOCK_GAS = 2**40
 _TX_GAS = 2**24
 """The default gas limit of a transaction: the cap of EIP-7825. Unused gas costs nothing."""
 _FEE_WEI = 2 * 10**9
-_IDLE_S = 2
 
 
 class _WaitingTx(NamedTuple):
@@ -51,12 +50,14 @@ class EvmChain(ContractChain):
         market: bytes,
         funded: Mapping[bytes, int],
         *,
+        idle_block_s: int = 2,
         clock: Callable[[], float] = time.time,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
     ) -> None:
         super().__init__(market)
         self._clock = clock
         self._sleep = sleep
+        self._idle_block_s = idle_block_s
         genesis = PyEVMBackend.generate_genesis_params({"gas_limit": _BLOCK_GAS, "timestamp": int(clock()) - 1})
         state = {address: {"balance": wei, "nonce": 0, "code": b"", "storage": {}} for address, wei in funded.items()}
         self._backend = PyEVMBackend(genesis_parameters=genesis, genesis_state=state)
@@ -183,9 +184,9 @@ class EvmChain(ContractChain):
         return outcomes
 
     def _mine_if_idle(self) -> ChainBlock:
-        """Return the newest block. First mine an empty one if nothing is pending and the newest is `_IDLE_S` old."""
+        """Return the newest block. First mine an empty one if nothing is pending and the chain has been idle."""
         newest = self._newest()
-        if self._waiting or int(self._clock()) - newest.time_s < _IDLE_S:
+        if self._waiting or int(self._clock()) - newest.time_s < self._idle_block_s:
             return newest
         self._set_time()
         self._backend.mine_blocks(1)

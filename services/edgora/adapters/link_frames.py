@@ -16,6 +16,7 @@ from enum import IntEnum
 import msgspec
 
 from edgora.crypto.links import SignedStatement
+from edgora.released import released_keywords
 from edgora.wire.codec import B32, U8, U64
 from edgora.wire.errors import WireError
 from edgora.wire.pbft import MAX_FRAME, TrafficClass
@@ -51,6 +52,10 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=
     boot_nonce: U64
     statement: SignedStatement
 
+    @property
+    def lane(self) -> int:  # released name
+        return self.traffic
+
 
 def frame(kind: int, content: bytes) -> bytes:
     """Return `content` with a frame header. Raises WireError above 4 MiB, because the peer would cut the link."""
@@ -59,6 +64,7 @@ def frame(kind: int, content: bytes) -> bytes:
     return HEADER.pack(len(content), kind) + content
 
 
+@released_keywords(lane="traffic")
 def parse_header(data: bytes, traffic: TrafficClass | None) -> tuple[int, int]:
     """Return the length and the kind from a frame header. `traffic` is None until the HELLO has arrived.
 
@@ -92,6 +98,7 @@ class EgressQueue:
     def octets(self) -> int:
         return sum(self._sizes.values())
 
+    @released_keywords(lane="traffic")
     def push(self, traffic: TrafficClass, data: bytes) -> bool:
         """Queue a frame. Return False if consensus frames alone exceed the limit: the peer has stopped reading."""
         self._queues[traffic].append(data)
@@ -101,6 +108,7 @@ class EgressQueue:
                 self._drop(victim)
         return self.octets <= self._limit
 
+    @released_keywords(lane="traffic")
     def take(self, traffic: TrafficClass, octets: int) -> bytes:
         """Remove and join the next frames of a class: as many as fit in `octets`, but at least one if any is queued."""
         queue = self._queues[traffic]
@@ -138,6 +146,9 @@ class LinkLimits(msgspec.Struct, frozen=True):
     gossip: int = 4 * 2**20
     penalty_s: float = 5.0
     """How long a peer that broke the protocol stays cut off."""
+
+    def of(self, lane: TrafficClass) -> int:  # released name
+        return int(getattr(self, lane.name.lower()))
 
 
 class Pacer:

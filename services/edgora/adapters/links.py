@@ -23,6 +23,7 @@ from edgora.adapters.link_frames import HEADER, EgressQueue, Hello, Kind, LinkLi
 from edgora.adapters.link_handshake import Handshake, HandshakeError, Identity, Stream, read_hello, refuse
 from edgora.ports.clock import Clock
 from edgora.ports.transport import MAX_ANSWER, LinkView, Receiver
+from edgora.released import released_keywords
 from edgora.wire.errors import EdgoraError, Refused, TooLarge, Unavailable, WireError
 from edgora.wire.members import Member
 from edgora.wire.pbft import TrafficClass
@@ -153,6 +154,7 @@ class Links:
             for traffic in TrafficClass:
                 self._background.start(self._dial(peer, traffic))
 
+    @released_keywords(lane="traffic")
     def send(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
         if peer in self._peers:  # `admit` may have failed for this peer
             self._push(self._peers[peer], traffic, frame(traffic, data))

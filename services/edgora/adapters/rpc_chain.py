@@ -4,6 +4,7 @@ Transactions are signed locally, so the Ethereum node holds no key. `adapters.se
 """
 
 import asyncio
+import math
 import secrets
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from statistics import median_low
@@ -57,6 +58,7 @@ class RpcChain(ContractChain):
         market: bytes,
         *,
         call_timeout_s: float = 10,
+        block_timeout_s: float = BLOCK_S,
         most_fee_gwei: int = MOST_FEE_GWEI,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
     ) -> None:
@@ -65,6 +67,7 @@ class RpcChain(ContractChain):
         self.rpc = self._node.call
         self.most_fee_wei = most_fee_gwei * 10**9
         self.sleep = sleep
+        self.block_timeout_s = block_timeout_s
         self._chain_id: int | None = None
         self._log_window = _MAX_LOG_WINDOW
         self.waiting: set[tuple[bytes, int]] = set()
@@ -163,11 +166,13 @@ class RpcChain(ContractChain):
     # ---- transactions
 
     async def quiet(self, sender: bytes) -> None:
-        for _ in range(BLOCK_S):
+        for _ in range(math.ceil(self.block_timeout_s)):
             if await self.nonce(sender, "pending") <= await self.nonce(sender, "latest"):
                 return
             await self.sleep(1)
-        raise Unknown(f"a transaction of {_hex(sender)} is not mined after {BLOCK_S} s", fix="run this again later")
+        raise Unknown(
+            f"a transaction of {_hex(sender)} is not mined after {self.block_timeout_s:g} s", fix="run this again later"
+        )
 
     async def fields(
         self, sender: bytes, to: bytes | None, data: bytes, wei: int, most_gas: int | None = None

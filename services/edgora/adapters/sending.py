@@ -4,6 +4,7 @@ A transaction that stays pending too long is replaced by one with a higher fee. 
 of them is mined.
 """
 
+import math
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import Any, Protocol, cast
@@ -41,6 +42,7 @@ class _Chain(Protocol):
     """The part of `RpcChain` that `Sending` uses."""
 
     most_fee_wei: int
+    block_timeout_s: float
     waiting: set[tuple[bytes, int]]
     sleep: Callable[[float], Awaitable[None]]
 
@@ -104,9 +106,10 @@ class Sending:
         """
         self._chain.waiting.add(self._place)
         nonce_taken = blocked = False
+        limit_s = self._chain.block_timeout_s
         try:
-            for attempt in range(BLOCK_S // _STUCK_S):
-                timeout_s = 0 if stuck and attempt == 0 else _STUCK_S
+            for attempt in range(math.ceil(limit_s / _STUCK_S)):
+                timeout_s = 0 if stuck and attempt == 0 else min(_STUCK_S, limit_s - attempt * _STUCK_S)
                 if receipt := await self._poll_receipt(timeout_s):
                     return receipt
                 with suppress(Unavailable, Refused):  # an earlier attempt may still be mined
@@ -132,7 +135,7 @@ class Sending:
             raise Unavailable(
                 f"another program that sends with the key of {address} used the same nonce: nothing was paid", fix=fix
             )
-        detail = f"transaction {self.hashes[-1].hex()} is not mined after {BLOCK_S} s"
+        detail = f"transaction {self.hashes[-1].hex()} is not mined after {limit_s:g} s"
         if blocked:
             fix = "speed that one up in the wallet that sent it, and run the same command again"
             raise Unknown(f"{detail}: an older one of {address} is stuck before it", fix=fix)

@@ -16,7 +16,7 @@ Flushing all those pages together with the snapshot would stall the replica's lo
 import os
 import sqlite3
 import threading
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Self
 
@@ -30,7 +30,7 @@ from edgora.wire.application import Writes
 from edgora.wire.codec import decode, encode
 from edgora.wire.codes import NOT_EXECUTED
 from edgora.wire.errors import Broken
-from edgora.wire.ledger import Block, Certificate, Header, Receipt, SignedTx
+from edgora.wire.ledger import Block, Certificate, Header, Phase, Receipt, SignedTx
 
 __all__ = ["SqliteReader", "SqliteStore"]
 
@@ -154,6 +154,10 @@ class SqliteReader:
         row = self._one("SELECT image FROM snapshots ORDER BY height DESC LIMIT 1")
         return None if row is None else decode_snapshot(row[0])
 
+    def snapshot(self) -> tuple[int, Mapping[bytes, bytes]] | None:  # released name
+        newest = self.newest_snapshot()
+        return None if newest is None else (newest.height, newest.state)
+
 
 class SqliteStore(SqliteReader):
     """`BlockStore`: a reader that also owns the only writing connection. Only one thread may write at a time."""
@@ -223,6 +227,16 @@ class SqliteStore(SqliteReader):
         )
         if writes is not None:
             self._write.execute("INSERT INTO writes VALUES (?, ?)", (height, encode(writes)))
+
+    def add_certificate(self, certificate: Certificate) -> None:  # released name
+        """Add a commit certificate to a block that has none. Raises ValueError if it is not for a stored block."""
+        vote = certificate.vote
+        if vote.phase != Phase.COMMIT or self._one("SELECT hash FROM blocks WHERE height = ?", vote.height) != (
+            vote.block_hash,
+        ):
+            raise ValueError(f"no stored block is committed by a certificate of height {vote.height}")
+        query = "UPDATE blocks SET certificate = ? WHERE height = ? AND certificate IS NULL"
+        self._write.execute(query, (encode(certificate), vote.height))
 
     def write_out(self) -> None:
         try:

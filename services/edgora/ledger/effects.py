@@ -226,9 +226,9 @@ class Effects(msgspec.Struct):
     """The views that this step left and entered, in order, for monitoring only."""
     stable: pbft.CheckpointCertificate | None = None
     """A checkpoint that became stable in this step, for monitoring only."""
+    alarm: str | None = None
+    """Why the replica stops voting for good, e.g. because its results differ from those that a quorum certified."""
     voting_status: VotingStatus | None = None
     """The status that a replica without a log has decided on. VOTES must be durable before this step sends anything."""
     members: list[Member] = []
     """Validators of epochs after the first. The driver opens links to them."""
-    alarm: str | None = None
-    """Why the replica stops voting for good, e.g. because its results differ from those that a quorum certified."""

@@ -150,7 +150,7 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--config", type=Path, help="TOML settings file; the API half also reads EDGORA_* variables")
     args = parser.parse_args(arguments)
     if args.half == "consensus":
-        return consensus_process.main([] if args.config is None else ["--config", str(args.config)])
+        return consensus_process.main(arguments=[] if args.config is None else ["--config", str(args.config)])
 
     async def serve() -> None:
         settings = read_settings(args.config)

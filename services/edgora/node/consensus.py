@@ -7,6 +7,7 @@ import argparse
 import contextlib
 import logging
 import sys
+from collections.abc import Callable
 from pathlib import Path
 
 import msgspec
@@ -22,9 +23,10 @@ from edgora.node.consensus_node import ConsensusNode, ledger_config
 from edgora.node.process import end_signal, exit_status, read_genesis, read_secret, read_signing_key, wait_until_stopped
 from edgora.ports.transport import Transport
 from edgora.telemetry import logs
+from edgora.wire.application import Application
 from edgora.wire.codec import U16
 from edgora.wire.errors import Refused
-from edgora.wire.genesis import LinkEndpoint
+from edgora.wire.genesis import Genesis, LinkEndpoint
 from edgora.wire.text import toml_of
 
 __all__ = [
@@ -90,7 +92,9 @@ def _parse_bind(text: str) -> LinkEndpoint | None:
     return LinkEndpoint.of(text, "bind") if text else None
 
 
-async def run(config: ConsensusConfig) -> None:
+async def run(
+    config: ConsensusConfig, make_application: Callable[[Genesis], Application] = Market.from_genesis
+) -> None:
     """Run the consensus half until SIGTERM or SIGINT. Raises any error that stops the replica earlier."""
     genesis = read_genesis(Path(config.genesis_file))
     count = len(genesis.validators)
@@ -116,7 +120,7 @@ async def run(config: ConsensusConfig) -> None:
         Path(config.data_dir),
         links,
         clock,
-        Market.from_genesis(genesis),
+        make_application(genesis),
         observer=config.observer,
         require_log=config.require_log,
         segment_octets=config.segment_octets,
@@ -139,7 +143,9 @@ async def run(config: ConsensusConfig) -> None:
 market = Market.from_genesis  # released name
 
 
-def main(arguments: list[str] | None = None) -> int:
+def main(
+    make_application: Callable[[Genesis], Application] = Market.from_genesis, *, arguments: list[str] | None = None
+) -> int:
     """Run the consensus process and return its exit status. `arguments` defaults to the command line."""
     parser = argparse.ArgumentParser(prog="edgora.node.consensus", description="The consensus half of an Edgora node.")
     parser.add_argument("--config", type=Path, required=True, help="TOML file; see ConsensusConfig")
@@ -148,7 +154,7 @@ def main(arguments: list[str] | None = None) -> int:
     async def serve() -> None:
         config = read_config(args.config)
         logs.configure(config.log_level)
-        await run(config)
+        await run(config, make_application)
 
     return exit_status(serve)
 

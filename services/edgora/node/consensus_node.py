@@ -13,10 +13,13 @@ import contextlib
 import logging
 import secrets
 from pathlib import Path
+from typing import Any
 
 from edgora.adapters.links import Identity
 from edgora.adapters.sqlite_store import SqliteStore
 from edgora.adapters.wal_files import DataDirectory, WalFiles, begin_log, has_begun, write_file
+from edgora.crypto.links import LinkKey
+from edgora.crypto.sign import SigningKey
 from edgora.ledger.config import LedgerConfig, genesis_header, params_of
 from edgora.ledger.effects import DurableState, VotingStatus
 from edgora.ledger.replica import Replica
@@ -25,6 +28,7 @@ from edgora.node.driver import Driver
 from edgora.node.local_consensus import LocalConsensus
 from edgora.ports.clock import Clock
 from edgora.ports.transport import Transport
+from edgora.released import released_call
 from edgora.wire.application import Application
 from edgora.wire.codec import encode
 from edgora.wire.errors import Broken, Refused, Unavailable
@@ -54,6 +58,22 @@ class ConsensusNode:
     consensus: LocalConsensus
     store: SqliteStore
 
+    def _from_keys(  # released arguments
+        self,
+        genesis: Genesis,
+        index: int,
+        signing_key: SigningKey,
+        link_key: LinkKey,
+        data_dir: Path,
+        transport: Transport,
+        clock: Clock,
+        application: Application,
+        **options: Any,
+    ) -> None:
+        identity = Identity(genesis, index, signing_key, link_key)
+        ConsensusNode.__init__(self, identity, data_dir, transport, clock, application, **options)
+
+    @released_call(_from_keys)
     def __init__(
         self,
         identity: Identity,

@@ -41,6 +41,7 @@ from edgora.ports.consensus import Admission, CheckpointView, PeerHandler, ViewS
 from edgora.ports.log import Log
 from edgora.ports.store import BlockStore
 from edgora.ports.transport import Transport
+from edgora.released import released_keywords
 from edgora.wire.errors import EdgoraError, Unavailable, WireError
 from edgora.wire.ledger import SignedTx
 from edgora.wire.pbft import TrafficClass, decode_message, encode_message, traffic_class
@@ -176,6 +177,7 @@ class Driver:
 
     # ---- inputs ------------------------------------------------------------------------------------------------------
 
+    @released_keywords(lane="traffic")
     async def received(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
         await self._inbox.put_frame(peer, traffic, data)
 

@@ -64,6 +64,9 @@ class NodeKeys:
                     fix="use the key that the genesis document was made from",
                 )
 
+    def document(self, network_url: str, public_url: str) -> ServerMetadata:  # released name
+        return self.documents(network_url, public_url)[0]
+
     def documents(self, network_url: str, public_url: str) -> Sequence[ServerMetadata]:
         """Return the key documents of the current sealing key and then of the retired keys.
 

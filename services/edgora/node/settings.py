@@ -183,21 +183,21 @@ class NodeSettings(BaseSettings):
         init_settings: PydanticBaseSettingsSource,
         env_settings: PydanticBaseSettingsSource,
         dotenv_settings: PydanticBaseSettingsSource,  # noqa: ARG003 - the base class fixes the signature
-        file_secret_settings: PydanticBaseSettingsSource,  # noqa: ARG003
+        file_secret_settings: PydanticBaseSettingsSource,
     ) -> tuple[PydanticBaseSettingsSource, ...]:
-        """Return the sources in order of precedence: arguments, environment, TOML file."""
+        """Return the sources in order of precedence: arguments, environment, files in `secrets_dir`, TOML file."""
         file = settings_cls.model_config.get("toml_file")
         toml = (_TomlFile(settings_cls, file),) if file else ()
-        return (init_settings, env_settings, *toml)
+        return (init_settings, env_settings, file_secret_settings, *toml)
 
 
-def read_settings(file: Path | None = None, **overrides: Any) -> NodeSettings:
+def read_settings(file: Path | None = None, secrets_dir: Path | None = None, **overrides: Any) -> NodeSettings:
     """Read the settings from a TOML file and the environment. Raises Refused, naming the first invalid setting."""
     if file is not None and not file.is_file():
         raise Refused(f"no settings file {file}", field="file", fix="give the path of a TOML file")
 
     class _FromFile(NodeSettings):
-        model_config = SettingsConfigDict(toml_file=file)
+        model_config = SettingsConfigDict(toml_file=file, secrets_dir=secrets_dir)
 
     try:
         settings = _FromFile(**overrides)

@@ -15,7 +15,7 @@ from edgora.ports.workers import HERE, Lost
 from edgora.simulation.options import App, Options, expand, expand_members
 from edgora.simulation.registry import Registry, StubRegistry
 from edgora.simulation.scenarios import Scenario, ScenarioWorld, draw
-from edgora.simulation.world import Report, World
+from edgora.simulation.world import Figures, World
 
 __all__ = [
     "Job",
@@ -61,7 +61,7 @@ class Job(NamedTuple):
         return expand_members(self.number) if self.generator == "members" else expand(self.number, self.app)
 
 
-class SeedResult(Report, frozen=True, kw_only=True):
+class SeedResult(Figures, frozen=True, kw_only=True):
     job: Job
     options: str = ""
     """The schedule as JSON if the run failed, and empty otherwise."""
@@ -119,7 +119,8 @@ def run_job(job: Job, options: Options | None = None, tell: Callable[[str], None
     world.log = tell
     report = world.run()
     schedule = world.scenario if isinstance(world, ScenarioWorld) else world.options
-    return SeedResult(job=job, options=to_json(schedule) if report.rule else "", **msgspec.structs.asdict(report))
+    figures = {name: getattr(report, name) for name in Figures.__struct_fields__}
+    return SeedResult(job=job, options=to_json(schedule) if report.rule else "", **figures)
 
 
 def campaign(jobs: Sequence[Job], workers: int) -> Iterator[SeedResult]:
@@ -131,26 +132,26 @@ def campaign(jobs: Sequence[Job], workers: int) -> Iterator[SeedResult]:
         yield result
 
 
-def summarise(results: Sequence[SeedResult], seconds: float) -> Summary:
-    """Compute the statistics of `results`, which must not be empty."""
-    events = [result.events for result in results]
-    blocks = [result.blocks for result in results]
-    rules = [result.rule for result in results if result.rule]
+def summarise(outcomes: Sequence[SeedResult], seconds: float) -> Summary:
+    """Compute the statistics of `outcomes`, which must not be empty."""
+    events = [outcome.events for outcome in outcomes]
+    blocks = [outcome.blocks for outcome in outcomes]
+    rules = [outcome.rule for outcome in outcomes if outcome.rule]
     return Summary(
-        schedules=len(results),
+        schedules=len(outcomes),
         events_min=min(events),
         events_median=int(statistics.median(events)),
         events_total=sum(events),
         blocks_min=min(blocks),
         blocks_total=sum(blocks),
-        views_total=sum(result.views for result in results),
-        answered_total=sum(result.answered for result in results),
+        views_total=sum(outcome.views for outcome in outcomes),
+        answered_total=sum(outcome.answered for outcome in outcomes),
         forks=rules.count(FORK),
         lost_commits=rules.count(LOST),
         stuck=rules.count(STUCK),
         other=sum(rule not in {FORK, LOST, STUCK} for rule in rules),
         seconds=round(seconds, 3),
-        rate_per_minute=round(60 * len(results) / max(seconds, 1e-9), 1),
+        rate_per_minute=round(60 * len(outcomes) / max(seconds, 1e-9), 1),
     )
 
 

@@ -10,6 +10,7 @@ checks.
 import gc
 import time
 import traceback
+from collections.abc import Callable
 
 import msgspec
 
@@ -40,7 +41,7 @@ from edgora.simulation.violation import Violation
 from edgora.wire.ledger import Upgrade
 from edgora.wire.versions import NEWEST
 
-__all__ = ["EPOCH_MS", "LEDGER_DOMAIN", "Report", "World"]
+__all__ = ["EPOCH_MS", "LEDGER_DOMAIN", "Figures", "Report", "World"]
 
 MIN_EVENTS = 3_000
 """The safety phase is extended until the run has had this many events."""
@@ -55,8 +56,8 @@ PROBE_MS = 500
 """The interval between two runs of `check_caps`."""
 
 
-class Report(msgspec.Struct, frozen=True, kw_only=True):
-    """The result of one run."""
+class Figures(msgspec.Struct, frozen=True, kw_only=True):
+    """What one run counted and found."""
 
     events: int
     blocks: int
@@ -70,6 +71,17 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     detail: str = ""
     states: tuple[str, ...] = ()
     """One line per machine that describes its state when the run failed."""
+
+
+class Report(Figures, frozen=True, kw_only=True):
+    """The result of one run."""
+
+    options: Options
+    virtual_ms: int
+
+    @property
+    def violation(self) -> Violation | None:  # released name
+        return Violation(self.rule, self.detail) if self.rule else None
 
 
 class World(Environment):
@@ -173,6 +185,14 @@ class World(Environment):
 
     # ---- the run -----------------------------------------------------------------------------------------------------------
 
+    @property
+    def tell(self) -> Callable[[str], None] | None:  # released name
+        return self.log
+
+    @tell.setter
+    def tell(self, log: Callable[[str], None] | None) -> None:
+        self.log = log
+
     def run(self) -> Report:
         """Run the schedule to its end or to the first violation."""
         started = time.perf_counter()
@@ -189,6 +209,8 @@ class World(Environment):
             if gc_was_enabled:
                 gc.enable()
         return Report(
+            options=self.options,
+            virtual_ms=self.now,
             events=self.events,
             blocks=self.height,
             views=self.views,

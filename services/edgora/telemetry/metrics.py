@@ -164,9 +164,9 @@ class NodeMetrics:
         if histogram is not None and opened_ms is not None:
             histogram.observe(max(0, time_ms - opened_ms) / 1000)
 
-    def set_gauges(self, values: Mapping[str, float]) -> None:
+    def set_gauges(self, figures: Mapping[str, float]) -> None:
         """Set gauges by their names."""
-        for name, value in values.items():
+        for name, value in figures.items():
             self._gauges[name].set(value)
 
     standing = set_gauges  # released name

@@ -11,6 +11,7 @@ from typing import Annotated, ClassVar
 
 import msgspec
 
+from edgora.released import released_keywords
 from edgora.wire.codec import B32, B65, U8, U32, U64, decode_with, encode
 from edgora.wire.eip712 import Domain, Typed
 from edgora.wire.errors import WireError
@@ -414,7 +415,8 @@ WalRecord = (
 
 _message_decoder: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
 _record_decoder: msgspec.msgpack.Decoder[WalRecord] = msgspec.msgpack.Decoder(WalRecord)
-encode_message = encode_record = encode
+encode_message = released_keywords(message="value")(encode)
+encode_record = released_keywords(record="value")(encode)
 
 
 def decode_message(data: bytes) -> Message:

@@ -103,9 +103,13 @@ class AllocatorWorker:
         self._solve_ms, self._consumer, self._now_ms = solve_ms, consumer, now_ms
         self._observe, self._tracing = observe, tracing
         self.status = WorkerStatus(engine.policy, node)
+        self._stopped = False
+
+    def stop(self) -> None:  # released name
+        self._stopped = True
 
     async def run(self) -> None:
-        """Answer rounds until cancelled. The bus redelivers an unfinished round to the next worker.
+        """Answer rounds until stopped or cancelled. The bus redelivers an unfinished round to the next worker.
 
         Raises Refused if the policy cannot be served.
         """
@@ -113,7 +117,7 @@ class AllocatorWorker:
         self.status.engine_ready = True
         topic = rounds_topic(self._node)
         try:
-            while True:
+            while not self._stopped:
                 try:
                     deliveries = await self._bus.take(
                         topic, self._engine.policy, self._consumer, limit=_BATCH_SIZE, wait_ms=_WAIT_MS

@@ -17,13 +17,14 @@ from edgora.allocator.baas.model import Choice, Floats, Ints, Params, SlotResult
 from edgora.allocator.learn.problem import Note, Stopped, Trained
 from edgora.allocator.learn.replay import Replay
 from edgora.allocator.learn.training import Agent, Linear, Run, Tables, play
+from edgora.released import ReleasedFields
 
 __all__ = ["Learner", "Memory", "Options", "Step", "Transitions", "Units", "train"]
 
 Units = Annotated[int, msgspec.Meta(ge=0, le=256)]
 
 
-class Options(Strict, frozen=True):
+class Options(Strict, metaclass=ReleasedFields, frozen=True):
     """The `--set` options that all algorithms share, in addition to the environment's params."""
 
     slots: Count = 40_000
@@ -108,8 +109,7 @@ def train(
     """Train in the folder `out`. If it holds a checkpoint, resume from there."""
     learner = learner_of(algo, params, arguments, seed)
     settings = {**msgspec.structs.asdict(params), **msgspec.structs.asdict(arguments)}
-    tensorboard = arguments.tensorboard
-    run = Run(out, "baas", algo, seed, settings, arguments.slots, note, stopped, tensorboard=tensorboard)
+    run = Run(out, "baas", algo, seed, settings, arguments.slots, note, stopped, tensorboard=arguments.tensorboard)
     if not run.finished:
         play(learner, run, arguments.log_slots, learner.header)
     return run.trained()

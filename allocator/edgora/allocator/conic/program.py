@@ -114,17 +114,21 @@ class Program:
     it still stalls, the solve is retried with other step lengths. `Solved.attempts` counts the tries.
     """
 
-    def __init__(self, problem: cp.Problem, *, careful: bool = False) -> None:
+    def __init__(self, problem: cp.Problem, *, careful: bool = False, refined: bool = False) -> None:
         assert problem.is_dpp(), "the program is not disciplined in its parameters"
         self.problem: Any = problem  # cvxpy is partly typed
-        self._careful = careful
+        self._careful, self._refined = careful, refined
         self._parameters = {parameter.name(): parameter for parameter in problem.parameters()}
         self._lock = threading.Lock()
         """Held during a solve, because all threads share one program for instances of the same size."""
 
+    def compile(self, solver: Solver = "clarabel") -> None:  # released name
+        require(solver)  # the first solve compiles
+
     def solve(
         self,
         solver: Solver = "clarabel",
+        max_iter: int | None = None,
         *,
         tolerance: float | None = None,
         time_limit_s: float | None = None,
@@ -144,6 +148,10 @@ class Program:
             data, chain, inverse = self._data(solver)
             for attempts, step in enumerate(_CAREFUL_STEPS if careful else (None,), 1):  # noqa: B007 - read below
                 options = _options(solver, tolerance, time_limit_s, step)
+                if self._refined:
+                    options.pop("iterative_refinement_enable", None)
+                if max_iter and solver != "mosek":
+                    options["max_iters" if solver == "scs" else "max_iter"] = max_iter
                 raw = chain.solve_via_data(self.problem, data, solver_opts=options)
                 solution = chain.invert(raw, inverse)
                 if solution.status != cp.SOLVER_ERROR:

@@ -33,6 +33,7 @@ from edgora.allocator.conic.lift import Kind, Lift, Lifted, Tight, affordable
 from edgora.allocator.conic.program import Program, Solved, Solver
 from edgora.allocator.conic.rank import Alternated, alternate
 from edgora.allocator.dpe.model import Model
+from edgora.released import released_keywords
 
 __all__ = [
     "Associated",
@@ -240,22 +241,24 @@ def _costs(model: Model, shares: Shares) -> Floats:
     return cost
 
 
+@released_keywords(kind="lift", how="rounding", tau="tau_w", rounds="dc_rounds")
 def associate(
     model: Model,
     assoc: Servers,
     phi: Floats,
     shares: Shares,
-    options: StepOptions,
+    options: StepOptions | None = None,
     *,
     rng: np.random.Generator,
     over: Callable[[], bool] = bool,
     at: Shares | None = None,
+    **fields: Any,
 ) -> Associated:
     """One association step from the point (assoc, phi).
 
     Raises ProgramError, and Refused for a lift that is too large.
     """
-    inst = model.instance
+    inst, options = model.instance, options or StepOptions(**fields)
     low, high = inst.phi_min, inst.phi_max
     affordable(inst.N, inst.M, options.lift, options.solver)
     coefficients = gains(model, assoc, phi, shares, options.weights, at=at)

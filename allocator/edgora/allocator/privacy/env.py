@@ -165,15 +165,16 @@ class MinersEnv(ParallelEnv):  # type: ignore[misc]  # pettingzoo publishes no t
         self.instance = draw(0, settings)
         self.possible_agents = [f"miner_{i}" for i in range(self.instance.N)]
         self.agents: list[str] = []
-        self._box, self._miner_actions = _box(self.instance), _miner_actions(self.instance.M)
+        self.observation_spaces = dict.fromkeys(self.possible_agents, _box(self.instance))
+        self.action_spaces = dict.fromkeys(self.possible_agents, _miner_actions(self.instance.M))
         self._simulation = Simulation(self.instance, 1, 0)
         self._slots_played = 0
 
-    def observation_space(self, _agent: str) -> spaces.Space[Any]:
-        return self._box
+    def observation_space(self, agent: str) -> spaces.Space[Any]:
+        return self.observation_spaces[agent]
 
-    def action_space(self, _agent: str) -> spaces.Space[Any]:
-        return self._miner_actions
+    def action_space(self, agent: str) -> spaces.Space[Any]:
+        return self.action_spaces[agent]
 
     def reset(
         self,

@@ -80,7 +80,8 @@ class Miner:
         if self.M * 1000.0 * (c.D1_hi + c.B) * c.X > c.F:
             detail = f"F is {c.F:g}: the exact solver needs a server that finishes the work of every slot"
             raise Refused(detail, field="F")
-        self.afterstates = 6 * c.buffers**self.M
+        self.buffers, self.actions, self.afterstates = c.buffers, 2**self.M, 6 * c.buffers**self.M
+        self.bits = actions_to_bits(np.arange(self.actions), self.M)
 
         # Enumerate all states as one batch of single-miner systems.
         axes = np.indices(self.shape).reshape(len(self.shape), -1)
@@ -88,7 +89,7 @@ class Miner:
         g, level = axes[-2:]
         self.states = State(c.D1_lo + D1, D0, g[:, None], level, np.zeros(len(level)))
         metrics, after = [], []
-        for x in actions_to_bits(np.arange(2**self.M), self.M):
+        for x in self.bits:
             outcome = instance.model.slot(self.states, np.broadcast_to(x, D1.shape))
             metrics.append(outcome.means())
             buffer_index = c.steps(outcome.D0[:, 0]) @ c.buffers ** np.arange(self.M)[::-1]
@@ -96,6 +97,7 @@ class Miner:
         self.metrics = {name: np.stack([means[name] for means in metrics], axis=1) for name in metrics[0]}
         """The reward, privacy, cost, energy and latency of every state and action, each (S,A)."""
         self.reward = self.metrics["reward"]
+        self.metric = self.metrics.__getitem__  # released name
         self.after = np.stack(after, axis=1)
         """Index of the afterstate of every state and action (S,A)."""
         self.moves = np.kron([[c.sigma, 1.0 - c.sigma], [1.0 - c.sigma, c.sigma]], LOAD_TRANSITIONS)
@@ -107,25 +109,26 @@ class Miner:
         expected: Floats = (mean_over_data @ self.moves.T).ravel()
         return expected
 
-    def greedy(self, U: Floats, discount: float) -> Ints:
+    def greedy(self, U: Floats, discount: float, reward: Floats | None = None) -> Ints:
         """Return the best action in every state, given the afterstate values `U`."""
-        best: Ints = np.argmax(self.reward + discount * U[self.after], axis=1)
+        best: Ints = np.argmax((self.reward if reward is None else reward) + discount * U[self.after], axis=1)
         return best
 
-    def discounted(self, discount: float) -> tuple[Floats, Floats]:
+    def discounted(self, discount: float, reward: Floats | None = None) -> tuple[Floats, Floats]:
         """Run discounted value iteration. Return V for every state and U for every afterstate.
 
         The convergence tolerance, relative to the largest reward, is `_PRECISION` for one stream and 1e-7 for more.
         """
-        _, U = self.relative(discount)
-        return (self.reward + discount * U[self.after]).max(axis=1), U
+        reward = self.reward if reward is None else reward
+        _, U = self.relative(reward, discount=discount)
+        return (reward + discount * U[self.after]).max(axis=1), U
 
     @cached_property
     def best(self) -> tuple[float, Floats]:
         """The best average reward and the afterstate values. They take a second or two for M = 2 (700,000 states)."""
         return self.relative()
 
-    def relative(self, discount: float = 1.0) -> tuple[float, Floats]:
+    def relative(self, reward: Floats | None = None, precision: float = 0, discount: float = 1) -> tuple[float, Floats]:
         """Run relative value iteration. Return the best long-run average reward and the afterstate values U.
 
         The average exceeds the optimum by at most the tolerance. U is relative to the first afterstate.
@@ -137,9 +140,10 @@ class Miner:
             raise Refused(detail, field="sigma")
         damping = 1.0 if sigma > 0.0 else 0.5  # a channel that always changes makes the chain periodic
         U = np.zeros(self.afterstates)
-        tolerance = (_PRECISION if self.M == 1 else 1e-7) * max(1.0, float(np.abs(self.reward).max()))
+        reward = self.reward if reward is None else reward
+        tolerance = (precision or (_PRECISION if self.M == 1 else 1e-7)) * max(1.0, float(np.abs(reward).max()))
         for _ in range(100_000):
-            change = self.expect((self.reward + discount * U[self.after]).max(axis=1)) - U
+            change = self.expect((reward + discount * U[self.after]).max(axis=1)) - U
             low, high = float(change.min()), float(change.max())
             U += damping * change
             if discount == 1.0:

@@ -19,21 +19,21 @@ class PrivacyMiner:
     """Implements `edgora.allocator.mining.Miner`."""
 
     def __init__(self, instance: Instance, policy: Policy) -> None:
-        self._instance, self._policy = instance, policy
+        self.instance, self.policy = instance, policy
         self.bad_rate = instance.constants.r_0 / instance.constants.r_1
 
     def new_kb(self, rng: np.random.Generator) -> float:
-        c = self._instance.constants
+        c = self.instance.constants
         return c.D1_lo + c.grid * float(rng.integers(0, c.K))
 
     def turns(self, rng: np.random.Generator) -> bool:
-        return bool(rng.random() >= self._instance.constants.sigma)
+        return bool(rng.random() >= self.instance.constants.sigma)
 
     def sends(self, seen: Seen) -> bool:
-        return bool(self._policy.act(_to_state(seen)).item())
+        return bool(self.policy.act(_to_state(seen)).item())
 
     def outcome(self, seen: Seen, *, sent: bool) -> Payoff:
-        result = self._instance.model.slot(_to_state(seen), np.full((1, 1, 1), sent))
+        result = self.instance.model.slot(_to_state(seen), np.full((1, 1, 1), sent))
         return Payoff(
             result.D0.item(),
             result.P.item(),

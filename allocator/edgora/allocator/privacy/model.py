@@ -21,6 +21,7 @@ import numpy as np
 
 from edgora.allocator.arrays import Bools, Count, Floats, Ints, NotNegative, Positive, Seed, Settings, Share, Strict
 from edgora.allocator.files import number, read_instance, read_settings, write_json
+from edgora.released import ReleasedFields, released_order
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -60,7 +61,7 @@ def sum_of_others(values: Floats | Ints | Bits, *axes: int) -> Floats:
     return sums
 
 
-class Constants(Strict, frozen=True, kw_only=True, rename={"lambda_": "lambda"}):
+class Constants(Strict, metaclass=ReleasedFields, frozen=True, kw_only=True, rename={"lambda_": "lambda"}):
     """The constants of the model (privacy.md 1)."""
 
     C: Positive
@@ -241,7 +242,7 @@ class Model:
 
     def __init__(self, instance: Instance) -> None:
         self.constants = c = instance.constants
-        self.instance = instance
+        self.instance, self.beta, self.w_P = instance, instance.beta, instance.w_P
         self.energy_price = c.S * instance.beta / c.E_0
         """Cost per joule that a miner uses."""
         self.latency_price = c.S * (1.0 - instance.beta) / c.L_0 / instance.M
@@ -351,6 +352,7 @@ class InstanceFile(System, frozen=True, kw_only=True):
     params: _Given  # type: ignore[valid-type]
 
 
+@released_order("usage C B D1_lo D1_hi grid sigma lambda_ S gamma X F cores kappa P_M P_C r_1 r_0")
 class Params(dict[str, Any]):
     """The constants that were set explicitly, readable as keys or as attributes.
 
@@ -358,7 +360,7 @@ class Params(dict[str, Any]):
     """
 
     def __init__(self, **values: object) -> None:
-        super().__init__({name.rstrip("_"): value for name, value in values.items()})
+        super().__init__({name.rstrip("_"): value for name, value in values.items() if value is not None})
 
     def __getattr__(self, name: str) -> Any:
         if name.startswith("__"):

@@ -20,6 +20,7 @@ from edgora.allocator.privacy.model import Bits, Instance, SlotResult
 from edgora.allocator.privacy.policies import Plan, Policy
 from edgora.allocator.privacy.trained import build_policy, header
 from edgora.allocator.solvers import Found, Options, Search, Status
+from edgora.released import ReleasedFields
 
 __all__ = ["EVALUATION_INTERVAL", "Agent", "Explorer", "Learner", "Rate", "evaluate_greedy", "learned"]
 
@@ -70,7 +71,7 @@ class Agent(training.Agent):
         return metrics
 
 
-class Learner(Options, frozen=True):
+class Learner(Options, metaclass=ReleasedFields, frozen=True):
     """A learning algorithm with its options."""
 
     agent: ClassVar[type[Agent]]

@@ -28,6 +28,7 @@ from edgora.allocator.solvers import Found, Search, Status
 from edgora.allocator.tcr.association import LEAST_PHI, Association, Coefficients, Pairs, Placed, offload
 from edgora.allocator.tcr.model import Decision, Instance
 from edgora.allocator.tcr.powers import Climb, Powers
+from edgora.released import ReleasedFields
 
 __all__ = ["Aauco", "Best", "Dashf", "Gucro", "climb_record", "place_record"]
 
@@ -55,7 +56,7 @@ class Best:
         return Found(self.decision, status=self._search.status(status), info=info)
 
 
-class _Loop(Strict, frozen=True, kw_only=True):
+class _Loop(Strict, metaclass=ReleasedFields, frozen=True, kw_only=True):
     """Dinkelbach's loop, and the options that DASHF, AAUCO and GUCRO share."""
 
     outer: Count = 10

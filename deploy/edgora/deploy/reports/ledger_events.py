@@ -20,12 +20,12 @@ class TimedEvent(msgspec.Struct):
     event: Event
 
 
-def read_events(*stores: BlockReader) -> list[TimedEvent]:
+def read_events(store: BlockReader, *others: BlockReader) -> list[TimedEvent]:
     """Return the events of all stores, merged and in order. A node that fell far behind may lack some events."""
     by_id: dict[int, StoredEvent] = {}
-    for store in stores:
+    for reader in (store, *others):
         after = 0
-        while page := store.events(after, _PAGE_SIZE):
+        while page := reader.events(after, _PAGE_SIZE):
             by_id.update((event.id, event) for event in page)
             after = page[-1].id
     return [TimedEvent(e.time_ms, decode(e.data, Event)) for _, e in sorted(by_id.items())]  # type: ignore[arg-type]
