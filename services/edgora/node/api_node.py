@@ -84,6 +84,7 @@ __all__ = ["ApiNode", "MakeTaskRunner", "MoreDuties", "Ports", "no_extra_duties"
 
 _log = logging.getLogger("edgora.node")
 RECONNECT_S = 0.2
+_STARTUP_CHUNK_BLOCKS = 256
 MoreDuties = Callable[[Member], Sequence[Duty]]
 MakeTaskRunner = Callable[[Genesis, ContentKeys, Runner], TaskRunner]
 
@@ -148,6 +149,7 @@ class ApiNode:
         self._outbox = _create_outbox(keys.signer, genesis, follower, ports.consensus)
         member = Member(genesis, index, clock, follower, self._outbox, self._tracing, self._metrics.work)
         documents = keys.documents(settings.network_url, settings.public_url)
+        newest_hash = documents[0].hash
         _check_documents(documents, member)
         follower.listen(self._observe_block)
 
@@ -156,6 +158,7 @@ class ApiNode:
         peers = Peers(ports.consensus)
         self._directory = Directory(index, documents, settings.advert.position_mm, follower, peers)
         content_keys = ContentKeys(keys.sealing, keys.retired)
+        # The disk is divided among the storage areas in the proportions of the default quotas.
         default_total = sum(DEFAULT_QUOTA.values())
         quota = {room: octets * limits.disk_octets // default_total for room, octets in DEFAULT_QUOTA.items()}
         storage = Storage(member, self._blobs, quota)
@@ -167,7 +170,7 @@ class ApiNode:
 
         runner = task_runner(genesis, content_keys, ports.runner)
         chains = AuditChains(self._journal)
-        self._registration = Registration(member, ports.chain, documents[0].hash, settings.code_hash)
+        self._registration = Registration(member, ports.chain, newest_hash, settings.code_hash)
         facts = ChainFacts(member, ports.chain, self._journal, settings.confirmations, settings.contract_block)
         rounds = Rounds(member, ports.bus)
         pacing = Pacing(member, ports.bus, settings.advert.speed)
@@ -197,7 +200,7 @@ class ApiNode:
             EvidenceDuty(member, ports.consensus, ports.chain),
             Epochs(member, ports.chain),
             pacing,
-            OldKeys(member, content_keys, self._blobs, settings.sealing_key_file, documents[0].hash),
+            OldKeys(member, content_keys, self._blobs, settings.sealing_key_file, newest_hash),
             Cleanup(member, storage),
             *self._work_duties(member, faucet_key),
             *more(member),
@@ -260,7 +263,8 @@ class ApiNode:
         if params is None:
             return
         yield Mine(member, self._ports.bus, params)
-        if deployer is not None and member.index == 0 and params.fixed_gwei + params.line_gwei != 0:
+        pays_rewards = params.fixed_gwei + params.line_gwei != 0
+        if deployer is not None and member.index == 0 and pays_rewards:
             outbox = _create_outbox(deployer, member.genesis, member.follower, self._ports.consensus)
             yield Pool(member, self._ports.chain, outbox, params)
 
@@ -288,7 +292,7 @@ class ApiNode:
         Raises Broken if the contract on the chain is not this consortium's.
         """
         self.failed = asyncio.get_running_loop().create_future()
-        while self.follower.catch_up(256):  # noqa: ASYNC110 - yields to other tasks between chunks; not polling
+        while self.follower.catch_up(_STARTUP_CHUNK_BLOCKS):  # noqa: ASYNC110 - yields between chunks; not polling
             await asyncio.sleep(0)
         try:
             await self._registration.check()
@@ -316,7 +320,7 @@ class ApiNode:
             self.follower.certified_state()
         except Unavailable:
             certified = False
-        if not certified or not self.follower.next_seq(self._outbox.key.address, lane_of(Kind.NOOP)):
+        if not certified or self.follower.next_seq(self._outbox.key.address, lane_of(Kind.NOOP)) == 0:
             await self._outbox.send(Kind.NOOP, b"")
 
     async def _follow(self) -> None:

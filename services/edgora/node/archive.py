@@ -87,6 +87,7 @@ class _Summary(msgspec.Struct, frozen=True, array_like=True):
     height: int
     last_event: int
     opened: int
+    """The number of tasks opened so far."""
     earned: dict[int, bytes]
     evidence: list[EvidenceRecord]
 
@@ -114,7 +115,8 @@ class Archive:
         self.earned = {server: int.from_bytes(wei, "big") for server, wei in summary.earned.items()}
         """Wei by server id, earned from settled tasks, work round rewards and payments for settling batches."""
         self.evidence: deque[EvidenceRecord] = deque(summary.evidence, maxlen=KEPT_EVIDENCE)
-        self._saved_height, self._closed = self.height, False
+        self._saved_height = self.height
+        self._closed = False
 
     def save(self) -> None:
         """Save all changes. Call this only between blocks."""
@@ -140,7 +142,8 @@ class Archive:
             self.save()
             newest = next(self.rounds.newest(), None)
             if newest is not None:
-                self._shelf.forget(Room.ROUNDS, newest[0] - KEPT_ROUNDS)
+                newest_round, _ = newest
+                self._shelf.forget(Room.ROUNDS, newest_round - KEPT_ROUNDS)
 
     def close(self) -> None:
         """Save the records and close the shelf. Idempotent."""
@@ -213,6 +216,7 @@ class Archive:
             record.late.append(LateProposal(tx.sender, allocation.policy, reason))
 
     def _fold(self, item: ArchivedEvent) -> None:
+        """Apply an event to its task's record, or else to the round, work round or batch that it concerns."""
         event = item.event
         offer_id = getattr(event, "offer_id", None)
         if isinstance(event, events.TaskOpened):
@@ -233,7 +237,7 @@ class Archive:
                 self._close_round(event, item)
             case events.WorkRoundOpened():
                 previous = self.work.get(event.round - 1)
-                proposals = previous.later if previous else []
+                proposals = previous.later if previous else []  # they were made during the previous round
                 self.work[event.round] = WorkRoundRecord(event, item.height, item.time_ms, proposals)
             case events.GrantsProposed() if event.round - 1 in self.work:
                 self.work[event.round - 1].later.append(event)
@@ -307,6 +311,7 @@ class Archive:
                 task.state, task.ended_ms = TaskState.REFUNDED, item.time_ms
             case events.TaskSettled():
                 task.state, task.batch, task.ended_ms = TaskState.SETTLED, event.batch_id, item.time_ms
+                # What the UE paid beyond the task's amount is the gas fee for settling.
                 task.settling = from_u96(event.paid) - task.amount
                 self._credit_earnings(task)
                 if event.batch_id in self.batches and task.offer_id not in self.batches[event.batch_id].tasks:
@@ -339,7 +344,7 @@ class Archive:
                 continue
             record.state, record.executor, record.reason = TaskState(task.state), task.executor, task.reason
             for name in ("round", "assigned_ms", "expected_ms", "file_by_ms", "batch", "ended_ms"):
-                setattr(record, name, getattr(task, name) or None)
+                setattr(record, name, getattr(task, name) or None)  # the state has 0 where a record has None
             record.reopened = max(record.reopened, int(task.reopened))
             record.cause = TaskState(task.cause) if task.cause else None
             record.result = None if task.result is None else _result_filed_event(task)

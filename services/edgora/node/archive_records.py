@@ -38,9 +38,12 @@ class TaskRecord:
     """The position of the task in ledger order, starting at 1."""
     opened_ms: int
     maximum: int
+    """The wei that were reserved for the task: the most that it can cost."""
     state: TaskState = TaskState.OPEN
     tx_hash: bytes | None = None
+    """The hash of the TASK transaction."""
     result_tx: bytes | None = None
+    """The hash of the RESULT_HASH transaction that filed a sealed result."""
     executor: int | None = None
     round: int | None = None
     assigned_ms: int | None = None
@@ -48,11 +51,13 @@ class TaskRecord:
     file_by_ms: int | None = None
     done_ms: int | None = None
     reopened: int = 0
+    """How often the task went back to OPEN."""
     result: ResultFiled | None = None
     filed_height: int = 0
     """The height of the block in which `result` was filed."""
     audit: AuditDrawn | None = None
     amount: int = 0
+    """The price in wei, plus the pay of `auditors`. It does not include `settling`."""
     shares: tuple[int, int] = (0, 0)
     """The shares of the source and of the executor, in wei."""
     auditors: dict[int, int] = field(default_factory=dict)

@@ -16,6 +16,7 @@ from edgora.ports.journal import Journal
 __all__ = ["AuditChains"]
 
 _SEEDS_KEY = "audit.seeds"
+_SEED_OCTETS = 32
 
 
 class AuditChains:
@@ -24,7 +25,7 @@ class AuditChains:
     def __init__(self, journal: Journal, length: int = LENGTH) -> None:
         self._journal, self._length = journal, length
         stored = journal.get(_SEEDS_KEY) or b""
-        self._seeds = [stored[i : i + 32] for i in range(0, len(stored), 32)]
+        self._seeds = [stored[i : i + _SEED_OCTETS] for i in range(0, len(stored), _SEED_OCTETS)]
         self._chains = [AuditChain(seed, length) for seed in self._seeds]
         if not self._seeds:
             self.renew()
@@ -40,7 +41,8 @@ class AuditChains:
 
     def newest_has(self, tip: bytes) -> bool:
         """Return whether `tip` is on the newest chain. If so, that chain must not be committed a second time."""
-        return tip == self._seeds[-1] or self._chains[-1].left(tip) > 0
+        used_up = tip == self._seeds[-1]  # the seed is the last value that a chain reveals
+        return used_up or self._chains[-1].left(tip) > 0
 
     def preimage(self, tip: bytes) -> bytes | None:
         """Return the value that hashes to `tip`, or None if `tip` is on neither chain or its chain is used up."""
@@ -48,6 +50,6 @@ class AuditChains:
 
     def renew(self) -> None:
         """Start a new chain; its tip goes into the next ADVERT."""
-        self._seeds = [*self._seeds[-1:], secrets.token_bytes(32)]
+        self._seeds = [*self._seeds[-1:], secrets.token_bytes(_SEED_OCTETS)]
         self._journal.put(_SEEDS_KEY, b"".join(self._seeds))
         self._chains = [*self._chains[-1:], AuditChain(self._seeds[-1], self._length)]

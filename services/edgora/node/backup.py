@@ -63,7 +63,7 @@ def export_node(home: Path, archive: Path | BinaryIO) -> int:
         if isinstance(archive, Path):
             _write_new_file(home, files, archive)
         else:
-            _write(home, files, archive)
+            _write_archive(home, files, archive)
         return len(files)
     finally:
         lock.close()
@@ -77,7 +77,7 @@ def _write_new_file(home: Path, files: Sequence[Path], archive: Path) -> None:
         raise Refused(f"{archive} cannot be made: {error.strerror}; nothing is overwritten", field="archive") from None
     try:
         with os.fdopen(descriptor, "wb") as out:
-            _write(home, files, out)
+            _write_archive(home, files, out)
             out.flush()
             os.fsync(out.fileno())
     except BaseException as error:
@@ -87,8 +87,8 @@ def _write_new_file(home: Path, files: Sequence[Path], archive: Path) -> None:
         raise
 
 
-def _write(home: Path, files: Sequence[Path], out: BinaryIO) -> None:
-    manifest = _Manifest(1, {str(path.relative_to(home)): _digest(path) for path in files})
+def _write_archive(home: Path, files: Sequence[Path], out: BinaryIO) -> None:
+    manifest = _Manifest(version=1, files={str(path.relative_to(home)): _digest(path) for path in files})
     manifest_json = msgspec.json.format(msgspec.json.encode(manifest))
     with tarfile.open(fileobj=out, mode="w|gz", dereference=True) as tar:
         manifest_entry = tarfile.TarInfo(_MANIFEST)
@@ -121,6 +121,7 @@ def import_node(archive: Path | BinaryIO, home: Path, *, votes: bool = False) ->
 
 def _extract(archive: Path | BinaryIO, home: Path) -> _Manifest:
     try:
+        # "r|gz" reads without seeking, as a stream requires.
         with (
             tarfile.open(archive, mode="r:gz")
             if isinstance(archive, Path)

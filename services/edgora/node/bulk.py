@@ -80,7 +80,7 @@ class Bulk:
         is_new = not self.has(room, key)
         if is_new:
             await self._storage.put(room, key, data, owner)
-        elif isinstance(owner, bytes):
+        elif isinstance(owner, bytes):  # an account, not a stranger
             self._storage.claim(room, key, owner)
         return is_new
 
@@ -118,9 +118,8 @@ class Bulk:
             return local.envelope, self._member.index
         key = (offer_id, cipher_digest)
         if key not in self._fetching:
-            fetch = self._fetching[key] = asyncio.ensure_future(
-                self._fetch_result(offer_id, code, cipher_digest, servers)
-            )
+            fetch = asyncio.ensure_future(self._fetch_result(offer_id, code, cipher_digest, servers))
+            self._fetching[key] = fetch
 
             def on_done(future: asyncio.Future[tuple[Envelope, int]]) -> None:
                 self._fetching.pop(key)
@@ -182,7 +181,10 @@ class Bulk:
         needed: int,
         on_progress: Callable[[int, int], None],
     ) -> None:
-        """Ask one server for each missing copy, and one more whenever a server fails or is slow."""
+        """Ask one server for each missing copy, and one more whenever a server fails or is slow.
+
+        The confirmations that arrive are added to `confirmations`, by server id.
+        """
         candidates = iter(
             [server for server in self._candidate_holders(result.offer_id) if server not in confirmations]
         )

@@ -50,9 +50,10 @@ class ChainMemory:
         read_entry = journal.get(_READ_KEY) or b""
         fact_entry = journal.get(_FACT_KEY) or b""
         self._last_read = _decode_ref(read_entry) if read_entry else self._before_deployment
-        self._fact = _decode_ref(fact_entry)
-        self.log = FactLog(journal, self._before_deployment.number, self._fact)
+        self._last_fact = _decode_ref(fact_entry)
+        self.log = FactLog(journal, self._before_deployment.number, self._last_fact)
         self._head_hash = b""
+        """The hash of the chain's newest block at the last `compare`."""
         self.trouble = ""
         self.fix = ""
         self.rolled_back_to = 0
@@ -67,7 +68,7 @@ class ChainMemory:
         """Record that all blocks up to `number` were read, and that the `facts` in them were attested."""
         if facts:
             self.log.add(facts)
-            self._fact = await self._remember_block(chain, _FACT_KEY, facts[-1].block_number)
+            self._last_fact = await self._remember_block(chain, _FACT_KEY, facts[-1].block_number)
         self._last_read = await self._remember_block(chain, _READ_KEY, number)
 
     def go_back(self, rollback: Rollback | None) -> None:
@@ -80,17 +81,17 @@ class ChainMemory:
             self.log.take_back(rollback.lost)
             target = _BlockRef(rollback.block_number, rollback.block_hash)
         for key in (_FACT_KEY, _READ_KEY):
-            self._put(key, target)
-        self._last_read = self._fact = target
+            self._store_ref(key, target)
+        self._last_read = self._last_fact = target
         self.trouble, self.fix, self.rolled_back_to = "", "", 0
 
     async def _remember_block(self, chain: Chain, key: str, number: int) -> _BlockRef:
         block = await chain.block(number)
         ref = _BlockRef(number, b"" if block is None else block.hash)
-        self._put(key, ref)
+        self._store_ref(key, ref)
         return ref
 
-    def _put(self, key: str, ref: _BlockRef) -> None:
+    def _store_ref(self, key: str, ref: _BlockRef) -> None:
         self._journal.put(key, ref.number.to_bytes(8, "big") + ref.hash)
 
     async def compare(self, chain: Chain, latest: ChainBlock) -> None:
@@ -106,9 +107,11 @@ class ChainMemory:
         self.trouble, self.fix = await self._diagnose(chain, latest)
         self._head_hash = latest.hash
         if not self.trouble and not await self._is_on_chain(chain, self._last_read):
-            self._last_read = self._fact  # only blocks without facts were lost, but their replacements may have some
+            # Only blocks without facts were lost, but their replacements may have some.
+            self._last_read = self._last_fact
 
     async def _diagnose(self, chain: Chain, latest: ChainBlock) -> tuple[str, str]:
+        """Return (trouble, fix), both empty if the node can go on. Set `rolled_back_to` if a rollback is found."""
         first_hash = await self._first_block_hash(chain)
         stored_hash = self._journal.get(_FIRST_KEY)
         if first_hash is not None and stored_hash is None:
@@ -118,9 +121,9 @@ class ChainMemory:
                 "the chain was reset or swapped for another: its first block is not the one that we know",
                 "start the node with the --rpc of the old chain, or restore its state; deposits are on that one alone",
             )
-        if await self._is_on_chain(chain, self._fact):
+        if await self._is_on_chain(chain, self._last_fact):
             return "", ""
-        number = self._fact.number
+        number = self._last_fact.number
         if self._tolerates_rollback:
             self.rolled_back_to = number
             return "", ""
@@ -144,6 +147,7 @@ class ChainMemory:
         return None if first is None else first.hash
 
     async def _is_on_chain(self, chain: Chain, ref: _BlockRef) -> bool:
+        """Return whether the chain still has this block. A block whose hash is unknown counts as present."""
         if not ref.hash:
             return True
         block = await chain.block(ref.number)

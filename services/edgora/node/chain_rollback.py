@@ -47,7 +47,7 @@ def opposite(lost: ChainFact) -> ChainFact | None:
         case Exited(ue, wei):
             inverse = Deposited(ue, wei)
         case ExitRequested(ue, _):
-            inverse = ExitRequested(ue, 0)
+            inverse = ExitRequested(ue, 0)  # an exit time of 0 means that no exit is pending
         case OfferOpened(offer, ue, wei, _):
             inverse = OfferRefunded(offer, ue, wei)
         case _:
@@ -96,10 +96,12 @@ class FactLog:
         self._count = int.from_bytes(count or b"", "big")
         number, block_hash = last_fact
         if count is None and block_hash:
+            # A placeholder that only marks the block. The facts up to that block are unknown.
             self.add([FoundFact(number, ChainFact(block_hash, 0, 0, Head(number, 0)))])
         self._missing = decode(journal.get(_MISSING_KEY) or encode(()), tuple[ChainFact, ...])
 
     def add(self, facts: Sequence[FoundFact]) -> None:
+        """Log attested facts. A lost deposit that is among them has been made again, and is no longer missing."""
         for item in facts[-MAX_FACTS:]:
             entry = item.block_number.to_bytes(8, "big") + encode(item.fact)
             self._journal.put(_ENTRY_KEY.format(self._count % MAX_FACTS), entry)
@@ -114,7 +116,8 @@ class FactLog:
             self._set_missing(missing)
 
     def _newest_first(self) -> Iterator[FoundFact]:
-        for index in range(self._count - 1, max(self._count - MAX_FACTS, 0) - 1, -1):
+        oldest_kept = max(self._count - MAX_FACTS, 0)
+        for index in reversed(range(oldest_kept, self._count)):
             entry = self._journal.get(_ENTRY_KEY.format(index % MAX_FACTS)) or b""
             yield FoundFact(int.from_bytes(entry[:8], "big"), decode(entry[8:], ChainFact))
 
@@ -125,10 +128,11 @@ class FactLog:
             block = await chain.block(number)
             if block is not None and block.hash == fact.block_hash:
                 return Rollback(lost, number, fact.block_hash)
-            if isinstance(fact.fact, Head):
+            if isinstance(fact.fact, Head):  # the placeholder from `__init__`: the log knows nothing older
                 return None
             lost.append(fact)
-        return Rollback(lost, self._start_block, b"") if self._count <= MAX_FACTS else None
+        log_is_complete = self._count <= MAX_FACTS
+        return Rollback(lost, self._start_block, b"") if log_is_complete else None
 
     def take_back(self, lost: Sequence[ChainFact]) -> None:
         """Remove lost facts from the log after their loss was reported to the ledger. Remember the lost deposits."""

@@ -41,7 +41,7 @@ class Deliveries:
         holder can be reached.
         """
         filed = record.result
-        state = record.cause or self._queries.state(record)
+        state = record.cause or self._queries.state(record)  # for a refunded task, the state that ended it
         if state in NOT_SERVED:
             raise Conflict(
                 f"the task is {state.name}: its result is not served",
@@ -72,9 +72,13 @@ class Deliveries:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_ms / 1000):
                 while not self._is_certified(record) and not self._ended_without_result(record):
-                    await (self._follower.moved() if record.result else self._wait_for_change(offer_id))
+                    if record.result:
+                        await self._follower.moved()  # filed already; a later block certifies it
+                    else:
+                        await self._wait_for_change(offer_id)
                     record = archive.task(offer_id)
-        proofs, result = self._proofs.of_task(views.hex_of(offer_id)), None
+        proofs = self._proofs.of_task(views.hex_of(offer_id))
+        result = None
         if any(proof.name == "RESULT_HASH" for proof in proofs.items):
             with contextlib.suppress(Conflict, NotFound, Unavailable):  # the client asks another node
                 result = await self.result(record)

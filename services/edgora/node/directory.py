@@ -71,7 +71,8 @@ class Directory:
         if keccak(reply.document) != record.meta_hash:
             raise Unavailable(f"server {server} shows a key document that is not the certified one")
         document = decode(reply.document, ServerMetadata)
-        self._documents[server], self._positions[server] = (document,), reply.position_mm
+        self._documents[server] = (document,)
+        self._positions[server] = reply.position_mm
         return document
 
     async def run(self) -> None:
@@ -81,10 +82,10 @@ class Directory:
                 for server in self._follower.market.servers():
                     if server.id not in {self._own_id, *self._fetching} and self.get(server.id) is None:
                         self._fetching.add(server.id)
-                        fetches.create_task(self._try(server.id))
+                        fetches.create_task(self._try_fetch(server.id))
                 await asyncio.sleep(RETRY_S)
 
-    async def _try(self, server: int) -> None:
+    async def _try_fetch(self, server: int) -> None:
         try:
             await self._fetch(server)
         except EdgoraError as error:

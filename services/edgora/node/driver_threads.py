@@ -33,6 +33,7 @@ class SignatureChecks:
         self._pool = ThreadPoolExecutor(threads, "edgora-check")
         self._waiting: deque[Verify] = deque()
         self._running = 0
+        """The number of jobs that the threads are working on."""
 
     def check(self, verify: Verify) -> None:
         if len(verify.items) <= _INLINE_SIGNATURES:
@@ -49,9 +50,9 @@ class SignatureChecks:
                 job.append(self._waiting.popleft())
             self._running += 1
             future = asyncio.get_running_loop().run_in_executor(self._pool, _check_all, job)
-            future.add_done_callback(self._done)
+            future.add_done_callback(self._on_job_done)
 
-    def _done(self, future: asyncio.Future[list[Verified]]) -> None:
+    def _on_job_done(self, future: asyncio.Future[list[Verified]]) -> None:
         self._running -= 1
         if future.cancelled():
             return
@@ -102,7 +103,7 @@ class StoreJob(NamedTuple):
 
 
 class StoreWriter:
-    """Writes to the block store in a thread, and calls `stored` with each group of completed jobs."""
+    """Writes to the block store in a thread, and calls `on_stored` with each group of completed jobs."""
 
     def __init__(self, store: BlockStore, log: Log, on_stored: Callable[[Sequence[StoreJob]], None]) -> None:
         self._store, self._log, self._on_stored = store, log, on_stored
@@ -150,7 +151,7 @@ class StoreWriter:
         if self._sync is not None:
             if not self._sync.done():
                 return
-            self._sync.result()
+            self._sync.result()  # raises the error of the previous sync, if any
         self._jobs_since_sync = 0
         self._sync = asyncio.get_running_loop().run_in_executor(self._thread, self._store.write_out)
 

@@ -47,14 +47,15 @@ class Exits:
         status = await self._checked_status(address)
         if status.exit_at_s is None:
             ue, signature = unhex(address, "address"), unhex(order.signature, "signature")
-            due = order.valid_until_s
+            valid_until_s = order.valid_until_s
             to_sign = f"Exit({status.nonce}, valid_until_s)"
             try:
                 if isinstance(order, rest.MoveOrder):
                     to_sign = f"Move({status.nonce}, valid_until_s, region)"
-                    await self._chain.request_move_for(self._key, ue, unhex(order.region, "region"), due, signature)
+                    region = unhex(order.region, "region")
+                    await self._chain.request_move_for(self._key, ue, region, valid_until_s, signature)
                 else:
-                    await self._chain.request_exit_for(self._key, ue, due, signature)
+                    await self._chain.request_exit_for(self._key, ue, valid_until_s, signature)
             except RuleRefused as error:
                 if error.rule == "TaskMarketExiting":  # another node has just announced the exit
                     return await self.status(address)
@@ -74,18 +75,19 @@ class Exits:
             if error.rule != "TaskMarketTooEarly":
                 error.fix = "send the transaction yourself: `edgora wallet withdraw`"
                 raise
-            left = max(1, status.exit_at_s - status.chain_time_s)
+            left_s = max(1, status.exit_at_s - status.chain_time_s)
             raise Conflict(
-                f"the deposit is locked for another {left} s", field="address", fix="ask again then"
+                f"the deposit is locked for another {left_s} s", field="address", fix="ask again then"
             ) from None
         return await self.status(address)
 
     async def _checked_status(self, address: str) -> rest.Exit:
         """Like `status`, but enforce the minimum deposit (Refused) and the rate limit (TooMany)."""
         status = await self.status(address)
-        if int(status.deposit) < max(1, self._min_wei):
+        min_wei = max(1, self._min_wei)
+        if int(status.deposit) < min_wei:
             raise Refused(
-                f"the deposit of {status.deposit} wei is less than {max(1, self._min_wei)}, the minimum for which a node pays the gas",
+                f"the deposit of {status.deposit} wei is less than {min_wei}, the minimum for which a node pays the gas",
                 field="address",
                 fix="send the transaction yourself: `edgora wallet exit`",
             )

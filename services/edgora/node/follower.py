@@ -91,12 +91,12 @@ class Follower:
         """The number of restarts from a snapshot after a state transfer."""
         self._listeners: list[Callable[[Step], None]] = []
         self._waiting: dict[bytes, list[asyncio.Future[Receipt]]] = {}
-        self._frozen = Latest[int, FrozenState](KEPT_STATES)
+        self._kept_states = Latest[int, FrozenState](KEPT_STATES)
         self._moved = asyncio.Event()
         self._alarms: dict[type[Event], list[tuple[Concerns, asyncio.Event]]] = {}
         self.certified = 0
         """The height up to which execution results are covered by a header that a quorum has signed."""
-        self._start()
+        self._restore_snapshot()
 
     @property
     def height(self) -> int:
@@ -112,7 +112,8 @@ class Follower:
         The caller supplies `now_ms`, because ledger time does not advance while the ledger is idle.
         """
         core = self.market.core
-        ledger_ms, core.now_ms = core.now_ms, max(core.now_ms, now_ms)
+        ledger_ms = core.now_ms
+        core.now_ms = max(ledger_ms, now_ms)
         try:
             return self.market.precheck(tx)
         finally:
@@ -147,15 +148,14 @@ class Follower:
 
     # ---- following
 
-    def _start(self) -> None:
+    def _restore_snapshot(self) -> None:
         """Restore the state from the newest snapshot, and bring the archive up to the snapshot's height."""
         snapshot = self.store.newest_snapshot()
         if snapshot is None:
             return
         height = snapshot.header.height
-        genesis = self._genesis
-        self.market = Market.from_genesis(genesis)
-        self.executor = FollowingExecutor(self.market, genesis.addresses, self._params, genesis.version)
+        self.market = Market.from_genesis(self._genesis)
+        self.executor = FollowingExecutor(self.market, self._genesis.addresses, self._params, self._genesis.version)
         self.executor.restore(snapshot.header, dict(snapshot.state), snapshot.state_root)
         self.market.core.version = self.executor.upgrades.version(height + 1)  # duties read it before the next block
         self.header_time_ms, self.certified = snapshot.header.time_ms, snapshot.header.exec_height
@@ -164,8 +164,9 @@ class Follower:
             self.archive.adopt(self.market)
             self._archive_open_batch()
             self.archive.advance_to(height)
-        self._frozen.clear()
-        self._frozen[height], self.state_root = self.executor.freeze(), snapshot.state_root
+        self._kept_states.clear()
+        self._kept_states[height] = self.executor.freeze()
+        self.state_root = snapshot.state_root
         for alarms in self._alarms.values():
             for _, alarm in alarms:
                 alarm.set()
@@ -182,12 +183,12 @@ class Follower:
         applied, start_height = 0, self.height
         while limit is None or applied < limit:
             stored = self.store.block(self.height + 1)
-            if stored is None:
+            if stored is None:  # either nothing new is stored, or a state transfer skipped this block
                 snapshot = self.store.newest_snapshot() if self.store.height() > self.height else None
                 if snapshot is None or snapshot.header.height <= self.height:
                     break
                 self.restored += 1
-                self._start()
+                self._restore_snapshot()
                 continue
             self._apply(stored)
             applied += 1
@@ -220,7 +221,7 @@ class Follower:
             self._resolve_waiters(receipt)
         if header.height % COMPARE_EVERY == 0:
             with suppress(Unavailable):
-                self.certified_state()
+                self.certified_state()  # called only because it compares the state roots
         step = Step(stored, events)
         for listener in self._listeners:
             listener(step)
@@ -233,7 +234,7 @@ class Follower:
         """Advance the state by one block. Return the block's events."""
         header = stored.block.header
         changes = self.store.changes(header.height)
-        if changes is None:
+        if changes is None:  # the block's writes are no longer stored (rule 1)
             hashes = [receipt.tx_hash for receipt in stored.receipts]
             result = self.executor.execute(header, header.hash, stored.block.txs, hashes)
             self._freeze(stored)
@@ -284,12 +285,14 @@ class Follower:
 
     def receipt(self, tx_hash: bytes) -> Receipt | None:
         """Return the receipt of a transaction, or None if no applied block has executed it."""
-        location = self.executed(tx_hash)
-        return None if location is None else location[0].receipts[location[1]]
+        if (location := self.executed(tx_hash)) is None:
+            return None
+        stored, index = location
+        return stored.receipts[index]
 
     def executed(self, tx_hash: bytes) -> tuple[StoredBlock, int] | None:
         """Return the block that executed a transaction and the transaction's index in it, or None."""
-        position = self.store.place_of(tx_hash)
+        position = self.store.place_of(tx_hash)  # (height, index)
         if position is None or position[0] > self.height:
             return None
         stored = self.store.block(position[0])
@@ -363,9 +366,8 @@ class Follower:
 
         The first header is the one that commits to those results.
         """
-        covering = next(
-            (h for h in self.store.headers(height + 1, height + KEPT_STATES) if h.exec_height >= height), None
-        )
+        later_headers = self.store.headers(height + 1, height + KEPT_STATES)
+        covering = next((header for header in later_headers if header.exec_height >= height), None)
         return None if covering is None else self.signed_from(covering.height)
 
     def certified_state(self) -> CertifiedState:
@@ -375,9 +377,10 @@ class Follower:
             if signed is None:
                 continue
             stored = self.store.block(header.exec_height)
-            if stored is not None and header.exec_height > next(reversed(self._frozen), 0):
+            newest_kept = next(reversed(self._kept_states), 0)
+            if stored is not None and header.exec_height > newest_kept:
                 self._freeze(stored)
-            state = self._frozen.get(header.exec_height)
+            state = self._kept_states.get(header.exec_height)
             if state is not None and state.root == header.state_root:
                 return CertifiedState(header.exec_height, state, *signed)
         raise Unavailable("no certified state is at hand since this node's start", fix="try again in a second")
@@ -385,7 +388,7 @@ class Follower:
     def _freeze(self, stored: StoredBlock) -> None:
         """Keep the state after this block for certified reads. Raises Broken if its root is not the stored root."""
         height = stored.block.header.height
-        state = self._frozen[height] = self.executor.state_after(height)
+        state = self._kept_states[height] = self.executor.state_after(height)
         if state.root != stored.state_root:
             raise Broken(
                 f"height {height}: this half's state root {state.root.hex()} is not the stored one "

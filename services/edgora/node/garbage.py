@@ -28,11 +28,12 @@ def short_gc_pauses(unfreeze_every_s: float = _UNFREEZE_EVERY_S) -> Iterator[Non
 
     `unfreeze_every_s` is the minimum interval between collections that include the frozen objects.
     """
-    unfrozen_at, old_thresholds = time.monotonic(), gc.get_threshold()
+    unfrozen_at = time.monotonic()
+    old_thresholds = gc.get_threshold()
 
     def on_collection(phase: str, info: dict[str, int]) -> None:
         nonlocal unfrozen_at
-        if info["generation"] < 2:
+        if info["generation"] < 2:  # not a full collection
             return
         if phase == "stop":
             gc.freeze()

@@ -47,11 +47,10 @@ class Ordered(NamedTuple):
 
 def rule_refused(receipt: Receipt, *, field: str | None = None) -> RuleRefused:
     """Build the error for a receipt with a nonzero code, using the ledger's sentence for that code."""
-    sentence = refusal_sentence(receipt.code, refusal_numbers(receipt.output[2:]))
-    detail, _, fix = sentence.partition("; ")
-    return RuleRefused(
-        detail, rule=code_name(receipt.code), field=field or _FIELD_BY_RULE.get(code_name(receipt.code)), fix=fix
-    )
+    numbers = refusal_numbers(receipt.output[2:])  # the output starts with the 2-byte kind
+    detail, _, fix = refusal_sentence(receipt.code, numbers).partition("; ")
+    rule = code_name(receipt.code)
+    return RuleRefused(detail, rule=rule, field=field or _FIELD_BY_RULE.get(rule), fix=fix)
 
 
 _RULES_BY_FIELD = {
@@ -144,15 +143,15 @@ class Gateway:
             admission = await self.consensus.submit(signed, tx_hash)
             if admission.reason == "DUPLICATE":
                 receipt = await self._duplicate_receipt(signed, tx_hash, timeout_ms)
-            elif not admission.admitted and admission.reason != "KNOWN":
+            elif not admission.admitted and admission.reason != "KNOWN":  # KNOWN: it is in the pool already
                 raise self._refusal(admission, signed)
             elif level == "admitted":
-                return Ordered(tx_hash, None, False)
+                return Ordered(tx_hash, receipt=None, certified=False)
             else:
                 receipt = await self._follower.wait_receipt(tx_hash, timeout_ms)
         if level == "certified":
             await self._wait_certified(receipt, deadline)
-        return Ordered(tx_hash, receipt, level == "certified")
+        return Ordered(tx_hash, receipt, certified=level == "certified")
 
     async def _duplicate_receipt(self, signed: SignedTx, tx_hash: bytes, timeout_ms: int) -> Receipt:
         """Handle a transaction whose sequence number is already used.
@@ -206,6 +205,6 @@ class Gateway:
             case "TOO_LARGE":
                 return TooLarge(f"the transaction has more than {TX_OCTETS} octets", field="payload", fix="send less")
             case "UNKNOWN_SENDER" | "TOO_MANY_LANES" as rule:
-                return rule_refused(Receipt(bytes(32), 0, 0, LedgerCode[rule], b""))
+                return rule_refused(Receipt(bytes(32), 0, 0, LedgerCode[rule], b""))  # only the code matters
             case reason:
                 return Unavailable(f"consensus takes no transactions here: {reason}", fix="use another node")

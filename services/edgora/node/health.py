@@ -34,7 +34,8 @@ class Health:
         unseen_text = sentence(Reason("CHAIN_NOT_SEEN_SINCE", "", (market.chain_seen_ms(),)))
         seen_text = "a quorum of validators sees the chain" if chain_seen else unseen_text
         round_ = market.round_state()
-        trouble, missing = self._chain_trouble(), self._missing_deposits()
+        trouble = self._chain_trouble()
+        missing_deposits = self._missing_deposits()
         return views.like(
             rest.Status,
             status,
@@ -42,9 +43,9 @@ class Health:
             server=self._member.index,
             follower_height=follower.height,
             chain_seen=chain_seen,
-            chain_sentence=trouble or missing or seen_text,
+            chain_sentence=trouble or missing_deposits or seen_text,
             chain_trouble=trouble,
-            chain_missing=missing,
+            chain_missing=missing_deposits,
             open_tasks=len(market.core.state.open),
             running=self._running(),
             round=None if round_ is None else round_.instance.round,

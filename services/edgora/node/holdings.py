@@ -85,22 +85,22 @@ class Holdings:
         heapify(largest)
         candidates: dict[Owner, Iterator[tuple[bytes, int]]] = {}
         while owner_total > free:
-            if not largest or -largest[0][0] < owner_total:
+            if not largest or -largest[0][0] < owner_total:  # nobody who stores as much as `owner` has more to evict
                 raise TooMany(
                     f"{self.octets} of {self._quota} octets are taken here, {self._sizes[owner]} of them by you",
                     retry_after_s=RETRY_AFTER_S,
                     fix="use another node, or wait until tasks have ended",
                 )
-            size, holder = largest[0]
+            negated_size, holder = largest[0]
             key, freed = next(candidates.setdefault(holder, self._evictable(holder)), (b"", 0))
-            if not freed:
+            if not freed:  # this holder has nothing left to evict
                 heappop(largest)
                 continue
             victims.append(key)
             free += freed
             if holder == owner:
                 owner_total -= freed
-            heapreplace(largest, (size + freed, holder))
+            heapreplace(largest, (negated_size + freed, holder))
         return victims
 
     def _evictable(self, owner: Owner) -> Iterator[tuple[bytes, int]]:

@@ -41,7 +41,7 @@ class Inbox:
     def __init__(self) -> None:
         self._own_events: deque[TimerFired | Verified] = deque()
         self._queues: dict[TrafficClass, deque[Frame | ClientTx]] = {traffic: deque() for traffic in TrafficClass}
-        self._octets: dict[tuple[int, TrafficClass], int] = {}
+        self._buffered_octets: dict[tuple[int, TrafficClass], int] = {}
         self._client_txs = 0
         self._take_count = 0
         self._not_empty = asyncio.Event()
@@ -63,10 +63,10 @@ class Inbox:
     async def put_frame(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
         """Queue a frame. Wait first if the peer's buffer for this traffic class is full."""
         key = (peer, traffic)
-        while self._octets.get(key, 0) >= _MAX_PEER_OCTETS:
+        while self._buffered_octets.get(key, 0) >= _MAX_PEER_OCTETS:
             self._space_freed.clear()
             await self._space_freed.wait()
-        self._octets[key] = self._octets.get(key, 0) + len(data)
+        self._buffered_octets[key] = self._buffered_octets.get(key, 0) + len(data)
         self._queues[traffic].append(Frame(peer, traffic, data))
         self._not_empty.set()
 
@@ -93,7 +93,7 @@ class Inbox:
             self._client_txs -= 1
             return
         key = (item.peer, item.traffic)
-        before = self._octets[key]
-        self._octets[key] = before - len(item.data)
-        if before >= _MAX_PEER_OCTETS > self._octets[key]:
+        before = self._buffered_octets[key]
+        self._buffered_octets[key] = before - len(item.data)
+        if before >= _MAX_PEER_OCTETS > self._buffered_octets[key]:  # the buffer was full, and no longer is
             self._space_freed.set()

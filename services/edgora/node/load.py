@@ -44,7 +44,7 @@ class Load:
     def __init__(self, clock_s: Callable[[], float], index: int) -> None:
         """`index` is this node's server id."""
         self._clock_s, self._index = clock_s, index
-        self._begun: dict[int, float] = {}
+        self._request_starts: dict[int, float] = {}
         """The start time of each request in progress, oldest first."""
         self._request_ids = count()
         self._unassigned: dict[bytes, tuple[int, bool]] = {}
@@ -67,29 +67,33 @@ class Load:
                 self._assigned.append((self._clock_s(), opened_ms, is_local))
             elif isinstance(event, TaskEnded):
                 self._unassigned.pop(event.offer_id, None)
-        self._forget()
+        self._drop_old_assignments()
         oldest_ms = min((opened_ms for _, opened_ms, _ in self._assigned), default=0)
-        newer = takewhile(lambda task: task[0] > oldest_ms, reversed(self._unassigned.values()))
+        newest_first = reversed(self._unassigned.values())  # (opened_ms, is_local)
+        newer = takewhile(lambda task: task[0] > oldest_ms, newest_first)
         self._waiting = sum(1 for _ in newer)
 
-    def _forget(self) -> None:
+    def _drop_old_assignments(self) -> None:
+        """Drop the entries of `_assigned` whose time of assignment is more than RECENT_S ago."""
         while self._assigned and self._assigned[0][0] < self._clock_s() - RECENT_S:
             self._assigned.popleft()
 
     def check_servers(self) -> None:
         """Raise TooMany if the servers are too busy for another task."""
-        self._forget()
+        self._drop_old_assignments()
         if self._waiting < SHED_THRESHOLD or not self._assigned:
             return
         now = self._clock_s()
         wait_s = self._waiting * RECENT_S / len(self._assigned)  # queue length divided by assignment rate
         local_per_s = max(1, sum(is_local for *_, is_local in self._assigned)) / RECENT_S
         # Accept tasks faster than they are assigned while the wait is below SLOW_S, and slower while it is above.
-        interval_s = 1 / (local_per_s * max(0.25, 1.5 - wait_s / SLOW_S / 2))
+        rate_factor = max(0.25, 1.5 - wait_s / SLOW_S / 2)  # 1.5 without a wait, 1 at SLOW_S, never below 0.25
+        interval_s = 1 / (local_per_s * rate_factor)
         due_s = max(self._next_accept_s, now - BURST_S)
         if due_s <= now:
             self._next_accept_s = due_s + interval_s
             return
+        # Each refused client gets a later time than the one before, so that they do not all return at once.
         self._last_retry_s = max(self._last_retry_s, now + wait_s) + interval_s
         raise TooMany(
             f"all servers are busy: {self._waiting} tasks wait for one, each for about {wait_s:.1f} s",
@@ -100,17 +104,19 @@ class Load:
     @contextmanager
     def track_request(self) -> Iterator[None]:
         """Count a request as in progress during the `with` block. Raises TooMany if the node is overloaded."""
-        now, request_id = self._clock_s(), next(self._request_ids)
-        oldest_start_s = next(iter(self._begun.values()), now)
+        now = self._clock_s()
+        request_id = next(self._request_ids)
+        oldest_start_s = next(iter(self._request_starts.values()), now)
         waited_s = now - oldest_start_s
-        if len(self._begun) >= MAX_REQUESTS or (len(self._begun) >= SHED_THRESHOLD and waited_s > SLOW_S):
+        in_progress = len(self._request_starts)
+        if in_progress >= MAX_REQUESTS or (in_progress >= SHED_THRESHOLD and waited_s > SLOW_S):
             raise TooMany(
-                f"this node is busy: {len(self._begun)} requests are in progress, the oldest for {waited_s:.1f} s",
+                f"this node is busy: {in_progress} requests are in progress, the oldest for {waited_s:.1f} s",
                 retry_after_s=max(1, round(waited_s)),
                 fix="send the identical request again after that time, or use another node",
             )
-        self._begun[request_id] = now
+        self._request_starts[request_id] = now
         try:
             yield
         finally:
-            del self._begun[request_id]
+            del self._request_starts[request_id]

@@ -25,12 +25,12 @@ class LocalConsensus:
 
     async def status(self) -> ConsensusStatus:
         driver, replica = self._driver, self._driver.status()
-        servers = replica.servers
+        servers = replica.servers  # server ids by validator index; the replica uses indices, the status uses ids
         links = {link.peer: link for link in self._transport.links() if link.peer in servers}
         peers = {servers[peer.index]: peer for peer in replica.peers}
         quorum_size = quorum(len(servers))
-        committing = replica.waiting.code == "commit"
-        voted = {servers[index] for index in (replica.votes.committed if committing else replica.votes.prepared)}
+        phase_votes = replica.votes.committed if replica.waiting.code == "commit" else replica.votes.prepared
+        voted = {servers[index] for index in phase_votes}
         waiting = CONSENSUS[replica.waiting.code].status
         reachable = 1 + sum(link.connected for link in links.values())  # 1 for this node
         if waiting not in {"ALARM", "SYNCING"} and reachable < quorum_size:
@@ -39,7 +39,15 @@ class LocalConsensus:
 
         def voter_view(index: int, address: bytes) -> VoterView:
             if index == self._index:
-                return VoterView(index, address, True, 0, replica.height, replica.view, index in voted)
+                return VoterView(
+                    index=index,
+                    address=address,
+                    connected=True,
+                    last_heard_ms=0,
+                    committed_height=replica.height,
+                    view=replica.view,
+                    voted=index in voted,
+                )
             link, peer = links.get(index), peers.get(index)
             ages = (link.heard_ms_ago if link else None, peer.age_ms if peer else None)
             return VoterView(

@@ -67,7 +67,7 @@ class Member:
 
     def predict(self, kind: Kind, payload: msgspec.Struct) -> Outcome:
         """Predict the outcome of a transaction from this server if it were executed now."""
-        draft = Tx(int(kind), self.signer.address, int(kind), 0, 0, encode(payload))
+        draft = Tx(int(kind), self.signer.address, lane=int(kind), seq=0, valid_until=0, payload=encode(payload))
         return self.follower.advise(OrderedTx(bytes(32), draft), self.clock.now_ms())
 
     async def wait_for_block(self, seconds: float) -> None:

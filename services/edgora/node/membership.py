@@ -13,21 +13,24 @@ __all__ = ["membership"]
 
 def membership(executor: Executor, genesis: Genesis) -> rest.Membership:
     """Return the membership as of the last executed block."""
-    members, upcoming = executor.members, executor.members.upcoming
+    members = executor.members
+    upcoming = members.upcoming
     founders = [Member(founder.address, i, founder.link_key) for i, founder in enumerate(genesis.validators)]
     server_of = dict(zip(members.addresses, members.servers, strict=True))
-    proposed: dict[NextMembers, list[int]] = {}
+    proposed: dict[NextMembers, list[int]] = {}  # the servers that approved each change
     for validator, change in members.approvals.items():
         proposed.setdefault(change, []).append(server_of[validator])
     return rest.Membership(
         can_change=members.can_change(executor.upgrades.version(executor.height + 1)),
         validators=_validators(founders if members.term is None else members.term.members),
-        upcoming=_next(upcoming.number, upcoming.members, upcoming.first_height) if upcoming else None,
-        proposed=[_next(change.epoch, change.members, None, servers) for change, servers in proposed.items()],
+        upcoming=_next_validators(upcoming.number, upcoming.members, upcoming.first_height) if upcoming else None,
+        proposed=[
+            _next_validators(change.epoch, change.members, None, servers) for change, servers in proposed.items()
+        ],
     )
 
 
-def _next(
+def _next_validators(
     epoch: int, members: Sequence[Member], first_height: int | None, approvers: Sequence[int] = ()
 ) -> rest.NextValidators:
     validators = _validators(members)

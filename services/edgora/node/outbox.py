@@ -62,11 +62,13 @@ class _Order:
     payload: bytes
     done: asyncio.Future[Receipt]
     seq: int = -1
+    """-1 until `Outbox._assign_seq` numbers the order."""
     txs: dict[bytes, SignedTx] = field(default_factory=dict)
     """The transactions signed for this order, by hash, newest last. At most one of them is executed."""
 
     @property
     def newest(self) -> tuple[bytes, SignedTx]:
+        """The hash of the transaction that was signed last, and that transaction."""
         return next(reversed(self.txs.items()))
 
 
@@ -129,16 +131,17 @@ class Outbox:
                 self.orders.remove(order)
                 order.done.set_result(receipt)
         for order in self.orders:
+            _, signed = order.newest
             if order.seq < self._ledger.next_seq(self.key.address, order.lane):
                 self._assign_seq(order)  # our pool refuses a used number, so there may never be a receipt
-            elif order.newest[1].tx.valid_until < height:
+            elif signed.tx.valid_until < height:
                 self._sign(order)
 
     async def run(self) -> None:
         """Resend pending orders: immediately after they are signed again, and otherwise every second."""
         submitted: set[bytes] = set()
         while True:
-            submitted &= {digest for order in self.orders for digest in order.txs}
+            submitted &= {digest for order in self.orders for digest in order.txs}  # forget the completed orders
             for order in list(self.orders):
                 digest, _ = order.newest
                 if digest not in submitted:

@@ -51,6 +51,7 @@ class PeerAnswers:
         self._partial = Latest[tuple[bytes, int], bytearray](MAX_PARTIAL)
         """Partly received results, by (offer id, executor)."""
         self._inputs = Latest[tuple[bytes, int], InputRecord](MAX_SENDING)
+        """Inputs that are being sent, by (offer id, caller)."""
         self._results = Latest[tuple[bytes, int], tuple[bytes, int, bytes]](MAX_SENDING)
         """Results that are being sent, by (offer id, caller): (sealed result, result code, result digest)."""
 
@@ -104,9 +105,9 @@ class PeerAnswers:
         if record is None or request.offset == 0:
             record = await self._load_record(Room.INPUTS, offer_id, InputRecord, "input")
         ciphertext = record.envelope.ciphertext
-        if request.offset + peer.CHUNK < len(ciphertext):
+        if request.offset + peer.CHUNK < len(ciphertext):  # more chunks follow
             self._inputs[offer_id, caller] = record
-        head = b""
+        head = b""  # the envelope without its ciphertext; only the first chunk carries it
         if request.offset == 0:
             metadata = msgspec.structs.replace(record.envelope, ciphertext=b"")
             head = encode(await self._reseal(caller, record, metadata, shared=isinstance(request, peer.GetInputShared)))
@@ -135,7 +136,7 @@ class PeerAnswers:
         await self._wait_until(lambda: duties.may_hold_result(member.market, offer_id, caller), reason)
         sealed = self._add_chunk(caller, request)
         if sealed is None:
-            return peer.Kept(member.index, 0, None)
+            return peer.Kept(member.index, seen_ms=0, signature=None)  # more chunks must follow
         envelope = decode(sealed, Envelope)
         if envelope.cipher_digest != request.cipher_digest:
             raise Refused("the sealed result is not the announced one")
@@ -165,10 +166,12 @@ class PeerAnswers:
         return bytes(partial)
 
     def _may_serve(self, offer_id: bytes) -> bool:
-        market, record = self._member.market, self._member.follower.archive.tasks.get(offer_id)
+        """Return whether the task's result may be handed out. The archive decides once the state has dropped it."""
+        market = self._member.market
+        record = self._member.follower.archive.tasks.get(offer_id)
         if market.task(offer_id) is not None or record is None:
             return duties.may_serve_result(market, offer_id)
-        return record.result is not None and record.cause in {None, TaskState.UNPAYABLE}  # known only to the archive
+        return record.result is not None and record.cause in {None, TaskState.UNPAYABLE}
 
     async def _serve_result(self, caller: int, request: peer.GetResult) -> peer.ResultAnswer:
         offer_id = request.offer_id

@@ -76,7 +76,8 @@ def read_sealing_key(path: Path, setting: str) -> SealingKey:
 
 def end_signal() -> asyncio.Event:
     """Return an event that is set on SIGTERM or SIGINT."""
-    stop, loop = asyncio.Event(), asyncio.get_running_loop()
+    stop = asyncio.Event()
+    loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop.set)
     return stop

@@ -65,9 +65,9 @@ class Proofs:
     def _receipts_under(self, header: Header, receipt: Receipt) -> tuple[list[Receipt], int]:
         """Return all receipts that `header` commits to, and the index of `receipt` among them."""
         parent = self.follower.store.headers(header.height - 1, header.height - 1)
-        parent_covers = parent[0].exec_height if parent else 0
+        covered_by_parent = parent[0].exec_height if parent else 0
         receipts: list[Receipt] = []
-        for height in range(parent_covers + 1, header.exec_height + 1):
+        for height in range(covered_by_parent + 1, header.exec_height + 1):
             stored = self.follower.store.block(height)
             if stored is None:
                 raise _not_certified(receipt.tx_hash)
@@ -84,7 +84,7 @@ class Proofs:
         task = archive.task(views.unhex(task_id, "id"))
         live_task = self.follower.market.task(task.offer_id)
         live_batch = live_task.batch if live_task else 0
-        batch = archive.batches.get(live_batch or task.batch or 0)
+        batch = archive.batches.get(live_batch or task.batch or 0)  # 0 stands for no batch
         tx_hashes: dict[ProofName, bytes | None] = {
             "TASK": task.tx_hash,
             "RESULT_HASH": task.result_tx,

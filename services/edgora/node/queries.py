@@ -30,8 +30,8 @@ def page(items: Iterable[tuple[int, T]], cursor: str | None, limit: int) -> tupl
 
     `items` yields (number, item), newest first.
     """
-    below_cursor = (item for item in items if cursor is None or item[0] < int(cursor))
-    entries = list(islice(below_cursor, limit + 1))
+    below_cursor = ((number, item) for number, item in items if cursor is None or number < int(cursor))
+    entries = list(islice(below_cursor, limit + 1))  # one more, to learn whether there is a next page
     next_cursor = str(entries[limit - 1][0]) if len(entries) > limit else None
     return [item for _, item in entries[:limit]], next_cursor
 
@@ -48,7 +48,8 @@ class Queries:
         return record.state if task is None else TaskState(task.state)
 
     def task(self, record: TaskRecord) -> rest.Task:
-        task, filed = self._member.market.task(record.offer_id), record.result
+        task = self._member.market.task(record.offer_id)
+        filed = record.result
         return views.like(
             rest.Task,
             record,
@@ -101,7 +102,8 @@ Explainer = Queries  # released name
 
 def account_of(member: Member, ue: bytes) -> rest.Account:
     """Return the current ledger account of an address. An unknown address has zero amounts."""
-    follower, account = member.follower, member.market.account(ue)
+    follower = member.follower
+    account = member.market.account(ue)
     balance, spent, reserved = (account.balance, account.spent, account.reserved) if account else (0, 0, 0)
     return rest.Account(
         address=views.hex_of(ue),
@@ -127,15 +129,15 @@ def consensus_sentence(status: ConsensusStatus) -> str:
     """Describe what consensus waits for and which validators are disconnected."""
     others = [voter for voter in status.voters if voter.index != status.own_index]
     deciding = status.waiting in {"ORDERING", "PREPARING", "COMMITTING"}
-    target = max((voter.committed_height for voter in others), default=0)
+    target_height = max((voter.committed_height for voter in others), default=0)
     text = _STATUS_SENTENCES[status.waiting].format(
         height=status.next_height if deciding else status.committed_height,
         primary=status.primary,
         have=status.votes,
         need=status.quorum,
         view=status.view,
-        behind=max(0, target - status.committed_height),
-        target=target,
+        behind=max(0, target_height - status.committed_height),
+        target=target_height,
         validators=status.validators,
         connected=sum(voter.connected for voter in status.voters),
     )

@@ -17,6 +17,7 @@ class Buckets:
     """One token bucket per key. A bucket gains `rate` tokens per second and holds at most `burst`."""
 
     def __init__(self, rate: int, burst: int, clock_s: Callable[[], float], name: str) -> None:
+        """`name` says in error messages what is counted, such as "requests"."""
         self._rate, self._burst, self._clock, self._name = rate, burst, clock_s, name
         self._buckets = Latest[str | bytes, tuple[float, float]](MAX_KEYS)
         """By key: (number of tokens, time of the last update)."""

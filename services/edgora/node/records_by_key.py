@@ -32,7 +32,10 @@ class RecordsByKey(Generic[K, V]):
         limit: int,
         labels: Callable[[V], Mapping[str, int | bytes | None]] = lambda _: {},
     ) -> None:
-        """`number` returns a record's sort key in listings. `limit` is the number of records cached after a save."""
+        """`number` returns a record's sort key in listings. `limit` is the number of records cached after a save.
+
+        `labels` returns the values of a record by which listings can be filtered.
+        """
         self._shelf, self._room, self._number_of, self._limit, self._labels_of = shelf, room, number, limit, labels
         self._decoder = msgspec.msgpack.Decoder(kind)
         self._cache: OrderedDict[K, V] = OrderedDict()
@@ -73,18 +76,14 @@ class RecordsByKey(Generic[K, V]):
         while page := self._shelf.newest(self._room, below, PAGE, labels):
             for number, data in page:
                 yield number, self._decoder.decode(data)
-            below = page[-1][0]
+            below, _ = page[-1]
 
     def changed(self) -> Iterator[tuple[Room, ShelfRecord]]:
         """Yield the records that need saving."""
         for key in self._dirty:
             record = self._cache[key]
-            yield (
-                self._room,
-                ShelfRecord(
-                    _encode_key(key), self._number_of(record), _encoder.encode(record), self._labels_of(record)
-                ),
-            )
+            number = self._number_of(record)
+            yield self._room, ShelfRecord(_encode_key(key), number, _encoder.encode(record), self._labels_of(record))
 
     def mark_saved(self) -> None:
         """Mark the records from `changed` as saved, and trim the cache to its limit."""

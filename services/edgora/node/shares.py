@@ -23,29 +23,30 @@ class Shares:
     def __init__(self, capacity: int, name: str) -> None:
         """`name` describes the resource in error messages."""
         self._capacity, self._name = capacity, name
-        self._held: dict[str | bytes, int] = {}
+        self._held_by_client: dict[str | bytes, int] = {}
         self.held = 0
+        """The total that all clients hold."""
 
     def take(self, client: str | bytes, count: int = 1) -> None:
         """Reserve `count` units. Raises TooMany if the client's new total would exceed what is free now."""
         if not count:
             return
-        client_total = self._held.get(client, 0)
+        client_total = self._held_by_client.get(client, 0)
         if client_total + count > self._capacity - self.held:
             raise TooMany(
                 f"{self.held} of {self._capacity} {self._name} are in use here, {client_total} of them by you",
                 retry_after_s=RETRY_AFTER_S,
                 fix=f"wait {RETRY_AFTER_S} s and send the identical request again, or use another node",
             )
-        self._held[client] = client_total + count
+        self._held_by_client[client] = client_total + count
         self.held += count
 
     def give_back(self, client: str | bytes, count: int = 1) -> None:
         """Release units that `take` reserved."""
-        remaining = self._held.pop(client, 0) - count
+        remaining = self._held_by_client.pop(client, 0) - count
         self.held -= count
         if remaining:
-            self._held[client] = remaining
+            self._held_by_client[client] = remaining
 
     @contextmanager
     def hold(self, client: str | bytes, count: int = 1) -> Iterator[None]:

@@ -42,16 +42,21 @@ class Storage:
         self._evicted: set[tuple[Room, bytes]] = set()
         """Evicted blobs. Their files are deleted before the next write."""
         self._write_lock = asyncio.Lock()
-        self._modules, self._modules_height = frozenset[bytes](), -1
-        """The modules of unfinished tasks, and the height at which that set was computed."""
+        self._modules = frozenset[bytes]()
+        """The modules of unfinished tasks, as of `_modules_height`."""
+        self._modules_height = -1
+        self._index_stored_blobs()
+        member.follower.listen(self._on_block)
+
+    def _index_stored_blobs(self) -> None:
+        """Charge the blobs that are already on disk to their owners, oldest first."""
         for room in Room:
-            for stored in sorted(blobs.all(room), key=lambda stored: stored.stored_ms):
+            for stored in sorted(self.blobs.all(room), key=lambda stored: stored.stored_ms):
                 payer = self._payer(stored.key)
-                if payer or room is not Room.INPUTS:
+                if payer != NOBODY or room is not Room.INPUTS:
                     self._accounts[room].enter(payer, stored.key, stored.octets)
                 else:  # an uploaded input may never become a task
                     self._strangers[room].enter(STARTUP_OWNER, stored.key, stored.octets)
-        member.follower.listen(self._on_block)
 
     async def put(
         self, room: Room, key: bytes, data: bytes, owner: Owner | None = None, *, durable: bool = True
@@ -63,7 +68,7 @@ class Storage:
         """
         owner = self._payer(key) if owner is None else owner
         accounts, strangers = self._accounts[room], self._strangers[room]
-        if isinstance(owner, bytes):
+        if isinstance(owner, bytes):  # an account, not a stranger
             self._evicted |= {(room, victim) for victim in accounts.add(owner, key, len(data))}
             strangers.drop(key)
         elif key not in accounts:
@@ -135,5 +140,6 @@ class Storage:
         height = self._member.follower.height
         if self._modules_height != height:
             tasks = self._member.market.tasks(*UNFINISHED)
-            self._modules, self._modules_height = frozenset(task.offer.module_digest for task in tasks), height
+            self._modules = frozenset(task.offer.module_digest for task in tasks)
+            self._modules_height = height
         return module in self._modules

@@ -23,6 +23,8 @@ PAGE = 512
 KEEP_ALIVE_S = 15.0
 CACHED_FRAMES = 4_096
 """The number of encoded events in the cache."""
+_KEEP_ALIVE = b": nothing new\n\n"
+"""A line that starts with a colon is a comment, which clients ignore."""
 _encoder = msgspec.json.Encoder()
 
 
@@ -30,6 +32,7 @@ class EventStreams:
     """All open event streams of a node."""
 
     def __init__(self, follower: Follower, most: int) -> None:
+        """`most` is the maximum number of open streams."""
         self._follower = follower
         self.readers = Shares(most, "event streams")
         self._encoded = Latest[int, bytes](CACHED_FRAMES)
@@ -45,6 +48,7 @@ class EventStreams:
         self._closed.set()
 
     def newest(self) -> int:
+        """Return the id of the newest event."""
         return self._follower.archive.last_event
 
     async def all(self, after: int) -> AsyncIterator[bytes]:
@@ -54,8 +58,10 @@ class EventStreams:
             for item in events:
                 after = item.id
                 yield self._frame(item)
-            if not events and not await self._wait_for_block():
-                yield b": nothing new\n\n"
+            if not events:
+                woken = await self._wait_for_block()
+                if not woken:
+                    yield _KEEP_ALIVE
 
     async def of_task(self, offer_id: bytes, after: int) -> AsyncIterator[bytes]:
         """Yield a task's events with an id above `after`, until the task is finished."""
@@ -64,12 +70,14 @@ class EventStreams:
             ids = [] if task is None else sorted({event_id for event_id in task.events if event_id > after})
             for event_id in ids:
                 after = event_id
-                for item in self._read_events(event_id - 1, 1):
+                for item in self._read_events(after=event_id - 1, limit=1):
                     yield self._frame(item)
             if task is None or (task.state in FINISHED and not ids):
                 return
-            if not ids and not await self._wait_for_block():
-                yield b": nothing new\n\n"
+            if not ids:
+                woken = await self._wait_for_block()
+                if not woken:
+                    yield _KEEP_ALIVE
 
     async def _wait_for_block(self) -> bool:
         """Wait for a new block or for `close`. Return False if KEEP_ALIVE_S passes first."""

@@ -91,12 +91,14 @@ class Submissions:
         result_key(body.result_key, offer)  # only to validate it
         stored = views.unhex(body.stored, "stored")
         voucher = None if body.voucher is None else views.voucher_of(body.voucher)
-        signed = _signed(Kind.TASK, offer.ue, body, encode(TaskPayload(offer, stored, voucher)))
-        tx_hash, offer_id = self._gateway.check(signed), offer.digest(member.genesis.market_domain())
+        signed = _signed_tx(Kind.TASK, offer.ue, body, encode(TaskPayload(offer, stored, voucher)))
+        tx_hash = self._gateway.check(signed)
+        offer_id = offer.digest(member.genesis.market_domain())
         start_ms = self._unordered[offer_id] = member.clock.now_ms()
-        failure: str | None = "given up by the client"
+        failure: str | None = "given up by the client"  # the span's error, unless it is replaced below
         try:
-            if member.follower.receipt(tx_hash) is None:
+            if member.follower.receipt(tx_hash) is None:  # a resent request skips these checks (rule 2)  # ==
+                # an executed transaction skips these checks (rule 2)
                 if key is not None:
                     self._bind_key(key, body)
                 self._check_stored(offer, stored)
@@ -119,6 +121,7 @@ class Submissions:
         )
 
     def _check_stored(self, offer: Offer, stored: bytes) -> None:
+        """Check `stored`, the signature with which the offer's source confirmed that it has the input."""
         source, genesis = self._member.market.server(offer.source), self._member.genesis
         if source is None:
             raise RuleRefused(
@@ -141,9 +144,10 @@ class Submissions:
         If the task only lacks a recent observation of the chain, file a Head fact and wait for the Heads of the other
         validators.
         """
+        by_voucher = not offer.flags & OfferFlag.BY_LOCK
         try:
             async with asyncio.timeout(timeout_ms / 1000) as timer:
-                while self._predicted_code(tx, tx_hash, may_wait=not offer.flags & OfferFlag.BY_LOCK) != LedgerCode.OK:
+                while self._check_prediction(tx, tx_hash, may_wait=by_voucher) != LedgerCode.OK:
                     await self._chain_watch.look()
                     await self._member.follower.moved()
         except TimeoutError:
@@ -154,10 +158,11 @@ class Submissions:
         remaining_s = (timer.when() or 0) - asyncio.get_running_loop().time()
         return max(1, int(1000 * remaining_s))
 
-    def _predicted_code(self, tx: Tx, tx_hash: bytes, *, may_wait: bool = False) -> int:
+    def _check_prediction(self, tx: Tx, tx_hash: bytes, *, may_wait: bool = False) -> int:
         """Predict the ledger's code for `tx`. Return 0, or CHAIN_NOT_SEEN if `may_wait`; else raise RuleRefused."""
         outcome = self._member.follower.advise(OrderedTx(tx_hash, tx), self._member.clock.now_ms())
         if outcome.code != LedgerCode.OK and not (may_wait and outcome.code == Code.CHAIN_NOT_SEEN):
+            # `rule_refused` reads only the code and the output, which in a receipt starts with the 2-byte kind.
             raise rule_refused(Receipt(tx_hash, 0, 0, outcome.code, bytes(2) + outcome.output))
         return outcome.code
 
@@ -175,15 +180,15 @@ class Submissions:
         self, kind: Kind, payload_type: type[Cancel | Dispute], task_id: str, order: rest.CancelOrder, timeout_ms: int
     ) -> rest.Task:
         task = self._member.follower.archive.task(views.unhex(task_id, "id"))
-        signed = _signed(kind, task.offer.ue, order, encode(payload_type(task.offer_id)))
+        signed = _signed_tx(kind, task.offer.ue, order, encode(payload_type(task.offer_id)))
         tx_hash = self._gateway.check(signed)
         if self._member.follower.receipt(tx_hash) is None:
-            self._predicted_code(signed.tx, tx_hash)
+            self._check_prediction(signed.tx, tx_hash)
         _require_accepted(await self._gateway.order(signed, tx_hash, "committed", timeout_ms))
         return self._queries.task(self._member.follower.archive.task(task.offer_id))
 
 
-def _signed(kind: Kind, ue: bytes, order: rest.TaskSubmission | rest.CancelOrder, payload: bytes) -> SignedTx:
+def _signed_tx(kind: Kind, ue: bytes, order: rest.TaskSubmission | rest.CancelOrder, payload: bytes) -> SignedTx:
     """Rebuild the transaction that a UE signed."""
     tx = Tx(int(kind), ue, order.lane, order.seq, order.valid_until_height, payload)
     return SignedTx(tx, views.unhex(order.signature, "signature"))

@@ -58,7 +58,8 @@ class TaskRunner:
 
         A failed run is reported in the result code, not as an exception.
         """
-        offer, context = record.offer, context_of(self._genesis, record.offer)
+        offer = record.offer
+        context = context_of(self._genesis, offer)
         try:
             key = await self._keys.unwrap(record)
             decrypted = await run_by_size(len(record.envelope.ciphertext), open_with, record.envelope, key, context)
@@ -84,9 +85,10 @@ class TaskRunner:
 
     def sealed(self, record: InputRecord, key: ContentKey, digest: bytes, output: bytes) -> Envelope:
         """Seal the output to the task's owner. Every server that runs the task produces identical bytes."""
-        offer, owner = record.offer, public_key(record.result_key)
-        offer_id, context = offer.digest(self._genesis.market_domain()), context_of(self._genesis, offer)
-        return seal_result(output, digest, result_secret(key), offer_id, owner, context)
+        owner_key = public_key(record.result_key)
+        offer_id = record.offer.digest(self._genesis.market_domain())
+        context = context_of(self._genesis, record.offer)
+        return seal_result(output, digest, result_secret(key), offer_id, owner_key, context)
 
 
 Workbench = TaskRunner  # released name

@@ -55,7 +55,7 @@ def unhex(text: str, field: str) -> bytes:
         octets = bytes.fromhex(text[2:])
     except ValueError:
         octets = b""
-    if hex_of(octets) != text:
+    if hex_of(octets) != text:  # also catches upper case and a missing prefix
         raise Refused(f"{field} is not 0x-hex", field=field, fix="write octets as lower-case 0x-hex")
     return octets
 
@@ -81,6 +81,7 @@ def plain(value: object) -> Any:
 
 
 def plain_fields(value: msgspec.Struct) -> dict[str, Any]:
+    """Convert a struct's fields with `plain`. A member of a tagged union also gets its class name as "type"."""
     fields = {name: plain(getattr(value, name)) for name in value.__struct_fields__}
     tag = value.__struct_config__.tag
     return {"type": type(value).__name__, **fields} if tag is not None else fields
@@ -116,7 +117,7 @@ def offer_body(offer: Offer) -> rest.OfferBody:
 def offer_of(body: rest.OfferBody) -> Offer:
     values: dict[str, Any] = {name: getattr(body, name) for name in Offer.__struct_fields__}
     octets = {name: unhex(text, f"offer.{name}") for name, text in values.items() if isinstance(text, str)}
-    return Offer(**values | octets)
+    return Offer(**(values | octets))
 
 
 def voucher_of(body: rest.VoucherBody) -> VoucherPart:
@@ -149,7 +150,7 @@ def tx(signed: SignedTx, digest: bytes) -> rest.Tx:
 
 
 def receipt(found: Receipt) -> rest.Receipt:
-    numbers = refusal_numbers(found.output[2:]) if found.code else ()
+    numbers = refusal_numbers(found.output[2:]) if found.code else ()  # the output starts with the 2-byte kind
     return like(
         rest.Receipt,
         found,
@@ -193,6 +194,7 @@ def choice(record: Choice) -> rest.Choice:
 
 
 def event(found: ArchivedEvent) -> rest.Event:
+    """Convert an event. Its `server` is the server that the event names, in whichever role."""
     data = plain_fields(found.event)
     data.pop("type", None)
     candidates = (getattr(found.event, name, None) for name in ("executor", "server", "auditor", "witness", "winner"))

@@ -58,8 +58,9 @@ def build_app(
 ) -> FastAPI:
     """Build a node's API.
 
-    `origins` are the web origins that CORS allows. `folder` holds large uploads until they are complete.
-    `client_header` is the header in which a trusted proxy passes the client's address.
+    `requests` is the rate limit per client address. `origins` are the web origins that CORS allows. `folder` holds
+    large uploads until they are complete. `client_header` is the header in which a trusted proxy passes the client's
+    address.
     """
     app = FastAPI(
         title="Edgora node",
@@ -74,6 +75,7 @@ def build_app(
     for router in routers:
         app.include_router(router)
     install(app)
+    # Middleware is added from the inside out: a request passes Pages, Edge, Shortcuts and Paths, in that order.
     app.add_middleware(Paths, routes=[*app.routes, *(route for router in routers for route in router.routes)])
     app.add_middleware(Shortcuts, usual=fast_path)
     app.add_middleware(

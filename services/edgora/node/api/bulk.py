@@ -77,7 +77,8 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
     )
     async def put_module(digest: Hash, request: Request, response: Response) -> rest.Module:
         """Upload a WASM module. The node validates and stores it, and compiles it if a known account signed."""
-        wasm, expected = await request.body(), views.unhex(digest, "digest")
+        wasm = await request.body()
+        expected = views.unhex(digest, "digest")
         owner = uploader_of(request.scope).owner_of(expected)
         if (actual := keccak(wasm)) != expected:
             raise Refused(
@@ -85,12 +86,14 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
                 field="digest",
                 fix="put to /v1/modules/{keccak-256 of the body}",
             )
+        signed_by_account = isinstance(owner, bytes)
         try:
-            info = await (runner.prepare(wasm) if isinstance(owner, bytes) else runner.check(wasm))
+            info = await (runner.prepare(wasm) if signed_by_account else runner.check(wasm))
         except Refused as error:
             error.field = error.field or "body"
             raise
-        response.status_code = 201 if await bulk.keep(Room.MODULES, expected, wasm, owner) else 200
+        is_new = await bulk.keep(Room.MODULES, expected, wasm, owner)
+        response.status_code = 201 if is_new else 200
         return views.like(rest.Module, info, digest=digest)
 
     @routes.get("/modules/{digest}", responses=_WASM_RESPONSES | errors(404), response_class=Response)

@@ -43,9 +43,9 @@ def _named_client(scope: Scope, header: bytes) -> str | None:
     if not values:
         return None
     address = values[-1].decode("latin-1").rpartition(",")[2].strip()
-    if address.startswith("["):
+    if address.startswith("["):  # [IPv6]:port
         address = address[1:].partition("]")[0]
-    elif address.count(":") == 1:
+    elif address.count(":") == 1:  # IPv4:port
         address = address.partition(":")[0]
     return address or None
 
@@ -81,7 +81,7 @@ class Edge:
                     async with self._traffic.body(scope, receive, uploader) as body:
                         replay = _replay_body(body, receive)
                         del body  # otherwise this name would keep the body in memory while the response is sent
-                        app = await _buffer_response(app, scope, replay)
+                        app = await _buffer_response(app, scope, replay)  # `app` now only sends the response
             except EdgoraError as error:
                 await _refuse(error, receive, send)
                 return
@@ -123,6 +123,7 @@ async def _buffer_response(app: ASGIApp, scope: Scope, receive: Receive) -> ASGI
 
 
 def _replay_body(body: bytes, receive: Receive) -> Receive:
+    """Return a `receive` that delivers `body` in one message and drops its reference, then defers to `receive`."""
     pending = [body]
 
     async def replay() -> Message:

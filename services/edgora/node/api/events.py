@@ -14,6 +14,7 @@ from edgora.wire.errors import Refused
 __all__ = ["EVENT_STREAM", "event_stream", "resume_from", "router"]
 
 MEDIA = "text/event-stream"
+_MAX_EVENT_ID = 2**62
 EVENT_STREAM: dict[int | str, dict[str, Any]] = {
     200: {
         "description": "id: event id; event: its type; data: an Event in JSON",
@@ -32,7 +33,7 @@ def resume_from(last_event_id: str | None, after: int | None) -> int | None:
             field="header.Last-Event-ID",
             fix="send the id of the last event that you saw, or leave the header out",
         )
-    return min(int(last_event_id), 2**62)
+    return min(int(last_event_id), _MAX_EVENT_ID)
 
 
 class _CountedStream(StreamingResponse):
@@ -60,7 +61,7 @@ def router(streams: EventStreams) -> APIRouter:
     @routes.get("/events", responses=EVENT_STREAM, response_class=Response)
     async def get_events(
         last_event_id: Annotated[str | None, Header()] = None,
-        after: Annotated[int | None, Query(ge=0, le=2**62)] = None,
+        after: Annotated[int | None, Query(ge=0, le=_MAX_EVENT_ID)] = None,
     ) -> Response:
         """Stream all ledger events after the given event id. Without an id, stream only new events."""
         start = resume_from(last_event_id, after)

@@ -71,7 +71,8 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
         """Blocks, newest first."""
         top = follower.height if cursor is None else min(follower.height, int(cursor) - 1)
         heights, next_cursor = page(((height, height) for height in range(top, 0, -1)), None, limit)
-        items, certified = [], False
+        items = []
+        certified = False
         for height in heights:
             if (stored := store.block(height)) is not None:
                 certified = certified or store.certificate_from(height) is not None  # implies all lower blocks
@@ -120,7 +121,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
     async def get_epoch(epoch: Height) -> rest.EpochInfo:
         """Validators and parameters of an epoch."""
         if epoch == 0:
-            return _epoch(genesis.epoch(), genesis.addresses, None)
+            return _epoch_info(genesis.epoch(), genesis.addresses, None)
         members = follower.executor.members
         term = members.terms.get(epoch)
         if term is None:
@@ -131,7 +132,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
                 f"the last block of epoch {epoch - 1} is not stored here", field="epoch", fix="ask another node"
             )
         record = Epoch(epoch, term.first_height, validators_hash(term.addresses), members_hash(term.members))
-        return _epoch(record, term.addresses, proof)
+        return _epoch_info(record, term.addresses, proof)
 
     # ---- state
 
@@ -140,11 +141,13 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
         key: StateKey, read: Annotated[Literal["local", "certified", "linear"], Query()] = "local"
     ) -> rest.StateValue:
         """A value of the replicated state. With `read=certified` the value has a proof."""
-        raw_key, proof = views.unhex(key, "key"), None
+        raw_key = views.unhex(key, "key")
+        proof = None
         if read == "certified":
             certified = follower.certified_state()
             proven = prove_value(certified.state, raw_key, certified.headers, certified.certificate)
-            value, proof = proven.value, views.hex_of(encode(proven))
+            value = proven.value
+            proof = views.hex_of(encode(proven))
             height, root, time_ms = certified.height, certified.state.root, certified.headers[-1].time_ms
         else:
             if read == "linear":
@@ -186,13 +189,13 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
             views.like(rest.EvidenceItem, item, payload=views.hex_of(item.payload))
             for item in follower.archive.evidence
         ]
-        return rest.EvidenceList(items=items, held=[_held(item) for item in held])
+        return rest.EvidenceList(items=items, held=[_held_evidence(item) for item in held])
 
     @routes.get("/views", responses=errors(503))
     async def list_views() -> rest.ViewHistory:
         """The views that this validator entered or left, with the reasons for leaving, newest first."""
         status = await consensus.status()
-        steps = [_step(step) for step in reversed(status.steps)]
+        steps = [_view_step(step) for step in reversed(status.steps)]
         return views.like(rest.ViewHistory, status, server=status.own_index, items=steps)
 
     @routes.get("/checkpoints", responses=errors(503))
@@ -211,26 +214,26 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
     return routes
 
 
-def _epoch(epoch: Epoch, validators: Sequence[bytes], proof: Handover | None) -> rest.EpochInfo:
+def _epoch_info(epoch: Epoch, validators: Sequence[bytes], proof: Handover | None) -> rest.EpochInfo:
     handover = None if proof is None else encode(proof)
     return views.like(rest.EpochInfo, epoch, validators=validators, quorum=quorum(len(validators)), handover=handover)
 
 
 _OFFENCE_SENTENCES = {
     Offence.DOUBLE_VOTE: "validator {0} signed votes for two different blocks at one place",
-    Offence.FORGOTTEN_TIP: ("validator {0} asked for a new view but omitted a block that it had committed to"),
+    Offence.FORGOTTEN_TIP: "validator {0} asked for a new view but omitted a block that it had committed to",
     Offence.DOUBLE_CHECKPOINT: "validator {0} signed two different states of one height",
 }
 
 
-def _held(item: EvidenceView) -> rest.HeldEvidence:
+def _held_evidence(item: EvidenceView) -> rest.HeldEvidence:
     offence = Offence(item.offence)
     return views.like(
         rest.HeldEvidence, item, offence=offence, sentence=_OFFENCE_SENTENCES[offence].format(item.accused)
     )
 
 
-def _step(step: ViewStep) -> rest.ViewStep:
+def _view_step(step: ViewStep) -> rest.ViewStep:
     if step.entered:
         sentence = f"view {step.view} began with primary {step.primary}; asked for by {', '.join(map(str, step.asked))}"
     else:

@@ -59,7 +59,8 @@ def router(
     @routes.get("/info")
     async def get_info() -> rest.Info:
         """The platform's parameters, validators and limits. A client needs them before its first offer."""
-        now, executor = member.clock.now_ms(), follower.executor
+        now = member.clock.now_ms()
+        executor = follower.executor
         validators = executor.members.addresses
         return views.like(
             rest.Info,
@@ -106,7 +107,8 @@ def router(
 
     def server_of(server: Server) -> rest.Server:
         advert = server.advert
-        document, position = directory.get(server.id), directory.position_mm(server.id)
+        document = directory.get(server.id)
+        position_mm = directory.position_mm(server.id)
         if document is not None and document.hash != server.meta_hash:
             document = None  # the server is replacing its key document
         score = server.desired_ms / server.actual_ms if server.actual_ms else None
@@ -128,20 +130,22 @@ def router(
             earned=str(archive.earned.get(server.id, 0)),
             reputation=views.like(rest.Reputation, server, score=score),
             keys=keys,
-            position_m=position and [position[0] / 1000, position[1] / 1000],
+            position_m=position_mm and [mm / 1000 for mm in position_mm],
         )
 
     @routes.get("/servers", responses=errors(503))
     async def list_servers(read: Annotated[Literal["local", "certified"], Query()] = "local") -> rest.ServerList:
         """All servers with their keys, adverts, load and reputation. With `read=certified` the list has a proof."""
         servers = list(member.market.servers())
-        height, time_ms, proof = follower.height, follower.header_time_ms, None
+        height, time_ms = follower.height, follower.header_time_ms
+        proof = None
         if read == "certified":
             certified = follower.certified_state()
             keys = [server_key(server.id) for server in servers]
             proofs = prove_values(certified.state, keys, certified.headers, certified.certificate)
             servers = [decode(entry.value, Server) for entry in proofs.each() if entry.value is not None]
-            height, time_ms, proof = certified.height, certified.headers[-1].time_ms, views.hex_of(encode(proofs))
+            height, time_ms = certified.height, certified.headers[-1].time_ms
+            proof = views.hex_of(encode(proofs))
         return rest.ServerList(items=list(map(server_of, servers)), height=height, time_ms=time_ms, proof=proof)
 
     @routes.get("/servers/{id}", responses=errors(404))
@@ -156,8 +160,8 @@ def router(
 
     def allocation_of(record: RoundRecord, *, with_instance: bool) -> rest.Allocation:
         closed, instance = record.closed, record.instance
-        ids = {server.signer: server.id for server in member.market.servers()}
-        late = [_refused_proposal(ids.get(item.sender, 0), item) for item in record.late]
+        id_by_signer = {server.signer: server.id for server in member.market.servers()}
+        late = [_refused_proposal(id_by_signer.get(item.sender, 0), item) for item in record.late]
         return views.like(
             rest.Allocation,
             record,
@@ -235,12 +239,12 @@ def router(
 
 def _rules(upgrades: Upgrades, height: int, members: Electorate) -> rest.Rules:
     """Return the rule version at `height`, the next decided upgrade, and the validators' approvals of upgrades."""
-    decided = [upgrade for upgrade in upgrades.decided if upgrade.height > height]
+    upcoming = [upgrade for upgrade in upgrades.decided if upgrade.height > height]
     server_of = dict(zip(members.addresses, members.servers, strict=True))
     return rest.Rules(
         version=upgrades.version(height),
         newest=NEWEST,
-        upcoming=views.like(rest.Upgrade, decided[0], server=None) if decided else None,
+        upcoming=views.like(rest.Upgrade, upcoming[0], server=None) if upcoming else None,
         approvals=[
             views.like(rest.Upgrade, upgrade, server=server_of[voter]) for voter, upgrade in upgrades.approvals.items()
         ],

@@ -53,6 +53,7 @@ _FIX_BY_KIND = {
     "literal_error": "use one of the values that the message names",
 }
 _WITHOUT_VALUE = frozenset(("missing", "unexpected_keyword_argument", "extra_forbidden"))
+"""The kinds of validation error whose message does not quote the offending value."""
 _FIX_BY_CODE = {
     "bad_encoding": "build it with the SDK, or see /openapi.json for what the field may be",
     "bad_module": "export one memory named memory, and either alloc and run, or _start",
@@ -113,9 +114,9 @@ def from_validation(found: Sequence[Any]) -> Problem:
     """Return the problem document for the first of pydantic's validation errors."""
     first = found[0]
     kind, message, value = str(first["type"]), str(first["msg"]), first.get("input")
-    field = "body" if kind == "json_invalid" else _path_of(first["loc"])
     if kind == "json_invalid":
-        return problem(Refused("the body is not JSON", field=field, fix=_JSON_FIX))
+        return problem(Refused("the body is not JSON", field="body", fix=_JSON_FIX))
+    field = _path_of(first["loc"])
     if field == "body" and isinstance(value, bytes):  # FastAPI did not parse the body as JSON
         fix = "send the header Content-Type: application/json"
         return problem(Refused("the body does not say that it is JSON", field="header.Content-Type", fix=fix))

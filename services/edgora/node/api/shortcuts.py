@@ -37,7 +37,7 @@ _encoder = msgspec.json.Encoder()
 
 
 @cache
-def _reader(kind: type[Any]) -> TypeAdapter[Any]:
+def _validator(kind: type[Any]) -> TypeAdapter[Any]:
     return TypeAdapter(kind)
 
 
@@ -69,11 +69,11 @@ class FastPath:
         is_json = headers.get(b"content-type") == b"application/json"
         match scope["method"]:
             case "PUT" if is_json and (matched := _INPUT_PATH.fullmatch(path)):
-                return self._put_input(matched[1], _reader(rest.InputUpload).validate_json(body), uploader_of(scope))
+                return self._put_input(matched[1], _validator(rest.InputUpload).validate_json(body), uploader_of(scope))
             case "POST" if is_json and path == "/v1/tasks" and (timeout_ms := _timeout_ms(query)):
                 key = headers.get(b"idempotency-key")
                 if key is None or _IDEMPOTENCY_KEY.fullmatch(key):
-                    submission = _reader(rest.TaskSubmission).validate_json(body)
+                    submission = _validator(rest.TaskSubmission).validate_json(body)
                     return self._post_task(
                         source_of(scope), submission, None if key is None else key.decode(), timeout_ms
                     )
@@ -97,7 +97,8 @@ class Shortcuts:
     """ASGI middleware for the fast path. It must run behind `Edge`, which delivers each body in one message."""
 
     def __init__(self, app: ASGIApp, *, usual: FastPath) -> None:
-        self._app, self._usual = app, usual
+        """`usual` handles the three requests of a typical task."""
+        self._app, self._fast_path = app, usual
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
@@ -105,10 +106,10 @@ class Shortcuts:
             return
         buffered = [await receive()] if scope["method"] in {"PUT", "POST"} else []
         try:
-            handler = self._usual.answer(scope, buffered[0].get("body", b"") if buffered else b"")
+            handler = self._fast_path.answer(scope, buffered[0].get("body", b"") if buffered else b"")
         except ValidationError:
             handler = None
-        if handler is None:
+        if handler is None:  # FastAPI takes over, and must receive the body again
 
             async def replay() -> Message:
                 return buffered.pop() if buffered else await receive()
@@ -134,7 +135,8 @@ async def _unless_disconnected(handler: Coroutine[Any, Any, Response], receive: 
         while (await receive())["type"] != "http.disconnect":
             pass
 
-    response, disconnect = asyncio.ensure_future(handler), asyncio.ensure_future(wait_for_disconnect())
+    response = asyncio.ensure_future(handler)
+    disconnect = asyncio.ensure_future(wait_for_disconnect())
     try:
         await asyncio.wait((response, disconnect), return_when=asyncio.FIRST_COMPLETED)
         return response.result() if response.done() else None

@@ -53,8 +53,9 @@ class _UploadLimits:
     """The limits on large uploads for one group of clients: strangers or known accounts."""
 
     def __init__(self, octets: int, rules: Sequence[BodyRule]) -> None:
-        self.coming = Shares(octets, "octets of uploads in flight")
+        self.in_flight = Shares(octets, "octets of uploads in flight")
         self.turns = {rule.path: asyncio.Semaphore(rule.at_once) for rule in rules if rule.at_once}
+        """By path pattern: limits how many complete bodies are loaded into memory at a time."""
 
 
 class Traffic:
@@ -63,9 +64,11 @@ class Traffic:
 
         `default` is the maximum body size for paths that match no rule. `folder` holds the buffered uploads.
         """
-        self._rules, self._default, self._folder = rules, BodyRule(re.compile(""), default), folder
+        self._rules, self._folder = rules, folder
+        self._default = BodyRule(re.compile(""), default)  # its pattern is never used
         self._small = Shares(octets // 8, "octets of uploads in flight")
-        self._accounts, self._strangers = _UploadLimits(octets // 2, rules), _UploadLimits(octets // 8, rules)
+        self._accounts = _UploadLimits(octets // 2, rules)
+        self._strangers = _UploadLimits(octets // 8, rules)
         self._responses = Shares(octets // 4, "octets of answers")
 
     def request(self, client: str) -> AbstractContextManager[None]:
@@ -79,13 +82,14 @@ class Traffic:
         Raises TooLarge, TooMany, SlowBody or Refused.
         """
         rule = next((rule for rule in self._rules if rule.path.fullmatch(scope["path"])), self._default)
+        # A body without a Content-Length is charged as the largest that the rule allows.
         declared = dict(scope["headers"]).get(_CONTENT_LENGTH, str(rule.octets).encode())
         if not declared.isdigit() or int(declared) > rule.octets:
             raise _too_large(rule)
         octets = int(declared)
         on_disk = rule.at_once > 0 and octets > SMALL
         uploads = self._strangers if uploader.account is None else self._accounts
-        budget, client = (uploads.coming, uploader.owner) if on_disk else (self._small, uploader.address)
+        budget, client = (uploads.in_flight, uploader.owner) if on_disk else (self._small, uploader.address)
         with budget.hold(client, octets), TemporaryFile(dir=self._folder) if on_disk else BytesIO() as file:
             try:
                 async with asyncio.timeout(_timeout_s(octets)):

@@ -30,7 +30,8 @@ __all__ = ["MAX_TXS", "PostTx", "PostTxs", "router"]
 MAX_TXS = 256
 """The maximum number of transactions in one request."""
 _BINARY_TYPES = frozenset(("application/msgpack", "application/x-msgpack", "application/octet-stream"))
-_one, _many_txs = TypeAdapter(rest.TxOrder), TypeAdapter(rest.TxOrders)
+_tx_validator = TypeAdapter(rest.TxOrder)
+_txs_validator = TypeAdapter(rest.TxOrders)
 _encoder = msgspec.json.Encoder()
 
 
@@ -42,6 +43,7 @@ class Wait(BaseModel, extra="forbid"):
 
 
 _query = TypeAdapter(dict[str, Wait])
+"""Validates {"query": parameters}. The wrapping makes errors name `query.wait`, as those of FastAPI do."""
 
 
 def _parse_wait(query: bytes) -> Wait:
@@ -93,8 +95,9 @@ class PostTx(_Handler):
     """Submit one transaction, and respond once it has reached the level that `wait` asks for."""
 
     async def _answer(self, request: Request) -> Response:
-        wait, body = _parse_wait(request.scope["query_string"]), await request.body()
-        signed = decode(body, SignedTx) if _is_binary(request) else views.tx_of(_one.validate_json(body))
+        wait = _parse_wait(request.scope["query_string"])
+        body = await request.body()
+        signed = decode(body, SignedTx) if _is_binary(request) else views.tx_of(_tx_validator.validate_json(body))
         self._txs.take(source_of(request.scope))
         tx_hash = self._gateway.check(signed)
         ordered = await self._gateway.order(signed, tx_hash, wait.wait, wait.timeout_ms)
@@ -106,18 +109,19 @@ class PostTxs(_Handler):
     """Submit up to MAX_TXS transactions. Each gets its own result, and a refused one does not stop the others."""
 
     async def _answer(self, request: Request) -> Response:
-        wait, body = _parse_wait(request.scope["query_string"]), await request.body()
+        wait = _parse_wait(request.scope["query_string"])
+        body = await request.body()
         if _is_binary(request):
             orders = list(decode(body, tuple[SignedTx, ...]))
         else:
-            orders = [views.tx_of(order) for order in _many_txs.validate_json(body).txs]
+            orders = [views.tx_of(order) for order in _txs_validator.validate_json(body).txs]
         if len(orders) > MAX_TXS:
             raise TooLarge(f"{len(orders)} transactions in one request", field="txs", fix=f"send at most {MAX_TXS}")
         self._txs.take(source_of(request.scope), len(orders))
-        items = await asyncio.gather(*(self._one(signed, wait) for signed in orders))
+        items = await asyncio.gather(*(self._order_one(signed, wait) for signed in orders))
         return Response(_encoder.encode(rest.TxOutcomes(items=list(items))), media_type="application/json")
 
-    async def _one(self, signed: SignedTx, wait: Wait) -> rest.TxOutcome:
+    async def _order_one(self, signed: SignedTx, wait: Wait) -> rest.TxOutcome:
         try:
             tx_hash = self._gateway.check(signed)
             return _outcome(await self._gateway.order(signed, tx_hash, wait.wait, wait.timeout_ms))

@@ -60,7 +60,8 @@ class Uploaders:
         if path is None:
             return Uploader(address)
         query = {name: values[-1] for name, values in parse_qs(scope["query_string"].decode("latin-1")).items()}
-        digest, signature = query.get("offer", f"0x{path[1]}"), query.get("signature", "")
+        digest = query.get("offer", f"0x{path[1]}")  # an input's offer id, or else the module digest in the path
+        signature = query.get("signature", "")
         if not (_HASH.fullmatch(digest) and _SIGNATURE.fullmatch(signature)):
             return Uploader(address)
         signed = bytes.fromhex(digest[2:])

@@ -2,7 +2,7 @@
 
 from fastapi import APIRouter
 
-from edgora.market.grants import limit as most_power
+from edgora.market.grants import limit as power_limit
 from edgora.market.trust import miner_of, trust_ppm
 from edgora.market.work_records import Mark
 from edgora.node import views
@@ -26,7 +26,8 @@ def router(member: Member) -> APIRouter:
         round_, params = core.state.work_round, core.work
         if round_ is None or params is None:
             return []
-        powers, items = dict(round_.grants), []
+        powers = dict(round_.grants)
+        items = []
         for server, _ in round_.trusted:
             miner = miner_of(core, server)
             trust = trust_ppm(miner)
@@ -35,7 +36,7 @@ def router(member: Member) -> APIRouter:
                     server=server,
                     reputation=trust / PPM,
                     power=powers.get(server, 0),
-                    limit=most_power(params, trust),
+                    limit=power_limit(params, trust),
                     wins=miner.wins,
                     orphans=miner.orphans,
                     published=miner.published,

@@ -22,15 +22,18 @@ _MAX_FRAME_TXS = 256
 """The maximum number of transactions per frame. A transaction has at most 16 KiB."""
 _CONNECT_S = 5.0
 """How long a request waits for the connection to come up."""
+_MIN_BACKOFF_S = 0.02
+_MAX_BACKOFF_S = 1.0
 
 T = TypeVar("T")
 
 _Submission = tuple[tuple[SignedTx, bytes], asyncio.Future[Admission]]
+"""((transaction, its hash), the future of its admission)."""
 _CLOSED = "the link to the consensus process is closed"
 
 
 def _resolve_all(submitted: Sequence[_Submission], admissions: Sequence[Admission], reason: str) -> None:
-    """Resolve each submission's future with its admission. Futures without one fail with Unavailable(why)."""
+    """Resolve each submission's future with its admission. Futures without one fail with Unavailable(reason)."""
     for (_, future), admission in zip_longest(submitted, admissions):
         if future.done():
             continue
@@ -66,7 +69,7 @@ class SocketConsensus:
     async def submit(self, tx: SignedTx, tx_hash: bytes) -> Admission:
         future: asyncio.Future[Admission] = asyncio.get_running_loop().create_future()
         self._queued.append(((tx, tx_hash), future))
-        if len(self._queued) == 1:
+        if len(self._queued) == 1:  # the first one starts a batch, and later ones join it
             self._background.start(self._submit_batch())
         return await future
 
@@ -124,13 +127,13 @@ class SocketConsensus:
         return await self._connection.ask(request, kind)
 
     async def _keep_connected(self) -> None:
-        backoff_s = 0.02
+        backoff_s = _MIN_BACKOFF_S
         while True:
             try:
                 reader, writer = await asyncio.open_unix_connection(socket_address(self._path))
             except OSError:
                 await asyncio.sleep(backoff_s)
-                backoff_s = min(2 * backoff_s, 1.0)
+                backoff_s = min(2 * backoff_s, _MAX_BACKOFF_S)
                 continue
             connection = self._connection = Connection(writer, self._answer)
             if self._handler is not None:
@@ -142,10 +145,10 @@ class SocketConsensus:
                         self._height = max(self._height, message.height)
                         self._height_changed.set()
             except (OSError, EOFError):
-                backoff_s = 0.02
+                backoff_s = _MIN_BACKOFF_S
             except WireError as error:
                 _log.error("%s", error.detail)
-                backoff_s = 1.0
+                backoff_s = _MAX_BACKOFF_S
             finally:
                 self._connected.clear()
                 self._connection = None

@@ -27,7 +27,8 @@ class Connection:
     def __init__(self, writer: asyncio.StreamWriter, handler: Callable[[Question], Awaitable[object]]) -> None:
         """`handler` handles the requests of the other half."""
         self.writer, self._answer = writer, handler
-        self._pending, self._background = PendingRequests[Answer](), Background()
+        self._pending = PendingRequests[Answer]()
+        self._background = Background()
 
     def send(self, message: Message) -> None:
         write_frame(self.writer, message)
@@ -36,7 +37,7 @@ class Connection:
         """Send a request and decode its answer as `kind`. Raises Unavailable on a refusal or a closed connection."""
         if self.writer.is_closing():
             raise Unavailable("the other half of this node is not up")
-        reply = await self._pending.ask(lambda number: self.send(Asked(number, question)))
+        reply = await self._pending.ask(lambda request_id: self.send(Asked(request_id, question)))
         if reply.refusal is not None:
             raise Unavailable(reply.refusal)
         return msgspec.msgpack.decode(reply.answer, type=kind)

@@ -73,7 +73,7 @@ class ConsensusSocket:
     async def _answer(self, question: Question) -> object:
         match question:
             case Submit():
-                return await asyncio.gather(*(self._consensus.submit(*tx) for tx in question.txs))
+                return await asyncio.gather(*(self._consensus.submit(tx, tx_hash) for tx, tx_hash in question.txs))
             case AskStatus():
                 return await self._consensus.status()
             case Call():
