@@ -95,16 +95,18 @@ async def run_api(settings: NodeSettings) -> None:
         bus = _open_bus(settings)
         for port in (consensus, chain, bus):
             cleanup.push_async_callback(port.close)
-        slots = settings.worker_processes or settings.advert.slots
+        processes = settings.worker_processes or settings.advert.slots
+        # Compiled modules may take a tenth of the disk quota, on top of it.
         sandbox = Sandbox(cache_folder=settings.data_dir / "compiled", folder_octets=settings.limits.disk_octets // 10)
-        runner: Runner = PoolRunner(sandbox, slots)
+        runner: Runner = PoolRunner(sandbox, processes)
         extra_duties: MoreDuties = no_extra_duties
         task_runner: MakeTaskRunner = TaskRunner
         clock = SystemClock()
         if settings.lie_file is not None:
             from edgora.node.lies import FalseAllocations, FalseSeals, FalsifyingRunner, LieFile, WrongClock
 
-            active_lie, clock = LieFile(settings.lie_file), WrongClock(settings.lie_file)
+            active_lie = LieFile(settings.lie_file)
+            clock = WrongClock(settings.lie_file)
 
             def false_duties(member: Member) -> tuple[FalseAllocations]:
                 return (FalseAllocations(member, active_lie),)

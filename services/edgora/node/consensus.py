@@ -87,6 +87,7 @@ def read_config(path: Path) -> ConsensusConfig:
 
 
 def _parse_bind(text: str) -> LinkEndpoint | None:
+    """Parse the setting `bind`. The parser requires a host, so ":port" gets the placeholder "*" while it is parsed."""
     if text.startswith(":"):
         return msgspec.structs.replace(LinkEndpoint.of(f"*{text}", "bind"), host="")
     return LinkEndpoint.of(text, "bind") if text else None
@@ -105,7 +106,8 @@ async def run(
         raise Refused(detail, field="index", fix="correct the index; a node that joined later must set bind")
     signing_key = read_signing_key(Path(config.signer_key_file), "signer_key_file")
     link_key = LinkKey.from_secret(read_secret(Path(config.link_key_file), "link_key_file"))
-    clock, lie_file = SystemClock(), Path(config.lie_file)
+    clock = SystemClock()
+    lie_file = Path(config.lie_file)
     if config.lie_file:
         from edgora.node.lies import EquivocatingLinks, LieFile, WrongClock
 

@@ -43,7 +43,7 @@ def ledger_config(genesis: Genesis, index: int, *, observer: bool = False) -> Le
     """Build the replica's configuration from the genesis document. `index` is this node's server id."""
     return LedgerConfig(
         validators=genesis.addresses,
-        index=index if index < len(genesis.validators) else -1,
+        index=index if index < len(genesis.validators) else -1,  # -1: it joined later, and starts by following
         domain=genesis.ledger_domain(),
         genesis=genesis_header(genesis.id, genesis.time_ms),
         params=params_of(genesis.consensus),
@@ -96,6 +96,7 @@ class ConsensusNode:
         if is_joining and signer.address in genesis.addresses:
             founder = genesis.addresses.index(signer.address)
             raise Refused(f"genesis names the signing key as validator {founder}, not {index}", field="index")
+        # The genesis document pins no keys for a joining node, so its own keys stand in and pass the checks below.
         pinned = GenesisValidator(signer.address, identity.link_key.spki) if is_joining else genesis.validators[index]
         if pinned.address != signer.address:
             raise Refused(
@@ -107,7 +108,8 @@ class ConsensusNode:
             raise Refused(f"the link key is not the one that genesis pins for validator {index}", field="link_key")
         self._genesis, self._index, self._data_dir = genesis, index, data_dir
         self._transport, self._clock, self._application = transport, clock, application
-        self._config, self._signer = ledger_config(genesis, index, observer=observer), signer
+        self._config = ledger_config(genesis, index, observer=observer)
+        self._signer = signer
         self._require_log, self._segment_octets, self._check_threads = require_log, segment_octets, check_threads
         self._cleanup = contextlib.ExitStack()
         self._driver: Driver | None = None
@@ -143,12 +145,14 @@ class ConsensusNode:
             )
             self.consensus = LocalConsensus(driver, self._transport, self._index)
             try:
-                await driver.start(DurableState(snapshot, log.records, secrets.randbits(63), log_begun))
+                boot_nonce = secrets.randbits(63)
+                await driver.start(DurableState(snapshot, log.records, boot_nonce, log_begun))
             except BaseException:
                 await driver.stop()
                 raise
-            log.records = ()
-            self._driver, self._cleanup = driver, stack.pop_all()
+            log.records = ()  # the replica has read them, so free the memory
+            self._driver = driver
+            self._cleanup = stack.pop_all()  # the start succeeded, so everything stays open until `stop`
 
     def _record_voting_status(self, voting_status: VotingStatus) -> None:
         """Record on disk that this validator may vote from now on, or log an error if it has lost its log."""

@@ -115,12 +115,14 @@ class Driver:
         self._timers: dict[str, Alarm] = {}
         self._held: list[_HeldEffects] = []
         self._appended = self._durable = log.end
+        """The end of the log as appended, and the end of its part that is fsynced."""
         self._want_sync = False
         self._writer = StoreWriter(store, log, self._on_stored)
         self._checks = SignatureChecks(check_threads, self._inbox.put_own, self._fail)
         self._height_changed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._waiting: dict[bytes, list[asyncio.Future[Admission]]] = {}
-        self._credit: dict[int, tuple[float, int]] = {}
+        """The `submit` calls that wait for an admission, by transaction hash."""
+        self._fault_credit: dict[int, tuple[float, int]] = {}
         """By peer: (violations that it may still commit, time of the last update in ms)."""
         self._tasks: list[asyncio.Task[None]] = []
 
@@ -167,7 +169,7 @@ class Driver:
         self._waiting.clear()
         if not self._height_changed.done():
             self._height_changed.set_exception(error)
-            self._height_changed.exception()
+            self._height_changed.exception()  # marks the exception as retrieved, in case nobody waits
 
     async def _run_guarded(self, work: Coroutine[object, object, None]) -> None:
         try:
@@ -278,11 +280,26 @@ class Driver:
         for transition in effects.views:
             if isinstance(transition, ViewLeft):
                 self.view_changes += 1
-                self.steps.append(
-                    ViewStep(now, False, transition.wanted, transition.primary, transition.view, transition.why, ())
+                step = ViewStep(
+                    now,
+                    entered=False,
+                    view=transition.wanted,
+                    primary=transition.primary,
+                    left=transition.view,
+                    why=transition.why,
+                    asked=(),
                 )
             else:
-                self.steps.append(ViewStep(now, True, transition.view, transition.primary, None, "", transition.asked))
+                step = ViewStep(
+                    now,
+                    entered=True,
+                    view=transition.view,
+                    primary=transition.primary,
+                    left=None,
+                    why="",
+                    asked=transition.asked,
+                )
+            self.steps.append(step)
         if effects.stable is not None:
             body = effects.stable.body
             signers = tuple(effects.stable.signers())
@@ -302,13 +319,13 @@ class Driver:
         links are cut for a while.
         """
         now = self._clock.now_ms()
-        credit, updated_ms = self._credit.get(fault.peer, (_FAULT_BURST, now))
+        credit, updated_ms = self._fault_credit.get(fault.peer, (_FAULT_BURST, now))
         credit = min(_FAULT_BURST, credit + (now - updated_ms) / 1000) - 1
         _log.warning("validator %d: %s", fault.peer, fault.reason)
         if credit < 0:
             self._transport.cut(fault.peer, fault.reason)
             credit = _FAULT_BURST
-        self._credit[fault.peer] = (credit, now)
+        self._fault_credit[fault.peer] = (credit, now)
 
     # ---- outputs -----------------------------------------------------------------------------------------------------
 

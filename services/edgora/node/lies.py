@@ -111,7 +111,9 @@ class WrongClock(SystemClock):
     """The system clock plus an offset in milliseconds, read from the file `clock` next to the lie file."""
 
     def __init__(self, lie_file: Path) -> None:
-        self._path, self._offset_ns, self._reread_at = _clock_file(lie_file), 0, 0
+        self._path = _clock_file(lie_file)
+        self._offset_ns = 0
+        self._reread_at = 0
         super().__init__(self._wrong_ns)
 
     def _wrong_ns(self) -> int:
@@ -174,7 +176,8 @@ class EquivocatingLinks:
         if not isinstance(message, PrePrepare):
             return data
         header = message.header
-        forged = msgspec.structs.replace(header, time_ms=header.time_ms + 1 + list(self.peers).index(peer))
+        shift_ms = 1 + list(self.peers).index(peer)
+        forged = msgspec.structs.replace(header, time_ms=header.time_ms + shift_ms)
         forged_parent = self._forged.get((peer, message.view, header.height - 1))
         if forged_parent is not None:
             forged = msgspec.structs.replace(forged, parent=forged_parent.struct_hash())
@@ -219,7 +222,7 @@ def false_plans(instance: RoundInstance, own: int) -> tuple[Allocation, Allocati
     table, digest = round_table(instance), instance_digest(instance)
     best = greedy(table)
     pairs = _forbidden_pairs(table, own)
-    value = plan_value(table, [pair for pair in pairs if pair[1] in table.place])
+    value = plan_value(table, [(task, server) for task, server in pairs if server in table.place])
     return (
         Allocation(instance.round, digest, best.pairs, to_u128(2 * best.value + 1), None, "false-value", 0),
         Allocation(instance.round, digest, pairs, to_u128(max(value, 0)), None, "false-pairs", 0),
