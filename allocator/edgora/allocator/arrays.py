@@ -20,6 +20,7 @@ __all__ = [
     "Discount",
     "Field",
     "Floats",
+    "Floats32",
     "Ints",
     "NotNegative",
     "Positive",
@@ -52,6 +53,7 @@ Switch = Annotated[int, msgspec.Meta(ge=0, le=1)]
 Settings = Mapping[str, object]
 """Values by name, as given with `--set`."""
 Floats = NDArray[np.float64]
+Floats32 = NDArray[np.float32]
 Ints = NDArray[np.int64]
 Bools = NDArray[np.bool_]
 

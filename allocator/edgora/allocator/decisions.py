@@ -12,7 +12,7 @@ from edgora.allocator.files import read_json
 from edgora.allocator.solvers import Found, PaperProblem, Search, plan_and_bound
 from edgora.wire.errors import Refused
 
-__all__ = ["DecisionProblem", "Resources", "Solver", "audited", "capped", "read_solution", "spread"]
+__all__ = ["DecisionProblem", "Resources", "Solver", "audited", "capped", "read_solution", "sharers", "spread"]
 
 T = TypeVar("T")
 
@@ -80,6 +80,11 @@ def spread(gain: Floats) -> Ints:
         assoc[n] = least_loaded[np.argmax(user_gains[least_loaded])]
         loads[assoc[n]] += 1
     return assoc
+
+
+def sharers(assoc: Ints) -> Ints:
+    """Return, for each user, the number of users on its server."""
+    return np.bincount(assoc)[assoc]
 
 
 def capped(amount: Floats, limit: Floats) -> Floats:

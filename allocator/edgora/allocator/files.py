@@ -27,6 +27,7 @@ __all__ = [
     "SMALLEST",
     "Format",
     "atomic_file",
+    "check_seed",
     "check_writable",
     "indices",
     "number",
@@ -34,6 +35,7 @@ __all__ = [
     "read_instance",
     "read_json",
     "read_settings",
+    "write_arrays",
     "write_json",
     "write_whole",
 ]
@@ -143,15 +145,22 @@ def write_whole(path: Path, data: bytes) -> None:
         file.write(data)
 
 
+def write_arrays(trace: Path, **arrays: Any) -> None:
+    """Write the arrays of a trace as an .npz file. Raises Refused if the file cannot be written."""
+    try:
+        with trace.open("wb") as file:
+            np.savez(file, allow_pickle=False, **arrays)
+    except OSError as error:
+        raise Refused(f"--trace {trace} cannot be written: {error}", field="--trace") from None
+
+
 def check_writable(path: Path, field: str) -> Path:
     """Check that `path` is writable, before long work begins, and return it. Raises Refused."""
     try:
         if path.is_file() or path.is_dir():
-            with path.open("ab"):
-                return path
-        if not path.exists():
-            with tempfile.TemporaryFile(dir=path.parent):
-                return path
+            path.open("ab").close()
+        elif not path.exists():
+            tempfile.TemporaryFile(dir=path.parent).close()
     except (OSError, ValueError) as error:
         raise Refused(
             f"{field} {path} cannot be written: {error}", field=field, fix="name a file in a folder that is there"
@@ -164,6 +173,11 @@ def number(name: str, value: float, low: float, high: float) -> float:
     if not low <= value <= high:
         raise Refused(f"{name} is {value!r}: must be within {low:g}..{high:g}", field=name)
     return float(value)
+
+
+def check_seed(seed: int) -> None:
+    """Raise Refused if the seed is not a `Seed`."""
+    number("seed", seed, 0, 2**63 - 1)
 
 
 def numbers(name: str, values: Sequence[float], length: int, *, zero: bool) -> Floats:
@@ -180,9 +194,10 @@ def indices(name: str, values: Sequence[int], length: int, low: int, high: int) 
 
 def _refusal(message: str, what: str, hint: str = "") -> Refused:
     match = _ERROR_PATH.match(message)
-    detail, path = (match["what"], match["path"] or "") if match else (message, "")
+    assert match is not None  # the pattern fits any text
+    detail = match["what"]
     field_match = _ERROR_FIELD.search(detail)
-    field = path.lstrip(".")
+    field = (match["path"] or "").lstrip(".")
     if field_match:
         field = f"{field}.{field_match['name']}" if field else field_match["name"]
     sentence = f"{what}: {field or 'document'}: {detail[:1].lower()}{detail[1:]}{hint}"

@@ -75,7 +75,7 @@ class LiveRound:
             for name in ("fuel_limit", "price", "deadline_ms", "input_octets", "output_octets")
         )
         speed, slots, used, uplink, ask, capacity, credit = (
-            np.array([[getattr(server, name)] for server in servers], dtype=np.int64).reshape(-1, 1)
+            np.array([getattr(server, name) for server in servers], dtype=np.int64).reshape(-1, 1)
             for name in ("speed", "slots", "used", "uplink", "ask", "capacity", "credit")
         )
         limit = np.minimum(capacity, credit)
@@ -116,8 +116,7 @@ class LiveRound:
     @cached_property
     def scale(self) -> int:
         """The largest W of any wanted pair, in wei, but at least 1."""
-        wanted = self.worth[self.wanted]
-        return max(1, int(wanted.max())) if len(wanted) else 1
+        return int(self.worth[self.wanted].max(initial=1))
 
     @cached_property
     def table(self) -> Table:
@@ -129,7 +128,7 @@ class LiveRound:
     @cached_property
     def greedy(self) -> Plan:
         """The market's built-in greedy plan: wanted pairs by decreasing value. It sets the floor for proposals."""
-        return self.complete(np.full(len(self.instance.tasks), REJECTED, dtype=np.int64))
+        return self.complete(self.table.rejected())
 
     def complete(self, plan: Plan) -> Plan:
         """Return the plan with as many of its rejected tasks added as the built-in greedy rule can fit."""
@@ -172,7 +171,7 @@ def propose(
         found = policy.propose(live, max(left_s, 0.0))
     except EdgoraError as error:
         return Reason("FAILED", f"{policy.name}: {error.detail}"[:300], (instance.round,))
-    if not _in_range(found.plan, live) or not live.table.allows(found.plan):
+    if not _in_range(found.plan, live.table) or not live.table.allows(found.plan):
         return Reason("NOT_ALLOWED", policy.name, (instance.round,))
     plan = live.complete(found.plan)
     value = live.value(plan)
@@ -191,9 +190,8 @@ def propose(
     )
 
 
-def _in_range(plan: Plan, live: LiveRound) -> bool:
-    tasks, servers = len(live.instance.tasks), len(live.instance.servers)
-    return plan.shape == (tasks,) and bool(((plan >= REJECTED) & (plan < servers)).all())
+def _in_range(plan: Plan, table: Table) -> bool:
+    return plan.shape == (table.m,) and bool(((plan >= REJECTED) & (plan < table.n)).all())
 
 
 def _ceil_div(a: Ints, b: Ints) -> Ints:
@@ -210,11 +208,11 @@ def propose_grants(instance: GrantsInstance, policy: LivePolicy, budget_s: float
     if not isinstance(wanted, tuple):
         raise Refused(f"{policy.name} grants no hash power")
     miners = instance.trusted
-    limits = [grants.limit(instance.params, trust) for _, trust in miners]
-    powers = [min(power, limit) for power, limit in zip(wanted, limits, strict=True)]  # rounding can add 1
-    proposal = GrantsPayload(
-        instance.round, tuple((server, power) for (server, _), power in zip(miners, powers, strict=True)), policy.name
+    powers = tuple(
+        (server, min(power, grants.limit(instance.params, trust)))  # rounding can add 1
+        for power, (server, trust) in zip(wanted, miners, strict=True)
     )
+    proposal = GrantsPayload(instance.round, powers, policy.name)
     try:
         grants.check(instance.params, miners, proposal)
     except Refusal as refusal:

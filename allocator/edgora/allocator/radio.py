@@ -8,7 +8,7 @@ same formula gives data units per time unit.
 All functions are vectorised: they take scalars or arrays of matching shapes, and return arrays.
 """
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Protocol
 
 import numpy as np
@@ -125,8 +125,8 @@ class Channel:
     bandwidth_hz: float = 10e6
     noise_w_per_hz: float = 10.0**-20.4
     """-174 dBm/Hz, thermal noise at room temperature."""
-    path_loss: PathLoss = field(default_factory=LogDistance)
-    fading: Fading = field(default_factory=NoFading)
+    path_loss: PathLoss = LogDistance()
+    fading: Fading = NoFading()
 
     def gains(self, distance_m: ArrayLike, rng: np.random.Generator) -> Floats:
         """Power gains of links of these lengths, one fading draw each."""

@@ -14,7 +14,7 @@ import msgspec
 import numpy as np
 
 from edgora.allocator import papers, registry
-from edgora.allocator.decisions import Resources
+from edgora.allocator.decisions import Resources, sharers
 from edgora.allocator.plan_arrays import PlanArrays
 from edgora.allocator.plan_files import PPM, Delays, PlanRequest, RadioPlan, UeShare
 from edgora.allocator.radio import shannon
@@ -89,8 +89,8 @@ def nearest_equal(request: PlanRequest, reason: str, wall_s: float = 0.0) -> Rad
     """Return the fallback plan: each UE uses its nearest server (ties by id), whose resources are shared equally."""
     arrays, costs = PlanArrays(request), request.costs
     by_id = np.argsort([s.id for s in request.servers], kind="stable")
-    assoc = by_id[np.argmin(arrays.distance[:, by_id], axis=1)].astype(np.int64)
-    users, load = len(assoc), np.bincount(assoc, minlength=len(request.servers))[assoc]
+    assoc = by_id[np.argmin(arrays.distance[:, by_id], axis=1)]
+    users, load = len(assoc), sharers(assoc)
     # This split of a server's clock between data and blocks minimises the sum of the two times.
     gamma = 1.0 / (1.0 + np.sqrt(costs.omega_b * costs.eta_b / arrays.eta))
     shares = Resources(

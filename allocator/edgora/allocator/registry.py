@@ -133,18 +133,16 @@ class Chosen:
         if self._user is None:
             return self._solvers.search(self._solver, instance, search)
         budget_s = search.left_s()
+        if not math.isfinite(budget_s):
+            budget_s = FOREIGN_BUDGET_S
+        ask = getattr(self._solvers, "ask", None)
         try:
-            answer = self._call_user(self._user, instance, budget_s if math.isfinite(budget_s) else FOREIGN_BUDGET_S)
+            answer = self._user.propose(instance, budget_s) if ask is None else ask(self._user, instance, budget_s)
             return self._solvers.foreign(answer, instance)
         except Refused as error:
             raise PolicyError(f"policy {self.name}: {error.detail}", field=error.field) from error
         except Exception as error:  # a user's code may raise anything
             raise PolicyError(f"policy {self.name} raised {type(error).__name__}: {error}") from error
-
-    def _call_user(self, user: Policy, instance: Instance, budget_s: float) -> object:
-        """Call the user's policy, through the problem's `ask` method if it has one."""
-        ask: Callable[[Policy, Instance, float], object] | None = getattr(self._solvers, "ask", None)
-        return user.propose(instance, budget_s) if ask is None else ask(user, instance, budget_s)
 
     def propose(self, instance: Instance, budget_s: float) -> Found:
         """Return a plan within about `budget_s` seconds of wall time. Raises PolicyError or Refused."""

@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 
 from edgora.allocator.arrays import Bools, Floats, Ints
 
-__all__ = ["REJECTED", "Plan", "Table", "Weights", "completed"]
+__all__ = ["REJECTED", "Plan", "Table", "Weights", "completed", "fill_servers"]
 
 Plan = Ints
 Weights = Ints | Floats
@@ -64,12 +64,11 @@ class Table:
 
     def weights(self) -> Weights:
         """The weights with shape (n,m), without a copy."""
-        weights: Any = np.broadcast_to(self.weight, self.value.shape)
-        return cast("Weights", weights)
+        return cast("Weights", np.broadcast_to(self.weight, self.value.shape))
 
     def rejected(self) -> Plan:
         """The plan that rejects every task: always allowed."""
-        return np.full(self.m, REJECTED, dtype=np.int64)
+        return np.full(self.m, REJECTED)
 
     def left(self, plan: Plan) -> Weights:
         """Room that a plan leaves on each server; negative where it takes too much."""
@@ -82,7 +81,7 @@ class Table:
     def allows(self, plan: Plan) -> bool:
         """Whether every chosen pair is feasible and no server is over its room."""
         tasks = np.flatnonzero(plan != REJECTED)
-        return bool(self.feasible[plan[tasks], tasks].all()) and bool((self.left(plan) >= 0).all())
+        return bool(self.feasible[plan[tasks], tasks].all() and (self.left(plan) >= 0).all())
 
     def worth(self, plan: Plan) -> float:
         """Sum of W over the chosen pairs, correctly rounded, so it does not depend on their order."""
@@ -144,3 +143,10 @@ def completed(plan: Plan, value: NDArray[Any], weight: Weights, left: Weights, c
                 filled[j] = i
                 left[i] -= w
     return filled
+
+
+def fill_servers(value: Floats, most: int) -> Plan:
+    """Give each user a server, by decreasing `value` (users, servers), with at most `most` users on a server."""
+    users, servers = value.shape
+    ones = np.ones((servers, users), dtype=np.int64)
+    return completed(np.full(users, REJECTED), value.T, ones, np.full(servers, most), ones > 0)

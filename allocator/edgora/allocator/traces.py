@@ -115,7 +115,7 @@ def _read_values(file: BinaryIO, what: str, field: str) -> tuple[Layout, Floats]
     """Return the file's layout and the values of the layout's columns, with shape (rows, columns)."""
     gzipped = file.read(2) == b"\x1f\x8b"
     file.seek(0)
-    plain = cast("BinaryIO", gzip.GzipFile(fileobj=file)) if gzipped else file
+    plain = gzip.GzipFile(fileobj=file) if gzipped else file
     buffered = io.BufferedReader(cast("io.RawIOBase", plain))
     encoding = "utf-16" if buffered.peek(2)[:2] in {b"\xff\xfe", b"\xfe\xff"} else "utf-8-sig"
     # Text columns are ignored, so decoding errors in them do no harm.

@@ -34,7 +34,7 @@ class _BaaSEpisode(Episode):
     def __init__(self, instance: Instance) -> None:
         self._instance, self.servers = instance, instance.params.M
         shape = (instance.T, self.servers)
-        self._plan = Plan(np.full(shape, IDLE, dtype=np.int64), np.zeros(shape))
+        self._plan = Plan(np.full(shape, IDLE), np.zeros(shape))
         self._slot, self._history = 0, (instance.A, instance.B)
         self._start_slot()
 
@@ -106,8 +106,7 @@ class BaaSFlatEnv(AllocationEnv):
 
     optional = True
 
-    def draw(self, seed: int, settings: dict[str, object]) -> Instance:
-        return draw(seed, settings)
+    draw = staticmethod(draw)
 
     def begin(self, instance: Instance) -> _BaaSEpisode:
         return _BaaSEpisode(instance)

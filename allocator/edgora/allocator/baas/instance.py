@@ -34,7 +34,7 @@ from edgora.allocator.baas.model import (
     settle,
 )
 from edgora.allocator.baas.model import read as read_params
-from edgora.allocator.files import LARGEST, SMALLEST, number, read_instance, read_settings, write_json
+from edgora.allocator.files import LARGEST, SMALLEST, check_seed, read_instance, read_settings, write_json
 from edgora.allocator.radio import PowerLaw, shannon
 from edgora.wire.errors import Refused
 
@@ -91,13 +91,14 @@ class Stream:
         return Layout(f, shannon(params.B_w, PowerLaw(params.snr_100, REFERENCE_M, params.a, NEAREST_M).gain(distance)))
 
     def slot(self) -> Drawn:
-        params = self.params
-
-        def uniform(name: str, width: int) -> Floats:
-            low, high = getattr(params, f"{name}_lo"), getattr(params, f"{name}_hi")
-            return self.rng.uniform(low, high, (self.copies, width))
-
-        return Drawn(uniform("d", params.U), uniform("xi", params.U), uniform("tau", params.U), uniform("b", params.M))
+        params, uniform = self.params, self.rng.uniform
+        per_ue, per_server = (self.copies, params.U), (self.copies, params.M)
+        return Drawn(
+            uniform(params.d_lo, params.d_hi, per_ue),
+            uniform(params.xi_lo, params.xi_hi, per_ue),
+            uniform(params.tau_lo, params.tau_hi, per_ue),
+            uniform(params.b_lo, params.b_hi, per_server),
+        )
 
 
 class Streams:
@@ -236,7 +237,7 @@ class Instance:
     @property
     def T(self) -> int:  # noqa: N802  # the model's symbol
         """Number of slots."""
-        return int(self.d.shape[0])
+        return len(self.d)
 
     def slot(self, t: int, A: Floats, B: Floats) -> Slots:
         """Return the state of slot t, given the reputation history `A` and `B`, each (M,)."""
@@ -267,15 +268,26 @@ class Instance:
 
 def of_slots(slots: Slots, seed: int | None = None) -> Instance:
     """Wrap the state of a single copy as a one-slot instance, without validation."""
-    arrays = (slots.d, slots.xi, slots.tau, slots.b, slots.f)
-    return Instance(seed, slots.params, *arrays, slots.A[0], slots.B[0], slots.rate, listed=False)
+    return Instance(
+        seed,
+        slots.params,
+        slots.d,
+        slots.xi,
+        slots.tau,
+        slots.b,
+        slots.f,
+        slots.A[0],
+        slots.B[0],
+        slots.rate,
+        listed=False,
+    )
 
 
 def draw(seed: int, settings: Settings | None = None) -> Instance:
     """Draw the first slots of the episode for `seed`. Raises Refused for an invalid setting."""
-    number("seed", seed, 0, 2**63 - 1)
+    check_seed(seed)
     remaining = dict(settings or {})
-    draw_settings = {"slots": remaining.pop("slots")} if "slots" in remaining else {}
+    draw_settings = {"slots": remaining.pop("slots", None)}
     params = read_params(remaining, "baas draw")
     slot_count = read_settings(draw_settings, DrawSettings, "baas draw").slots
     T = slot_count or 1

@@ -22,7 +22,7 @@ from edgora.allocator.baas.model import read as read_params
 from edgora.allocator.baas.policies import LEARNERS, SOLVERS, WEIGHTS, Policy, load_policy
 from edgora.allocator.baas.problem import UserPolicy, write_trace
 from edgora.allocator.baas.solvers import Random, bound
-from edgora.allocator.files import number, read_settings
+from edgora.allocator.files import check_seed, read_settings
 from edgora.allocator.learn import intervals
 from edgora.allocator.learn.problem import Evaluation, Note, Progress, Proposer, Statistic, Stopped, Trained, Trial
 from edgora.wire.errors import NotFound, Refused
@@ -174,7 +174,7 @@ class BaasLearning:
     def train(self, algo: str, out: Path, seed: int, settings: Settings, note: Note, stopped: Stopped) -> Trained:
         if algo not in LEARNERS:
             raise NotFound(f"baas trains no {algo!r}: use one of {', '.join(self.algorithms)}", field="--algo")
-        number("seed", seed, 0, 2**63 - 1)
+        check_seed(seed)
         model_settings, algo_settings = split(settings)
         params = read_params(model_settings, f"baas train {algo}")
         module: Any = importlib.import_module(f"edgora.allocator.baas.{LEARNERS[algo]}")

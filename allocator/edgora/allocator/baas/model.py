@@ -182,7 +182,7 @@ class Slots:
 
     @property
     def copies(self) -> int:
-        return int(self.d.shape[0])
+        return len(self.d)
 
     @cached_property
     def Y(self) -> Floats:  # noqa: N802  # the paper's symbol

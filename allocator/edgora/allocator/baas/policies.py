@@ -16,7 +16,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from edgora.allocator.arrays import CountOrNone, NotNegative, Share
+from edgora.allocator.arrays import CountOrNone, Floats32, NotNegative, Share
 from edgora.allocator.baas.model import IDLE, LEVELS, Choice, Floats, Ints, Params, Slots
 from edgora.allocator.baas.solvers import Exact, Genetic, Greedy, Random, fill, match, random_matching
 from edgora.allocator.learn.network import Arrays, Perceptron, read
@@ -55,7 +55,6 @@ __all__ = [
     "table_states",
 ]
 
-Floats32 = NDArray[np.float32]
 
 PAIR_FEATURES = 7
 """Number of features in `pair_features`."""
@@ -252,7 +251,7 @@ def table_choice(slots: Slots, actions: Ints) -> Choice:
     """
     fifth, level = np.divmod(actions, len(LEVELS))
     demand = slots.d * slots.xi
-    assign = np.full(actions.shape, IDLE, dtype=np.int64)
+    assign = np.full(actions.shape, IDLE)
     rows = np.arange(slots.copies)
     for m in range(min(slots.params.M, slots.params.U)):  # every server takes one, so U - m are free in every copy
         lightest_first = np.argsort(demand, axis=1, kind="stable")

@@ -16,9 +16,9 @@ from edgora.allocator.baas.policies import SOLVERS, ExactSolver
 from edgora.allocator.baas.solution import Plan, plan, play
 from edgora.allocator.baas.solvers import bound as slot_bound
 from edgora.allocator.baas.solvers import optimum
+from edgora.allocator.files import write_arrays
 from edgora.allocator.learn.problem import Proposer
 from edgora.allocator.solvers import Found, Search, Status, Traced, TracedProblem, plan_and_bound
-from edgora.wire.errors import Refused
 
 __all__ = ["BAAS", "BaasProblem", "UserPolicy", "write_trace"]
 
@@ -43,7 +43,7 @@ class UserPolicy:
         for copy in range(slots.copies):
             instance = of_slots(slots.select(copy), self.seed)
             plans.append(plan(plan_and_bound(self.policy.propose(instance, self.budget_s()))[0], instance))
-        return Choice(*(np.concatenate([getattr(p, name) for p in plans]) for name in ("assign", "request")))
+        return Choice(np.concatenate([p.assign for p in plans]), np.concatenate([p.request for p in plans]))
 
 
 class BaasProblem(TracedProblem):
@@ -99,7 +99,7 @@ class BaasProblem(TracedProblem):
 def _idle_plan(instance: Instance) -> Plan:
     """Return a plan in which all servers are idle and request 60 MHash/s, the default mean hash power."""
     shape = (instance.T, instance.params.M)
-    return Plan(np.full(shape, IDLE, dtype=np.int64), np.full(shape, 60.0))
+    return Plan(np.full(shape, IDLE), np.full(shape, 60.0))
 
 
 def _play_and_record(instance: Instance, plan: Plan, decide: Callable[[Slots], Choice]) -> Iterator[SlotResult]:
@@ -124,11 +124,7 @@ def _trace_plan(instance: Instance, plan: Plan, path: Path) -> None:
 
 def write_trace(path: Path, params: Params, trace: Mapping[str, NDArray[Any]]) -> None:
     """Write the trace of baas.md 2 as an .npz file. Raises Refused if the file cannot be written."""
-    try:
-        with path.open("wb") as file:
-            np.savez(file, allow_pickle=False, profile=np.array(params.profile), **trace)
-    except OSError as error:
-        raise Refused(f"--trace {path} cannot be written: {error}", field="--trace") from None
+    write_arrays(path, profile=params.profile, **trace)
 
 
 BAAS = BaasProblem()

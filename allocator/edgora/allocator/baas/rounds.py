@@ -27,7 +27,7 @@ import numpy as np
 
 from edgora.allocator.arrays import Bools, Ints, Settings
 from edgora.allocator.baas.model import IDLE, P_MAX, P_MIN, Params, Slots, grant
-from edgora.allocator.baas.policies import SOLVERS, Policy
+from edgora.allocator.baas.policies import SOLVERS, Policy, Solver
 from edgora.allocator.baas.problem import UserPolicy
 from edgora.allocator.learn.problem import Proposer
 from edgora.allocator.live import LiveRound
@@ -58,9 +58,9 @@ class BaasRounds:
         """Return the named solver. Raises NotFound for an unknown name and Refused for an invalid option."""
         return solver_of("baas", SOLVERS, name, settings)
 
-    def search(self, solver: object, instance: object, search: Search) -> Found:
+    def search(self, solver: Solver, instance: object, search: Search) -> Found:
         """Grant hash power in a work round. Otherwise play slots until one assigns nothing or time runs out."""
-        policy = solver.policy(search.seed)  # type: ignore[attr-defined]  # a solver of baas.policies
+        policy = solver.policy(search.seed)
         if isinstance(instance, GrantsInstance):
             return Found(powers(instance, policy))
         plan, status = _build_plan(_expect_round(instance), policy, search)
@@ -104,9 +104,9 @@ def _build_plan(live: LiveRound, policy: Policy, search: Search) -> tuple[Plan, 
 def slot_of(live: LiveRound, tasks: Ints, fits: Bools) -> Slots:
     """Convert `tasks` and all servers to one slot. A pair that `fits` excludes gets a very long upload time."""
     open_tasks, servers = [live.instance.tasks[j] for j in tasks], live.instance.servers
-    fuel = np.maximum([task.fuel_limit for task in open_tasks], 1).astype(np.float64)
-    octets = np.maximum([task.input_octets for task in open_tasks], 1).astype(np.float64)
-    speed = np.maximum([server.speed for server in servers], 1).astype(np.float64)
+    fuel = np.maximum([task.fuel_limit for task in open_tasks], 1.0)
+    octets = np.maximum([task.input_octets for task in open_tasks], 1.0)
+    speed = np.maximum([server.speed for server in servers], 1.0)
     work, d, f = (
         values * (mean / values.mean()) for values, mean in zip((fuel, octets, speed), _TRAINING_MEANS, strict=True)
     )

@@ -57,7 +57,7 @@ def matching(worth: NDArray[np.floating]) -> Ints:
     """
     gains = np.maximum(worth, 0.0)
     ues, servers = linear_sum_assignment(gains, maximize=True)
-    assign = np.full(worth.shape[1], IDLE, dtype=np.int64)
+    assign = np.full(worth.shape[1], IDLE)
     assign[servers] = np.where(gains[ues, servers] > 0.0, ues, IDLE)
     return assign
 
@@ -125,7 +125,7 @@ class Greedy:
     def decide(self, slots: Slots) -> Choice:
         params, Y = slots.params, slots.Y
         free_worth = worth(slots)
-        assign = np.full((slots.copies, params.M), IDLE, dtype=np.int64)
+        assign = np.full((slots.copies, params.M), IDLE)
         rows = np.arange(slots.copies)
         for m in range(params.M):
             ue = free_worth[:, :, m].argmax(axis=1)
@@ -149,7 +149,7 @@ class Random:
 def random_matching(rng: np.random.Generator, copies: int, U: int, M: int) -> Ints:
     """Draw a uniformly random matching of size min(U, M) for each copy (B,M)."""
     ues, servers = (rng.random((copies, side)).argsort(axis=1)[:, : min(U, M)] for side in (U, M))
-    assign = np.full((copies, M), IDLE, dtype=np.int64)
+    assign = np.full((copies, M), IDLE)
     np.put_along_axis(assign, servers, ues, axis=1)
     return assign
 

@@ -90,16 +90,15 @@ class Lift:
         self._x = slice(2 * users, 2 * users + pairs)
         self._product = slice(2 * users + pairs, 2 * users + 2 * pairs)
         self._index, size = self._layout()
-        entries = cp.Variable(size, name="lifted")
-        self.entries: Any = entries
-        self.phi: Any = entries[:users]
+        self.entries = entries = cp.Variable(size, name="lifted")
+        self.phi = entries[:users]
         square = entries[users : 2 * users]
-        self.x: Any = cp.reshape(entries[self._x], (users, servers), order="C")
-        self.product: Any = cp.reshape(entries[self._product], (users, servers), order="C")
+        self.x = cp.reshape(entries[self._x], (users, servers), order="C")
+        self.product = cp.reshape(entries[self._product], (users, servers), order="C")
         flat = self._index.ravel()
         variable = np.flatnonzero(flat != CONSTANT)
         selection = sp.csr_array((np.ones(len(variable)), (variable, flat[variable])), shape=(len(flat), size))
-        self.matrices: Any = cp.reshape(
+        self.matrices = cp.reshape(
             selection @ entries + (flat == CONSTANT).astype(np.float64), self._index.shape, order="C"
         )
         phi_min, phi_max = (np.broadcast_to(np.asarray(bound, dtype=np.float64), users) for bound in (low, high))
@@ -135,8 +134,8 @@ class Lift:
             index = self._index.ravel()
             variable = index != CONSTANT
             objective += np.bincount(index[variable], weights=matrices.ravel()[variable], minlength=len(objective))
-        objective[self._x] += np.asarray(x, dtype=np.float64).ravel()
-        objective[self._product] += np.asarray(product, dtype=np.float64).ravel()
+        objective[self._x] += np.ravel(x)
+        objective[self._product] += np.ravel(product)
         return objective
 
     def read(self, values: Mapping[str, Floats]) -> Lifted:

@@ -87,15 +87,18 @@ def alternate(
     """
     solved, lifted, objective = relax(None)
     solves, objectives, gaps = [solved], [objective], [rank_gap(lifted.matrices)]
+    ended: Ended = "rounds"
     for _ in range(rounds):
         if gaps[-1] < closed:
-            return Alternated(lifted, solves, objectives, gaps, "rank one")
+            break
         if len(gaps) > 2 and abs(gaps[-1] - gaps[-2]) < still:
-            return Alternated(lifted, solves, objectives, gaps, "still")
+            ended = "still"
+            break
         if over():
-            return Alternated(lifted, solves, objectives, gaps, "cut off")
+            ended = "cut off"
+            break
         solved, lifted, objective = relax(tau * penalty(lifted.matrices))
         solves.append(solved)
         objectives.append(objective)
         gaps.append(rank_gap(lifted.matrices))
-    return Alternated(lifted, solves, objectives, gaps, "rank one" if gaps[-1] < closed else "rounds")
+    return Alternated(lifted, solves, objectives, gaps, "rank one" if gaps[-1] < closed else ended)

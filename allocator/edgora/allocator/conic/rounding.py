@@ -8,6 +8,7 @@ import numpy as np
 from scipy.optimize import linear_sum_assignment
 
 from edgora.allocator.arrays import Floats, Ints
+from edgora.allocator.table import fill_servers
 
 __all__ = ["crowd", "greedy", "hungarian", "largest", "nearest", "random", "rank_one"]
 
@@ -31,10 +32,8 @@ def hungarian(fractions: Floats) -> Servers:
     weight = fractions / np.maximum(total, 1.0)
     square = np.zeros((servers * per_server, servers * per_server))
     square[:users] = np.repeat(weight, per_server, axis=1)
-    rows, columns = linear_sum_assignment(square, maximize=True)
-    assoc = np.empty(len(rows), dtype=np.int64)
-    assoc[rows] = columns // per_server
-    return assoc[:users]
+    _, columns = linear_sum_assignment(square, maximize=True)  # the rows come in order
+    return columns[:users] // per_server
 
 
 def random(fractions: Floats, rng: np.random.Generator) -> Servers:
@@ -73,15 +72,7 @@ def nearest(fractions: Floats) -> Servers:
 
 def greedy(fractions: Floats) -> Servers:
     """Assign pairs by decreasing X_nm, skipping assigned users and full servers. Ties go by user, then by server."""
-    users, servers = fractions.shape
-    room = np.full(servers, crowd(users, servers))
-    assoc = np.full(users, -1)
-    for pair in np.argsort(-fractions, axis=None, kind="stable"):
-        n, m = divmod(int(pair), servers)
-        if assoc[n] < 0 and room[m] > 0:
-            assoc[n] = m
-            room[m] -= 1
-    return assoc
+    return fill_servers(fractions, crowd(*fractions.shape))
 
 
 def largest(fractions: Floats) -> Servers:

@@ -12,8 +12,7 @@ __all__ = ["DpeEnv"]
 
 
 class DpeEnv(AssociationEnv):
-    def draw(self, seed: int, settings: dict[str, object]) -> Instance:
-        return draw(seed, settings)
+    draw = staticmethod(draw)
 
     def radio(self, instance: Instance) -> Radio:
         snr = instance.gain * instance.p_max[:, None] / (instance.N0 * instance.B)

@@ -27,8 +27,9 @@ from typing import Any
 import cvxpy
 import numpy as np
 
-from edgora.allocator.arrays import Ints
+from edgora.allocator.arrays import Floats, Ints
 from edgora.allocator.conic.program import Program, Solved, Solver
+from edgora.allocator.decisions import sharers
 from edgora.allocator.dpe.model import Decision, Model
 
 __all__ = ["ResourceResult", "allocate", "fit_budgets", "program"]
@@ -100,17 +101,18 @@ def allocate(
     True. Raises ProgramError.
     """
     inst, m = model.instance, start.assoc
-    if not inst.c_s[np.arange(inst.N), m].any():  # all preferences are 0, so every allocation is optimal
+    users = np.arange(inst.N)
+    if not inst.c_s[users, m].any():  # all preferences are 0, so every allocation is optimal
         return ResourceResult(start, [0.0], [], [])
     surrogate = program(inst.N, inst.M)
     served = (m == np.arange(inst.M)[:, None]).astype(np.float64)
-    sharers = np.bincount(m, minlength=inst.M)[m]
+    load = sharers(m)
     B, P, F = inst.B[m], inst.p_max, inst.fs_max[m]
-    current = replace(start, b=B / sharers, p=_START_POWER * P, fs=F / sharers)
-    snr = np.take_along_axis(model.snr_hz, m[:, None], axis=1)[:, 0] * P / B
+    current = replace(start, b=B / load, p=_START_POWER * P, fs=F / load)
+    snr = model.snr_hz[users, m] * P / B
     scale = np.maximum(snr, 1.0)
     offloaded = start.phi * inst.d
-    a = inst.c_s[np.arange(inst.N), m] * offloaded
+    a = inst.c_s[users, m] * offloaded
     gamma, eta_s, eta_b = start.gamma, inst.eta_s[m], inst.omega_b * inst.eta_b[m]
     seconds = offloaded * (eta_s / gamma + eta_b / (1.0 - gamma)) / F  # with the server's whole CPU
     joules = inst.kappa_s[m] * offloaded * (eta_s * gamma**2 + eta_b * (1.0 - gamma) ** 2) * F**2
@@ -149,12 +151,17 @@ def allocate(
 def fit_budgets(model: Model, decision: Decision) -> Decision:
     """Scale a decision's resources into the budgets and caps, which the solver meets only up to its tolerance."""
     inst, m = model.instance, decision.assoc
-    b = np.maximum(decision.b, _MIN_SHARE * inst.B[m])
-    fs = np.maximum(decision.fs, _MIN_SHARE * inst.fs_max[m])
-    b = b / np.maximum(np.bincount(m, weights=b, minlength=inst.M) / inst.B, 1.0)[m]
-    fs = fs / np.maximum(np.bincount(m, weights=fs, minlength=inst.M) / inst.fs_max, 1.0)[m]
-    p = np.clip(decision.p, _MIN_SHARE * inst.p_max, inst.p_max)
-    return replace(decision, b=b, p=p, fs=fs)
+
+    def within_budgets(amount: Floats, budget: Floats) -> Floats:
+        amount = np.maximum(amount, _MIN_SHARE * budget[m])
+        return amount / np.maximum(np.bincount(m, amount, inst.M) / budget, 1.0)[m]
+
+    return replace(
+        decision,
+        b=within_budgets(decision.b, inst.B),
+        p=np.clip(decision.p, _MIN_SHARE * inst.p_max, inst.p_max),
+        fs=within_budgets(decision.fs, inst.fs_max),
+    )
 
 
 within = fit_budgets  # released name

@@ -15,7 +15,7 @@ from numpy.typing import ArrayLike
 
 from edgora.allocator.arrays import Field, Settings, checked
 from edgora.allocator.dpe.model import DrawSettings, Instance
-from edgora.allocator.files import Format, number, read_settings
+from edgora.allocator.files import Format, check_seed, read_settings
 from edgora.allocator.places import Places
 from edgora.allocator.radio import LogDistance, RayleighFading, distances, uniform_disc
 from edgora.wire.errors import Refused
@@ -104,7 +104,7 @@ def draw(seed: int, settings: Settings | None = None, places: Places | None = No
     holds too few of them.
     """
     params = read_settings(settings or {}, DrawSettings, "dpe draw")
-    number("seed", seed, 0, 2**63 - 1)
+    check_seed(seed)
     if params.N * params.M > MAX_PAIRS:
         raise Refused(f"N is {params.N} and M is {params.M}: N * M must be at most {MAX_PAIRS}", field="N")
     rng = np.random.default_rng(seed)

@@ -20,7 +20,7 @@ from functools import cached_property
 import numpy as np
 
 from edgora.allocator.arrays import Count, Decibels, Floats, Ints, NotNegative, Positive, Strict
-from edgora.allocator.decisions import audited, capped, spread
+from edgora.allocator.decisions import audited, capped, sharers, spread
 
 __all__ = ["TOLERANCE", "Audit", "Decision", "DrawSettings", "Instance", "Model", "Terms"]
 
@@ -254,7 +254,7 @@ class Model:
 
     def rate(self, decision: Decision) -> Floats:
         """Return each user's upload rate by equation (1), bit/s (N,)."""
-        snr_hz = np.take_along_axis(self.snr_hz, decision.assoc[:, None], axis=1)[:, 0]
+        snr_hz = self.snr_hz[np.arange(self.instance.N), decision.assoc]
         return decision.b * np.log1p(snr_hz * decision.p / decision.b) / math.log(2.0)
 
     def terms(self, decision: Decision) -> Terms:
@@ -309,16 +309,16 @@ class Model:
         The users' powers and CPU frequencies are at their caps. `gamma` is a scalar or has one entry per server.
         """
         inst = self.instance
-        sharers = np.bincount(assoc, minlength=inst.M)[assoc]
+        load = sharers(assoc)
         split = np.broadcast_to(np.asarray(gamma, dtype=np.float64), (inst.M,))[assoc]
         return Decision(
             assoc,
             np.full(inst.N, phi),
             split,
-            inst.B[assoc] / sharers,
+            inst.B[assoc] / load,
             inst.p_max.copy(),
             inst.fu_max.copy(),
-            inst.fs_max[assoc] / sharers,
+            inst.fs_max[assoc] / load,
         )
 
     def gucaa(self) -> Ints:

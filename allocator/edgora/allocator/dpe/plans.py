@@ -5,6 +5,7 @@ from typing import Any
 
 import numpy as np
 
+from edgora.allocator.decisions import sharers
 from edgora.allocator.dpe.instance import Instance, made
 from edgora.allocator.plan_arrays import PlanArrays
 from edgora.allocator.plan_files import PlanRequest
@@ -47,9 +48,8 @@ class DpePlans:
         """Return each UE's resources. The model has no downlink, so a server's UEs share its power equally."""
         assoc = np.asarray(solution.assoc, dtype=np.int64)
         power = np.array([server.power_w for server in request.servers])
-        sharers = np.bincount(assoc, minlength=len(power))[assoc]
         arrays = {name: np.asarray(getattr(solution, name)) for name in ("phi", "gamma", "b", "fu", "fs")}
-        return Resources(assoc=assoc, pu=np.asarray(solution.p), ps=power[assoc] / sharers, **arrays)
+        return Resources(assoc=assoc, pu=np.asarray(solution.p), ps=power[assoc] / sharers(assoc), **arrays)
 
     def reached(self, request: PlanRequest, ran: Sequence[TaskMeans]) -> float:
         """Return the DPE that a run achieved: the sum of the local and the offloaded ratio of every UE.

@@ -19,14 +19,13 @@ from typing import Any, ClassVar
 import gymnasium
 import numpy as np
 from gymnasium import spaces
-from numpy.typing import NDArray
 
-from edgora.allocator.arrays import Bools, Floats
+from edgora.allocator.arrays import Bools, Floats, Floats32
 from edgora.wire.errors import Refused
 
 __all__ = ["Agent", "AllocationEnv", "Episode", "Floats32"]
 
-Floats32 = NDArray[np.float32]
+
 Agent = Callable[[Floats32, Bools], Any]
 """A function that maps an observation and its action mask to an action."""
 

@@ -39,7 +39,9 @@ def measure_environments(note: Callable[[str], None], only: str = "") -> Iterato
     import gymnasium
 
     cases = [case for name in papers.offering("environments") for case in papers.paper(name).environments]
-    for case in (case for case in cases if only in {"", case.env}):
+    for case in cases:
+        if only not in {"", case.env}:
+            continue
         importlib.import_module(case.module)  # registers the id
         label = " ".join(f"{key}={value}" for key, value in case.settings.items())
         note(f"{case.env} {label} batch {case.batch} ...")

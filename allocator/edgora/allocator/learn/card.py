@@ -93,9 +93,7 @@ def _card_path(policy: Path) -> Path:
     return policy.with_suffix(".card.json")
 
 
-def _build_card(
-    learning: Learning, trained: Trained, policy: Path, settings: Mapping[str, object], stopped: Stopped
-) -> Card:
+def _build_card(learning: Learning, trained: Trained, policy: Path, settings: Settings, stopped: Stopped) -> Card:
     trial, out = learning.trial(settings), policy.parent.name
     return Card(
         problem=trained.problem,
@@ -108,12 +106,12 @@ def _build_card(
         settings=trained.settings,
         command=_command("train", trained.problem, settings, algo=trained.algo, seed=trained.seed, out=out),
         versions={name: version(name) for name in ("edgora", "numpy")},
-        results=_run_trial(learning, trained.problem, trained.algo, policy, trial, stopped),
+        results=_run_trial(learning, trained, policy, trial, stopped),
     )
 
 
 def _run_trial(
-    learning: Learning, problem: str, algo: str, policy: Path, trial: Trial, stopped: Stopped
+    learning: Learning, trained: Trained, policy: Path, trial: Trial, stopped: Stopped
 ) -> tuple[Judged, ...]:
     """Evaluate the policy and its baseline on the trial's layouts. Return () if the evaluation is stopped."""
 
@@ -122,12 +120,15 @@ def _run_trial(
             raise _Aborted
 
     results, seeds = [], f"{trial.seeds[0]}..{trial.seeds[-1]}"
-    policies = {algo: (str(policy), f"{policy.parent.name}/{policy.name}"), trial.baseline: (trial.baseline,) * 2}
+    policies = {
+        trained.algo: (str(policy), f"{policy.parent.name}/{policy.name}"),
+        trial.baseline: (trial.baseline,) * 2,
+    }
     try:
         for name, (source, argument) in policies.items():
             evaluation = learning.evaluate(source, trial.seeds, trial.settings, None, abort_if_stopped)
             metrics = {key: value.mean for key, value in evaluation.metrics.items()}
-            command = _command("evaluate", problem, trial.settings, policy=argument, seeds=seeds)
+            command = _command("evaluate", trained.problem, trial.settings, policy=argument, seeds=seeds)
             results.append(Judged(policy=name, score=evaluation.score, metrics=metrics, command=command))
     except _Aborted:
         return ()

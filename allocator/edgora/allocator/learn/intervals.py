@@ -5,7 +5,6 @@ seeds, not of slots. Intervals use Student's t, and the delta method for a ratio
 """
 
 import math
-from collections.abc import Sequence
 
 import numpy as np
 from numpy.typing import ArrayLike
@@ -18,7 +17,7 @@ __all__ = ["mean", "ratio"]
 _UPPER_QUANTILE = 0.975
 
 
-def mean(values: Sequence[float] | ArrayLike) -> Statistic:
+def mean(values: ArrayLike) -> Statistic:
     """Return the mean and its confidence interval. `values` has one entry per seed."""
     sample = np.asarray(values, dtype=np.float64)
     centre = float(sample.mean())

@@ -27,7 +27,7 @@ class Budget:
     def __init__(self, search: Search, rounds: int | None) -> None:
         self._search, self._rounds, self._spent = search, rounds, 0
         self._began = search.clock()
-        self.horizon_s = min(search.left_s(), _HORIZON_S) if search.deadline is None else search.left_s()
+        self.horizon_s = _HORIZON_S if search.deadline is None else search.left_s()
         """The whole time budget, in seconds."""
 
     @property

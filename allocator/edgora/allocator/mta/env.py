@@ -11,7 +11,7 @@ import numpy as np
 
 from edgora.allocator.arrays import Bools, Floats
 from edgora.allocator.envs.allocation import AllocationEnv, Episode
-from edgora.allocator.mta.instance import Instance, draw
+from edgora.allocator.mta.instance import draw
 from edgora.allocator.solvers import table_of
 from edgora.allocator.table import Plan, Table
 
@@ -71,8 +71,7 @@ class MtaEnv(AllocationEnv):
 
     optional = True
 
-    def draw(self, seed: int, settings: dict[str, object]) -> Instance:
-        return draw(seed, settings)
+    draw = staticmethod(draw)
 
     def begin(self, instance: Any) -> _TaskEpisode:
         return _TaskEpisode(table_of(instance))

@@ -10,7 +10,7 @@ import msgspec
 import numpy as np
 
 from edgora.allocator.arrays import Field, Ints, Settings, checked
-from edgora.allocator.files import LARGEST, SMALLEST, Format, indices, number, read_settings
+from edgora.allocator.files import LARGEST, SMALLEST, Format, check_seed, indices, number, read_settings
 from edgora.allocator.mta.model import DrawSettings, Instance, Params
 from edgora.wire.errors import Refused
 
@@ -74,7 +74,7 @@ dump = _FORMAT.write
 def draw(seed: int, settings: Settings | None = None) -> Instance:
     """Draw the reference instance of a seed (mta.md 2). Raises Refused for an unknown or out-of-range setting."""
     params = read_settings(settings or {}, DrawSettings, "mta draw")
-    number("seed", seed, 0, 2**63 - 1)
+    check_seed(seed)
     _check_size(params.n, params.m)
     rng = np.random.default_rng(seed)
     values: dict[str, Any] = {"fee": params.fee, "noise": params.noise, "arch": np.full(params.n, params.arch)}
@@ -114,5 +114,5 @@ def _deal_origins(order: Ints, n: int) -> Ints:
 
 
 def _check_size(n: int, m: int) -> None:
-    if n > MAX_PAIRS or m > MAX_PAIRS or n * m > MAX_PAIRS:
+    if max(n, m, n * m) > MAX_PAIRS:
         raise Refused(f"params.n is {n} and params.m is {m}: n * m must be at most {MAX_PAIRS}", field="params.m")

@@ -15,6 +15,7 @@ from pathlib import Path
 
 import numpy as np
 
+from edgora.allocator.files import write_arrays
 from edgora.allocator.learn.network import Arrays
 from edgora.allocator.privacy.exact import Averages, Miner, miner
 from edgora.allocator.privacy.model import LOAD_TRANSITIONS, Bits, Floats, Instance, Ints, SlotResult, State
@@ -136,7 +137,7 @@ class SimulationResult:
     """Mean reward of each copy (copies,). The copies are independent samples."""
     backlogged: float
     """Fraction of slots that left unfinished work at the server."""
-    table_cost: float
+    table_cost: float = np.nan
     """beta * power in W + (1 - beta) * latency in ms, where beta is the weight of energy.
 
     This is the cost in the paper's table for beta 0.8. Its table for beta 0.5 weights power by 1 (privacy.md 5).
@@ -232,11 +233,7 @@ def trace(policy: Policy, instance: Instance, seed: int, slots: int, path: Path)
     """Play `slots` slots of one system and write them to `path` in the trace format of privacy.md 2."""
     arrays = _slots(lambda state: checked_action(policy, state), instance, seed, slots)
     system = {"N": float(instance.N), "M": float(instance.M), "beta": instance.beta, "wP": instance.w_P}
-    try:
-        with path.open("wb") as file:
-            np.savez(file, allow_pickle=False, **system, **arrays)
-    except OSError as error:
-        raise Refused(f"--trace {path} cannot be written: {error}", field="--trace") from None
+    write_arrays(path, **system, **arrays)
 
 
 def verify_trace(path: Path, instance: Instance) -> float:

@@ -11,7 +11,6 @@ there are none for this number of miners (N) and streams (M), the learner is fir
 """
 
 import time
-from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from timeit import timeit
@@ -83,8 +82,8 @@ class PrivacyLearning:
         name, player = _resolve_policy(policy, instance)
         copies, slots = options.copies or copies_of(instance), requested_slots or evaluation.SLOTS
         size = {"copies": copies, "slots": slots, "settling": options.settling}
-        rows: list[dict[str, float]] = []
-        scale: list[tuple[float, float]] = []
+        rows = []
+        scale = []
         exact = is_exact(instance)
         for seed in seeds[:1] if exact else seeds:
             averages, run = evaluate_policy(player, instance, seed, **size)
@@ -136,7 +135,7 @@ def _prepare_evaluation(seeds: range, settings: Settings) -> tuple[Instance, _Ev
     return instance, options, instance.slots if "slots" in instance_settings else None
 
 
-def _split_settings(settings: Mapping[str, object]) -> tuple[dict[str, object], dict[str, object]]:
+def _split_settings(settings: Settings) -> tuple[dict[str, object], dict[str, object]]:
     """Split the settings into those of the instance and the rest."""
     instance_keys = {field.encode_name for kind in (System, Constants) for field in msgspec.structs.fields(kind)}
     remaining = dict(settings)

@@ -186,7 +186,7 @@ class Constant:
         self._offload = offload
 
     def act(self, state: State) -> Bits:
-        return np.full(state.D1.shape, self._offload, dtype=np.bool_)
+        return np.full(state.D1.shape, self._offload)
 
 
 class Uniform:

@@ -27,8 +27,8 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
-from numpy.typing import NDArray
 
+from edgora.allocator.arrays import Floats32
 from edgora.allocator.learn import network
 from edgora.allocator.learn.network import Arrays, Perceptron, read
 from edgora.allocator.privacy.model import Bits, Floats, Instance, Ints, State, actions_to_bits
@@ -38,6 +38,7 @@ from edgora.wire.errors import Refused
 __all__ = [
     "MAX_JOINT",
     "Afterstate",
+    "Floats32",
     "Network",
     "Residual",
     "Streams",
@@ -53,8 +54,6 @@ __all__ = [
     "unpacked",
     "width",
 ]
-
-Floats32 = NDArray[np.float32]
 
 
 def width(instance: Instance) -> int:

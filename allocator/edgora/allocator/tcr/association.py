@@ -24,8 +24,7 @@ from edgora.allocator.conic.lift import Kind, Lift, Lifted, Tight
 from edgora.allocator.conic.program import Program, ProgramFailed, Solved, Solver, compilable
 from edgora.allocator.conic.rounding import crowd, hungarian
 from edgora.allocator.radio import shannon
-from edgora.allocator.tcr.instance import Instance
-from edgora.allocator.tcr.model import Decision
+from edgora.allocator.tcr.model import Decision, Instance
 
 __all__ = ["LEAST_PHI", "Association", "Coefficients", "Pairs", "Placed", "offload"]
 
@@ -192,23 +191,20 @@ def _build_program(users: int, servers: int, low: float, high: float, kind: Kind
     """Build the relaxation for one size and one range of phi. It is compiled on its first solve."""
     lift, shape = Lift(users, servers, low, high, kind, tight), (users, servers)
     delay = cp.Variable(name="T")
-    per_pair = {name: cp.Parameter(shape, name=name) for name in ("energy", "trust", "t_user", "t_server")}
-    per_user = {name: cp.Parameter(users, name=name) for name in ("saved", "c0", "c1")}
+    energy, trust, t_user, t_server = (
+        cp.Parameter(shape, name=name) for name in ("energy", "trust", "t_user", "t_server")
+    )
+    saved, c0, c1 = (cp.Parameter(users, name=name) for name in ("saved", "c0", "c1"))
     shares = [cp.Parameter(shape, name=name) for name in ("b", "ps", "fs")]
     weight, t_chain = cp.Parameter(name="delay", nonneg=True), cp.Parameter(servers, name="t_chain")
     phi, x, product = lift.phi, lift.x, lift.product
-    objective = (
-        cp.sum(cp.multiply(per_pair["trust"], x))
-        - cp.sum(cp.multiply(per_pair["energy"], product))
-        + per_user["saved"] @ phi
-        - weight * delay
-    )
-    local_delay = per_user["c0"] - cp.multiply(per_user["c1"], phi)
+    objective = cp.sum(cp.multiply(trust, x)) - cp.sum(cp.multiply(energy, product)) + saved @ phi - weight * delay
+    local_delay = c0 - cp.multiply(c1, phi)
     constraints = [
         *lift.constraints,
         *(cp.sum(cp.multiply(share, x), axis=0) <= 1 for share in shares),
-        local_delay + cp.sum(cp.multiply(per_pair["t_user"], product), axis=1) <= delay,
-        cp.sum(cp.multiply(per_pair["t_server"], product), axis=1) + x @ t_chain <= delay,
+        local_delay + cp.sum(cp.multiply(t_user, product), axis=1) <= delay,
+        cp.sum(cp.multiply(t_server, product), axis=1) + x @ t_chain <= delay,
     ]
     return lift, Program(cp.Problem(cp.Maximize(objective), constraints))
 

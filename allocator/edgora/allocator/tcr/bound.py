@@ -23,8 +23,7 @@ from scipy.optimize import linprog
 from scipy.sparse import csr_array
 
 from edgora.allocator.solvers import Search
-from edgora.allocator.tcr.instance import Instance
-from edgora.allocator.tcr.model import Decision
+from edgora.allocator.tcr.model import Decision, Instance
 from edgora.allocator.tcr.pairs import Leaves, Pairs, Places
 from edgora.allocator.tcr.resources import settle, variables
 from edgora.allocator.tcr.terms import Floats, joined, picked
@@ -70,8 +69,10 @@ class _Proof:
 
     def _bounds(self, T: float, y: float, prices: Floats, looseness: float, upto: float) -> tuple[Leaves, Places]:
         """Bound the subproblems of all users, at `looseness` times the usual tolerance."""
-        options = {"tolerance": looseness * self.close, "upto": upto}
-        results = [pairs.bounds(T, y, prices, over=self.search.over, **options) for pairs in self.pairs]
+        tolerance = looseness * self.close
+        results = [
+            pairs.bounds(T, y, prices, tolerance=tolerance, upto=upto, over=self.search.over) for pairs in self.pairs
+        ]
         leaves, points = zip(*results, strict=True)
         return joined(leaves), joined(points)
 
@@ -133,8 +134,7 @@ class _Proof:
         """Evaluate at T. Return for each grid point the smallest y that excludes it; infinity above `upto`."""
         inst = self.instance
         leaves, _ = self._bounds(T, y, self.prices, 10.0 if abs(T / self.terms.T - 1.0) > 0.15 else 1.0, upto)
-        order = np.argsort(leaves.user, kind="stable")
-        user, bound, slope = picked(leaves, order)
+        user, bound, slope = picked(leaves, np.argsort(leaves.user, kind="stable"))
         in_range = grid <= upto
         thresholds = np.full(len(grid), np.inf)
         if len(np.unique(user)) < inst.N:  # some user cannot meet a delay of `upto` on any server

@@ -13,8 +13,8 @@ The allocation of a server's power has many local optima, and in each of them on
 import numpy as np
 
 from edgora.allocator.solvers import Found, Search
-from edgora.allocator.tcr.instance import Instance
-from edgora.allocator.tcr.model import Decision
+from edgora.allocator.table import fill_servers
+from edgora.allocator.tcr.model import Decision, Instance
 from edgora.allocator.tcr.resources import COLD, FINAL, Points, decision, inside, settle, solve_subproblems
 from edgora.allocator.tcr.terms import FU, G1, G2, PS, PU, B, Floats, Ints, joined
 
@@ -86,13 +86,7 @@ class Climb:
     def start(self) -> Ints:
         """Return an initial association: assign users greedily by gain, with a cap on the users per server."""
         inst = self.instance
-        cap = int(np.ceil(_MAX_LOAD * inst.N / inst.M))
-        assoc, loads = np.full(inst.N, -1), np.zeros(inst.M, dtype=np.int64)
-        for pair in np.argsort(-inst.gain, axis=None, kind="stable").tolist():
-            n, m = divmod(pair, inst.M)
-            if assoc[n] < 0 and loads[m] < cap:
-                assoc[n], loads[m] = m, loads[m] + 1
-        return assoc
+        return fill_servers(inst.gain, int(np.ceil(_MAX_LOAD * inst.N / inst.M)))
 
     def climb(self, point: Points) -> Points:
         """Improve `point`, which holds one association, until no move helps or time runs out."""
@@ -161,8 +155,7 @@ class Climb:
                 trial = assoc.copy()
                 trial[[n, other]] = assoc[[other, n]]
                 trials.append(trial)
-        changed = [trial for trial in trials if (trial != assoc).any()]
-        return np.array(changed, dtype=np.int64).reshape(len(changed), inst.N)
+        return np.array([trial for trial in trials if (trial != assoc).any()])
 
     def modes(self, point: Points) -> Points:
         """Try each other user as the one with most of its server's power. Repeat while that improves TCR."""
@@ -187,7 +180,7 @@ class Climb:
                 x[PS, sharers] = np.minimum(x[PS, sharers], np.log(0.12 / (len(sharers) - 1)))
                 x[PS, n] = np.log(0.85)
                 starts.append(x)
-        return np.array(starts).reshape(-1, *interior.shape)
+        return np.array(starts)
 
     def finish(self, point: Points) -> None:
         """Solve `point` to full accuracy by a warm start."""
@@ -197,5 +190,4 @@ class Climb:
 def _top_entries(table: Floats, count: int) -> list[tuple[int, int]]:
     """Return the row and column of the largest finite entries, at most `count` of them."""
     flat = np.argsort(-table, axis=None, kind="stable")[:count]
-    rows, columns = np.unravel_index(flat[np.isfinite(table.ravel()[flat])], table.shape)
-    return list(zip(rows.tolist(), columns.tolist(), strict=True))
+    return [divmod(at, table.shape[1]) for at in flat.tolist() if np.isfinite(table.flat[at])]

@@ -13,8 +13,7 @@ from dataclasses import replace
 
 import numpy as np
 
-from edgora.allocator.tcr.instance import Instance
-from edgora.allocator.tcr.model import Decision
+from edgora.allocator.tcr.model import Decision, Instance
 from edgora.allocator.tcr.terms import Ints, delay_weight
 
 __all__ = ["local_only"]
@@ -22,17 +21,14 @@ __all__ = ["local_only"]
 
 def local_only(instance: Instance) -> Decision | None:
     """Return the best decision with phi = 0 for all users, or None if phi_min forbids that."""
-    inst, p = instance, instance.params
-    if p.phi_min > 0.0:
+    inst = instance
+    if inst.params.phi_min > 0.0:
         return None
-    best: tuple[float, Decision] | None = None
+    decisions = []
     for limit in np.unique(inst.model.t_chain).tolist():
         servers = np.flatnonzero(inst.model.t_chain <= limit)
-        decision = _local_decision(inst, np.repeat(servers, _best_loads(inst, servers)), limit)
-        value = inst.model.terms(decision).tcr
-        if best is None or value > best[0]:
-            best = value, decision
-    return None if best is None else best[1]
+        decisions.append(_local_decision(inst, np.repeat(servers, _best_loads(inst, servers)), limit))
+    return max(decisions, key=lambda decision: inst.model.terms(decision).tcr)
 
 
 def _best_loads(inst: Instance, servers: Ints) -> Ints:

@@ -13,8 +13,7 @@ _FINAL_MU = 1e-6
 
 
 class TcrEnv(AssociationEnv):
-    def draw(self, seed: int, settings: dict[str, object]) -> Instance:
-        return draw(seed, settings)
+    draw = staticmethod(draw)
 
     def radio(self, instance: Instance) -> Radio:
         snr = instance.gain * instance.pu_max[:, None] / (instance.params.N0 * instance.B)

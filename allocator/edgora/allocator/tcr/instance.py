@@ -7,12 +7,13 @@ zero within 0 .. 1e15. No product in the model's formulas can then overflow, so 
 """
 
 from collections.abc import Mapping
+from dataclasses import asdict
 
 import msgspec
 import numpy as np
 
 from edgora.allocator.arrays import Field, Settings, checked
-from edgora.allocator.files import LARGEST, SMALLEST, Format, number, read_settings
+from edgora.allocator.files import LARGEST, SMALLEST, Format, check_seed, number, read_settings
 from edgora.allocator.places import Places
 from edgora.allocator.radio import LogDistance, distances, uniform_square
 from edgora.allocator.tcr.model import PROFILES, DrawSettings, Instance, Params, Profile
@@ -64,9 +65,9 @@ def make(seed: int | None, params: Params, arrays: Mapping[str, object]) -> Inst
         raise Refused(detail, field="params.phi_min")
     sizes = {"N": N, "M": M, "2": 2}
     valid = {name: checked(name, arrays[name], rule, sizes) for name, rule in _FIELDS.items()}  # type: ignore[arg-type]  # `checked` finds out
-    unwired = valid["wire"] == 0.0
-    if (unwired != np.eye(M, dtype=bool)).any():
-        m, other = np.argwhere(unwired != np.eye(M, dtype=bool))[0]
+    miswired = (valid["wire"] == 0.0) != np.eye(M, dtype=bool)
+    if miswired.any():
+        m, other = np.argwhere(miswired)[0]
         path = f"wire[{m}][{other}]"
         raise Refused(
             f"{path} is {valid['wire'][m, other].item()!r}: must be 0 on the diagonal, and only there", field=path
@@ -95,7 +96,7 @@ def draw(seed: int, settings: Settings | None = None, places: Places | None = No
     too few of them.
     """
     config = read_settings(settings or {}, DrawSettings, "tcr draw")
-    number("seed", seed, 0, 2**63 - 1)
+    check_seed(seed)
     N, M = _sizes(config)
     rng = np.random.default_rng(seed)
     if places is None:
@@ -127,13 +128,12 @@ def _sizes(params: Params | DrawSettings) -> tuple[int, int]:
 
 def _params(config: DrawSettings) -> Params:
     profile = PROFILES["delegate" if config.profile == "custom" else config.profile]
-    switches = Profile(
-        profile.phi_min if config.phi_min is None else config.phi_min,
-        profile.ut_on_user if config.ut_on_user is None else config.ut_on_user,
-        profile.fin_on_server if config.fin_on_server is None else config.fin_on_server,
-    )
     values = {name: getattr(config, name) for name in Params.__struct_fields__}
-    values |= {"phi_min": switches.phi_min, "ut_on_user": switches.ut_on_user, "fin_on_server": switches.fin_on_server}
+    for name, default in asdict(profile).items():
+        if values[name] is None:
+            values[name] = default
+        elif values[name] != default:
+            values["profile"] = "custom"
     if config.N0 is None:
         values["N0"] = 10.0 ** ((config.n0_dbm_hz - 30.0) / 10.0)
-    return Params(**{**values, "profile": config.profile if switches == profile else "custom"})
+    return Params(**values)

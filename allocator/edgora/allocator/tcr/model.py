@@ -25,7 +25,7 @@ from typing import Literal
 import numpy as np
 
 from edgora.allocator.arrays import Count, Decibels, Floats, Ints, NotNegative, Positive, Share, Strict, Switch
-from edgora.allocator.decisions import Resources, audited, capped, spread
+from edgora.allocator.decisions import Resources, audited, capped, sharers, spread
 from edgora.allocator.plan_arrays import chain_s
 from edgora.allocator.radio import shannon
 
@@ -327,7 +327,7 @@ class Model:
         defaults to 1/2, clipped to its range.
         """
         inst, p = self.instance, self.instance.params
-        load = np.bincount(assoc, minlength=inst.M)[assoc].astype(np.float64)
+        load = sharers(assoc)
         default_phi = np.full(inst.N, min(max(0.5, p.phi_min), p.phi_max))
         return Decision(
             assoc=assoc,
@@ -347,4 +347,4 @@ class Model:
 
 def _duration(work: Floats, speed: Floats) -> Floats:
     """Return work / speed, or 0 where there is no work, whatever the speed."""
-    return np.where(work == 0.0, 0.0, work / np.where(work == 0.0, 1.0, speed))
+    return np.where(work == 0.0, 0.0, work / speed)

@@ -30,8 +30,7 @@ import cvxpy
 import numpy as np
 
 from edgora.allocator.conic.program import Program, ProgramFailed, Solved, Solver, compilable
-from edgora.allocator.tcr.instance import Instance
-from edgora.allocator.tcr.model import Decision
+from edgora.allocator.tcr.model import Decision, Instance
 
 __all__ = ["Climb", "Powers"]
 
@@ -109,9 +108,7 @@ class Powers:
             surrogate.append(solved.value)
             objectives.append(value)
             results.append(solved)
-            if len(surrogate) > 1 and abs(surrogate[-1] - surrogate[-2]) <= tol * abs(surrogate[-1]):
-                break
-            if over():
+            if abs(solved.value - last[0]) <= tol * abs(solved.value) or over():
                 break
         return Climb(decision, surrogate, objectives, results)
 

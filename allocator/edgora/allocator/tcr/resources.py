@@ -18,8 +18,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from edgora.allocator.tcr.instance import Instance
-from edgora.allocator.tcr.model import Decision
+from edgora.allocator.tcr.model import Decision, Instance
 from edgora.allocator.tcr.terms import FU, G1, G2, PHI, PS, PU, B, Floats, Ints, Point, Terms, delay_weight
 
 __all__ = ["Points", "decision", "inside", "resettle", "settle", "solve_subproblems", "start", "variables"]
@@ -105,7 +104,7 @@ def start(instance: Instance, assoc: Ints) -> Floats:
     """
     A, N = assoc.shape
     bins = np.arange(A)[:, None] * instance.M + assoc
-    load = np.bincount(bins.ravel(), minlength=A * instance.M)[bins].astype(np.float64)
+    load = np.bincount(bins.ravel())[bins]
     low, high = _phi_range(instance)
     x = np.empty((A, 7, N))
     x[:, PHI] = low + 0.05 * (high - low)
@@ -293,8 +292,9 @@ class _Batch:
         )
         dual_decay = np.maximum(_max_per_assoc(-step.z / self.z), _max_per_assoc(-step.prices / self.prices))
         self._line_search(step, alpha, y)
-        self.z = self.z + _TO_BOUNDARY / np.maximum(dual_decay, _TO_BOUNDARY) * step.z
-        self.prices = self.prices + _TO_BOUNDARY / np.maximum(dual_decay, _TO_BOUNDARY) * step.prices
+        dual_alpha = _TO_BOUNDARY / np.maximum(dual_decay, _TO_BOUNDARY)
+        self.z = self.z + dual_alpha * step.z
+        self.prices = self.prices + dual_alpha * step.prices
 
         # Reduce mu only after centring is complete: reducing it earlier leads to worse local optima.
         centred = -step.merit_slope <= _CENTRED * mu * self.assoc.shape[1]
@@ -305,11 +305,11 @@ class _Batch:
     def _direction(self, y: Floats | float) -> _Direction:
         """Compute the Newton direction by block elimination: users, then the servers' multipliers, then log T."""
         v, mu, z = self.value, self.mu, self.z
-        shares, v1, v2 = v.point.shares, self.terms.instance.params.v1, self.terms.instance.params.v2
+        shares, p = v.point.shares, self.terms.instance.params
         weights = np.array((*(z[:2] / v.point.delay), np.broadcast_to(y, shares.shape[1:])))
         gradients, hessian = self.terms.derivatives(v.point, weights)
         log_delay_grad = gradients[:2] / v.point.delay[:, None]  # derivatives of log T_u and log T_s
-        trust_grad = v1 * v2 * shares / (self.terms.credit + v2 * shares.sum(axis=0))
+        trust_grad = p.v1 * p.v2 * shares / (self.terms.credit + p.v2 * shares.sum(axis=0))
         rent = 0.0 if self.fixed is None else self.fixed.rent[_BUDGET]
 
         def slope(z: Floats, paid: Floats | float) -> Floats:
@@ -329,7 +329,7 @@ class _Batch:
         diagonal[PHI] += curvature[4] + curvature[5]
         diagonal[G1:] += (paid + rent) * shares - trust_grad
         hessian += np.einsum("fi...,fj...->ij...", (curvature[:2] - z[:2])[:, None] * log_delay_grad, log_delay_grad)
-        hessian[G1:, G1:] += trust_grad[:, None] * trust_grad / v1
+        hessian[G1:, G1:] += trust_grad[:, None] * trust_grad / p.v1
         hessian[range(7), range(7)] += diagonal
         sides = np.zeros((7, 5, *self.assoc.shape))  # right-hand sides: gradient, log T, budgets of b, ps, fs
         tau_coupling = -(curvature[:2, None] * log_delay_grad).sum(axis=0)
