@@ -15,7 +15,7 @@ from fastapi import FastAPI, Request, Response
 from prometheus_client import CONTENT_TYPE_LATEST, CollectorRegistry, Counter, Gauge, Histogram, generate_latest
 
 from edgora.allocator.allocd.jobs import Jobs
-from edgora.allocator.allocd.jobs.routes import install_problems, jobs_router, read_body
+from edgora.allocator.allocd.jobs.routes import base_app, read_body
 from edgora.allocator.allocd.planner import Planner
 from edgora.allocator.allocd.worker import WorkerStatus
 from edgora.allocator.plan_files import read_request
@@ -66,14 +66,7 @@ def create_app(
     status: Callable[[], WorkerStatus], metrics: Metrics, planner: Planner, jobs: Jobs | None = None
 ) -> FastAPI:
     """Create the application that serves a worker's status and metrics, the planner, and optionally the jobs."""
-    app = FastAPI(title="Edgora allocator", docs_url=None, redoc_url=None)
-    install_problems(app)
-    if jobs is not None:
-        app.include_router(jobs_router(jobs))
-
-    @app.get("/healthz")
-    async def healthz() -> dict[str, str]:
-        return {"status": "alive"}
+    app = base_app("Edgora allocator", jobs)
 
     @app.get("/readyz")
     async def readyz(response: Response) -> dict[str, object]:

@@ -74,6 +74,10 @@ def _answer(policy: LivePolicy, instance: Round, budget_ms: int, floor_bps: int)
     return Reason("FAILED", f"{policy.name}: {detail}"[:300], (instance.round,))
 
 
+def _ms_since(moment: float | None) -> int | None:
+    return None if moment is None else int((time.monotonic() - moment) * 1000.0)
+
+
 class ThreadEngine:
     """Runs the policy in a thread of this process."""
 
@@ -86,8 +90,7 @@ class ThreadEngine:
         """Nothing to start."""
 
     def busy_ms(self) -> int | None:
-        since = self._busy_since
-        return None if since is None else int((time.monotonic() - since) * 1000.0)
+        return _ms_since(self._busy_since)
 
     async def solve(self, instance: Round, budget_ms: int) -> Proposed:
         loop = asyncio.get_running_loop()
@@ -136,7 +139,7 @@ class ProcessEngine:
         self._busy_since = None
 
     def busy_ms(self) -> int | None:
-        return None if self._busy_since is None else int((time.monotonic() - self._busy_since) * 1000.0)
+        return _ms_since(self._busy_since)
 
     async def solve(self, instance: Round, budget_ms: int) -> Proposed:
         if self._child is None or self._busy_since is not None:

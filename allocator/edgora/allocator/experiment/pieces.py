@@ -167,7 +167,7 @@ def run(
     keys = [key_of(work.given(point)) for point in points]
     _verified_keys.update(keys)
     store = _PieceStore(out)
-    completed: dict[tuple[int, int], Piece] = {
+    completed = {
         (index, seed): msgspec.structs.replace(store.found[f"{key}-{seed}"], settings=points[index])
         for index, key in enumerate(keys)
         for seed in plan.seeds
@@ -295,13 +295,9 @@ def commit() -> str | None:
     A release may be installed inside another project's repository, so this file itself must be tracked by git.
     """
     source = Path(__file__)
-    check_tracked = ("ls-files", "--error-unmatch", source.name)
-    describe = ("describe", "--always", "--dirty", "--abbrev=12", "--exclude=*")
-    output = ""
-    for command in (check_tracked, describe):
-        try:
-            process = subprocess.run(["git", *command], cwd=source.parent, capture_output=True, text=True, check=True)
-        except (OSError, subprocess.CalledProcessError):
-            return None
-        output = process.stdout.strip()
-    return output
+    git = partial(subprocess.check_output, cwd=source.parent, stderr=subprocess.DEVNULL, text=True)
+    try:
+        git(["git", "ls-files", "--error-unmatch", source.name])
+        return git(["git", "describe", "--always", "--dirty", "--abbrev=12", "--exclude=*"]).strip()
+    except (OSError, subprocess.CalledProcessError):
+        return None

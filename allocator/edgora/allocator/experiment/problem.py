@@ -9,7 +9,7 @@ import msgspec
 from edgora.allocator import registry
 from edgora.allocator.experiment.pieces import Cell, Plan, Settings, Value, key_of, run
 from edgora.allocator.experiment.results import Results
-from edgora.allocator.learn.problem import Learning, silent
+from edgora.allocator.learn.problem import never, silent
 from edgora.allocator.places import Places
 from edgora.ports.workers import HERE, Workers
 from edgora.wire.errors import Refused
@@ -112,23 +112,21 @@ class TrainingWork:
         self.name, self._out = problem, out
         registry.learning(problem)
 
-    @property
-    def _learning(self) -> Learning:
-        return registry.learning(self.name)
-
     def given(self, settings: Settings) -> object:
         """Validate the settings before any long work, by starting a training and stopping it at once."""
         algo, train_settings, play_settings = _split_training_settings(settings)
+        learning = registry.learning(self.name)
         with tempfile.TemporaryDirectory() as folder:
-            self._learning.train(algo, Path(folder), 0, train_settings, silent, lambda: True)
-        self._learning.check_evaluation("random", EVALUATION_SEEDS, play_settings)
+            learning.train(algo, Path(folder), 0, train_settings, silent, lambda: True)
+        learning.check_evaluation("random", EVALUATION_SEEDS, play_settings)
         return {"problem": self.name, "algo": algo, "own": train_settings, "play": play_settings}
 
     def run(self, settings: Settings, seed: int) -> Mapping[str, Cell]:
         algo, train_settings, play_settings = _split_training_settings(settings)
         folder = self._out / "policies" / f"{key_of([self.name, algo, train_settings])}-{seed}"
-        trained = self._learning.train(algo, folder, seed, train_settings, silent, lambda: False)
-        evaluation = self._learning.evaluate(str(trained.policy), EVALUATION_SEEDS, play_settings, None, silent)
+        learning = registry.learning(self.name)
+        trained = learning.train(algo, folder, seed, train_settings, silent, never)
+        evaluation = learning.evaluate(str(trained.policy), EVALUATION_SEEDS, play_settings, None, silent)
         means = {name: value.mean for name, value in evaluation.metrics.items()}
         return {
             **means,

@@ -85,7 +85,7 @@ class Results:
     def write(self, out: Path, metadata: Mapping[str, object]) -> str:
         """Write `results.parquet` into `out` and return its name. `metadata` is stored in the file as JSON."""
         arrow = require_pyarrow()
-        names = list(dict.fromkeys(name for piece in self._pieces for name in piece.figures))
+        names = dict.fromkeys(name for piece in self._pieces for name in piece.figures)
         settings = [*self._plan.swept, *self._plan.fixed]
         columns = {name: [piece.settings[name] for piece in self._pieces] for name in settings}
         columns["seed"] = [piece.seed for piece in self._pieces]

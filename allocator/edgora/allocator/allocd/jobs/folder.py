@@ -24,7 +24,7 @@ import msgspec
 
 from edgora.adapters.durable import sync_directory
 from edgora.allocator.allocd.jobs.requests import ID, File, Job, JobEvent
-from edgora.allocator.files import write_whole
+from edgora.allocator.files import write_json, write_whole
 from edgora.wire.errors import Broken, NotFound, Refused, Unavailable
 
 __all__ = ["Folder", "exclusive", "folders"]
@@ -78,7 +78,7 @@ class Folder:
 
     def append(self, event: JobEvent) -> None:
         with self._events.open("ab") as file:
-            file.write(msgspec.json.encode(event) + b"\n")
+            file.write(write_json(event))
 
     def events(self, offset: int) -> tuple[list[JobEvent], int]:
         """Return the complete events from byte `offset` on, and the offset at which to continue reading."""

@@ -33,9 +33,9 @@ from edgora.allocator.allocd.jobs.requests import (
     reference,
 )
 from edgora.allocator.arrays import Settings
-from edgora.allocator.files import write_whole
+from edgora.allocator.files import write_json, write_whole
 from edgora.allocator.learn.card import train
-from edgora.allocator.learn.problem import Note, Progress, Stopped
+from edgora.allocator.learn.problem import Note, Progress, Stopped, silent
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
 __all__ = ["GRACE_S", "Ended", "check", "run", "verify"]
@@ -133,7 +133,7 @@ def verify(request: JobRequest, root: Path) -> None:
             # Training validates all its inputs before the first time slot, so start it and stop it at once.
             with tempfile.TemporaryDirectory() as folder, _field_prefix("settings", settings):
                 learning, out = registry.learning(request.problem), Path(folder) / "run"
-                learning.train(request.algo, out, request.seed, settings, lambda _: None, lambda: True)
+                learning.train(request.algo, out, request.seed, settings, silent, lambda: True)
         case EvaluateJob():
             learning = registry.learning(request.problem)
             with _field_prefix("settings", settings):
@@ -146,7 +146,7 @@ def verify(request: JobRequest, root: Path) -> None:
                 registry.policy(request.problem, request.solver, seed=request.seed, settings=settings)
             if request.instance is None:
                 with _field_prefix("draw", request.draw):
-                    problem.draw(request.draw_seed, dict(request.draw))
+                    problem.draw(request.draw_seed, request.draw)
             else:
                 with _field_prefix("instance"):
                     problem.load_instance(msgspec.json.encode(request.instance))
@@ -221,7 +221,7 @@ def _evaluate(request: EvaluateJob, folder: Path, note: Note, stopped: Stopped) 
     except _Stopped:
         return Ended(finished=False)
     result = {**document(evaluation), "policy": request.policy, "trace": None if trace is None else trace.name}
-    write_whole(files / "evaluation.json", msgspec.json.encode(result) + b"\n")
+    write_whole(files / "evaluation.json", write_json(result))
     return Ended(finished=True, result=result)
 
 
@@ -229,7 +229,7 @@ def _solve(request: SolveJob, folder: Path, note: Note, stopped: Stopped) -> End
     problem, files = registry.problem(request.problem), folder / "files"
     instance_file, improvements = files / "instance.json", count(1)
     if request.instance is None:
-        write_whole(instance_file, problem.dump_instance(problem.draw(request.draw_seed, dict(request.draw))))
+        write_whole(instance_file, problem.dump_instance(problem.draw(request.draw_seed, request.draw)))
     settings = _resolve_settings(request.settings, folder.parent)
     if request.trace:
         settings["trace"] = str(files / "trace.npz")

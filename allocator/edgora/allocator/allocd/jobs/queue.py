@@ -22,7 +22,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any
 
 import msgspec
 
@@ -42,7 +42,7 @@ from edgora.allocator.allocd.jobs.requests import (
     TrainJob,
     label,
 )
-from edgora.allocator.files import write_whole
+from edgora.allocator.files import write_json, write_whole
 from edgora.wire.errors import Broken, Conflict, EdgoraError, NotFound, Refused, TooMany, Unavailable
 from edgora.wire.problems import problem_of
 
@@ -156,7 +156,7 @@ class Jobs:
         folder = Folder.make(self._root)
         try:
             if isinstance(request, SolveJob) and request.instance is not None:
-                write_whole(folder.files / "instance.json", msgspec.json.encode(request.instance) + b"\n")
+                write_whole(folder.files / "instance.json", write_json(request.instance))
                 request = msgspec.structs.replace(request, instance={"file": "instance.json"})
             now = self._now_ms()
             job = Job(id=folder.id, request=request, state="queued", why="", submitted_ms=now, queued_ms=now)
@@ -304,10 +304,9 @@ class Jobs:
     # ---- records and events ----
 
     def _find(self, name: str) -> _JobEntry:
-        entry = self._held.get(name)
-        if entry is None:
+        if name not in self._held:
             raise NotFound(f"no job {name}", field="path.id", fix="see GET /jobs")
-        return entry
+        return self._held[name]
 
     def _describe(self, entry: _JobEntry) -> Job:
         why, queue = entry.job.why, self._queue
@@ -354,8 +353,7 @@ class Jobs:
 
     async def _emit(self, entry: _JobEntry, **what: Any) -> None:
         """Append an event with the fields `what` to the job's event log, and wake the streams."""
-        kind: Literal["state", "progress"] = "progress" if "progress" in what else "state"
-        event = JobEvent(entry.job.event + 1, self._now_ms(), kind, **what)
+        event = JobEvent(entry.job.event + 1, self._now_ms(), "progress" if "progress" in what else "state", **what)
         entry.folder.append(event)
         async with entry.changed:
             entry.update(event=event.id)

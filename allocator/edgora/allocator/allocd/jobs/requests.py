@@ -185,7 +185,7 @@ def read_job(data: bytes) -> JobRequest:
     if request.problem not in papers.names():
         raise Refused(f"problem is {request.problem!r}: use one of {', '.join(papers.names())}", field="problem")
     for key, value in request.settings.items():
-        if key == "trace" or (key == "file" and not (isinstance(value, str) and _REFERENCE.fullmatch(value))):
+        if key == "trace" or (key == "file" and reference(value) is None):
             raise Refused(
                 f"settings.{key} is {value!r}: a job names no path of this machine",
                 field=f"settings.{key}",

@@ -39,7 +39,7 @@ from edgora.node.api.problems import PROBLEM_JSON, errors, install, problem
 from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.rest import Problem
 
-__all__ = ["create_jobs_app", "install_problems", "jobs_router", "read_body"]
+__all__ = ["base_app", "create_jobs_app", "install_problems", "jobs_router", "read_body"]
 
 _DEFAULT_FIX = "see /openapi.json for what the field may be"
 _MAX_ECHO_OCTETS = 100
@@ -61,7 +61,7 @@ def _responses(status: int, schema: Mapping[str, Any], *refusals: int) -> dict[i
 
 
 def _json(value: object, status: int = 200, headers: Mapping[str, str] | None = None) -> Response:
-    return Response(msgspec.json.encode(value), status, dict(headers or {}), "application/json")
+    return Response(msgspec.json.encode(value), status, headers, "application/json")
 
 
 async def read_body(request: Request, max_octets: int, what: str) -> bytes:
@@ -113,9 +113,9 @@ def jobs_router(jobs: Jobs) -> APIRouter:
     @router.get(
         "/jobs/{id}/events",
         responses={
-            **_responses(204, {}, *_JOB_ID_ERRORS, 429),
-            200: {"description": "id: event id; event: its type; data: a JobEvent", **_content(MEDIA, _EVENT)},
             204: {"description": "the job has ended, and everything was told"},
+            **errors(*_JOB_ID_ERRORS, 429),
+            200: {"description": "id: event id; event: its type; data: a JobEvent", **_content(MEDIA, _EVENT)},
         },
     )
     async def events(
@@ -144,8 +144,8 @@ def jobs_router(jobs: Jobs) -> APIRouter:
     @router.get(
         "/jobs/{id}/files/{name}",
         responses={
-            **_responses(200, {}, *_JOB_ID_ERRORS),
             200: {"description": "the file", **_content("application/octet-stream", {"type": "string"})},
+            **errors(*_JOB_ID_ERRORS),
         },
     )
     async def file(id: str, name: str) -> Response:
@@ -154,9 +154,7 @@ def jobs_router(jobs: Jobs) -> APIRouter:
         return FileResponse(path, media_type="application/octet-stream", headers={"X-Content-Type-Options": "nosniff"})
 
     @router.delete(
-        "/jobs/{id}",
-        status_code=204,
-        responses={**_responses(204, {}, *_JOB_ID_ERRORS, 409), 204: {"description": "forgotten"}},
+        "/jobs/{id}", status_code=204, responses={204: {"description": "forgotten"}, **errors(*_JOB_ID_ERRORS, 409)}
     )
     async def remove(id: str) -> Response:
         """Delete a job that has ended, and its files."""
@@ -168,9 +166,15 @@ def jobs_router(jobs: Jobs) -> APIRouter:
 
 def create_jobs_app(jobs: Jobs) -> FastAPI:
     """Create an application that serves only jobs, for a machine that does not serve a node."""
-    app = FastAPI(title="Edgora jobs", docs_url=None, redoc_url=None)
+    return base_app("Edgora jobs", jobs)
+
+
+def base_app(title: str, jobs: Jobs | None) -> FastAPI:
+    """Create an application with /healthz, problem documents, and the routes of `jobs` if there are any."""
+    app = FastAPI(title=title, docs_url=None, redoc_url=None)
     install_problems(app)
-    app.include_router(jobs_router(jobs))
+    if jobs is not None:
+        app.include_router(jobs_router(jobs))
 
     @app.get("/healthz")
     async def healthz() -> dict[str, str]:
