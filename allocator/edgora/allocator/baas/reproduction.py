@@ -7,7 +7,7 @@ an exact argmax. `pair-q` and `exact` are added to show what can be achieved wit
 
 import tempfile
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -18,9 +18,8 @@ from matplotlib.figure import Figure
 from edgora.allocator.baas.learning import LEARNING, play
 from edgora.allocator.baas.model import Params
 from edgora.allocator.baas.policies import LEARNERS, SOLVERS, Policy, load_policy
-from edgora.allocator.learn.problem import Note as OnProgress
-from edgora.allocator.learn.problem import Progress, never, silent
-from edgora.allocator.reproduce.item import Note, Printed, Reproduction, Setting, lines
+from edgora.allocator.learn.problem import never, silent
+from edgora.allocator.reproduce.item import Note, Printed, Reproduction, Setting, learning_curve, lines
 from edgora.contracts import gas_table
 from edgora.gas.paper_trading import measure_paper_trading
 
@@ -55,15 +54,9 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
     params, rows = Params(profile="paper"), []
     for scheme in ("qlearning", "dqn", "ddqn", "pair-q"):
         warm_up = {"warm_slots": 128} if "dqn" in scheme else {}
-        options = {"copies": 1, "log_slots": _WINDOW_SLOTS, "slots": slots} | warm_up
-        curve: dict[int, list[float]] = {}
-        for seed in seeds:
-            note(f"baas.fig4: {scheme}, seed {seed}")
-            log: list[Progress] = []
-            _train_policy(scheme, params, options, seed, log.append)
-            for line in log:
-                curve.setdefault(line.done, []).append(line.figures["reward"])
-        rows += [(scheme, slot, float(np.mean(rewards)), float(np.std(rewards))) for slot, rewards in curve.items()]
+        settings = {"profile": "paper", "copies": 1, "log_slots": _WINDOW_SLOTS, "slots": slots} | warm_up
+        curve = learning_curve(LEARNING, scheme, settings, "reward", seeds, note, f"baas.fig4: {scheme}")
+        rows += [(scheme, *point) for point in curve]
     optimum = play(params, SOLVERS["exact"]().policy(0), range(2000, 2004), 50).metrics["utility"].mean()
     ends = {name: f"ends at {mean:.2f} +- {std:.2f} of {optimum:.2f}" for name, _, mean, std in rows}  # last row wins
     points = ((f"per-slot optimum: {optimum:.2f}", name, xy) for name, *xy in rows)
@@ -91,8 +84,7 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
     users = (5, 20) if setting.quick else (5, 10, 15, 20, 25, 30)
     points = [(u, Params(profile=profile, U=u)) for profile in ("paper", "hetero") for u in users]
     rows = _evaluate_schemes("fig5", points, _ALL_SCHEMES, setting, note)
-    means = {scheme: np.mean([row.utility for row in rows if row.scheme == scheme]) for scheme in PAPER_NAMES}
-    order = sorted(PAPER_NAMES, key=means.__getitem__)
+    order = sorted(PAPER_NAMES, key=lambda scheme: np.mean([row.utility for row in rows if row.scheme == scheme]))
     return _sweep_reproduction(
         "Utility over the number of users",
         "users U",
@@ -160,12 +152,12 @@ def table2(setting: Setting, note: Note) -> Reproduction:
         Printed(
             f"{PAPER_NAMES[scheme]}, {profile}: {quantity} at N = 10 / 20 / 30",
             paper_values,
-            " / ".join(f"{row[column]:.2f}" for row in rows if (row.profile, row.scheme) == (profile, scheme)),
+            " / ".join(f"{getattr(row, column):.2f}" for row in rows if (row.profile, row.scheme) == (profile, scheme)),
         )
         for quantity, column, profile, table in (
-            ("latency, s", Row._fields.index("ecl"), "paper", _PAPER_LATENCIES),
-            ("latency, s", Row._fields.index("ecl"), "hetero", _PAPER_LATENCIES),
-            ("running time, s", Row._fields.index("cpu_s"), "paper", _PAPER_TIMES),
+            ("latency, s", "ecl", "paper", _PAPER_LATENCIES),
+            ("latency, s", "ecl", "hetero", _PAPER_LATENCIES),
+            ("running time, s", "cpu_s", "paper", _PAPER_TIMES),
         )
         for scheme, paper_values in table.items()
     ]
@@ -213,8 +205,7 @@ def _evaluate_schemes(
             note(f"baas.{item}: {params.profile}, {point:g}, {scheme}")
             began = time.process_time()
             if scheme in LEARNERS:
-                options = {"slots": 1_000 if scheme == "pair-q" else train_slots}
-                policy = _train_policy(scheme, params, options, 0, silent)
+                policy = _train_policy(scheme, params, 1_000 if scheme == "pair-q" else train_slots)
             else:
                 policy = SOLVERS[scheme]().policy(0)
             statistics = play(params, policy, range(2000, 2000 + seeds), slots).statistics()
@@ -225,11 +216,11 @@ def _evaluate_schemes(
     return rows
 
 
-def _train_policy(scheme: str, params: Params, options: Mapping[str, object], seed: int, report: OnProgress) -> Policy:
-    settings = {**msgspec.to_builtins(params), **options}
+def _train_policy(scheme: str, params: Params, slots: int) -> Policy:
+    settings = {**msgspec.to_builtins(params), "slots": slots}
     with tempfile.TemporaryDirectory() as folder:
-        trained = LEARNING.train(scheme, Path(folder), seed, settings, report, never)
-        return load_policy(Path(str(trained.policy)), seed)
+        trained = LEARNING.train(scheme, Path(folder), 0, settings, silent, never)
+        return load_policy(Path(str(trained.policy)))
 
 
 def _sweep_reproduction(

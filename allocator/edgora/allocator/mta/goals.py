@@ -158,15 +158,19 @@ def measure(note: Note) -> Iterator[Measured]:
 def live_round(seed: int, servers: int = 64, tasks: int = 256) -> RoundInstance:
     """Generate a full, contended market round whose prices, asks and deadlines vary like those of a busy fleet."""
     rng, now = np.random.default_rng(seed), 1_800_000_000_000
+
+    def between(low: int, high: int) -> int:
+        return int(rng.integers(low, high))
+
     live = tuple(
         LiveServer(
             id=i,
-            speed=int(rng.integers(20, 120)) * 1_000_000,
-            capacity=int(rng.integers(100, 600)) * 1_000_000,
-            slots=int(rng.integers(1, 5)),
-            ask=int(rng.integers(5, 30)),
-            uplink=int(rng.integers(1, 20)) * 125_000,
-            forward=int(rng.integers(0, 2_000)),
+            speed=between(20, 120) * 1_000_000,
+            capacity=between(100, 600) * 1_000_000,
+            slots=between(1, 5),
+            ask=between(5, 30),
+            uplink=between(1, 20) * 125_000,
+            forward=between(0, 2_000),
             credit=10**12,
             used=0,
         )
@@ -176,13 +180,13 @@ def live_round(seed: int, servers: int = 64, tasks: int = 256) -> RoundInstance:
         OpenTask(
             offer_id=j.to_bytes(32, "big"),
             ue=bytes(20),
-            source=int(rng.integers(servers)),
-            fuel_limit=int(rng.integers(10_000_000, 120_000_000)),
-            price=int(rng.integers(15, 60)),
-            input_octets=int(rng.integers(1_000, 400_000)),
-            output_octets=int(rng.integers(100, 50_000)),
+            source=between(0, servers),
+            fuel_limit=between(10_000_000, 120_000_000),
+            price=between(15, 60),
+            input_octets=between(1_000, 400_000),
+            output_octets=between(100, 50_000),
             desired_ms=1,
-            deadline_ms=now + int(rng.integers(1_000, 20_000)),
+            deadline_ms=now + between(1_000, 20_000),
             excluded=(),
         )
         for j in range(tasks)

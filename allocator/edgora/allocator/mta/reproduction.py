@@ -136,7 +136,8 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
         for key, values in sweeps.items():
             for value in values:
                 note(f"fig4: {size}, {key} {value:g}")
-                curves = _learning_curves(instances, {key: value, "episodes": episodes})
+                solutions = _solve_all("qlearning-paper", instances, {key: value, "episodes": episodes})
+                curves = [solution.info["curve"] for solution in solutions]
                 means = [spread(of_episode) for of_episode in zip(*curves, strict=True)]
                 rows += [(size, key, value, k + 1, means[k].mean, means[k].half) for k in range(0, episodes, 5)]
                 tail = means[-episodes // 5 :]
@@ -185,11 +186,11 @@ def _sweep(name: str, label: str, points: Sequence[float], instances: Any, note:
     """Run every method on `instances(point)` for each point."""
     panel = Panel(name, label, points, {})
     for point in points:
-        at_point: list[Instance] = instances(point)
+        at_point = instances(point)
         for method in _METHODS:
             note(f"{label} {point:g}: {method}")
             settings = {"rounds": _ROUNDS} if method == "priced" else {}
-            solutions = [solve("mta", method, inst, seed=seed, settings=settings) for seed, inst in enumerate(at_point)]
+            solutions = _solve_all(method, at_point, settings)
             metrics = {
                 (method, "settled utility"): [s.settlement if s.objective is None else s.objective for s in solutions],
                 (method, "reward sum"): [s.reward_sum for s in solutions],
@@ -201,12 +202,9 @@ def _sweep(name: str, label: str, points: Sequence[float], instances: Any, note:
     return panel
 
 
-def _learning_curves(instances: Sequence[Instance], settings: Settings) -> list[list[float]]:
-    """Run `qlearning-paper` on each instance, and return the reward sum of every episode."""
-    solutions = [
-        solve("mta", "qlearning-paper", inst, seed=seed, settings=settings) for seed, inst in enumerate(instances)
-    ]
-    return [list(s.info["curve"]) for s in solutions]
+def _solve_all(method: str, instances: Sequence[Instance], settings: Settings) -> list[Any]:
+    """Solve each instance, with its index as the solver's seed."""
+    return [solve("mta", method, inst, seed=seed, settings=settings) for seed, inst in enumerate(instances)]
 
 
 def _sweep_report(

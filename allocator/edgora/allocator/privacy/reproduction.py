@@ -9,22 +9,17 @@ because privacy has a cost, and no single policy is best in both (privacy.md 5).
 simulated, with the same random numbers for all policies.
 """
 
-import tempfile
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
-from pathlib import Path
 from typing import NamedTuple
 
-import numpy as np
-
-from edgora.allocator.learn.problem import Progress, never
 from edgora.allocator.privacy.evaluation import decisions, exact_averages, play, score
 from edgora.allocator.privacy.exact import miner
 from edgora.allocator.privacy.learning import LEARNING
 from edgora.allocator.privacy.model import Instance, Params, make
 from edgora.allocator.privacy.problem import solve_policy
 from edgora.allocator.privacy.qlearning import FLOOR_SHARE, cheapest
-from edgora.allocator.reproduce.item import Note, Printed, Reproduction, Setting, lines
+from edgora.allocator.reproduce.item import Note, Points, Printed, Reproduction, Rows, Setting, learning_curve, lines
 
 __all__ = ["fig4", "fig5", "fig6", "fig7", "table2", "table3"]
 
@@ -32,24 +27,16 @@ __all__ = ["fig4", "fig5", "fig6", "fig7", "table2", "table3"]
 def fig4(setting: Setting, note: Note) -> Reproduction:
     """Fig. 4: reward against the number of training slots, for RLO and DRLO at both values of beta."""
     slots, seeds = (1_000, range(1)) if setting.quick else (10_000, range(5))
-    rows: list[tuple[float, str, int, float, float]] = []
-    points: list[tuple[str, str, Sequence[float]]] = []
+    rows: Rows = []
+    points: Points = []
     paper_values = {("DRLO", 0.5): "4.5", ("DRLO", 0.8): "5", ("RLO", 0.5): "4", ("RLO", 0.8): "4.3"}
     printed = []
     for beta in (0.5, 0.8):
         references = dict(zip(("random", "best average"), score(make(beta=beta), 0), strict=True))
         points += [(f"beta = {beta:g}", name, (slot, y)) for name, y in references.items() for slot in (0, slots)]
         for algo in ("RLO", "DRLO"):
-            curves: dict[int, list[float]] = {}
-            for seed in seeds:
-                note(f"privacy.fig4: {algo}, beta {beta:g}, seed {seed}")
-                log: list[Progress] = []
-                with tempfile.TemporaryDirectory() as folder:
-                    LEARNING.train(algo, Path(folder), seed, {"beta": beta, "slots": slots}, log.append, never)
-                for line in log:
-                    if "greedy" in line.figures:
-                        curves.setdefault(line.done, []).append(line.figures["greedy"])
-            curve = [(slot, float(np.mean(rewards)), float(np.std(rewards))) for slot, rewards in curves.items()]
+            label = f"privacy.fig4: {algo}, beta {beta:g}"
+            curve = learning_curve(LEARNING, algo, {"beta": beta, "slots": slots}, "greedy", seeds, note, label)
             rows += [(beta, algo, *point) for point in curve]
             points += [(f"beta = {beta:g}", algo, point) for point in curve]
             ours = f"{curve[-1][1]:.2f} of {references['best average']:.2f}"
@@ -213,7 +200,7 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
     """Fig. 7: privacy against the size of new data, for DRLO, RL-privacy, CMDP and the exact optimum."""
     sizes = (10, 100) if setting.quick else tuple(range(10, 101, 10))
     slots = 600 if setting.quick else 10_000
-    rows: list[tuple[int, str, float, float, float]] = []
+    rows: Rows = []
     curves: dict[str, list[tuple[float, float]]] = {}
     for kb in sizes:
         instance = make(params=Params(D1_lo=kb / 2, D1_hi=3 * kb / 2, C=100.0, B=300.0, grid=5.0))

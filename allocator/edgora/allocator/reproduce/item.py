@@ -6,16 +6,19 @@ import os
 import platform
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
 import msgspec
+import numpy as np
 from PIL import Image
 
 from edgora.allocator import papers
+from edgora.allocator.arrays import Settings
+from edgora.allocator.learn.problem import Learning, Progress, never
 from edgora.ports.workers import HERE, Lost, Workers
 from edgora.wire.errors import NotFound, Refused
 
@@ -26,6 +29,7 @@ __all__ = [
     "Document",
     "Make",
     "Note",
+    "Points",
     "Printed",
     "Reproduction",
     "Rows",
@@ -35,6 +39,7 @@ __all__ = [
     "convergence_index",
     "figure",
     "items",
+    "learning_curve",
     "lines",
     "machine",
     "make_folder",
@@ -48,6 +53,8 @@ __all__ = [
 
 Cell = str | int | float | None
 Rows = list[tuple[Cell, ...]]
+Points = list[tuple[str, str, Sequence[Any]]]
+"""The points of a plot, as `lines` takes them."""
 Note = Callable[[str], None]
 
 _DPI = 120
@@ -87,7 +94,7 @@ class Reproduction:
     """A paragraph on which of the paper's claims hold, which do not, and why."""
     figure: Any
     """A matplotlib Figure whose axis labels include units."""
-    printed: Sequence[Printed] = field(default_factory=tuple)
+    printed: Sequence[Printed] = ()
 
 
 Make = Callable[[Setting, Note], Reproduction]
@@ -201,7 +208,7 @@ def write_files(out: Path, name: str, columns: Sequence[str], rows: Sequence[Seq
         writer.writerow(columns)
         for row in rows:
             cells = [value for _, value in zip(columns, row, strict=True)]  # zip checks the length of the row
-            writer.writerow(["" if c is None else f"{c:.10g}" if isinstance(c, float) else c for c in cells])
+            writer.writerow([f"{c:.10g}" if isinstance(c, float) else c for c in cells])
     return [f"{name}.csv", *save_figure(out, name, figure)]
 
 
@@ -265,6 +272,23 @@ def spread(values: Sequence[float], digits: tuple[str, str] = (".2f", ".2f")) ->
     half = 0.0 if interval.high is None else interval.high - interval.mean
     text = f"{interval.mean:{digits[0]}} ± {half:{digits[1]}}"
     return Spread(interval.mean, half, min(values), max(values), text)
+
+
+def learning_curve(
+    learning: Learning, algo: str, settings: Settings, logged: str, seeds: range, note: Note, label: str
+) -> list[tuple[int, float, float]]:
+    """Train once per seed. Return each slot whose log has the value `logged`, with its mean and deviation over seeds."""
+    by_slot: dict[int, list[float]] = {}
+
+    def record(progress: Progress) -> None:
+        if logged in progress.figures:
+            by_slot.setdefault(progress.done, []).append(progress.figures[logged])
+
+    for seed in seeds:
+        note(f"{label}, seed {seed}")
+        with TemporaryDirectory() as folder:
+            learning.train(algo, Path(folder), seed, settings, record, never)
+    return [(slot, float(np.mean(values)), float(np.std(values))) for slot, values in by_slot.items()]
 
 
 def convergence_index(values: Sequence[float]) -> int:

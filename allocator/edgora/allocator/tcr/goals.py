@@ -4,7 +4,6 @@ Instances use the profile `delegate` unless a goal says otherwise. A size is use
 the model's audit. Times are CPU seconds of one thread, without imports. The first solve in a process is not timed.
 """
 
-import dataclasses
 import math
 import time
 from collections.abc import Iterator, Mapping, Sequence
@@ -64,7 +63,7 @@ _LOCAL_OPTIMUM = 4.877042704904
 def measure(note: Note) -> Iterator[Measured]:
     """Yield every measurement, in the order of benchmarks.md."""
     _solve("gucaa", draw(0))
-    _solve("priced", draw(0, {"N": 4, "M": 2}))
+    _solve("priced", _draw(4, 2))
     baselines: dict[str, dict[Size, list[float]]] = {}
     yield from _model_goals()
     yield from _baseline_goals(note, baselines)
@@ -83,14 +82,17 @@ def _relative_error(value: float, reference: float) -> float:
     return abs(value / reference - 1.0)
 
 
+def _draw(users: int, servers: int, **settings: object) -> Instance:
+    return draw(0, {"N": users, "M": servers, **settings})
+
+
 def _draw_instances(size: Size, seeds: int = 5, **settings: object) -> list[Instance]:
     return [draw(seed, {"N": size[0], "M": size[1], **settings}) for seed in range(seeds)]
 
 
 def _with_arrays(instance: Instance, **arrays: object) -> Instance:
     """Return a copy of `instance` with some arrays replaced."""
-    old = {f.name: getattr(instance, f.name) for f in dataclasses.fields(instance) if f.name not in {"seed", "params"}}
-    return make(None, instance.params, {**old, **arrays})
+    return make(None, instance.params, vars(instance) | arrays)
 
 
 def _improvements(instance: Instance, limit_s: float) -> list[tuple[float, float]]:
@@ -108,7 +110,7 @@ def _improvements(instance: Instance, limit_s: float) -> list[tuple[float, float
 
 def _worked_example() -> float:
     """Return the TCR of a fixed example decision with 3 users and 2 servers."""
-    base = draw(0, {"N": 3, "M": 2, "N0": 4e-21, "wire": 1.6e7, "eta_u": 300, "eta_r": 300, "eta_s": 300, "eta_b": 700})
+    base = _draw(3, 2, N0=4e-21, wire=1.6e7, eta_u=300, eta_r=300, eta_s=300, eta_b=700)
     gain = [[2.4e-13, 1e-14], [2e-13, 1.4e-12], [3e-14, 4e-14]]
     instance = _with_arrays(base, d=[8e6, 12e6, 16e6], score=[0.1, 0.4], gain=gain)
     chosen = {
@@ -127,13 +129,13 @@ def _worked_example() -> float:
 def _model_goals() -> Iterator[Measured]:
     error = _relative_error(_worked_example(), 0.294767972861)
     yield _at_most("1", "relative error of the worked example", error, "", 1e-9)
-    small, paper = draw(0, {"N": 6, "M": 2}), draw(0, {"N": 6, "M": 2, "profile": "paper"})
+    small, paper = _draw(6, 2), _draw(6, 2, profile="paper")
     error = _relative_error(small.gain[0, 0], 2.240323204967e-12)
     yield _at_most("1", "relative error of a drawn gain", error, "", 1e-12)
     local = local_only(paper)
     reached = paper.model.terms(local).tcr if local else 0.0
     yield _at_most("1", "relative error of the closed form, 6x2", _relative_error(reached, _LOCAL_OPTIMUM), "", 1e-6)
-    large = draw(0, {"N": 1000, "M": 20, "profile": "paper"})
+    large = _draw(1000, 20, profile="paper")
     cpu_s = median(timed(local_only, large)[1] for _ in range(5))
     yield _at_most("1", "median CPU time of the closed form, 1000x20", cpu_s, "s", 0.1)
 
@@ -164,7 +166,7 @@ def _baseline_goals(note: Note, baselines: dict[str, dict[Size, list[float]]]) -
     ratio = min(_ratios(baselines["dashf"], _DASHF))
     yield _at_least("2", "least value of dashf in parts of the known ones, 15 instances", ratio, "", 0.99)
     differences = []
-    for instance in (draw(0, {"N": 6, "M": 2}), draw(0, {"N": 10, "M": 2})):
+    for instance in (_draw(6, 2), _draw(10, 2)):
         pairs = Pairs.nominal(instance)
         reference = Coefficients.of(instance, pairs)
         full, blocks = (
@@ -173,7 +175,7 @@ def _baseline_goals(note: Note, baselines: dict[str, dict[Size, list[float]]]) -
         differences.append(abs(full - blocks) / max(abs(full), 1.0))
     yield _at_most("2", "greatest relative difference of the two lifts, 6x2 and 10x2", max(differences), "", 1e-5)
     for solver, expected in (("rucaa", 0.5258831827611), ("gucaa", 0.5449099471532)):
-        deviation = _relative_error(_objective(_solve(solver, draw(0, {"N": 6, "M": 2}))), expected)
+        deviation = _relative_error(_objective(_solve(solver, _draw(6, 2))), expected)
         yield _at_most("3", f"relative error of {solver}, 6x2", deviation, "", 1e-9)
     for solver, means in _MEANS.items():
         ratio = min(
@@ -239,7 +241,7 @@ def _scale_goals() -> Iterator[Measured]:
         ((300, 10), ((4.0, 15.0),)),
         ((1000, 20), ((10.0, 28.0), (30.0, 29.5))),
     ):
-        (instance,) = _draw_instances(size, 1)
+        instance = _draw(*size)
         history = _improvements(instance, goals[-1][0])
         for limit, goal in goals:
             value = max((value for cpu, value in history if cpu <= limit), default=0.0)
@@ -263,7 +265,7 @@ def _warm_goals() -> Iterator[Measured]:
 def _profile_goals() -> Iterator[Measured]:
     problem, failed = registry.problem("tcr"), 0
     for profile in ("paper", "chain"):
-        (instance,) = _draw_instances((6, 2), 1, profile=profile)
+        instance = _draw(6, 2, profile=profile)
         failed += sum(not problem.score(instance, _solve(solver, instance)).holds for solver in problem.solvers)
     yield _at_most("10", "solvers whose solution of paper or chain does not hold", failed, "solvers", 0)
     errors = [

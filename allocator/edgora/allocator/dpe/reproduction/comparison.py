@@ -17,6 +17,7 @@ from edgora.allocator.dpe.association import relaxation
 from edgora.allocator.dpe.reproduction.methods import COLUMNS, LABELS, METHODS, PAPER, compare, rows, run, warm
 from edgora.allocator.reproduce.item import (
     Note,
+    Points,
     Printed,
     Reproduction,
     Rows,
@@ -35,7 +36,7 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
     note("dpe.fig5 (a)(b): iterations of the solver")
     qcqp, resources = traces(draw(0).model)
     table: Rows = []
-    points: list[tuple[str, str, tuple[object, ...]]] = []
+    points: Points = []
     for part, name, steps in (("a", "qcqp", qcqp), ("b", "fp", resources)):
         for k, step in enumerate(steps):
             table.append((f"fig5{part}", k, name, 0, step.primal, None, None))
@@ -214,7 +215,7 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
     warm(10, 2)
     table: Rows = []
     printed: list[Printed] = []
-    points: list[tuple[str, str, tuple[object, ...]]] = []
+    points: Points = []
     means: dict[tuple[str, str], dict[str, Spread]] = {}
     for part, label, changes, paper in SWEEPS:
         panel = f"({part}) {label}"

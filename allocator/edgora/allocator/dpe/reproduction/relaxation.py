@@ -14,7 +14,7 @@ from edgora.allocator.dpe import Model, draw
 from edgora.allocator.dpe.association import Rank, Rounding, Shares, StepOptions, associate, nominal, rounded
 from edgora.allocator.dpe.reproduction.methods import COLUMNS, Run, rows, run, run_optimum, warm
 from edgora.allocator.goals.measured import timed
-from edgora.allocator.reproduce.item import SIZES, Note, Printed, Reproduction, Rows, Setting, lines, spread
+from edgora.allocator.reproduce.item import SIZES, Note, Points, Printed, Reproduction, Rows, Setting, lines, spread
 
 __all__ = ["fig2", "fig3"]
 
@@ -144,7 +144,7 @@ def fig3(setting: Setting, note: Note) -> Reproduction:
     means = [float(np.mean(gaps[tau])) for tau in WEIGHTS]
     gains = ", ".join(f"{np.mean(loss['drop']) - np.mean(loss['keep']):.1f}" for loss in losses.values())
     higher_rank = sum(gap > 1e-3 for gap in gaps[175.0])
-    points: list[tuple[str, str, tuple[object, ...]]] = [
+    points: Points = [
         ("rank gap over the penalty's weight tau_w", "mean", at) for at in zip(WEIGHTS, means, strict=True)
     ]
     for size, loss in losses.items():

@@ -12,7 +12,7 @@ from edgora.allocator.conic.program import ProgramFailed
 from edgora.allocator.dpe import Model, draw
 from edgora.allocator.dpe.association import gains, nominal, relaxation
 from edgora.allocator.dpe.reproduction.methods import COLUMNS, Run, rows, run, run_optimum, warm
-from edgora.allocator.reproduce.item import SIZES, Note, Printed, Reproduction, Rows, Setting, lines
+from edgora.allocator.reproduce.item import SIZES, Note, Points, Printed, Reproduction, Rows, Setting, lines
 
 __all__ = ["table2"]
 
@@ -47,7 +47,7 @@ def cost(result: Run) -> dict[str, float]:
 def table2(setting: Setting, note: Note) -> Reproduction:
     table: Rows = []
     printed: list[Printed] = []
-    points: list[tuple[str, str, tuple[object, ...]]] = []
+    points: Points = []
     networks, times, gaps, outer = [], [], [], 0.0
     for users, servers in SIZES:
         size = f"{users} x {servers}"

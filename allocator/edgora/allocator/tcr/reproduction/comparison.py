@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from edgora.allocator.reproduce.item import Note, Printed, Reproduction, Rows, Setting, Spread, lines
+from edgora.allocator.reproduce.item import Note, Points, Printed, Reproduction, Rows, Setting, Spread, lines
 from edgora.allocator.tcr.reproduction.methods import (
     COLUMNS,
     LABELS,
@@ -23,11 +23,11 @@ from edgora.allocator.tcr.reproduction.methods import (
     Run,
     bound,
     compare,
-    instance,
     profiles,
     rows,
     run,
     seeds,
+    sized,
     spread,
     warm,
 )
@@ -37,13 +37,13 @@ __all__ = ["fig3", "fig6", "fig7", "fig8", "fig9"]
 
 def fig3(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - the map has no quick mode
     note("tcr.fig3: the map of seed 0")
-    inst = instance(0, (("N", 20), ("M", 3)))
+    inst = sized(20, 3)
     runs = {name: run(name, inst) for name in ("dashf", "priced")}
     assocs = {name: result.plan.assoc for name, result in runs.items()}
     table: Rows = [("fig3", "server", m, *position, None, None) for m, position in enumerate(inst.pos_s.tolist())]
     served = np.column_stack(list(assocs.values())).tolist()
     table += [("fig3", "user", n, *position, *served[n]) for n, position in enumerate(inst.pos_u.tolist())]
-    points: list[tuple[str, str, Sequence[float]]] = []
+    points: Points = []
     for name, result in runs.items():
         for user, m in zip(inst.pos_u, assocs[name], strict=True):
             links = (f"{LABELS[name]}: TCR {result.tcr:.3f}", f"server {m}")
@@ -180,9 +180,9 @@ class Sweep(NamedTuple):
 
     def curves(
         self, panel: str, value: Callable[[Run], float], methods: Sequence[str] = METHODS, profile: str = "delegate"
-    ) -> list[tuple[str, str, Sequence[float]]]:
+    ) -> Points:
         """Return the mean and the confidence interval of `value` at each point, in the format of `lines`."""
-        points: list[tuple[str, str, Sequence[float]]] = []
+        points: Points = []
         for x, runs in self.runs[profile].items():
             for name in methods:
                 summary = spread([value(results[name]) for results in runs])
@@ -262,7 +262,7 @@ def fig8(setting: Setting, note: Note) -> Reproduction:
     values = (20, 80, 200) if setting.quick else range(20, 201, 20)
     result = sweep("fig8", {float(x): (("fs_max", x * 1e9),) for x in values}, setting, note)
     points = result.points()
-    first, last = points[0], points[-1]
+    first, *_, last = points
     change = {name: 100 * (result.mean(last, name) / result.mean(first, name) - 1.0) for name in METHODS}
     fixed = ("rucaa", "gucaa", "aauco")
     holds = max(change[name] for name in fixed) < -50.0 and abs(change["gucro"]) < 20.0

@@ -9,11 +9,21 @@ from typing import Any
 
 import numpy as np
 
-from edgora.allocator.reproduce.item import SIZES, Note, Printed, Reproduction, Rows, Setting, convergence_index, lines
+from edgora.allocator.reproduce.item import (
+    SIZES,
+    Note,
+    Points,
+    Printed,
+    Reproduction,
+    Rows,
+    Setting,
+    convergence_index,
+    lines,
+)
 from edgora.allocator.tcr.association import Association, Coefficients, Pairs
 from edgora.allocator.tcr.instance import Instance
 from edgora.allocator.tcr.powers import Powers
-from edgora.allocator.tcr.reproduction.methods import instance, run, seeds
+from edgora.allocator.tcr.reproduction.methods import run, seeds, sized
 
 __all__ = ["fig4", "fig5"]
 
@@ -47,12 +57,12 @@ def stops(surrogate: Sequence[float]) -> str:
 
 def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - it takes only seconds, so it has no quick mode
     table: Rows = []
-    points: list[tuple[str, str, tuple[float, float]]] = []
+    points: Points = []
     iterations, settles, stop_counts, gains = {}, [], {}, []
     for n, m in SIZES:
         size = f"{n} x {m}"
         note(f"tcr.fig4: {size}")
-        part1, part2 = first_round(instance(0, (("N", n), ("M", m))))
+        part1, part2 = first_round(sized(n, m))
         table += [("fig4a", f"{n}x{m}", k, *primal_dual) for k, primal_dual in enumerate(part1)]
         table += [("fig4b", f"{n}x{m}", k, value, None) for k, value in enumerate(part2, 1)]
         points += [("part 1: V - yC of the relaxation, by iteration", size, (k, at)) for k, (at, _) in enumerate(part1)]
@@ -85,7 +95,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - it tak
 
 def fig5(setting: Setting, note: Note) -> Reproduction:
     table: Rows = []
-    points: list[tuple[str, str, tuple[float, float]]] = []
+    points: Points = []
     counts: dict[str, list[int]] = {}
     converged, ratios, fell = 0, [], []
     for n, m in SIZES:
@@ -93,7 +103,7 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
         counts[size] = []
         for seed in seeds(setting):
             note(f"tcr.fig5: {size}, seed {seed}")
-            info: Any = run("dashf", instance(seed, (("N", n), ("M", m)))).found.info
+            info: Any = run("dashf", sized(n, m, seed)).found.info
             values = [record["tcr"] for record in info["rounds"]]
             converged += info["converged"]
             counts[size].append(len(values))

@@ -33,6 +33,7 @@ __all__ = [
     "rows",
     "run",
     "seeds",
+    "sized",
     "spread",
     "warm",
 ]
@@ -72,6 +73,11 @@ spread = partial(item.spread, digits=(".3g", ".2g"))
 @lru_cache(maxsize=1024)
 def instance(seed: int, settings: Settings) -> Instance:
     return draw(seed, dict(settings))
+
+
+def sized(users: int, servers: int, seed: int = 0) -> Instance:
+    """Return the instance of this size with the default settings."""
+    return instance(seed, (("N", users), ("M", servers)))
 
 
 def run(name: str, e: Instance, **options: object) -> Run:

@@ -7,9 +7,9 @@ import numpy as np
 from edgora.allocator.conic.lift import Kind
 from edgora.allocator.conic.program import ProgramFailed, Solver
 from edgora.allocator.growth import slope
-from edgora.allocator.reproduce.item import SIZES, Note, Printed, Reproduction, Rows, Setting, lines
+from edgora.allocator.reproduce.item import SIZES, Note, Points, Printed, Reproduction, Rows, Setting, lines
 from edgora.allocator.tcr.association import Association, Coefficients, Pairs
-from edgora.allocator.tcr.reproduction.methods import COLUMNS, instance, rows, run, seeds, warm
+from edgora.allocator.tcr.reproduction.methods import COLUMNS, rows, run, seeds, sized, warm
 
 __all__ = ["table2"]
 
@@ -24,14 +24,14 @@ def table2(setting: Setting, note: Note) -> Reproduction:
     warm()
     table: Rows = []
     printed: list[Printed] = []
-    points: list[tuple[str, str, tuple[object, ...]]] = []
+    points: Points = []
     cpu: dict[str, dict[tuple[int, int], float]] = {"dashf": {}, "priced": {}}
     full, gains = dict[str, str](), []
     for n, m in SIZES:
         size, runs = f"{n} x {m}", []
         for seed in seeds(setting):
             note(f"tcr.table2: {size}, seed {seed}")
-            runs.append({name: run(name, instance(seed, (("N", n), ("M", m)))) for name in cpu})
+            runs.append({name: run(name, sized(n, m, seed)) for name in cpu})
             gains.append(runs[-1]["priced"].tcr / runs[-1]["dashf"].tcr - 1)
             table += rows("table2", "delegate", f"{n}x{m}", seed, runs[-1])
         full[size], full_s = "not run: quick", None
@@ -78,8 +78,8 @@ def table2(setting: Setting, note: Note) -> Reproduction:
 
 def full_lift(size: tuple[int, int]) -> tuple[str, float | None]:
     """Time the full lift, a single matrix over all users, on seed 0. Return a description and the CPU seconds."""
-    n, m = size
-    inst = instance(0, (("N", n), ("M", m)))
+    n, _ = size
+    inst = sized(*size)
     if n == 10:
         result = run("dashf", inst, lift="full")
         return f"whole run {result.cpu_s:.2f} s, TCR {result.tcr:.4f}", result.cpu_s
@@ -94,7 +94,7 @@ def full_lift(size: tuple[int, int]) -> tuple[str, float | None]:
 
 def one_relaxation(size: tuple[int, int], lift: Kind, solver: Solver) -> tuple[float, float]:
     """Return the value and the CPU seconds of DASHF's first relaxation on seed 0."""
-    inst = instance(0, (("N", size[0]), ("M", size[1])))
+    inst = sized(*size)
     y = inst.model.terms(inst.model.even(inst.model.spread())).tcr
     pairs = Pairs.nominal(inst)
     coefficients = Coefficients.of(inst, pairs)
