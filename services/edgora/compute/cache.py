@@ -55,9 +55,9 @@ class ArtifactCache:
     def __init__(self, octets: int, folder: Path | None = None, folder_octets: int = 2**30) -> None:
         """Keep at most `octets` bytes in memory, and at most `folder_octets` bytes in `folder`."""
         self._memory_limit, self._folder_limit = octets, folder_octets
-        self._held: OrderedDict[bytes, Artifact] = OrderedDict()
-        self._octets = 0
-        self._errors: OrderedDict[bytes, str] = OrderedDict()
+        self._in_memory: OrderedDict[bytes, Artifact] = OrderedDict()
+        self._memory_used = 0
+        self._errors: OrderedDict[bytes, str] = OrderedDict()  # why each bad module is bad
         self._build_locks: dict[bytes, threading.Lock] = {}
         self._lock = threading.Lock()
         self._folder = None if folder is None else folder / keccak(ENGINE.encode()).hex()[:16]
@@ -69,9 +69,9 @@ class ArtifactCache:
         with self._lock:
             if digest in self._errors:
                 raise BadModule(self._errors[digest])
-            artifact = self._held.get(digest)
+            artifact = self._in_memory.get(digest)
             if artifact is not None:
-                self._held.move_to_end(digest)
+                self._in_memory.move_to_end(digest)
                 return artifact
         artifact = self._load(digest)
         if artifact is not None:
@@ -107,13 +107,13 @@ class ArtifactCache:
 
     def _store_in_memory(self, digest: ModuleDigest, artifact: Artifact) -> None:
         with self._lock:
-            if digest in self._held or len(artifact.code) > self._memory_limit:
+            if digest in self._in_memory or len(artifact.code) > self._memory_limit:
                 return
-            self._held[digest] = artifact
-            self._octets += len(artifact.code)
-            while self._octets > self._memory_limit:
-                _, evicted = self._held.popitem(last=False)
-                self._octets -= len(evicted.code)
+            self._in_memory[digest] = artifact
+            self._memory_used += len(artifact.code)
+            while self._memory_used > self._memory_limit:
+                _, evicted = self._in_memory.popitem(last=False)
+                self._memory_used -= len(evicted.code)
 
     def _load(self, digest: ModuleDigest) -> Artifact | None:
         if self._folder is None:
@@ -126,7 +126,7 @@ class ArtifactCache:
         except (OSError, WireError):
             return None
         with suppress(OSError):  # a read-only folder still works
-            os.utime(path)
+            os.utime(path)  # marks the file as recently used
         return artifact
 
     def _save(self, digest: ModuleDigest, artifact: Artifact) -> None:
@@ -150,7 +150,8 @@ class ArtifactCache:
         for file in folder.iterdir():
             with suppress(FileNotFoundError):
                 stat = file.stat()
-                if file.suffix != _TEMP_SUFFIX or stat.st_mtime < time.time() - _MAX_TEMP_AGE_S:
+                being_written = file.suffix == _TEMP_SUFFIX and stat.st_mtime >= time.time() - _MAX_TEMP_AGE_S
+                if not being_written:
                     files.append((file, stat))
         excess = sum(stat.st_size for _, stat in files) - self._folder_limit
         for file, stat in sorted(files, key=lambda entry: entry[1].st_mtime_ns):

@@ -40,7 +40,7 @@ from edgora.wire.units import Fuel, ModuleDigest
 
 __all__ = ["Ended", "Stop", "Stopped", "execute"]
 
-_LOW: Final = 0xFFFFFFFF
+_U32_MASK: Final = 0xFFFFFFFF
 """The mask of the low 32 bits. It makes an i32 unsigned."""
 _SAMPLE_BYTES = 4_096
 """The size in bytes of each memory sample that a trace hashes."""
@@ -111,7 +111,7 @@ class _RunEnded(Exception):
 
     def __init__(self, result: RunResult) -> None:
         super().__init__()
-        self.ended = result
+        self.result = result
 
 
 class _Run:
@@ -124,7 +124,7 @@ class _Run:
         self._module = wasmtime.Module.deserialize(engine, artifact.code)
         self._store = wasmtime.Store(engine)
         self._store.set_fuel(limits.fuel)
-        self._store.set_epoch_deadline(1)
+        self._store.set_epoch_deadline(1)  # one `increment_epoch` interrupts the run
         self._store.set_limits(
             memory_size=limits.memory_pages * PAGE,
             table_elements=MAX_TABLE_ELEMENTS,
@@ -134,6 +134,7 @@ class _Run:
         )
         self._memory: wasmtime.Memory | None = None
         self._fuel_at_halt: Fuel | None = None
+        """The fuel to charge, once a host call has halted the module by taking away its fuel; None until then."""
         self._world: wasi.World | None = None
         self._exit_status: int | None = None
         self._abort_exports: _Exports | None = None
@@ -150,16 +151,17 @@ class _Run:
             # A bare module can import only env.abort, but may import it more than once.
             aborts = [] if self._abort_exports is None else [self._abort_exports["abort"]] * len(self._module.imports)
             exports = self._instantiate(lambda: wasmtime.Instance(self._store, self._module, aborts))
-            address = self._call(exports, "alloc", len(buffer)) & _LOW
-            if (address == 0 and buffer) or not self.write(address, buffer):
+            address = self._call(exports, "alloc", len(buffer)) & _U32_MASK
+            alloc_failed = address == 0 and len(buffer) > 0
+            if alloc_failed or not self.write(address, buffer):
                 return self._result(ResultCode.MEMORY, "it has no room for its input")
-            packed = self._call(exports, "run", address, len(buffer))
-            address, length = (packed >> 32) & _LOW, packed & _LOW
+            packed = self._call(exports, "run", address, len(buffer))  # the output's address and length in one i64
+            address, length = (packed >> 32) & _U32_MASK, packed & _U32_MASK
             if length > self._limits.output_octets:
                 return self._result(ResultCode.OUTPUT, f"{length} octets of output")
             output = self.read(address, length)
         except _RunEnded as early_end:
-            return early_end.ended
+            return early_end.result
         if output is None:
             return self._result(ResultCode.TRAP, "its result lies outside its memory")
         return self._result(ResultCode.OK, "", output)
@@ -175,10 +177,11 @@ class _Run:
             self._call(exports, "_start")
             status = 0
         except _RunEnded as early_end:
+            # proc_exit and a halt by a host call both end in a trap, too. Only the other traps are the result.
             exit_code = adapter.exports(self._store)[wasi.EXIT_CODE]
             status = exit_code.value(self._store) if isinstance(exit_code, wasmtime.Global) else wasi.RUNNING
             if status == wasi.RUNNING and self._fuel_at_halt is None:
-                return early_end.ended
+                return early_end.result
         self._exit_status = None if status == wasi.RUNNING else status
         if world.overflow:
             return self._result(ResultCode.OUTPUT, f"more than {self._limits.output_octets} octets of output")
@@ -194,8 +197,9 @@ class _Run:
         if self._abort_exports is not None:
             linker.define(self._store, *ABORT, self._abort_exports["abort"])
         for name, (signature, function) in world.served().items():
+            # A signature has one letter per parameter: "i" for i32, "l" for i64.
             param_types = [wasmtime.ValType.i32() if p == "i" else wasmtime.ValType.i64() for p in signature]
-            masks = [_LOW if p == "i" else (1 << 64) - 1 for p in signature]
+            masks = [_U32_MASK if p == "i" else (1 << 64) - 1 for p in signature]
             linker.define_func(
                 wasi.NAMESPACE,
                 name,
@@ -216,6 +220,7 @@ class _Run:
             exports = instantiate().exports(self._store)
         except wasmtime.Trap as trap:
             result = self._trap_result(trap)
+            # Without a start function, only the initialisation of a segment can trap.
             if not self._artifact.has_start and result.code is ResultCode.TRAP:
                 result = RunResult(ResultCode.BAD_MODULE, reason="a segment does not fit its memory or table")
             raise _RunEnded(result) from None
@@ -286,7 +291,7 @@ class _Run:
         }
         if not any(arguments.values()):
             return ""
-        message, file = (self._read_string(int(arguments[name]) & _LOW) for name in ("message", "file"))
+        message, file = (self._read_string(int(arguments[name]) & _U32_MASK) for name in ("message", "file"))
         return f"abort: {message} at {file}:{arguments['line']}:{arguments['column']}\n"
 
     def _read_string(self, address: int) -> str:

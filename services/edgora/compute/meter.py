@@ -25,7 +25,7 @@ __all__ = ["SlotSpeed", "calibrate", "local_speed", "release_ms"]
 SlotSpeed = int
 """The fuel per second of one slot. An advert's `speed` has this unit."""
 
-_MARGIN: Final = 4, 5
+_ADVERTISED_FRACTION: Final = 4, 5
 """Only 4/5 of the measured speed is advertised, because other processes share the machine."""
 _CALIBRATION_LOCK: Final = threading.Lock()
 _LIMITS: Final = Limits(Fuel(MAX_FUEL), MAX_MEMORY_PAGES, Octets(16), Millis(MAX_WALL_MS))
@@ -51,6 +51,7 @@ def calibrate(
 
     `clock` returns the CPU time of the calling thread, so other load does not affect the measurement. `cores` defaults
     to the number of cores that this process may use. If there are more slots than cores, the slots share the cores.
+    `steps` is about how often each module executes its slow instruction in the measured run.
     """
     digests = {wasm: sandbox.prepare(wasm) for wasm in map(slowest.module, slowest.MIXES)}
     speeds: list[float] = []
@@ -65,11 +66,11 @@ def calibrate(
     def measure() -> None:
         for wasm in digests:
             # Both the short and the long run include the setup cost, so their difference excludes it.
-            short_fuel, first_s = run(wasm, 1)
+            short_fuel, short_before_s = run(wasm, 1)
             long_fuel, long_s = run(wasm, steps // 64 + 2)  # a round has 64 steps
-            _, last_s = run(wasm, 1)
+            _, short_after_s = run(wasm, 1)
             if long_fuel > short_fuel > 0:
-                extra_s = long_s - min(first_s, last_s)
+                extra_s = long_s - min(short_before_s, short_after_s)
                 speeds.append((long_fuel - short_fuel) / max(extra_s, 1e-9))
 
     thread_count = min(slots, cores or _usable_cores())
@@ -81,7 +82,7 @@ def calibrate(
     if len(speeds) < thread_count * len(digests):
         raise Unavailable("the calibration did not run to its end in every slot")
     total_speed = int(min(speeds)) * thread_count
-    numerator, denominator = _MARGIN
+    numerator, denominator = _ADVERTISED_FRACTION
     return total_speed * numerator // (slots * denominator)
 
 

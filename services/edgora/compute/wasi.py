@@ -106,10 +106,10 @@ class World:
 
     def __init__(self, args: bytes, stdin: bytes, seed: bytes, output_limit: int, meter: Meter) -> None:
         """`args` holds the program's arguments, separated by NUL bytes."""
-        self._args = b"task\0" + (args + b"\0" if args else b"")
+        self._args = b"task\0" + (args + b"\0" if args else b"")  # "task" is the program's name
         self._arg_count = self._args.count(b"\0")  # cached: counting can be slow, and args_sizes_get costs little fuel
         self._stdin = memoryview(stdin)
-        self._at = 0  # the read position in stdin
+        self._stdin_position = 0
         self._seed = seed
         self._random_calls = 0
         self._output_limit = output_limit
@@ -152,6 +152,7 @@ class World:
     # ---- clock and random
 
     def _clock_res_get(self, memory: GuestMemory, clock: int, result_ptr: int) -> int:
+        """Report a resolution of 1 ns."""
         return _write_errno(memory.write(result_ptr, (1).to_bytes(8, "little"))) if clock < _CLOCK_COUNT else _INVAL
 
     def _clock_time_get(self, memory: GuestMemory, clock: int, precision: int, result_ptr: int) -> int:
@@ -163,6 +164,7 @@ class World:
         """Fill the buffer with SHAKE-256(seed || call number)."""
         if not self._meter.charge(count):
             return _NOTSUP
+        # Reading no bytes checks the bounds of the buffer.
         if memory.read(buffer_ptr, 0) is None or memory.read(buffer_ptr + count, 0) is None:
             return _FAULT
         self._random_calls += 1
@@ -176,6 +178,7 @@ class World:
         if fd > _STDERR:
             return _BADF
         rights = 1 << 1 if fd == _STDIN else 1 << 6  # fd_read, fd_write
+        # An fdstat: file type and flags, rights, inherited rights.
         return _write_errno(memory.write(result_ptr, bytes(8) + rights.to_bytes(8, "little") + bytes(8)))
 
     def _fd_read(self, memory: GuestMemory, fd: int, iovecs_ptr: int, count: int, result_ptr: int) -> int:
@@ -190,12 +193,12 @@ class World:
             return _FAULT
         total = 0
         for address, length in iovecs:
-            chunk = bytes(self._stdin[self._at : self._at + length])
+            chunk = bytes(self._stdin[self._stdin_position : self._stdin_position + length])
             if not self._meter.charge(len(chunk)):
                 return _NOTSUP
             if not memory.write(address, chunk):
                 return _FAULT
-            self._at += len(chunk)
+            self._stdin_position += len(chunk)
             total += len(chunk)
         return _write_errno(memory.write(result_ptr, _u32(total)))
 
@@ -234,6 +237,7 @@ def _u32(value: int) -> bytes:
 
 
 def _write_errno(written: bool) -> int:
+    """Return the errno for a write to the module's memory."""
     return _OK if written else _FAULT
 
 

@@ -29,6 +29,7 @@ class _Watchdog:
     def __init__(self) -> None:
         self._changed = threading.Condition()
         self._deadlines: list[tuple[float, int, Watch]] = []
+        """A heap of (deadline, sequence number, watch). The number breaks ties."""
         self._sequence = itertools.count()
         self._thread: threading.Thread | None = None
 
@@ -45,12 +46,22 @@ class _Watchdog:
     def _run(self) -> None:
         while True:
             with self._changed:
-                while not self._deadlines or self._deadlines[0][0] > time.monotonic():
-                    self._changed.wait(self._deadlines[0][0] - time.monotonic() if self._deadlines else None)
+                self._wait_for_deadline()
                 _, _, expired = heapq.heappop(self._deadlines)
                 engine = expired.engine
             if engine is not None:
-                engine.increment_epoch()
+                engine.increment_epoch()  # interrupts the run
+
+    def _wait_for_deadline(self) -> None:
+        """Block until the earliest deadline has passed. The caller holds `_changed`."""
+        while True:
+            if not self._deadlines:
+                self._changed.wait()
+                continue
+            deadline, _, _ = self._deadlines[0]
+            if deadline <= time.monotonic():
+                return
+            self._changed.wait(deadline - time.monotonic())
 
 
 @cache

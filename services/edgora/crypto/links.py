@@ -72,9 +72,8 @@ def check_statement(
     if statement.epoch != epoch:
         return f"the link statement is for epoch {statement.epoch}, this is epoch {epoch}"
     if statement.expires_ms <= now_ms:
-        return (
-            f"the link statement expired {(now_ms - statement.expires_ms) // 1000} s ago: set the clocks of both by NTP"
-        )
+        expired_s = (now_ms - statement.expires_ms) // 1000
+        return f"the link statement expired {expired_s} s ago: set the clocks of both by NTP"
     return None
 
 

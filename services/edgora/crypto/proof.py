@@ -66,9 +66,11 @@ def _check_chain(
     epoch: int,
     recover: Recover,
 ) -> str | None:
+    """Check that the headers are consecutive, and that a quorum of `epoch` committed the last one."""
     if not headers:
         return "the proof holds no header"
-    first, last, vote = headers[0], headers[-1], certificate.vote
+    first, last = headers[0], headers[-1]
+    vote = certificate.vote
     top_hash = follow(headers[1:], first.hash, first.height)
     if top_hash is None:
         return "the proof's headers do not form a chain"

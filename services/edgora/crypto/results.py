@@ -42,7 +42,7 @@ def run_key(input_key: ContentKey, trace: bytes) -> SigningKey:
 
 def proof_of_run(key: SigningKey, offer_id: bytes, server: int, domain: Domain) -> HeldPart:
     """Build the part of a RESULT_HASH that proves that the server ran the task. `key` comes from `run_key`."""
-    return HeldPart(server, 0, key.sign(Computed(offer_id, server).digest(domain)))
+    return HeldPart(server, seen_ms=0, signature=key.sign(Computed(offer_id, server).digest(domain)))
 
 
 def _derive_key_iv(secret: bytes, offer_id: bytes, result_digest: bytes) -> bytes:
@@ -55,7 +55,8 @@ def seal_result(
 ) -> Envelope:
     """Seal `output`, whose digest is `result_digest`. `owner` is the UE's public key, which the offer names."""
     entropy = BytesIO(_derive_key_iv(secret, offer_id, result_digest)).read  # `seal` takes the key from it, then the iv
-    return seal(output, [owner], context, entropy)[0]
+    envelope, _ = seal(output, [owner], context, entropy)
+    return envelope
 
 
 def open_result(
@@ -72,8 +73,8 @@ def open_result(
     """
     if secret is not None:
         key_and_iv = _derive_key_iv(secret, offer_id, result_digest)
-        if envelope.iv == key_and_iv[_KEY_OCTETS:]:
+        if envelope.iv == key_and_iv[_KEY_OCTETS:]:  # otherwise the server sealed it with a random key
             # Only iv, ciphertext and tag are certified. Ignore the other fields: the serving node could change them.
-            certified = Envelope(context.aad(), envelope.iv, envelope.ciphertext, envelope.tag, ())
+            certified = Envelope(context.aad(), envelope.iv, envelope.ciphertext, envelope.tag, recipients=())
             return open_with(certified, ContentKey(key_and_iv[:_KEY_OCTETS]), context).plaintext
-    return open_sealed(envelope, rsa_key, context, None).plaintext
+    return open_sealed(envelope, rsa_key, context, commit=None).plaintext

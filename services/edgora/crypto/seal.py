@@ -77,10 +77,12 @@ _ALG: Final = "RSA-OAEP-256"
 _KEY_OCTETS = 32
 _IV_OCTETS = 12
 _TAG_OCTETS = 16
+_AAD_OCTETS = 160  # the five fields of a Context, 32 bytes each
 _SHARED_WRAP_OCTETS: Final = _IV_OCTETS + _KEY_OCTETS + _TAG_OCTETS
 """The length of a content key that is encrypted with a `SharedKey`, including iv and tag."""
 _RSA_WRAP_OCTETS: Final = 384
 """The length of a key that is wrapped with RSA-3072, and thus the minimum length of `Recipient.wrapped`."""
+_MAX_WRAP_OCTETS: Final = 512  # wrapped with RSA-4096
 
 
 class SealError(Refused):
@@ -163,13 +165,13 @@ class Recipient(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fie
 
     key: B32
     """The digest of the RSA key. In hex it is the JWE `kid`."""
-    wrapped: Annotated[bytes, msgspec.Meta(min_length=_RSA_WRAP_OCTETS, max_length=512)]
+    wrapped: Annotated[bytes, msgspec.Meta(min_length=_RSA_WRAP_OCTETS, max_length=_MAX_WRAP_OCTETS)]
 
 
 class Envelope(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     """A sealed input or result, as nodes store it. `to_jwe` and `from_jwe` are for REST."""
 
-    aad: Annotated[bytes, msgspec.Meta(min_length=160, max_length=160)]
+    aad: Annotated[bytes, msgspec.Meta(min_length=_AAD_OCTETS, max_length=_AAD_OCTETS)]
     iv: Annotated[bytes, msgspec.Meta(min_length=_IV_OCTETS, max_length=_IV_OCTETS)]
     ciphertext: Annotated[bytes, msgspec.Meta(max_length=MAX_SEALED_OCTETS)]
     tag: Annotated[bytes, msgspec.Meta(min_length=_TAG_OCTETS, max_length=_TAG_OCTETS)]
@@ -201,7 +203,7 @@ class Envelope(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fiel
             raise TooLarge(f"sealed content is over {MAX_SEALED_OCTETS} octets", field="ciphertext")
         if jwe.protected != _PROTECTED.decode():
             raise WireError('the protected header must be {"enc":"A256GCM"} and nothing else', field="protected")
-        aad = cls._decode_field(jwe.aad, "aad", 160, 160)
+        aad = cls._decode_field(jwe.aad, "aad", _AAD_OCTETS, _AAD_OCTETS)
         iv = cls._decode_field(jwe.iv, "iv", _IV_OCTETS, _IV_OCTETS)
         ciphertext = cls._decode_field(jwe.ciphertext, "ciphertext", 0, MAX_SEALED_OCTETS)
         tag = cls._decode_field(jwe.tag, "tag", _TAG_OCTETS, _TAG_OCTETS)
@@ -212,7 +214,9 @@ class Envelope(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fiel
             digest = _kid_digest(recipient.header.kid)
             if digest is None:
                 raise WireError("a recipient's kid must be its key digest, 0x first", field="recipients.header.kid")
-            wrapped = cls._decode_field(recipient.encrypted_key, "recipients.encrypted_key", _RSA_WRAP_OCTETS, 512)
+            wrapped = cls._decode_field(
+                recipient.encrypted_key, "recipients.encrypted_key", _RSA_WRAP_OCTETS, _MAX_WRAP_OCTETS
+            )
             recipients.append(Recipient(digest, wrapped))
         return cls(aad, iv, ciphertext, tag, tuple(recipients))
 
@@ -287,7 +291,8 @@ def content_key(envelope: Envelope, unwrapped: bytes | None, commit: bytes | Non
     shared_id = _shared_key_id(unwrapped)
     for recipient in envelope.recipients:
         if recipient.key == shared_id:
-            iv, encrypted = recipient.wrapped[:_IV_OCTETS], recipient.wrapped[_IV_OCTETS:_SHARED_WRAP_OCTETS]
+            iv = recipient.wrapped[:_IV_OCTETS]
+            encrypted = recipient.wrapped[_IV_OCTETS:_SHARED_WRAP_OCTETS]  # the rest is padding
             try:
                 octets = AESGCM(unwrapped).decrypt(iv, encrypted, None)
             except InvalidTag:

@@ -14,6 +14,8 @@ from edgora.wire.units import NOBODY, Address
 __all__ = ["HALF_ORDER", "SigningKey", "address_of", "recover"]
 
 HALF_ORDER = 0x7FFFFFFFFFFFFFFFFFFFFFFFFFFFFFFF5D576E7357A4501DDFE92F46681B20A0
+_V_OFFSET = 27
+"""v is this offset plus the recovery id, 0 or 1, which coincurve keeps in the signature's last byte."""
 
 
 def address_of(public_key: bytes) -> Address:
@@ -39,15 +41,19 @@ class SigningKey:
 
     def sign(self, digest: bytes) -> bytes:
         signature = self._key.sign_recoverable(digest, hasher=None)
-        return signature[:64] + bytes((27 + signature[64],))
+        return signature[:64] + bytes((_V_OFFSET + signature[64],))
 
 
 @lru_cache(8_192)  # a node checks a task's signatures on admission, and again when it executes their block
 def recover(digest: bytes, signature: bytes) -> Address:
     """Return the address that signed the digest, or NOBODY if the signature is malformed. Results are cached."""
-    if len(signature) != 65 or signature[64] not in (27, 28) or int.from_bytes(signature[32:64], "big") > HALF_ORDER:
+    if len(signature) != 65:
         return NOBODY
-    compact = signature[:64] + bytes((signature[64] - 27,))
+    s = int.from_bytes(signature[32:64], "big")
+    recovery_id = signature[64] - _V_OFFSET
+    if recovery_id not in (0, 1) or s > HALF_ORDER:
+        return NOBODY
+    compact = signature[:64] + bytes((recovery_id,))
     try:
         public_key = coincurve.PublicKey.from_signature_and_message(compact, digest, hasher=None)
     except Exception:  # coincurve raises bare Exception and ValueError alike

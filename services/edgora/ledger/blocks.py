@@ -18,6 +18,7 @@ class Known:
     """The hashes of the block's transactions, in order."""
     octets: int
     logged: bool = False
+    """Whether the block is in the write-ahead log."""
     accepted_view: int = -1
     """The latest view in which we accepted the block; -1 if none. Blocks with the lowest value are evicted first."""
 
@@ -52,6 +53,7 @@ class ChainState:
     results_height: int = 0
     """The height of the last executed block that produced results for a header to certify."""
     results_since: int = 0
+    """Since when results have been waiting for a header to certify them."""
     wake_at: int | None = None
     """The ledger time at which the application next changes without any transaction."""
     committed_ms: int = 0

@@ -28,12 +28,16 @@ class _LogReplay:
 
     def __init__(self, core: ReplicaState, state: DurableState) -> None:
         self.accepted: dict[tuple[int, int], pbft.WalAccepted] = {}
+        """Our PREPAREs, by (view, height)."""
         self.commits: dict[tuple[int, int], pbft.WalTip] = {}
+        """Our tips, by (view, height). One that has a signature is also our COMMIT."""
         self.change: pbft.ViewChange | None = None
         self.new_view: pbft.NewView | None = None
+        # Blocks up to height `floor` are executed already. The first `written` records to persist precede the replay.
         floor, written = core.chain.head.height, len(core.out.persist)
         for record in state.records:
-            if record.epoch != core.config.epoch and not isinstance(record, pbft.WalStable | pbft.WalEvidence):
+            outlives_epoch = isinstance(record, pbft.WalStable | pbft.WalEvidence)
+            if record.epoch != core.config.epoch and not outlives_epoch:
                 continue
             match record:
                 case pbft.WalBlock(_, block):
@@ -88,7 +92,7 @@ def boot(core: ReplicaState, state: DurableState) -> None:
             epochs.keep(core, record.handover)
     core.out.persist.clear()  # these handovers are in the log already
     epochs.advance_epoch(core)  # the snapshot may belong to a later epoch than the first
-    while True:
+    while True:  # one replay per epoch, because the replayed blocks may end theirs
         log = _LogReplay(core, state)
         chain.advance_commits(core)
         if not epochs.advance_epoch(core):
@@ -103,8 +107,9 @@ def boot(core: ReplicaState, state: DurableState) -> None:
 def _restore_snapshot(core: ReplicaState, image: SnapshotImage) -> None:
     core.executor.restore(image.header, dict(image.state), image.state_root)
     core.add_decided_members()
-    header, block_hash = image.header, image.block_hash
-    core.chain = ChainState(header, block_hash, results_height=core.executor.latest_receipts(), results_since=core.now)
+    header = image.header
+    results_height = core.executor.latest_receipts()
+    core.chain = ChainState(header, image.block_hash, results_height=results_height, results_since=core.now)
     core.checkpoints.states[header.height] = (header, core.executor.freeze())
 
 
@@ -115,7 +120,9 @@ def _restore_view(core: ReplicaState, log: _LogReplay) -> None:
         views.enter(core, new_view)
     elif change is not None:
         view = core.view
-        view.view, view.active, view.own_change = change.body.new_view, False, change
+        view.view = change.body.new_view
+        view.active = False
+        view.own_change = change
         view.changes[core.me] = change
         core.timers.resent_ms = core.now
     if core.view.view == 0 and core.view.active:
@@ -135,7 +142,8 @@ def _restore_votes(core: ReplicaState, log: _LogReplay) -> None:
     for (vote_view, height), record in sorted(log.accepted.items()):
         if vote_view != view.view or height <= view.last_height:
             continue
-        view.last_height, view.last_hash, view.pending_base = height, record.block_hash, None
+        view.last_height, view.last_hash = height, record.block_hash
+        view.pending_base = None
         if height <= core.chain.head.height:
             continue
         known = core.chain.known.get(record.block_hash)

@@ -57,7 +57,8 @@ def remember(core: ReplicaState, known: Known) -> Known:
     if existing is not None:
         return existing
     chain.keep(known)
-    if len(chain.known) - len(chain.committed) > _MAX_UNCOMMITTED_BUFFERS * core.params.buffer:
+    uncommitted_count = len(chain.known) - len(chain.committed)
+    if uncommitted_count > _MAX_UNCOMMITTED_BUFFERS * core.params.buffer:
         _evict(core, known)
     return known
 
@@ -146,15 +147,14 @@ def learn_valid(core: ReplicaState, certificate: Certificate) -> None:
     """Record a commit certificate that is known to be valid."""
     chain, vote = core.chain, certificate.vote
     is_new = False
+    within_lead = chain.head.height < vote.height <= chain.head.height + _MAX_CERTIFICATE_LEAD
     if chain.committed.get(vote.height) == vote.block_hash:
         chain.certificates.setdefault(vote.height, certificate)
-    elif (
-        chain.head.height < vote.height <= chain.head.height + _MAX_CERTIFICATE_LEAD
-        and vote.block_hash not in chain.heard
-    ):
+    elif within_lead and vote.block_hash not in chain.heard:
         chain.heard[vote.block_hash] = certificate
         is_new = True
-    is_new = chain.raise_tip(certificate) or is_new
+    if chain.raise_tip(certificate):
+        is_new = True
     best = chain.best
     if best is None or (vote.height, vote.view) > (best.vote.height, best.vote.view):
         chain.best = certificate
@@ -205,6 +205,7 @@ def _path_from_head(core: ReplicaState, block_hash: bytes) -> list[bytes]:
 
 
 def _commit_along(core: ReplicaState, path: list[bytes], certificate: Certificate) -> bool:
+    """Commit the blocks of `path` in order, up to the first missing one. Return True if the head moved."""
     chain = core.chain
     commit_count = 0
     for block_hash in path:
@@ -258,11 +259,12 @@ def _commit(core: ReplicaState, known: Known, certificate: Certificate | None) -
     accepted = core.view.accepted.get(header.height)
     if accepted is not None:
         chain.took_ms = core.now - accepted.at_ms
-        if len(known.hashes) < params.block_txs and known.octets + params.tx_octets <= params.block_octets:
+        had_space = len(known.hashes) < params.block_txs and known.octets + params.tx_octets <= params.block_octets
+        if had_space:
             chain.room_ms = accepted.at_ms
     chain.wake_at = core.application.wake_at()
     if result.substantial:
-        if chain.results_height <= header.exec_height:
+        if chain.results_height <= header.exec_height:  # no earlier results are still waiting
             chain.results_since = core.now
         chain.results_height = header.height
     core.out.executed.append(
@@ -274,7 +276,8 @@ def _commit(core: ReplicaState, known: Known, certificate: Certificate | None) -
     if view.selection is not None:
         view.selection.committed(known.hashes, result.unconsumed)
     if view.active:
-        view.committed_here, view.failures = True, 0
+        view.committed_here = True
+        view.failures = 0
     core.forget_below(header.height)
     _drop_siblings(core, known)
     core.executor.forget_below(min(header.exec_height, header.height - params.buffer))

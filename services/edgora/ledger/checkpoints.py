@@ -40,8 +40,8 @@ def take(core: ReplicaState) -> None:
 def on_checkpoint(core: ReplicaState, peer: int, vote: pbft.CheckpointVote) -> None:
     """Verify and count a peer's CHECKPOINT."""
     body, state = vote.body, core.checkpoints
-    interval = core.params.checkpoint_interval
-    if body.epoch != core.config.epoch or body.height % interval or body.height <= state.stable_height:
+    is_checkpoint = body.height % core.params.checkpoint_interval == 0
+    if body.epoch != core.config.epoch or not is_checkpoint or body.height <= state.stable_height:
         return
     earlier = state.votes.get(body.height, {}).get(peer)
     if earlier is not None and earlier.body == body:
@@ -109,7 +109,8 @@ def release(core: ReplicaState) -> None:
     chain, stable_height = core.chain, core.checkpoints.stable_height
     floor = stable_height - core.params.checkpoint_interval
     for height in sorted(chain.committed):
-        if height >= stable_height or (height > floor and chain.retained_octets <= core.params.retained_octets):
+        stays_for_peers = height > floor and chain.retained_octets <= core.params.retained_octets
+        if height >= stable_height or stays_for_peers:
             break
         known = chain.known.pop(chain.committed.pop(height))
         chain.certificates.pop(height, None)
@@ -140,14 +141,22 @@ def compact(core: ReplicaState) -> None:
     certificates = {c.vote.height: c for c in (*chain.heard.values(), chain.proof, chain.best) if c is not None}
     for height in sorted(certificates):
         core.persist(pbft.WalCommit(epoch, certificates[height]))
-    core.persist_links([h for _, h in sorted(chain.headers.items(), key=lambda item: (item[1].height, item[0]))])
+    by_height = sorted(chain.headers, key=lambda block_hash: (chain.headers[block_hash].height, block_hash))
+    core.persist_links([chain.headers[block_hash] for block_hash in by_height])
     for height in sorted(view.accepted):
         core.persist(view.accepted[height].record)
-    if chain.tip is not None and chain.tip.vote.phase == Phase.PREPARE and chain.tip.vote.height > chain.best_height:
-        own_commit = view.commits.get(chain.tip.vote.height)
-        if own_commit is None or own_commit[0].certificate != chain.tip:
-            core.persist(pbft.WalTip(epoch, chain.tip, None))
-    for height in sorted(view.commits):
-        core.persist(view.commits[height][0])
+    _log_tips(core)
     core.out.sync = True
     core.out.compacted = True
+
+
+def _log_tips(core: ReplicaState) -> None:
+    """Log our COMMITs of this view with their prepare certificates, and an uncommitted tip that is not among them."""
+    chain, tip = core.chain, core.chain.tip
+    commit_records = {height: record for height, (record, _, _) in core.view.commits.items()}
+    if tip is not None and tip.vote.phase == Phase.PREPARE and tip.vote.height > chain.best_height:
+        record = commit_records.get(tip.vote.height)
+        if record is None or record.certificate != tip:
+            core.persist(pbft.WalTip(core.config.epoch, tip, signature=None))
+    for height in sorted(commit_records):
+        core.persist(commit_records[height])

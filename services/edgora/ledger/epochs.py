@@ -20,15 +20,16 @@ def advance_epoch(core: ReplicaState) -> bool:
     if members.term is None or members.epoch == core.config.epoch:
         return False
     certificate = chain.certificates.get(chain.head.height)
-    if certificate is not None and chain.head.height == members.term.first_height - 1:
+    last_height = members.term.first_height - 1  # of the epoch that has ended
+    if certificate is not None and chain.head.height == last_height:
         keep(core, Handover(chain.head, certificate, members.term.members))
     chain.end_epoch()
     core.checkpoints.votes.clear()
     core.checkpoints.own = None
     core.pool.on_ready = None
-    index = members.addresses.index(core.address) if core.address in members.validators else -1
+    index = members.addresses.index(core.address) if core.address in members.validators else -1  # -1: we only follow
     config = replace(core.config, validators=members.addresses, index=index, epoch=members.epoch)
-    origin = Base(0, members.term.first_height - 1, members.term.parent, is_tip=False)
+    origin = Base(view=0, height=last_height, hash=members.term.parent, is_tip=False)
     core.check.enter(config.epoch, config.validators, origin.height)
     core.enter_epoch(config, origin)
     return True

@@ -72,9 +72,10 @@ def _report(
 
 def receive(core: ReplicaState, peer: int, item: pbft.Evidence) -> None:
     """Store evidence from a peer. It is not forwarded, because the finder broadcasts it."""
-    if _has_evidence(core, item.accused, item.offence) or _store(core, item):
+    if _has_evidence(core, item.accused, item.offence):
         return
-    if not proven(core, item):  # valid evidence beyond the limit is not the peer's fault
+    stored = _store(core, item)
+    if not stored and not proven(core, item):  # valid evidence beyond the limit is not the peer's fault
         core.fault(peer, "evidence that proves nothing")
 
 
@@ -87,7 +88,8 @@ def double_vote(
     core: ReplicaState, signer: int, slot: Slot, earlier: Cast, block_hash: bytes, signature: bytes
 ) -> None:
     """Record and broadcast evidence that a validator voted for two blocks in one slot."""
-    first, second = _signed_vote(core, slot, *earlier), _signed_vote(core, slot, block_hash, signature)
+    first = _signed_vote(core, slot, earlier.block_hash, earlier.signature)
+    second = _signed_vote(core, slot, block_hash, signature)
     _report(core, pbft.Offence.DOUBLE_VOTE, signer, first, second)
 
 
@@ -188,5 +190,6 @@ def forgotten_tip(core: ReplicaState, slot: Slot, cast: Cast, change: pbft.ViewC
 
 
 def double_checkpoint(core: ReplicaState, signer: int, first: pbft.CheckpointVote, second: pbft.CheckpointVote) -> None:
+    """Record and broadcast evidence that a validator signed two different checkpoints of one height."""
     items = pbft.SignedCheckpoint(first.body, first.signature), pbft.SignedCheckpoint(second.body, second.signature)
     _report(core, pbft.Offence.DOUBLE_CHECKPOINT, signer, *items)

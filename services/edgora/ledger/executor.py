@@ -29,8 +29,10 @@ from edgora.wire.versions import check_version
 __all__ = ["PREFIX", "BlockResult", "Executor", "Lane"]
 
 PREFIX = LEDGER_KEYS  # released name
-_LANE_PREFIX = LEDGER_KEYS + b"lane/"
-_RESULT_PREFIX = LEDGER_KEYS + b"result/"
+LANE_PREFIX = LEDGER_KEYS + b"lane/"
+"""Followed by the sender and the lane number (4 bytes). The value is the lane's next sequence number."""
+RESULT_PREFIX = LEDGER_KEYS + b"result/"
+"""Followed by a height (8 bytes). The value is the state root BEFORE that block, then the block's receipt hashes."""
 
 Lane = tuple[bytes, int]
 """(sender, lane number)."""
@@ -69,7 +71,9 @@ class Executor:
         self._lanes_per_sender = params.lanes_per_sender
         self._tree = StateTree(application.snapshot())
         self._lanes: dict[bytes, dict[int, int]] = {}
+        """The next sequence number, by sender and then by lane number."""
         self._outcomes: dict[int, _Results] = {0: _Results(self._tree.root, ())}
+        """The results of recent blocks, by height."""
         self._pending_heights: dict[int, None] = {}  # heights whose results are in no header yet, ascending
         self.height = 0
 
@@ -112,7 +116,7 @@ class Executor:
         return None if results is None else results.root
 
     def latest_receipts(self) -> int:
-        """Return the highest height with receipts that are in no header yet; 0 if there is none."""
+        """Return the height of the latest block whose receipts are in no header yet; 0 if there is none."""
         return max((h for h in self._pending_heights if self._outcomes[h].leaves), default=0)
 
     def receipts_between(self, above: int, upto: int) -> tuple[Digest, int] | None:
@@ -136,9 +140,10 @@ class Executor:
         check_version(version, header.height)
         writes: dict[bytes, bytes | None] = {}
         context = self._context(header, block_hash, version)
-        ledger_outcomes = [self._admit(signed.tx, version, writes) for signed in txs]
+        ledger_outcomes = [self._run_in_ledger(signed.tx, version, writes) for signed in txs]
         self.upgrades.decide(header.height, writes)
-        if self.members.close(header.height, block_hash, writes):
+        epoch_began = self.members.close(header.height, block_hash, writes)
+        if epoch_began:
             self.upgrades.elect(self.members.addresses)
         to_run = [OrderedTx(hashes[i], txs[i].tx) for i, outcome in enumerate(ledger_outcomes) if outcome is None]
         applied = self._apply(context, to_run)
@@ -153,20 +158,21 @@ class Executor:
         for height in [h for h in self._pending_heights if h <= header.exec_height]:
             del self._pending_heights[height]
             writes[_result_key(height)] = None
-        writes[_result_key(header.height)] = self._tree.root + b"".join(leaves)
+        root_before = self._tree.root  # the root after the block depends on this entry, so it cannot be in it
+        writes[_result_key(header.height)] = root_before + b"".join(leaves)
         self._pending_heights[header.height] = None
         self._tree.write(writes)
         self.height = header.height
-        root = self._tree.root
-        self._outcomes[header.height] = _Results(root, leaves)
+        root_after = self._tree.root
+        self._outcomes[header.height] = _Results(root_after, leaves)
         substantial = bool(receipts or applied.writes or applied.events)
         unconsumed = tuple((txs[r.index].tx.sender, txs[r.index].tx.lane) for r in receipts if r.code in NOT_EXECUTED)
-        return BlockResult(receipts, tuple(applied.events), root, substantial, unconsumed, writes)
+        return BlockResult(receipts, tuple(applied.events), root_after, substantial, unconsumed, writes)
 
     def _context(self, header: Header, block_hash: bytes, version: int) -> BlockContext:
         return BlockContext(header.height, header.time_ms, block_hash, header.proposer, version, self.members.changed)
 
-    def _admit(self, tx: Tx, version: int, writes: dict[bytes, bytes | None]) -> Outcome | None:
+    def _run_in_ledger(self, tx: Tx, version: int, writes: dict[bytes, bytes | None]) -> Outcome | None:
         """Return the outcome of a transaction that the ledger handles itself, or None if the application must run it.
 
         State changes, such as the consumed sequence number, are added to `writes`.
@@ -182,8 +188,11 @@ class Executor:
         self._lanes.setdefault(tx.sender, {})[tx.lane] = tx.seq + 1
         writes[_lane_key(*lane)] = (tx.seq + 1).to_bytes(8, "big")
         if tx.kind == Kind.RECONFIG:
-            return self.members.approve(tx, version, writes) or self.upgrades.approve(tx.sender, tx.payload, writes)
-        if tx.kind == Kind.EVIDENCE and version < 2:
+            outcome = self.members.approve(tx, version, writes)
+            if outcome is None:  # it approves no validator set, so it may approve an upgrade
+                outcome = self.upgrades.approve(tx.sender, tx.payload, writes)
+            return outcome
+        if tx.kind == Kind.EVIDENCE and version < 2:  # version 2 of the rules introduced this kind
             return Outcome(LedgerCode.BAD_PAYLOAD)
         return Outcome(LedgerCode.OK) if tx.kind == Kind.NOOP else None
 
@@ -215,43 +224,39 @@ class Executor:
         self._lanes, self._pending_heights = {}, {}
         self._outcomes = {header.exec_height: _Results(Digest(header.state_root), ())}
         self.height = header.height
-        for key in sorted(key for key in state if key.startswith(_LANE_PREFIX)):
-            self._take(key, state[key], root)
-        result_keys = sorted(key for key in state if key.startswith(_RESULT_PREFIX))
+        for key in sorted(key for key in state if key.startswith(LANE_PREFIX)):
+            self._load_lane(key, state[key])
+        result_keys = sorted(key for key in state if key.startswith(RESULT_PREFIX))
         # Each entry begins with the state root before its block, which is the root after the previous block.
         roots = [state[key][:32] for key in result_keys[1:]] + [root]
         for key, root_after in zip(result_keys, roots, strict=True):
-            self._take(key, state[key], root_after)
+            self._load_results(key, state[key], root_after)
 
     def _restore_rules(self, state: dict[bytes, bytes]) -> None:
         self.members.restore(state)
         self.upgrades.restore(state)
         self.upgrades.elect(self.members.addresses)
 
-    def _take(self, key: bytes, value: bytes | None, root: bytes) -> bool:
-        """Load one state entry that holds a lane or the results of a block. Return False for any other key.
+    def _load_lane(self, key: bytes, value: bytes) -> None:
+        """Load a state entry under LANE_PREFIX."""
+        sender = key[len(LANE_PREFIX) : -4]
+        number = int.from_bytes(key[-4:], "big")
+        self._lanes.setdefault(sender, {})[number] = int.from_bytes(value, "big")
 
-        `root` is the state root after that block. The stored value begins with the root before it.
-        """
-        if key.startswith(_LANE_PREFIX) and value is not None:
-            sender, number = key[len(_LANE_PREFIX) : -4], int.from_bytes(key[-4:], "big")
-            self._lanes.setdefault(sender, {})[number] = int.from_bytes(value, "big")
-        elif key.startswith(_RESULT_PREFIX):
-            height = int.from_bytes(key[-8:], "big")
-            if value is None:
-                self._pending_heights.pop(height, None)
-            else:
-                self._pending_heights[height] = None
-                leaves = tuple(value[i : i + 32] for i in range(32, len(value), 32))
-                self._outcomes[height] = _Results(Digest(root), leaves)
-        else:
-            return False
-        return True
+    def _load_results(self, key: bytes, value: bytes | None, root_after: bytes) -> None:
+        """Load a state entry under RESULT_PREFIX. A `value` of None means that a header has stated these results."""
+        height = int.from_bytes(key[-8:], "big")
+        if value is None:
+            self._pending_heights.pop(height, None)
+            return
+        self._pending_heights[height] = None
+        leaves = tuple(value[i : i + 32] for i in range(32, len(value), 32))  # skip the root before the block
+        self._outcomes[height] = _Results(Digest(root_after), leaves)
 
 
 def _lane_key(sender: bytes, lane: int) -> bytes:
-    return _LANE_PREFIX + sender + lane.to_bytes(4, "big")
+    return LANE_PREFIX + sender + lane.to_bytes(4, "big")
 
 
 def _result_key(height: int) -> bytes:
-    return _RESULT_PREFIX + height.to_bytes(8, "big")
+    return RESULT_PREFIX + height.to_bytes(8, "big")

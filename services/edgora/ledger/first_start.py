@@ -30,10 +30,12 @@ def advance_first_start(core: ReplicaState) -> bool:
         return False
     head = core.chain.head.height
     matched_peers = sum(peer.status is not None and peer.status.height <= head for peer in core.peers.values())
-    needed_peers = core.q - 1 if core.me >= 0 else core.q  # a validator counts towards the quorum itself
+    is_validator = core.me >= 0
+    needed_peers = core.q - 1 if is_validator else core.q  # a validator counts towards the quorum itself
     if matched_peers < needed_peers or sync.behind_target(core) > head:
         return False
-    core.voting_status = VotingStatus.LOST_LOG if core.executor.lanes(core.address) else VotingStatus.VOTES
+    has_filed = bool(core.executor.lanes(core.address))  # a sender's first transaction opens a lane
+    core.voting_status = VotingStatus.LOST_LOG if has_filed else VotingStatus.VOTES
     core.out.voting_status = core.voting_status
     for event in core.held:
         gossip.on_client_tx(core, event)

@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Sequence
 
 from edgora.ledger.config import Params
-from edgora.ledger.executor import BlockResult, Executor
+from edgora.ledger.executor import LANE_PREFIX, RESULT_PREFIX, BlockResult, Executor
 from edgora.ledger.tree import FrozenState
 from edgora.wire.application import LEDGER_KEYS, Application, Writes
 from edgora.wire.ledger import BlockContext, Header, SignedTx
@@ -37,8 +37,17 @@ class FollowingExecutor(Executor):
         context = self._context(header, block_hash, version)
         self._pending_writes.append((header.height, writes))
         self.height = header.height
-        loaded = [self._take(key, value, root) for key, value in writes.items() if key.startswith(LEDGER_KEYS)]
-        if not all(loaded):  # an approval, an upgrade or a new epoch: all of them are rare
+        rules_changed = False
+        for key, value in writes.items():
+            if not key.startswith(LEDGER_KEYS):
+                continue
+            if key.startswith(LANE_PREFIX) and value is not None:
+                self._load_lane(key, value)
+            elif key.startswith(RESULT_PREFIX):
+                self._load_results(key, value, root)
+            else:  # an approval, an upgrade or a new epoch: all of them are rare
+                rules_changed = True
+        if rules_changed:
             self._restore_rules(self._full_state())
         return context
 
@@ -46,7 +55,8 @@ class FollowingExecutor(Executor):
         """Return the state after this height. Earlier states are no longer available after the call."""
         writes: dict[bytes, bytes | None] = {}
         while self._pending_writes and self._pending_writes[0][0] <= height:
-            writes.update(self._pending_writes.popleft()[1])
+            _, block_writes = self._pending_writes.popleft()
+            writes.update(block_writes)
         self._tree.write(writes)
         return self._tree.freeze()
 

@@ -42,7 +42,8 @@ def flush(core: ReplicaState) -> None:
     core.set_timer("gossip", None)
     if core.gossip:
         _broadcast(core, core.gossip)
-        core.gossip, core.gossiped_ms = [], core.now
+        core.gossip = []
+        core.gossiped_ms = core.now
 
 
 def repeat(core: ReplicaState) -> None:
@@ -51,11 +52,10 @@ def repeat(core: ReplicaState) -> None:
     If no other replica knew that oldest transaction, we alone would suspect the primary, forever.
     """
     cutoff_ms = core.now - core.params.timeout_ms
-    oldest = core.pool.oldest_ready()
+    oldest, _ = core.pool.oldest_ready() or (None, 0)
     hashes: list[bytes] = []
     for entry in core.pool.entries():
-        is_oldest = oldest is not None and entry is oldest[0]
-        if (entry.own or is_oldest) and entry.gossiped_ms <= cutoff_ms:
+        if (entry.own or entry is oldest) and entry.gossiped_ms <= cutoff_ms:
             entry.gossiped_ms = core.now
             hashes.append(entry.hash)
             if len(hashes) == _MAX_RESENT:
@@ -81,13 +81,14 @@ def on_gossip(core: ReplicaState, peer: int, message: pbft.TxGossip) -> None:
     if len(core.verifying) >= _MAX_PENDING_CHECKS:
         return
     height = core.chain.head.height + 1
+    # The size counts as 0 here: `Pool.add` checks it after the signature.
     new_txs = tuple(
         (signed, tx_hash(signed.tx, core.config.domain))
         for signed in message.txs
         if core.pool.find_identical(signed) is None and core.pool.refusal(signed, 0, height) is None
     )
     if new_txs:
-        core.verify(new_txs, (peer, new_txs))
+        core.verify(new_txs, work=(peer, new_txs))
 
 
 def on_gossip_verified(

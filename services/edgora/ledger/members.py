@@ -19,6 +19,7 @@ from edgora.wire.errors import Refused, WireError
 from edgora.wire.genesis import LinkEndpoint
 from edgora.wire.ledger import LedgerCode, Tx, faulty, quorum
 from edgora.wire.members import MIN_MEMBERS, Member, NextMembers, Term
+from edgora.wire.units import NOBODY
 
 __all__ = ["Electorate"]
 
@@ -32,7 +33,9 @@ class Electorate:
 
     def __init__(self, founders: Sequence[bytes], params: Params, may_validate: Callable[[bytes, int], bool]) -> None:
         """`founders` are the validators of the genesis document. `may_validate` is `Application.may_validate`."""
-        self._founders, self._params, self._may_validate = tuple(founders), params, may_validate
+        self._founders = tuple(founders)
+        self._params = params
+        self._may_validate = may_validate
         self.terms: dict[int, Term] = {}
         """All epochs after the first, by number."""
         self.term: Term | None = None
@@ -40,6 +43,7 @@ class Electorate:
         self.addresses = self._founders
         """The addresses of the current validators, by index."""
         self.validators = frozenset(founders)
+        """The same addresses, as a set."""
         self.servers = tuple(range(len(self._founders)))
         """The server ids of the current validators, by index."""
         self.upcoming: Term | None = None
@@ -70,7 +74,9 @@ class Electorate:
     def next_epoch_hash(self, height: int) -> bytes:
         """Return the `next_epoch` field for the header of this height, which must not be executed yet."""
         upcoming = self.upcoming
-        return bytes(32) if upcoming is None or upcoming.first_height != height + 1 else upcoming.hash
+        if upcoming is None or upcoming.first_height != height + 1:
+            return bytes(32)  # the epoch does not end at this height
+        return upcoming.hash
 
     def approve(self, tx: Tx, version: int, writes: dict[bytes, bytes | None]) -> Outcome | None:
         """Execute the approval of a validator set, and add its state changes to `writes`.
@@ -102,7 +108,7 @@ class Electorate:
         server_ids = dict(zip(self.addresses, self.servers, strict=True))
         renumbered = any(server_ids.get(member.address, member.server) != member.server for member in proposal.members)
         all_distinct = len(proposal.members) == len(new_set) == len(link_keys) == len(servers)
-        if not all_distinct or len(new_set) < MIN_MEMBERS or bytes(20) in new_set or renumbered:
+        if not all_distinct or len(new_set) < MIN_MEMBERS or NOBODY in new_set or renumbered:
             return Outcome(LedgerCode.SET_INVALID)
         joining, leaving = len(new_set - old_set), len(old_set - new_set)
         max_changes = faulty(len(old_set))
@@ -156,7 +162,9 @@ class Electorate:
         self.approvals = {}
 
     def _begin_term(self, term: Term | None) -> None:
-        self.term, self.upcoming = term, None
+        """Make `term` the current epoch. None stands for the first epoch, whose validators are the founders."""
+        self.term = term
+        self.upcoming = None
         if term is not None:
             self.terms[term.number] = term
         self.addresses = self._founders if term is None else term.addresses

@@ -78,8 +78,9 @@ def on_pre_prepare(core: ReplicaState, peer: int, message: pbft.PrePrepare) -> N
         return
     for voter, cast in core.votes.votes(slot).items():
         evidence.show_primary_vote(core, voter, *key, cast.block_hash)
-    if message.executed is not None and message.executed.vote.height > core.chain.best_height:
-        chain.learn_certificate(core, message.executed)
+    commit_certificate = message.executed
+    if commit_certificate is not None and commit_certificate.vote.height > core.chain.best_height:
+        chain.learn_certificate(core, commit_certificate)
     core.view.proposals[key] = Proposal(message, block_hash, core.wall)
     if message.view == core.view.view:
         core.timers.heartbeat_ms = core.now
@@ -99,7 +100,7 @@ def on_vote(core: ReplicaState, peer: int, message: pbft.Prepare | pbft.Commit) 
 
 def on_verified(core: ReplicaState, proposal: Proposal, ok: tuple[bool, ...]) -> None:
     """Handle the result of the signature check of a proposal's transactions."""
-    proposal.token = None
+    proposal.token = None  # no check is pending any more
     if all(ok):
         proposal.sound = True
     else:
@@ -118,7 +119,7 @@ def advance_votes(core: ReplicaState) -> bool:
         if phase == Phase.PREPARE:
             accepted = view.accepted.get(height) if view.active and vote_view == view.view else None
             if accepted is None or accepted.block_hash != core.votes.ripe[slot]:
-                continue
+                continue  # we prepare only a block that we have accepted in this view
         certificate, bad_signers = core.votes.ripen(slot)
         for peer in bad_signers:
             core.fault(peer, "a vote with a bad signature")
@@ -160,7 +161,8 @@ def catch_up(core: ReplicaState) -> None:
     view, best, head = core.view, core.chain.best, core.chain.head
     base = view.pending_base
     if base is not None and base.height <= head.height:
-        view.last_height, view.last_hash, view.pending_base = base.height, base.hash, None
+        view.last_height, view.last_hash = base.height, base.hash
+        view.pending_base = None
     if best is None or not view.active or head.height <= view.last_height or best.vote.view != view.view:
         return
     view.last_height, view.last_hash = head.height, core.chain.head_hash
@@ -253,7 +255,8 @@ def _check_proposal(core: ReplicaState, proposal: Proposal) -> Known | None:
     parent = core.chain.header(view.last_hash)
     if parent is None:
         return None
-    if proposal.token is None and not proposal.sound:
+    awaits_signatures = proposal.token is not None
+    if not awaits_signatures and not proposal.sound:  # neither being checked nor checked already
         _check_form(core, proposal, known, parent)
         _check_signatures(core, proposal, known)
     if not view.in_flight.isdisjoint(known.hashes):
@@ -286,7 +289,8 @@ def base_ready(core: ReplicaState, known: Known) -> bool:
 def _check_form(core: ReplicaState, proposal: Proposal, known: Known, parent: Header) -> None:
     """Run the checks that do not depend on the application's state. Raises _InvalidProposal."""
     header, params, txs = known.header, core.params, known.block.txs
-    exec_height_ok = parent.exec_height <= header.exec_height < header.height <= header.exec_height + params.window + 1
+    exec_lag = header.height - header.exec_height
+    exec_height_ok = parent.exec_height <= header.exec_height and 0 < exec_lag <= params.window + 1
     linked = header.epoch == core.config.epoch and header.height == parent.height + 1
     for holds, reason in (
         (linked and header.parent == core.view.last_hash, "a header that does not continue the chain"),

@@ -73,6 +73,7 @@ class Entry:
     arrival: int
     """The entry's position in the order of arrival."""
     gossiped_ms: int
+    """When the transaction entered the pool, or when we last resent it."""
     own: bool
     """Whether the transaction came from our own API, which waits for an answer."""
 
@@ -91,6 +92,7 @@ class Pool:
         self._by_hash: dict[bytes, Entry] = {}
         self._by_signature: dict[bytes, Entry] = {}
         self._lanes: dict[Lane, dict[int, Entry]] = {}
+        """The entries, by lane and then by sequence number."""
         self._sender_counts: dict[bytes, int] = {}
         self._expiry_heap: list[tuple[int, int, bytes]] = []  # (valid_until, arrival, hash)
         self._arrival_count = 0
@@ -211,7 +213,7 @@ class Pool:
                 self._remove(rival)
                 dropped.append((rival, Admission.DUPLICATE))
             touched_lanes[lane] = None
-        while self._expiry_heap and self._expiry_heap[0][0] <= height:
+        while self._expiry_heap and self._expiry_heap[0][0] <= height:  # the lowest `valid_until`
             _, _, tx_hash = heapq.heappop(self._expiry_heap)
             entry = self._by_hash.get(tx_hash)
             if entry is not None and entry.tx.valid_until <= height:
@@ -219,7 +221,7 @@ class Pool:
                 dropped.append((entry, Admission.EXPIRED))
                 touched_lanes[entry.lane] = None
         for lane in touched_lanes:
-            self.ready.pop(lane, None)
+            self.ready.pop(lane, None)  # a lane that is still ready goes to the end
             if self.at(lane, self._executor.next_seq(lane)) is not None:
                 self.ready[lane] = now
         return dropped
@@ -278,7 +280,8 @@ class Selection:
         """Whether the batch has reached a block limit, and so is proposed without delay."""
         if len(self.batch) >= self._params.block_txs:
             return True
-        return bool(self._heap) and self.octets + self._params.tx_octets > self._params.block_octets
+        largest_tx_fits = self.octets + self._params.tx_octets <= self._params.block_octets
+        return bool(self._heap) and not largest_tx_fits
 
     def fill(self, height: int) -> None:
         """Move ready transactions into the batch, up to the limits of a block."""

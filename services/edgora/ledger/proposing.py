@@ -49,7 +49,8 @@ def advance_propose(core: ReplicaState) -> bool:
             return False
         _propose(core, base)
         return True
-    height, parent = view.last_height + 1, core.chain.header(view.last_hash)
+    height = view.last_height + 1
+    parent = core.chain.header(view.last_hash)
     in_window = head.height < height <= head.height + core.params.window
     if parent is None or not in_window or normal.too_far_ahead(core, height) or normal.ends_epoch(core, parent):
         core.set_timer("propose", None)
@@ -86,7 +87,9 @@ def _next_block_due(core: ReplicaState, selection: Selection, parent: Header) ->
         return core.now
     earliest_ms = view.proposed_ms + _min_gap_ms(core)
     # Under light load, nothing is gained by a pause between blocks.
-    light_load = view.filled <= 1 and view.last_height == core.chain.head.height
+    last_batch_size = view.filled
+    none_in_flight = view.last_height == core.chain.head.height
+    light_load = last_batch_size <= 1 and none_in_flight
     due_times: list[int] = []
     if view.batch_since is not None:
         batch_due = view.batch_since + params.batch_delay_ms
@@ -95,7 +98,8 @@ def _next_block_due(core: ReplicaState, selection: Selection, parent: Header) ->
         due_times.append(core.chain.results_since + params.batch_delay_ms if light_load else max(seal_ms, earliest_ms))
     wake_at = core.chain.wake_at
     if wake_at is not None and parent.time_ms < wake_at:
-        due_times.append(max(wake_at + core.shift, earliest_ms))
+        wake_ms = wake_at + core.shift  # from the wall clock to the clock of `core.now`
+        due_times.append(max(wake_ms, earliest_ms))
     return min(due_times, default=None)
 
 
@@ -115,7 +119,8 @@ def _build_block(core: ReplicaState, selection: Selection, parent: Header) -> Kn
     exec_height = core.executor.height
     batch = selection.close(height)
     view.batch_since = None
-    txs, hashes = tuple(entry.signed for entry in batch), tuple(entry.hash for entry in batch)
+    txs = tuple(entry.signed for entry in batch)
+    hashes = tuple(entry.hash for entry in batch)
     receipts = core.executor.receipts_between(parent.exec_height, exec_height)
     root = core.executor.root_after(exec_height)
     assert receipts is not None

@@ -43,9 +43,12 @@ class CertificateCheck:
     def __init__(self, domain: Domain, epochs: dict[int, tuple[bytes, ...]], recover: Recover) -> None:
         self._domain = domain
         self._epochs = dict(epochs)
+        """The validators' addresses, by epoch."""
         self._last_heights: dict[int, int] = {}
+        """The highest height that each ended epoch may certify."""
         self._recover = recover
         self._good: dict[Certificate | pbft.CheckpointCertificate, None] = {}
+        """The cache of valid certificates, oldest first."""
 
     def learn(self, handover: Handover) -> None:
         """Add the next epoch's validators from a handover. The old epoch can certify nothing above its last block."""
@@ -142,7 +145,8 @@ class VoteBook:
         Return the certificate (None if too few signatures are valid) and the signers of invalid signatures.
         """
         block_hash = self.ripe.pop(slot)
-        votes, verified = self._slots[slot], self._verified.setdefault(slot, set())
+        votes = self._slots[slot]
+        verified = self._verified.setdefault(slot, set())
         phase, view, height = slot
         vote = Vote(phase, self._epoch, view, height, block_hash)
         digest = vote.digest(self._domain)

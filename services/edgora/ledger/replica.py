@@ -38,7 +38,8 @@ class Replica:
         self, config: LedgerConfig, signer: Signer, application: Application, recover: Recover = recover_signer
     ) -> None:
         """The first input must be Boot."""
-        if config.voting and config.index >= 0 and signer.address != config.validators[config.index]:
+        is_validator = config.index >= 0
+        if config.voting and is_validator and signer.address != config.validators[config.index]:
             raise ValueError(f"the key of {signer.address.hex()} is not that of validator {config.index}")
         self._core = ReplicaState(config, signer, application, recover)
         self._advance_deferred = False
@@ -89,7 +90,7 @@ class Replica:
     def _receive(self, peer: int, message: pbft.Message) -> None:
         core = self._core
         if peer not in core.peers or message.epoch != core.config.epoch:
-            if peer >= GUEST or peer in core.peers:
+            if peer >= GUEST or peer in core.peers:  # unknown nodes are ignored
                 outsiders.on_outsider(core, peer, message)
             return
         match message:
@@ -137,7 +138,8 @@ class Replica:
         if isinstance(work, Proposal):
             normal.on_verified(self._core, work, ok)
         elif work is not None:
-            gossip.on_gossip_verified(self._core, *work, ok)
+            peer, txs = work
+            gossip.on_gossip_verified(self._core, peer, txs, ok)
 
     # ---- advancing --------------------------------------------------------------------------------------------------
 
@@ -147,11 +149,11 @@ class Replica:
         progressed = True
         while progressed:
             progressed = normal.advance_votes(core)
-            progressed = chain.advance_commits(core) or progressed
-            progressed = epochs.advance_epoch(core) or progressed
-            progressed = first_start.advance_first_start(core) or progressed
-            progressed = views.advance_views(core) or progressed
-            progressed = normal.advance_accept(core) or progressed
-            progressed = proposing.advance_propose(core) or progressed
+            progressed |= chain.advance_commits(core)
+            progressed |= epochs.advance_epoch(core)
+            progressed |= first_start.advance_first_start(core)
+            progressed |= views.advance_views(core)
+            progressed |= normal.advance_accept(core)
+            progressed |= proposing.advance_propose(core)
         sync.advance_sync(core)
         gossip.flush(core)

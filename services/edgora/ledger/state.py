@@ -112,11 +112,13 @@ class ViewState:
     failures: int = 0
     """The number of consecutive views that ended without a commit. Each one doubles the timeout."""
     committed_here: bool = False
+    """Whether a block was committed while this view was active."""
     heartbeats: int = 0
     """The number of consecutive heartbeats of the primary during which no work was pending."""
     selection: Selection | None = None
     """The next batch, if we are the primary."""
     batch_since: int | None = None
+    """When the next batch got its first transaction; None while it is empty."""
     proposed_ms: int = 0
     """When we last proposed a block."""
     filled: int = 0
@@ -146,6 +148,7 @@ class PeerState:
     repaired_ms: int = 0
     """When we last sent this peer messages that its STATUS showed to be missing."""
     new_view_ms: int = 0
+    """When we last answered this peer's VIEW_CHANGE with our NEW_VIEW."""
     ahead_since: int | None = None
     """When the peer began to wait for a later view than ours; None if it is not waiting."""
     followed: int = 0
@@ -176,7 +179,9 @@ class SyncState:
     claimed: int = 0
     """The highest height that at least f + 1 peers claim to have committed."""
     behind_since: int | None = None
+    """When we noticed that committed blocks are missing; None if none are."""
     wanted_since: int | None = None
+    """When we last requested a block by its hash, while one is missing."""
     blocks: Fetch | None = None
     body: Fetch | None = None
     turn: int = 0
@@ -246,8 +251,8 @@ class ReplicaState:
     def enter_epoch(self, config: LedgerConfig, origin: Base) -> None:
         """Begin an epoch on top of block `origin`. Reset all votes, views, peer states and timeouts."""
         self.config, self.origin = config, origin
-        self.me = config.index
-        self.n, self.f, self.q = config.n, config.f, config.q
+        self.me = config.index  # our validator index; -1 if we are not a validator of this epoch
+        self.n, self.f, self.q = config.n, config.f, config.q  # validators, tolerated faulty ones, quorum
         self.votes = VoteBook(config.epoch, config.validators, config.domain, self.recover, self.check)
         self.view = ViewState(last_height=origin.height, last_hash=origin.hash, entered_ms=self.now)
         self.peers = {i: PeerState() for i in range(config.n) if i != config.index}
@@ -296,7 +301,8 @@ class ReplicaState:
     @property
     def timeout_ms(self) -> int:
         """T: how long pending work may wait for a commit in this view."""
-        return min(self.params.timeout_ms << min(self.view.failures, 16), self.params.timeout_cap_ms)
+        doublings = min(self.view.failures, 16)
+        return min(self.params.timeout_ms << doublings, self.params.timeout_cap_ms)
 
     @property
     def fetch_deadline_ms(self) -> int:
@@ -368,7 +374,7 @@ class ReplicaState:
 
     def turn(self, wall_ms: int) -> int:
         """Set the clocks at the start of a step. Return the ms since the previous step."""
-        if wall_ms < self.wall:
+        if wall_ms < self.wall:  # the clock was set back, so the driver needs new deadlines
             self.shift += self.wall - wall_ms
             for name in sorted(self.timers.armed):
                 self._emit_timer(name)
@@ -383,7 +389,7 @@ class ReplicaState:
             del view.accepted[old_height]
         for old_height in [h for h in view.commits if h <= height]:
             del view.commits[old_height]
-        for key in [k for k in view.proposals if k[1] <= height]:
+        for key in [(v, h) for v, h in view.proposals if h <= height]:
             del view.proposals[key]
         self.votes.prune(height - self.params.window, view.view - 1)
 

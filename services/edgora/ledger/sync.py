@@ -45,7 +45,7 @@ def own_status(core: ReplicaState) -> pbft.Status:
         core.checkpoints.stable_height,
         len(core.pool),
         core.boot_nonce,
-        bool(core.timers.overdue),
+        suspects=bool(core.timers.overdue),
     )
 
 
@@ -58,9 +58,12 @@ def on_status(core: ReplicaState, peer: int, status: pbft.Status) -> None:
     elif peer_state.ahead_since is None:
         peer_state.ahead_since = core.now
     claimed_heights = sorted((p.status.height for p in core.peers.values() if p.status is not None), reverse=True)
+    # At least one of the f + 1 highest claims comes from a correct peer.
     core.sync.claimed = claimed_heights[core.f] if len(claimed_heights) > core.f else 0
-    if core.now - peer_state.repaired_ms >= core.params.status_interval_ms // 2 and repair(core, peer, status):
-        peer_state.repaired_ms = core.now
+    if core.now - peer_state.repaired_ms >= core.params.status_interval_ms // 2:
+        sent_any = repair(core, peer, status)
+        if sent_any:
+            peer_state.repaired_ms = core.now
 
 
 def repair(core: ReplicaState, peer: int, status: pbft.Status) -> bool:
@@ -77,7 +80,8 @@ def repair(core: ReplicaState, peer: int, status: pbft.Status) -> bool:
         core.send(peer, view.new_view)
     if view.active and status.view == view.view and core.may_sign:
         _resend_votes(core, peer, status, cutoff_ms)
-    forked = core.chain.committed.get(status.height, status.block_hash) != status.block_hash
+    own_hash = core.chain.committed.get(status.height)
+    forked = own_hash is not None and own_hash != status.block_hash
     if forked and status.height in core.chain.certificates:
         core.send(peer, pbft.PutCertificate(core.config.epoch, core.chain.certificates[status.height]))
     evidence.resend_primary_vote(core, peer)
@@ -185,8 +189,9 @@ def _advance_body(core: ReplicaState) -> None:
         return
     block_hash, holders = missing
     if sync.body is not None and sync.body.what == block_hash and core.now < sync.body.deadline_ms:
-        return
-    if not holders or (sync.wanted_since is not None and core.now < sync.wanted_since + _FETCH_DELAY_MS):
+        return  # a request is still pending
+    too_soon = sync.wanted_since is not None and core.now < sync.wanted_since + _FETCH_DELAY_MS
+    if not holders or too_soon:
         return
     sync.turn += 1
     peer = holders[sync.turn % len(holders)]
@@ -217,7 +222,7 @@ def on_get_blocks(core: ReplicaState, peer: int, message: pbft.GetBlocks) -> Non
     """Answer with committed blocks, or offer the snapshot that has replaced them."""
     chain_state = core.chain
     if message.first > chain_state.head.height:
-        core.send(peer, pbft.PutBlocks(message.epoch, (), (), None))
+        core.send(peer, pbft.PutBlocks(message.epoch, blocks=(), links=(), certificate=None))
         return
     if message.first not in chain_state.committed:
         offer = transfer.offer_of(core, message.epoch)
@@ -225,7 +230,8 @@ def on_get_blocks(core: ReplicaState, peer: int, message: pbft.GetBlocks) -> Non
             core.send(peer, offer)
         return
     blocks: list[Block] = []
-    octets, height = 0, message.first
+    octets = 0
+    height = message.first
     while height <= chain_state.head.height and len(blocks) < pbft.MAX_ANSWER:
         known = chain_state.known[chain_state.committed[height]]
         if blocks and octets + known.octets > core.params.sync_octets:

@@ -79,7 +79,8 @@ def _progress_deadline(core: ReplicaState) -> int | None:
     since = timers.progress_since
     wake_at = chain.wake_at
     if wake_at is not None and chain.head.time_ms < wake_at:
-        wake_since = max(wake_at + core.shift, view.entered_ms, timers.rearmed_ms)
+        wake_ms = wake_at + core.shift  # from the wall clock to the clock of `core.now`
+        wake_since = max(wake_ms, view.entered_ms, timers.rearmed_ms)
         since = wake_since if since is None else min(since, wake_since)
     return None if since is None else since + core.timeout_ms
 
@@ -93,7 +94,9 @@ def _inclusion_deadline(core: ReplicaState) -> int | None:
     if oldest is None:
         return None
     entry, ready_ms = oldest
-    if entry.arrival > core.pool.last_executed_arrival and core.chain.room_ms < ready_ms:
+    overtaken = entry.arrival <= core.pool.last_executed_arrival
+    had_space = core.chain.room_ms >= ready_ms
+    if not overtaken and not had_space:
         return None
     since = max(ready_ms, core.view.entered_ms, core.timers.rearmed_ms)
     return since + core.params.inclusion_factor * core.timeout_ms
@@ -142,7 +145,8 @@ def update(core: ReplicaState) -> None:
             del timers.overdue[name]
         core.set_timer(name, deadline)
     for reason in timers.overdue.values():
-        timers.suspicion = core.now + _SUSPICION_INTERVALS * params.resend_view_change_ms, reason
+        binding_until = core.now + _SUSPICION_INTERVALS * params.resend_view_change_ms
+        timers.suspicion = (binding_until, reason)
     suspects = bool(timers.overdue)
     if timers.told != suspects:
         timers.told = suspects

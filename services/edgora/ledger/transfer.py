@@ -82,6 +82,7 @@ def _hash_at(offer: pbft.SnapshotOffer, bucket: int) -> bytes:
 
 
 def next_bucket(fetch: SnapshotFetch) -> int:
+    """Return the lowest bucket that is still missing. There must be one."""
     return next(bucket for bucket in range(pbft.BUCKETS) if bucket not in fetch.buckets)
 
 
@@ -123,17 +124,18 @@ def on_put_chunk(core: ReplicaState, peer: int, message: pbft.PutChunk) -> None:
             honest = False
             break
         fetch.buckets[bucket] = pairs
-    if (honest and requested_bucket in fetch.buckets) or len(fetch.buckets) == pbft.BUCKETS:
+    delivered = honest and requested_bucket in fetch.buckets
+    if delivered or len(fetch.buckets) == pbft.BUCKETS:
         _next_chunk_or_install(core, peer, fetch)  # otherwise we ask the next peer at the deadline
 
 
 def _next_chunk_or_install(core: ReplicaState, peer: int, fetch: SnapshotFetch) -> None:
-    sync, height = core.sync, fetch.offer.checkpoint.body.height
+    height = fetch.offer.checkpoint.body.height
     if len(fetch.buckets) == pbft.BUCKETS:
         _install(core, fetch)
         return
     core.send(peer, pbft.GetChunk(core.config.epoch, height, next_bucket(fetch)))
-    sync.blocks = Fetch(peer, height, core.fetch_deadline_ms)
+    core.sync.blocks = Fetch(peer, height, core.fetch_deadline_ms)
 
 
 def _install(core: ReplicaState, fetch: SnapshotFetch) -> None:

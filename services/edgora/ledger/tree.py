@@ -16,9 +16,12 @@ from edgora.wire.units import Digest
 
 __all__ = ["FrozenState", "StateTree", "bucket_hash", "bucket_of", "fold"]
 
+_INNER_NODE = b"\x01"
+"""The first byte of what an inner node hashes, as in `wire.hashing`."""
+
 
 def _parent_row(row: Sequence[bytes]) -> list[bytes]:
-    return [keccak(b"\x01" + row[i] + row[i + 1]) for i in range(0, len(row), 2)]
+    return [keccak(_INNER_NODE + row[i] + row[i + 1]) for i in range(0, len(row), 2)]
 
 
 def fold(bucket_hashes: Sequence[bytes]) -> Digest:
@@ -34,7 +37,7 @@ def _empty_levels() -> list[list[bytes]]:
     levels = []
     for depth in range(DEPTH + 1):
         levels.append([node] * (pbft.BUCKETS >> depth))
-        node = keccak(b"\x01" + node + node)
+        node = keccak(_INNER_NODE + node + node)
     return levels
 
 
@@ -74,7 +77,9 @@ class StateTree:
     def __init__(self, state: Mapping[bytes, bytes] | None = None) -> None:
         self._buckets: list[dict[bytes, bytes]] = [{} for _ in range(pbft.BUCKETS)]
         self._levels = _empty_levels()
+        """The tree's hashes, level by level from the buckets up to the root."""
         self._dirty: set[int] = set()
+        """The buckets that were copied and changed since `root` was last computed."""
         self._root = Digest(self._levels[DEPTH][0])
         if state:
             self.write(state)
@@ -110,7 +115,7 @@ class StateTree:
                 children, row = row, self._levels[depth]
                 changed = list(dict.fromkeys(index >> 1 for index in changed))
                 for index in changed:
-                    row[index] = keccak(b"\x01" + children[2 * index] + children[2 * index + 1])
+                    row[index] = keccak(_INNER_NODE + children[2 * index] + children[2 * index + 1])
             self._root = Digest(row[0])
         return self._root
 

@@ -29,7 +29,8 @@ class Upgrades:
 
     def __init__(self, version: int, validators: Sequence[bytes]) -> None:
         """`version` is the version of the rules with which the consortium began."""
-        self._initial_version, self._validators = version, frozenset(validators)
+        self._initial_version = version
+        self._validators = frozenset(validators)
         self.decided: tuple[Upgrade, ...] = ()
         """The decided upgrades, in order of height."""
         self.approvals: dict[bytes, Upgrade] = {}
@@ -72,11 +73,9 @@ class Upgrades:
             for validator, upgrade in self.approvals.items()
             if upgrade.height <= height and validator in self._validators
         )
-        new_version = max(
-            (version for version, count in counts.items() if count >= quorum(len(self._validators))), default=0
-        )
-        if new_version:
-            self.decided += (Upgrade(new_version, height + LEAD),)
+        approved_versions = [version for version, count in counts.items() if count >= quorum(len(self._validators))]
+        if approved_versions:
+            self.decided += (Upgrade(max(approved_versions), height + LEAD),)
             writes[_DECIDED_KEY] = encode(self.decided)
             writes.update(dict.fromkeys((_APPROVAL_PREFIX + validator for validator in self.approvals), None))
             self.approvals = {}

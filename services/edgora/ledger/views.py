@@ -46,8 +46,10 @@ def leave(core: ReplicaState, new_view: int, why: str) -> None:
     if headers is None:
         core.halt("our prepared tip does not extend our committed chain: more than f replicas are faulty")
         return
-    tip = tip if headers else None
-    commit_fields, tip_fields = _block_fields(best, core.origin), _block_fields(tip, None)
+    if not headers:
+        tip = None  # only a tip above our highest commit is reported
+    commit_fields = _block_fields(best, core.origin)
+    tip_fields = _block_fields(tip, origin=None)
     body = pbft.ViewChangeBody(core.config.epoch, new_view, *commit_fields, *tip_fields)
     change = pbft.ViewChange(core.config.epoch, core.me, body, best, tip, headers, core.sign(body))
     core.persist(pbft.WalView(core.config.epoch, change), sync=True)
@@ -91,7 +93,7 @@ def _block_fields(certificate: Certificate | None, origin: Base | None) -> tuple
 
 
 def _forget_view(core: ReplicaState) -> None:
-    """Drop the state of the view that we are leaving."""
+    """Drop the state of the view that we are leaving. `core.view.view` must already be the new view."""
     view = core.view
     view.base = view.pending_base = view.new_view = view.selection = view.batch_since = None
     view.accepted.clear()
@@ -99,7 +101,7 @@ def _forget_view(core: ReplicaState) -> None:
     view.in_flight.clear()
     view.committed_here = False
     view.heartbeats = 0
-    for key in [k for k in view.proposals if k[0] < view.view]:
+    for key in [(v, h) for v, h in view.proposals if v < view.view]:
         del view.proposals[key]
     core.votes.prune(core.chain.head.height - core.params.window, view.view - 1)
     core.pool.on_ready = None
@@ -171,7 +173,7 @@ def valid_change(core: ReplicaState, change: pbft.ViewChange, new_view: int) -> 
     commit_fields = (body.commit_view, body.commit_height, body.commit_hash)
     if commit_fields != _block_fields(change.commit, core.origin) or body.commit_view >= new_view:
         return False
-    if (body.tip_view, body.tip_height, body.tip_hash) != _block_fields(change.tip, None):
+    if (body.tip_view, body.tip_height, body.tip_hash) != _block_fields(change.tip, origin=None):
         return False
     if change.tip is None:
         return not change.headers
@@ -216,7 +218,7 @@ def _suspecting(core: ReplicaState) -> int:
 
 def advance_views(core: ReplicaState) -> bool:
     """Leave the view if that is due, or send NEW_VIEW if we are the new primary. Return True if we did either."""
-    view, config = core.view, core.config
+    view = core.view
     if not core.may_sign:
         return False
     why = _suspicion_reason(core)
@@ -225,6 +227,7 @@ def advance_views(core: ReplicaState) -> bool:
         return True
     if not view.changes:
         return False
+    # The later views that others ask for. Among f + 1 askers one is correct, so we follow them to the lowest.
     above = sorted(
         c.body.new_view for signer, c in view.changes.items() if signer != core.me and c.body.new_view > view.view
     )
@@ -242,13 +245,18 @@ def advance_views(core: ReplicaState) -> bool:
     matching = [view.changes[s] for s in sorted(view.changes) if view.changes[s].body.new_view == view.view]
     if len(matching) < core.q:
         return False
-    chosen = tuple(matching[: core.q])
-    body = pbft.NewViewBody(config.epoch, view.view, pbft.view_changes_hash(chosen, config.domain))
-    message = pbft.NewView(config.epoch, view.view, chosen, core.sign(body))
+    _start_view(core, tuple(matching[: core.q]))
+    return True
+
+
+def _start_view(core: ReplicaState, changes: tuple[pbft.ViewChange, ...]) -> None:
+    """As the new primary, log and send the NEW_VIEW for this quorum of VIEW_CHANGEs, and enter the view."""
+    view, config = core.view, core.config
+    body = pbft.NewViewBody(config.epoch, view.view, pbft.view_changes_hash(changes, config.domain))
+    message = pbft.NewView(config.epoch, view.view, changes, core.sign(body))
     core.persist(pbft.WalNewView(config.epoch, message), sync=True)
     core.send(ALL, message)
     enter(core, message)
-    return True
 
 
 def on_new_view(core: ReplicaState, peer: int, message: pbft.NewView) -> None:
@@ -286,7 +294,10 @@ def enter(core: ReplicaState, message: pbft.NewView) -> None:
     view = core.view
     view.view = message.view
     _forget_view(core)
-    view.active, view.new_view, view.own_change, view.left_because = True, message, None, ""
+    view.active = True
+    view.new_view = message
+    view.own_change = None
+    view.left_because = ""
     view.entered_ms = core.now
     signers = tuple(change.signer for change in message.view_changes)
     core.out.views.append(ViewEntered(message.view, core.config.primary(message.view), signers))

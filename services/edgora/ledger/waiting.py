@@ -38,12 +38,14 @@ def reason(core: ReplicaState) -> WaitReason:
             numbers = {"height": fetch.offer.header.height, "have": len(fetch.buckets), "need": pbft.BUCKETS}
             return WaitReason("snapshot", numbers)
         return WaitReason("syncing", {"behind": target - head, "target": target})
-    if core.voting_status is not VotingStatus.VOTES or core.me < 0:
+    is_validator = core.me >= 0
+    if core.voting_status is not VotingStatus.VOTES or not is_validator:
         return WaitReason(_NON_VOTING_REASONS.get(core.voting_status, "observing"), {"height": head})
     return _view_reason(core, head)
 
 
 def _view_reason(core: ReplicaState, head: int) -> WaitReason:
+    """Return what a voting replica that is not behind waits for. `head` is the height of its last commit."""
     view, quorum = core.view, core.q
     if not view.active:
         requesters = tuple(sorted(s for s, c in view.changes.items() if c.body.new_view >= view.view))
@@ -66,9 +68,10 @@ def _view_reason(core: ReplicaState, head: int) -> WaitReason:
             return _vote_reason(core, "commit", Phase.COMMIT, height)
         return _vote_reason(core, "prepare", Phase.PREPARE, height)
     proposal = view.proposals.get((view.view, height))
-    if proposal is not None and proposal.token is not None:
-        return WaitReason("signatures", {"height": height})
     if proposal is not None:
+        awaits_signatures = proposal.token is not None
+        if awaits_signatures:
+            return WaitReason("signatures", {"height": height})
         header = proposal.message.header
         numbers = {"height": height, "exec_height": header.exec_height, "executed": core.executor.height}
         return WaitReason("execution", numbers)
@@ -90,17 +93,21 @@ def _vote_reason(core: ReplicaState, code: str, phase: Phase, height: int) -> Wa
 
 
 def status(core: ReplicaState, now: int) -> ReplicaStatus:
+    """Return the replica's status. `now` and the reported timer deadlines are on the driver's wall clock."""
     chain, view = core.chain, core.view
-    now += core.shift
+    # The state keeps its times on a monotonic clock, which is `core.shift` ahead of the wall clock.
+    monotonic_now = now + core.shift
+    wall_deadlines = {name: deadline - core.shift for name, deadline in sorted(core.timers.armed.items())}
     height = chain.head.height + 1
     prepared, committed = _voters(core, Phase.PREPARE, height), _voters(core, Phase.COMMIT, height)
-    oldest = core.pool.oldest_ready()
+    oldest_wait_ms = 0
+    if (oldest := core.pool.oldest_ready()) is not None:
+        _, ready_since = oldest
+        oldest_wait_ms = monotonic_now - ready_since
     peers = tuple(
-        PeerStatus(
-            i, peer.status.view, peer.status.active, peer.status.height, peer.status.checkpoint, now - peer.heard_ms
-        )
+        PeerStatus(i, report.view, report.active, report.height, report.checkpoint, monotonic_now - peer.heard_ms)
         for i, peer in core.peers.items()
-        if peer.status is not None
+        if (report := peer.status) is not None
     )
     tip = chain.tip
     return ReplicaStatus(
@@ -120,9 +127,9 @@ def status(core: ReplicaState, now: int) -> ReplicaStatus:
         checkpoint=core.checkpoints.stable_height,
         pool=len(core.pool),
         pool_octets=core.pool.octets,
-        oldest_wait_ms=0 if oldest is None else now - oldest[1],
+        oldest_wait_ms=oldest_wait_ms,
         timeout_ms=core.timeout_ms,
-        timers={name: deadline - core.shift for name, deadline in sorted(core.timers.armed.items())},
+        timers=wall_deadlines,
         votes=VoteStatus(height, prepared, committed, _silent_validators(core, tuple({*prepared, *committed}))),
         peers=peers,
         waiting=reason(core),

@@ -28,7 +28,7 @@ __all__ = ["HEADER_OCTETS", "SEGMENT_OCTETS", "LogCursor", "Scan", "Write", "fra
 SEGMENT_OCTETS = 64 * 2**20
 HEADER_OCTETS = 16
 _MAGIC = b"EDGORAW1"
-_FRAME_OCTETS = 25
+_FRAME_OCTETS = 25  # what precedes the payload: length at offset 0, checksum at 4, type at 8, epoch at 9, index at 17
 _MAX_PAYLOAD = 8 * 2**20  # above any record: a block is 512 KiB, a NEW_VIEW at most 64 view changes
 
 
@@ -131,9 +131,16 @@ def _find_later_record(data: bytes, offset: int, expected: int) -> int | None:
     candidates = re.compile(b"(?s)(?=[\\x01-\\x7f].{8}(?:" + prefix_pattern + b"))")
     for match in candidates.finditer(data, offset + 9):
         parsed = _record_at(data, match.start() - 8)
-        if parsed is not None and parsed[0] > expected:
-            return parsed[0]
+        if parsed is not None:
+            index, _, _ = parsed
+            if index > expected:
+                return index
     return None
+
+
+def _has_no_record(data: bytes, first_index: int) -> bool:
+    """Whether a segment with a wrong header holds no valid record, neither right after the header nor further on."""
+    return _find_later_record(data, 0, max(first_index - 1, 0)) is None and not _record_at(data, HEADER_OCTETS)
 
 
 def scan(segments: Sequence[tuple[int, bytes]], segment_octets: int = SEGMENT_OCTETS) -> Scan:
@@ -149,11 +156,7 @@ def scan(segments: Sequence[tuple[int, bytes]], segment_octets: int = SEGMENT_OC
         if position == 0:
             cursor.next_index = first_index
         if data[:HEADER_OCTETS] != _MAGIC + first_index.to_bytes(8, "big"):
-            if (
-                is_last
-                and _find_later_record(data, 0, max(first_index - 1, 0)) is None
-                and not _record_at(data, HEADER_OCTETS)
-            ):
+            if is_last and _has_no_record(data, first_index):
                 # The segment was created but never synced, so nothing relies on it.
                 return Scan(tuple(records), tuple(indices), _new_segment_cursor(cursor), len(data.rstrip(b"\0")))
             raise Broken(f"log segment {first_index} has a wrong header; a log is not repaired, restore it or re-join")
@@ -184,4 +187,4 @@ def scan(segments: Sequence[tuple[int, bytes]], segment_octets: int = SEGMENT_OC
 
 def _new_segment_cursor(cursor: LogCursor) -> LogCursor:
     """Return a cursor with the same next index that starts a new segment."""
-    return LogCursor(cursor.next_index, None, 0, cursor.segment_octets)
+    return LogCursor(cursor.next_index, segment=None, offset=0, segment_octets=cursor.segment_octets)

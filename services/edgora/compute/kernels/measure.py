@@ -30,6 +30,7 @@ _BENCHMARKS: Final[tuple[tuple[str, dict[str, Value], int], ...]] = (
     ("spin", {"rounds": 50_000_000, "seed": 1}, 0),
     ("cachemiss", {"pages": 960, "steps": 2_000_000, "seed": 1}, 0),
 )
+"""(kernel, arguments, size of the input data in bytes)."""
 
 
 def table() -> str:
@@ -45,7 +46,8 @@ def table() -> str:
         compile_module(kernel.wasm)
         compile_s = time.perf_counter() - start
         sandbox.prepare(kernel.wasm)
-        wall_times, fuel = [], 0
+        wall_times = []
+        fuel = 0
         for _ in range(3):
             start = time.perf_counter()
             fuel = sandbox.run(kernel.wasm, plaintext, limits, digest=kernel.digest).fuel_used

@@ -17,6 +17,7 @@ __all__ = ["binary", "check", "source", "write"]
 _INCLUDE: Final = re.compile(r"^\s*;; include (\S+)\n", re.MULTILINE)
 _SOURCE_FOLDER: Final = Path(str(files(__name__.rpartition(".")[0])))
 _TARGET: Final = Path(str(files(kernels.__name__)))
+"""The folder of the committed binaries and their manifests."""
 
 
 def source(name: str) -> str:
@@ -33,7 +34,8 @@ def check() -> list[str]:
     """Return the names of the kernels whose committed binary or digest differs from a fresh build."""
     stale = []
     for name in kernels.names():
-        kernel, wasm = kernels.load(name), binary(name)
+        kernel = kernels.load(name)
+        wasm = binary(name)
         if kernel.wasm != wasm or kernel.digest != inspect(wasm).digest:
             stale.append(name)
     return stale
@@ -42,7 +44,8 @@ def check() -> list[str]:
 def write() -> None:
     """Write every binary and record its digest in its manifest."""
     for name in kernels.names():
-        wasm, manifest_path = binary(name), _TARGET / f"{name}.json"
+        wasm = binary(name)
+        manifest_path = _TARGET / f"{name}.json"
         document = msgspec.json.decode(manifest_path.read_bytes(), type=dict[str, object])
         document["digest"] = inspect(wasm).digest.hex()
         msgspec.convert(document, Manifest)  # only to validate it
