@@ -109,3 +109,9 @@ def test_of_two_equal_deposits_that_were_lost_one_is_still_missing_after_the_oth
     for left in (1, 0):
         log.add([FoundFact(3, ChainFact(bytes([3 + left]) * 32, 0, 0, both[0].fact))])
         assert log.missing.count(FIRST.hex()) == left
+
+
+def test_a_journal_of_a_release_without_the_log_opens() -> None:
+    journal = NodeDb(None)
+    for _start in range(2):
+        assert FactLog(journal, 0, (7, bytes([7]) * 32)).missing == ""

@@ -94,11 +94,11 @@ class FactLog:
         self._journal, self._start_block = journal, start_block
         count = journal.get(_COUNT_KEY)
         self._count = int.from_bytes(count or b"", "big")
+        self._missing = decode(journal.get(_MISSING_KEY) or encode(()), tuple[ChainFact, ...])
         number, block_hash = last_fact
         if count is None and block_hash:
             # A placeholder that only marks the block. The facts up to that block are unknown.
             self.add([FoundFact(number, ChainFact(block_hash, 0, 0, Head(number, 0)))])
-        self._missing = decode(journal.get(_MISSING_KEY) or encode(()), tuple[ChainFact, ...])
 
     def add(self, facts: Sequence[FoundFact]) -> None:
         """Log attested facts. A lost deposit that is among them has been made again, and is no longer missing."""
