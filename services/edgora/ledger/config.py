@@ -66,8 +66,6 @@ class Params(msgspec.Struct, frozen=True, kw_only=True):
     """The size limit of one response with blocks or snapshot buckets."""
     retained_octets: int = 32 * 2**20
     """The memory budget for committed blocks. Blocks below the stable checkpoint stay for lagging peers if they fit."""
-    compact: bool = False  # released name
-    """Has no effect: a proposal always carries its transactions."""
 
     @property
     def buffer(self) -> int:
