@@ -32,7 +32,7 @@ def report(core: Execution, reporter: Server, absent: int, *, dry: bool) -> None
     """
     require(absent != reporter.id and bool(movable(core, absent)), Code.NOTHING_TO_MOVE, absent)
     absence = core.state.absences.get(absent) or Absence()
-    reports = tuple(
+    reports = tuple(  # the earlier reports that still count: unexpired, and from a current validator
         (reporter_id, at_ms)
         for reporter_id, at_ms in absence.reports
         if at_ms + REPORT_TTL_MS > core.now_ms and core.place_of(reporter_id) is not None
@@ -40,7 +40,7 @@ def report(core: Execution, reporter: Server, absent: int, *, dry: bool) -> None
     require(all(reporter_id != reporter.id for reporter_id, _ in reports), Code.ABSENCE_TOLD, absent)
     if dry:
         return
-    if len(reports) < core.f:
+    if len(reports) < core.f:  # with this one, still fewer than f+1
         core.state.absences.put(absent, Absence((*reports, (reporter.id, core.now_ms))))
         return
     if absent in core.state.absences:

@@ -37,6 +37,7 @@ from edgora.market.checks import ExecutorFiling
 from edgora.market.core import BAN_MS, Execution
 from edgora.market.receipts import auditable
 from edgora.market.records import Audit, DisputeRecord, Filing, Result, RunProof, Server, Task
+from edgora.market.rules import BASIS_POINTS
 from edgora.market.verdicts import close_auditors, conclude, file_audit, no_verdict
 from edgora.wire import market_events as events
 from edgora.wire.hashing import keccak
@@ -53,6 +54,7 @@ _DISPUTE_WINDOW_MS = 2_000
 
 
 def file_result(core: Execution, given: ExecutorFiling) -> None:
+    """Execute the executor's RESULT_HASH. `given` is the filing as `checks.result` accepted it."""
     task, payload = given.task, given.filing
     code = ResultCode(payload.code)
     executor = task.executor
@@ -119,12 +121,13 @@ def _handle_unpaid(core: Execution, task: Task, executor: int, code: ResultCode)
         lifecycle.count_late(core, task, executor, "WALL")
     elif code == ResultCode.UNAVAILABLE:
         core.state.put_ban(task.offer.source, executor, core.now_ms + BAN_MS)
-    elif core.now_ms > task.offer.deadline_ms:
+    elif core.now_ms > task.offer.deadline_ms:  # BAD_INPUT or BAD_MODULE, filed too late
         lifecycle.free_room(core, executor, task.weight)
         late_by = core.now_ms - task.offer.deadline_ms
         give_up(core, task, Reason("DONE_LATE", task.offer_id.hex(), (executor, late_by)))
         return
-    if code == ResultCode.UNAVAILABLE and core.version >= 2 and executor != task.offer.source and not task.reopened:
+    source_withheld = code == ResultCode.UNAVAILABLE and executor != task.offer.source
+    if source_withheld and core.version >= 2 and not task.reopened:
         task = replace(task, excluded=(task.offer.source,))  # a source must gain nothing by withholding an input
     if not task.reopened and lifecycle.another_pair_ok(core, task, executor):
         lifecycle.reopen(core, replace(task, result=None), code.name, accused=code in _BAD_TASK_CODES)
@@ -158,10 +161,11 @@ def draw(core: Execution, witness: Server, payload: Draw) -> None:
         assert result is not None
         assert audit is not None
         assert task.executor is not None
+        # A later result is left out: its executor may have seen the revealed number.
         if result.height <= payload.up_to and core.now_ms <= audit.draw_by_ms:
             seed = keccak(payload.preimage + result.block_hash + task.offer_id)
-            if number_of(seed) % 10_000 < rates[task.executor]:
-                draw_auditors(core, task, 1, seed, witness.id)
+            if number_of(seed) % BASIS_POINTS < rates[task.executor]:
+                draw_auditors(core, task, number=1, seed=seed, witness=witness.id)
             else:
                 core.emit(events.AuditDrawn(task.offer_id, 1, witness.id, audited=False, auditors=()))
                 _skip_audit(core, task, seed)
@@ -169,23 +173,24 @@ def draw(core: Execution, witness: Server, payload: Draw) -> None:
 
 def _skip_audit(core: Execution, task: Task, seed: bytes) -> None:
     """Handle a result that the draw spares. Since rules version 2 it stays DONE until its dispute window ends."""
-    result, audit, offer = task.result, task.audit, task.offer
+    result, audit = task.result, task.audit
     assert result is not None
     assert audit is not None
-    until_ms = result.filed_ms + min(core.params.batch_ms, _DISPUTE_WINDOW_MS + offer.output_octets // 1024)
+    window_ms = min(core.params.batch_ms, _DISPUTE_WINDOW_MS + task.offer.output_octets // 1024)
+    until_ms = result.filed_ms + window_ms
     if core.version < 2 or core.now_ms >= until_ms:
         lifecycle.finalise(core, task)
-    else:
+    else:  # storing the seed makes the audit `spared`
         core.state.put_task(replace(task, audit=replace(audit, witness=None, seed=seed, draw_by_ms=until_ms)))
 
 
 def dispute(core: Execution, task: Task) -> None:
     """Execute DISPUTE: start an audit at the UE's request. Does nothing if the task is already under audit."""
     assert task.audit is not None
-    if task.audit.number == 0:
+    if task.audit.number == 0:  # no auditors were drawn yet
         core.state.disputes.put(task.offer_id, DisputeRecord())
         core.emit(events.ResultDisputed(task.offer_id))
-        draw_auditors(core, task, 1, keccak(core.block_hash + task.offer_id), None)
+        draw_auditors(core, task, number=1, seed=keccak(core.block_hash + task.offer_id), witness=None)
 
 
 # ---- time ------------------------------------------------------------------------------------------------------------
@@ -199,11 +204,11 @@ def pass_time(core: Execution, task: Task) -> None:
         lifecycle.finalise(core, task)
     elif core.now_ms >= core.resolved_ms(task.offer.deadline_ms):
         no_verdict(core, task)
-    elif audit.number == 0:
+    elif audit.number == 0:  # no DRAW came, so the result is audited
         if audit.witness is not None:
             core.emit(events.DrawMissed(task.offer_id, audit.witness))
             lifecycle.mark_not_live(core, audit.witness, "DRAW_MISSED", task.offer_id.hex())
-        draw_auditors(core, task, 1, keccak(core.block_hash + task.offer_id), None)
+        draw_auditors(core, task, number=1, seed=keccak(core.block_hash + task.offer_id), witness=None)
     else:
         missed = {a.server for a in audit.auditors if not a.closed and a.by_ms < core.now_ms}
         for server in sorted(missed):

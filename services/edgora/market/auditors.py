@@ -17,6 +17,7 @@ _OFFLINE_GRACE_MS = 60_000
 
 
 def number_of(digest: bytes) -> int:
+    """Read a hash as a random number."""
     return int.from_bytes(digest, "big")
 
 
@@ -48,14 +49,18 @@ def _eligible_auditors(core: Execution, task: Task, audit: Audit, seed: bytes) -
     eligible = []
     for server in servers[first:] + servers[:first]:
         if server.id != task.executor and server.id not in already_filed and core.is_live(server):
-            fuel, speed = task.offer.fuel_limit, core.as_seller(server).speed
+            fuel = task.offer.fuel_limit
+            speed = core.as_seller(server).speed
             if run_ms(fuel, speed) <= audit_time_ms(core, fuel, speed):
                 eligible.append(server)
     return sorted(eligible, key=lambda server: server.id == task.offer.source)
 
 
 def draw_auditors(core: Execution, task: Task, number: int, seed: bytes, witness: int | None) -> None:
-    """Assign the audit to the first eligible servers and reserve their room. `number` is the draw's number, 1 or 2."""
+    """Assign the audit to the first eligible servers and reserve their room.
+
+    `number` is the draw's number, 1 or 2. `witness` is the server whose DRAW gave `seed`; None if a block hash gave it.
+    """
     audit = task.audit
     assert audit is not None
     drawn = []

@@ -52,6 +52,10 @@ __all__ = [
 ]
 
 ADVERT_GAP_MS = 100
+"""The minimum time between two adverts of one server."""
+_AUDIT_RUN_FACTOR = 4
+_AUDIT_EXTRA_MS = 5_000
+"""An auditor gets `_AUDIT_RUN_FACTOR` times the duration of its run, plus this."""
 
 
 class ExecutorFiling(NamedTuple):
@@ -90,7 +94,8 @@ def sender_validator(core: Execution, sender: bytes) -> Server:
 def evidence(core: Execution, sender: bytes, item: Evidence) -> Server:
     """The server that the evidence convicts."""
     sender_server(core, sender)
-    server = core.server_of(guilty(item, core.ledger_domain, recover) or b"")
+    offender = guilty(item, core.ledger_domain, recover)
+    server = core.server_of(offender or b"")
     if server is None:
         raise Refusal(Code.EVIDENCE_WEAK)
     conviction = core.state.guilt.get(server.signer)
@@ -112,12 +117,13 @@ def advert(core: Execution, sender: bytes, advert: Advert) -> Server:
     )
     if server.advert is not None and core.now_ms - server.advert_ms < ADVERT_GAP_MS:
         raise Refusal(Code.ADVERT_TOO_SOON, core.now_ms - server.advert_ms)
+    # The first advert must commit to a hash chain (`draws`). A later one may replace it if no result awaits a DRAW.
     if advert.tip is None:
         if server.tip is None:
             raise Refusal(Code.TIP_MISSING)
     elif server.tip is not None and (waiting := waiting_for(core, server.id)):
         raise Refusal(Code.TIP_BUSY, len(waiting))
-    if core.version >= 2 and advert.capacity:
+    if core.version >= 2 and advert.capacity:  # a capacity of 0 withdraws the server
         _check_server_limit(core, server)
     return server
 
@@ -159,7 +165,7 @@ def _check_executor_filing(core: Execution, server: Server, task: Task, filing: 
         return ExecutorFiling(task, filing, core.now_ms, ())
     if filing.cipher_digest is None:
         raise Refusal(Code.AUDIT_FORM)
-    seen = _held(core, server, filing, filing.cipher_digest)
+    seen = _holder_times(core, server, filing, filing.cipher_digest)
     require(len(seen) > core.f, Code.HELD_SHORT, len(seen), core.f + 1)
     done_ms = min(core.now_ms, max(seen.values()))
     run_key = None
@@ -176,7 +182,7 @@ def _recover_run_key(core: Execution, server: Server, filing: ResultHash) -> byt
     return proofs[0] if len(proofs) == 1 and proofs[0] != NOBODY else None
 
 
-def _held(core: Execution, executor: Server, filing: ResultHash, cipher_digest: bytes) -> dict[int, int]:
+def _holder_times(core: Execution, executor: Server, filing: ResultHash, cipher_digest: bytes) -> dict[int, int]:
     """Map each other server with a valid Held signature to the time at which it received the result.
 
     Only the first Held of each server counts.
@@ -197,7 +203,7 @@ def _held(core: Execution, executor: Server, filing: ResultHash, cipher_digest: 
 def _check_audit_filing(core: Execution, server: Server, task: Task, filing: ResultHash) -> AuditFiling:
     drawn = [a for a in task.audit.auditors if a.server == server.id] if task.audit is not None else []
     require(bool(drawn), Code.NOT_YOURS, server.id)
-    require(drawn[-1].filing is None, Code.RESULT_GIVEN, server.id)
+    require(drawn[-1].filing is None, Code.RESULT_GIVEN, server.id)  # a server may be in both draws
     require(filing.code in AUDITOR_CODES, Code.RESULT_CODE, filing.code)
     needs_proof = filing.code in PAID_CODES and task.offer_id in core.state.proofs
     run_key = _recover_run_key(core, server, filing) if needs_proof else None
@@ -212,7 +218,7 @@ def _check_audit_filing(core: Execution, server: Server, task: Task, filing: Res
 
 def audit_time_ms(core: Execution, fuel: int, speed: int) -> int:
     """The time that an auditor of this speed gets for a task of `fuel`."""
-    return min(4 * run_ms(fuel, speed) + 5_000, core.params.audit_max_ms)
+    return min(_AUDIT_RUN_FACTOR * run_ms(fuel, speed) + _AUDIT_EXTRA_MS, core.params.audit_max_ms)
 
 
 # ---- DRAW, CANCEL, DISPUTE, SETTLEMENT -------------------------------------------------------------------------------

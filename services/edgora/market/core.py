@@ -78,6 +78,7 @@ class Execution:
         self.chain_id = genesis.chain_id
         self.market_address = genesis.market_address
         self.work = work_params(genesis)
+        """The parameters of work rounds; None in a consortium without them."""
         if self.work is not None:
             check_work(self.work)
         self.genesis_id = genesis.id
@@ -117,7 +118,8 @@ class Execution:
 
     def place_of(self, server: int) -> int | None:
         """A server's validator index; None if it is not a validator. In the genesis set, the index is the server id."""
-        electorate, record = self.state.electorate, self.state.servers.get(server)
+        electorate = self.state.electorate
+        record = self.state.servers.get(server)
         if electorate is None:
             return server if server < self.founders else None
         return electorate.addresses.index(record.signer) if record and record.signer in electorate.addresses else None
@@ -132,7 +134,8 @@ class Execution:
         """Recompute the number of validators, the tolerated number of faulty ones `f`, and the quorum size `q`."""
         electorate = self.state.electorate
         self.validators = self.founders if electorate is None else len(electorate.addresses)
-        self.f, self.q = faulty(self.validators), quorum(self.validators)
+        self.f = faulty(self.validators)
+        self.q = quorum(self.validators)
 
     def is_live(self, server: Server) -> bool:
         """Whether the server may get new work."""
@@ -204,10 +207,10 @@ class Execution:
     def resolved_ms(self, deadline_ms: int) -> int:
         """The time by which every task with this deadline is FINAL or has ended without pay."""
         params = self.params
-        return deadline_ms + params.file_ms + 2 * (params.draw_ms + params.audit_max_ms)
+        return deadline_ms + params.file_ms + 2 * (params.draw_ms + params.audit_max_ms)  # up to two draws
 
     def due_ms(self, task: Task) -> int | None:
-        """The time of the task's next timeout; None if its state has no timeout."""
+        """The time of the task's next timeout, which is 1 ms after a time limit; None if its state has no timeout."""
         offer = task.offer
         if task.state == TaskState.OPEN:
             least = self.least_ms(offer.fuel_limit, offer.input_octets, offer.output_octets, offer.source)
@@ -217,7 +220,7 @@ class Execution:
             return min(task.file_by_ms or closes_ms, closes_ms) + 1
         if task.state == TaskState.DONE and task.audit is not None:
             audit = task.audit
-            if audit.number == 0:
+            if audit.number == 0:  # no auditors were drawn yet
                 due = audit.draw_by_ms + 1
             else:
                 due = min((a.by_ms for a in audit.auditors if not a.closed), default=audit.ends_ms) + 1

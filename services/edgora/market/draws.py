@@ -14,6 +14,8 @@ LENGTH = 2**16
 
 
 class AuditChain:
+    """One server's hash chain, from the seed to the first tip."""
+
     __slots__ = ("_left", "_links")
 
     def __init__(self, seed: bytes, length: int = LENGTH) -> None:
@@ -22,6 +24,7 @@ class AuditChain:
             links.append(keccak(links[-1]))
         self._links = links
         self._left: dict[bytes, int] = {link: index for index, link in enumerate(links)}
+        """The index of each link, which is also the number of draws left after it."""
 
     @property
     def first_tip(self) -> Digest:

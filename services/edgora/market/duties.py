@@ -148,7 +148,8 @@ def may_serve_result(market: Market, offer_id: bytes) -> bool:
     task = market.task(offer_id)
     if task is None or task.result is None or task.code not in PAID_CODES:
         return False
-    return {task.state, task.cause}.isdisjoint({TaskState.LATE, TaskState.DISPUTED})
+    barred = {TaskState.LATE, TaskState.DISPUTED}
+    return task.state not in barred and task.cause not in barred  # `cause` is the state before REFUNDED
 
 
 # ---- adverts and heads -----------------------------------------------------------------------------------------------
@@ -173,7 +174,8 @@ def head_due(market: Market, server: int, now_ms: int, *, posted_ms: int = 0) ->
     newest_ms = max((head.filed_ms for validator, head in heads.items() if validator != server), default=0)
     busy = max(market.meta.last_task_ms, posted_ms) + IDLE_MS > now_ms or _has_unfinished_work(market)
     interval_ms = market.params.margin_ms // 4
-    return newest_ms - own_ms > interval_ms // 2 or (busy and now_ms - own_ms >= interval_ms)
+    behind_others = newest_ms - own_ms > interval_ms // 2
+    return behind_others or (busy and now_ms - own_ms >= interval_ms)
 
 
 def _has_unfinished_work(market: Market) -> bool:
@@ -199,22 +201,24 @@ def _first_publisher(market: Market, batch_id: int) -> int:
 
     This is the winner of the work round, or else the server that is paid for settling, or else `batch_id` mod n.
     """
-    state, place_of = market.core.state, market.core.place_of
+    state = market.core.state
+    index = None
     if state.publisher is not None and state.publisher.batch == batch_id:
-        index = place_of(state.publisher.server)
-    else:
-        index = None if state.settling is None else place_of(state.settling.server)
+        index = market.core.place_of(state.publisher.server)
+    elif state.settling is not None:
+        index = market.core.place_of(state.settling.server)
     return batch_id % market.core.validators if index is None else index
 
 
 def refundable_locks(market: Market, chain_now_s: int) -> list[Lock]:
     """Locks that the chain would refund now, except those whose task still waits to be paid."""
     state = market.core.state
-    expired = state.lock_ends[: bisect_left(state.lock_ends, (chain_now_s, b""))]
+    expired = state.lock_ends[: bisect_left(state.lock_ends, (chain_now_s, b""))]  # deadline_s < chain_now_s
     refundable = []
     for key in sorted(key for _, key in expired):
         lock = state.locks[key]
         task = market.task(lock.offer)
+        # Anyone can lock money under any offer id. Only the lock of the task's own UE pays the task.
         if task is None or task.offer.ue != lock.ue or task.state in ENDED_UNPAID or task.state == TaskState.SETTLED:
             refundable.append(lock)
     return refundable

@@ -47,6 +47,7 @@ MAX_PENDING = 256
 
 
 def place_of(fact: ChainFact) -> Digest:
+    """The key of the fact's place on the chain. Unrelated to `Execution.place_of`, a validator's index."""
     return keccak(fact.block_hash + fact.tx_index.to_bytes(4, "big") + fact.log_index.to_bytes(4, "big"))
 
 
@@ -67,6 +68,7 @@ def check_attestation(core: Execution, server: Server, fact: ChainFact) -> None:
 
 
 def attest(core: Execution, server: Server, fact: ChainFact) -> None:
+    """Execute CHAIN_FACT: record a validator's attestation, and apply the fact if that completes a quorum."""
     if isinstance(fact.fact, Head):
         core.state.heads.put(server.id, HeadSeen(fact.fact.number, fact.fact.time_s, core.now_ms))
         return
@@ -76,7 +78,8 @@ def attest(core: Execution, server: Server, fact: ChainFact) -> None:
         if refusal.code == Code.FACT_CONFLICT:
             core.emit(events.FactConflict(server.id, fact.block_hash, fact.tx_index, fact.log_index))
         raise
-    position, content = place_of(fact), _content_hash(fact)
+    position = place_of(fact)
+    content = _content_hash(fact)
     record = core.state.facts.get(position) or FactRecord()
     if record.applied is not None:
         return
@@ -88,6 +91,11 @@ def attest(core: Execution, server: Server, fact: ChainFact) -> None:
         return
     attestation = Attestation(server.id, content, core.state.next_order())
     core.state.put_fact(position, replace(record, attestations=(*record.attestations, attestation)))
+    _limit_pending(core, server)
+
+
+def _limit_pending(core: Execution, server: Server) -> None:
+    """Drop the validator's oldest attestation if more than MAX_PENDING wait for a quorum."""
     pending = core.state.pending[server.id]
     if len(pending) > MAX_PENDING:
         oldest = pending[min(pending)]
@@ -103,7 +111,7 @@ def _apply(core: Execution, fact: Fact) -> None:
     if isinstance(fact, Deposited):
         _apply_deposit(core, fact)
     elif isinstance(fact, OfferOpened):
-        _lock(core, fact)
+        _apply_lock(core, fact)
     elif isinstance(fact, OfferRefunded):
         _apply_refund(core, fact)
     elif isinstance(fact, ExitRequested):
@@ -147,7 +155,7 @@ def _apply_deposit(core: Execution, fact: Deposited) -> None:
     core.put_account(account._replace(balance=balance, shortfall=account.shortfall - repaid))
 
 
-def _lock(core: Execution, fact: OfferOpened) -> None:
+def _apply_lock(core: Execution, fact: OfferOpened) -> None:
     core.state.put_lock(lock_key(fact.ue, fact.offer), Lock(fact.ue, fact.offer, from_u96(fact.wei), fact.deadline_s))
     core.emit(events.LockChanged(fact.offer, fact.ue, fact.wei, fact.deadline_s))
 

@@ -25,6 +25,7 @@ _MIN_PAY_PER_GAS_COST = 10
 
 
 def priced(core: Execution) -> bool:
+    """Whether gas has a price, so that UEs pay for settlement."""
     return core.params.gas_price > 0
 
 
@@ -38,8 +39,9 @@ def check_offer(core: Execution, offer: Offer) -> None:
     if not priced(core):
         return
     require(not by_lock(offer), Code.LOCK_UNPRICED)
-    min_pay, max_pay = min_task_pay(core.params, core.founders), maximum(offer)
-    min_price = ceil_div(min_pay, 1000 * offer.fuel_limit)
+    min_pay = min_task_pay(core.params, core.founders)
+    max_pay = maximum(offer)
+    min_price = ceil_div(min_pay, 1000 * offer.fuel_limit)  # 1 gwei per Mfuel is 1000 wei per fuel
     require(max_pay >= min_pay, Code.TASK_TOO_SMALL, gwei_down(max_pay), gwei_up(min_pay), min_price)
 
 
@@ -61,13 +63,15 @@ def charge(core: Execution, payload: Payload, tasks: Sequence[int], server: int)
     """
     total_tasks = sum(tasks)
     batch_gas = payload_gas(payload, core.validators, links=_LINKS) + GAS_LINE * len(tasks)
-    gas = min(ceil_div(batch_gas, total_tasks), task_gas(1, core.founders))
+    reserved_gas = task_gas(1, core.founders)
+    gas_per_task = min(ceil_div(batch_gas, total_tasks), reserved_gas)
     index = next(index for index, row in enumerate(payload.servers) if row.id == server)
+    # In these lines `server` is both source and executor, and gas takes the place of fuel.
     sections = tuple(
-        section._replace(lines=(*section.lines, Line(index, index, gas * section_tasks, core.params.gas_price)))
-        for section, section_tasks in zip(payload.sections, tasks, strict=True)
+        section._replace(lines=(*section.lines, Line(index, index, gas_per_task * count, core.params.gas_price)))
+        for section, count in zip(payload.sections, tasks, strict=True)
     )
-    return payload._replace(sections=sections), Settling(server, gas)
+    return payload._replace(sections=sections), Settling(server, gas_per_task)
 
 
 def share(core: Execution) -> Wei:

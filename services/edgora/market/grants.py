@@ -3,6 +3,8 @@
     cap_m = least + (greatest - least) min(Y_m / Y*, 1)          least <= p_m <= cap_m,  sum p_m <= mean x servers
     score = sum p_m Y_m
 
+Here p_m is miner m's hash power, Y_m its reputation, and Y* the best reputation (`best_ppm`).
+
 All servers would publish the same batch, but they are not equally trusted with it. The score therefore measures the
 expected reputation of the winner. Any validator may propose grants, and the proposal with the highest score wins. The
 built-in grants, which are proportional to reputation, count as the first proposal.
@@ -45,6 +47,7 @@ def limit(params: WorkParams, trust: int) -> int:
 
 
 def budget(params: WorkParams, miners: int) -> int:
+    """The most hash power that this many miners may get in total."""
     return params.mean * miners
 
 
@@ -76,7 +79,8 @@ def check(params: WorkParams, miners: Sequence[Trust], proposal: GrantsPayload) 
 
 def propose(core: Execution, server: int, proposal: GrantsPayload, *, dry: bool) -> None:
     """Execute GRANTS: store a validator's proposal for the next work round. With `dry`, only check it."""
-    params, round_ = core.work, core.state.work_round
+    params = core.work
+    round_ = core.state.work_round
     if params is None or round_ is None:
         raise Refusal(Code.NO_WORK_ROUND)
     require(proposal.round == round_.number + 1, Code.GRANTS_ROUND, proposal.round, round_.number + 1)
@@ -91,6 +95,7 @@ def propose(core: Execution, server: int, proposal: GrantsPayload, *, dry: bool)
 def choose(core: Execution, params: WorkParams, miners: Sequence[Trust]) -> ChosenGrants:
     """Pick the best grants for the round that opens now, restricted to `miners`. Deletes all stored proposals."""
     last_round = core.state.work_round
+    # Proposals were scored against the reputations at the last round's opening, so the built-in grants are, too.
     ranked_miners = miners if last_round is None else last_round.trusted
     default_grants = built_in(params, ranked_miners)
     best = ChosenGrants(None, BUILT_IN, default_grants, score(default_grants, ranked_miners))
@@ -102,7 +107,7 @@ def choose(core: Execution, params: WorkParams, miners: Sequence[Trust]) -> Chos
             best = candidate
         core.state.grants.delete(server)
     miner_ids = {server for server, _ in miners}
-    grants = tuple(grant for grant in best.grants if grant[0] in miner_ids)
+    grants = tuple((server, power) for server, power in best.grants if server in miner_ids)
     if grants:
         return best._replace(grants=grants)
     # All earlier miners have left, and a round without grants would never end.

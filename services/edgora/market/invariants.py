@@ -73,7 +73,7 @@ def check(market: Market) -> list[str]:
     servers = {server.id: server for server in market.servers()}
     violations = [*_check_rooms(tasks, servers), *_check_reservations(market, tasks), *_check_queue(market, tasks)]
     for task in tasks:
-        violations += [f"{_label(task)}: {violation}" for violation in _task(market, task)]
+        violations += [f"{_label(task)}: {violation}" for violation in _check_task(market, task)]
     return violations
 
 
@@ -107,9 +107,10 @@ def _check_reservations(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
         yield f"J3: unfinished tasks of {ue.hex()[:8]}, which has no account"
 
 
-def _task(market: Market, task: Task) -> Iterator[str]:
+def _check_task(market: Market, task: Task) -> Iterator[str]:
     """J1, J6: a task's state is consistent with its fields and with the current time."""
-    params, f, now = market.params, faulty(market.core.validators), market.now_ms
+    params, now = market.params, market.now_ms
+    f = faulty(market.core.validators)
     deadline = task.offer.deadline_ms
     if task.state in {S.OPEN, S.ASSIGNED} and task.result is not None:
         yield "J1: has a result already"
@@ -140,7 +141,7 @@ def _task(market: Market, task: Task) -> Iterator[str]:
         if len(holders) < f + 1:
             yield f"J1: {len(holders)} other servers hold the result, {f + 1} must"
     if task.state in _PAID_PATH and task.audit is not None and task.audit.number and task.result is not None:
-        agreeing = sum(a.filing == task.result.filing for a in task.audit.auditors) + 1
+        agreeing = sum(a.filing == task.result.filing for a in task.audit.auditors) + 1  # + the executor
         if agreeing < f + 1:
             yield f"J1: paid although {agreeing} of {f + 1} needed filings agree"
     if task.state == S.CERTIFIED and (market.batch(task.batch) is None or not task.batch):
@@ -177,7 +178,8 @@ def _check_queue(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
 
 def _check_settler_pay(market: Market, data: bytes, tasks: int) -> Iterator[str]:
     """J4: users pay the settling server for the batch's gas, up to the cap per task."""
-    payload = decode_payload(data, 2**16)
+    payload = decode_payload(data, server_count=2**16)  # accept any server id
+    # The last line of each section pays for gas.
     paid = sum(section.lines[-1].fuel * section.lines[-1].price * 1000 for section in payload.sections)
     gas_cost = payload_gas(payload, market.core.validators) * market.params.gas_price * 1000
     if paid < min(gas_cost, tasks * max_gas_cost(market)):
@@ -194,7 +196,7 @@ class Watch:
         self._market = market
         self._states = {task.offer_id: TaskState(task.state) for task in market.tasks()}
         self._accounts = {account.ue: account for account in market.accounts()}
-        self._paid: dict[bytes, int] = {
+        self._moved_wei: dict[bytes, int] = {
             t.offer_id: maximum(t) + max_gas_cost(market) for t in market.tasks() if t.state in _FINISHED
         }
         """For each finished task, the wei paid plus the wei released. The sum must equal the task's reservation."""
@@ -203,6 +205,7 @@ class Watch:
         self._accepted: dict[int, int] = {}
         """Values of the open round's accepted proposals, recomputed, by server."""
         self._choices: set[tuple[bytes, int | None]] = set()
+        """The (offer id, server) pairs that the block's latest round close chose."""
         batch = market.batch()
         self._frozen: tuple[int, bytes] | None = (batch.record.id, batch.record.payload) if batch is not None else None
         self._max_costs: dict[bytes, int] = {task.offer_id: maximum(task) for task in market.tasks()}
@@ -227,15 +230,15 @@ class Watch:
         for offer_id, before in self._states.items():
             after = states.get(offer_id)
             if after is None:
-                if offer_id not in self._paid or offer_id not in forgotten:
+                if offer_id not in self._moved_wei or offer_id not in forgotten:
                     yield f"J1: task {offer_id.hex()[:8]} left the state as {before.name}"
             elif after not in _REACHABLE[before] or (before in _FINISHED and after != before):
                 yield f"J1: task {offer_id.hex()[:8]} went from {before.name} to {after.name}"
         for offer_id, after in states.items():
-            if after in _FINISHED and offer_id not in self._paid and offer_id not in forgotten:
+            if after in _FINISHED and offer_id not in self._moved_wei and offer_id not in forgotten:
                 yield f"J4: task {offer_id.hex()[:8]} ended as {after.name} and its money did not move"
         for offer_id in forgotten:
-            self._paid.pop(offer_id, None)
+            self._moved_wei.pop(offer_id, None)
             self._max_costs.pop(offer_id, None)
         self._states = states
 
@@ -270,17 +273,18 @@ class Watch:
         source, executor = from_u96(event.source_share), from_u96(event.executor_share)
         if from_u96(event.amount) != amount or amount > maximum(task):
             yield f"J4: {_label(task)} costs {from_u96(event.amount)} wei, fuel x price is {amount}"
-        source_due = 0 if len(task.excluded) > 1 else amount * self._market.params.lambda_bps // 10_000
+        withheld = len(task.excluded) > 1
+        source_due = 0 if withheld else amount * self._market.params.lambda_bps // 10_000
         if source + executor != amount or source != source_due:
             yield f"J4: {_label(task)} splits {amount} wei into {source} and {executor}"
 
     def _check_payout(self, offer_id: bytes, moved_wei: int) -> Iterator[str]:
         reserved_wei = self._max_costs.get(offer_id, 0) + max_gas_cost(self._market)
-        if offer_id in self._paid:
+        if offer_id in self._moved_wei:
             yield f"J4: task {offer_id.hex()[:8]} ended twice"
         if moved_wei != reserved_wei:
             yield f"J4: task {offer_id.hex()[:8]} held {reserved_wei} wei and gave back or paid {moved_wei}"
-        self._paid[offer_id] = moved_wei
+        self._moved_wei[offer_id] = moved_wei
 
     def _check_verdict(self, event: events.Verdict) -> Iterator[str]:
         """Each server against the verdict pays a fine, of which the agreeing auditors get `audit_pay`."""
@@ -290,7 +294,7 @@ class Watch:
         params = self._market.params
         fine_due = params.audit_pay
         if self._market.core.version >= 2:  # twice the possible gain of a lie, divided by the audit rate
-            fine_due = max(fine_due, 20_000 * self._max_costs[event.offer_id] // (params.audit_bps or 1))
+            fine_due = max(fine_due, 2 * 10_000 * self._max_costs[event.offer_id] // (params.audit_bps or 1))
         for server in event.against:
             fines = [from_u96(part.wei) for part in event.penalties if part.server == server]
             if sum(fines) != fine_due:
@@ -382,7 +386,8 @@ class Watch:
         """A frozen batch does not change until the chain has settled it, and batch ids are consecutive."""
         view = self._market.batch()
         after = (view.record.id, view.record.payload) if view is not None else None
-        before, self._frozen = self._frozen, after
+        before = self._frozen
+        self._frozen = after
         if before is None or after is None:
             return
         (old_id, old_payload), (new_id, new_payload) = before, after

@@ -102,7 +102,8 @@ def reputation(
 
     If `line` is true, the batch that carries the update also pays the task.
     """
-    server, desired = core.state.servers[server_id], task.offer.desired_ms
+    server = core.state.servers[server_id]
+    desired = task.offer.desired_ms
     core.state.put_server(
         replace(
             server,
@@ -116,7 +117,9 @@ def reputation(
     core.state.put_entry(core.state.next_order(), entry)
     for first in range(MAX_PENALTIES, len(penalties), MAX_PENALTIES):  # split off what one batch cannot hold
         part = penalties[first : first + MAX_PENALTIES]
-        entry = Entry(task.offer_id, server_id, 0, 0, line=False, queued_ms=core.now_ms, penalties=part)
+        entry = Entry(
+            task.offer_id, server_id, desired_ms=0, actual_ms=0, line=False, queued_ms=core.now_ms, penalties=part
+        )
         core.state.put_entry(core.state.next_order(), entry)
 
 
@@ -192,7 +195,7 @@ def open_task(core: Execution, offer_id: bytes, offer: Offer, voucher: VoucherPa
 
 
 def assign(core: Execution, task: Task, executor: int, round_: int, weight: int, expected_ms: int) -> None:
-    """OPEN -> ASSIGNED."""
+    """OPEN -> ASSIGNED. A task is reassigned only once, so a reopened one gets a `file_by_ms` of 0, meaning never."""
     params = core.params
     file_by = 0 if task.reopened else core.now_ms + expected_ms + params.slack_ms + params.file_ms
     server = core.state.servers[executor]
@@ -259,9 +262,11 @@ def end_unpaid(core: Execution, task: Task, state: TaskState, reason: Reason) ->
     """End the task without pay. It becomes REFUNDED at once, or stays in `state` until the chain refunds its lock."""
     offer = task.offer
     core.emit(events.TaskEnded(task.offer_id, state, reason))
-    refunded = not by_lock(offer) or lock_key(offer.ue, task.offer_id) not in core.state.locks
-    if not by_lock(offer):
+    if by_lock(offer):
+        refunded = lock_key(offer.ue, task.offer_id) not in core.state.locks
+    else:
         _release(core, offer)
+        refunded = True
     if refunded:
         core.emit(events.TaskRefunded(task.offer_id, to_u96(gas.reserve(core, offer))))
     core.state.put_task(
@@ -270,7 +275,7 @@ def end_unpaid(core: Execution, task: Task, state: TaskState, reason: Reason) ->
 
 
 def finalise(core: Execution, task: Task, penalties: tuple[events.PenaltyPart, ...] = ()) -> None:
-    """DONE -> FINAL: the task is to be paid."""
+    """DONE -> FINAL: the task is to be paid, and its executor's credit grows by the fuel used."""
     result, executor = task.result, task.executor
     assert result is not None
     assert executor is not None
@@ -344,7 +349,7 @@ def settle(core: Execution, task: Task, batch_id: int) -> None:
 def requeue(core: Execution, task: Task, batch_id: int) -> None:
     """CERTIFIED -> FINAL: the chain skipped the task, and a later batch can pay it."""
     assert task.executor is not None
-    entry = Entry(task.offer_id, task.executor, 0, 0, line=True, queued_ms=core.now_ms)
+    entry = Entry(task.offer_id, task.executor, desired_ms=0, actual_ms=0, line=True, queued_ms=core.now_ms)
     core.state.put_entry(core.state.next_order(), entry)
     core.state.put_task(replace(task, state=TaskState.FINAL, ended_ms=core.now_ms, batch=0))
     core.emit(events.TaskRequeued(task.offer_id, batch_id))

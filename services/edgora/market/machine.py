@@ -88,10 +88,10 @@ class Market(MarketView):
     def apply(self, block: BlockContext, txs: Sequence[OrderedTx]) -> Applied:
         core = self.core
         self._begin_block(block)
-        if block.validators:
+        if block.validators:  # empty in the first epoch, whose validators the genesis document names
             core.elect(block.validators)
-        self._recover()
-        outcomes = [self._answer(tx, dry=False) for tx in txs]
+        self._lift_sanctions()
+        outcomes = [self._execute(tx, dry=False) for tx in txs]
         if self._speeds_changed:
             core.state.refresh_open()
             self._speeds_changed = False
@@ -100,7 +100,8 @@ class Market(MarketView):
         if self._book is not None and rounds.close_due(core):
             rounds.close_round(core, self._book)
             self._book = None
-        self._book = rounds.open_round(core, self._outlook) or self._book
+        if (new_book := rounds.open_round(core, self._outlook)) is not None:
+            self._book = new_book
         freeze_ms = settlement.freeze(core)
         lifecycle.forget(core)
         return Applied(outcomes, self._drain_writes(freeze_ms), core.events)
@@ -158,11 +159,11 @@ class Market(MarketView):
         self._book = rounds.open_book(round_.instance) if round_ is not None else None
 
     def precheck(self, tx: OrderedTx) -> Outcome:
-        return self._answer(tx, dry=True)
+        return self._execute(tx, dry=True)
 
-    # ---- one transaction; with `dry` it is only checked, not executed
+    # ---- one transaction; with `dry` it is only checked, not executed. A handler returns the receipt's output.
 
-    def _answer(self, tx: OrderedTx, *, dry: bool) -> Outcome:
+    def _execute(self, tx: OrderedTx, *, dry: bool) -> Outcome:
         kind = tx.tx.kind
         if kind == Kind.NOOP:
             return Outcome(LedgerCode.OK)
@@ -237,7 +238,8 @@ class Market(MarketView):
         return b""
 
     def _draw(self, sender: bytes, payload: Draw, dry: bool) -> bytes:
-        server = checks.draw(self.core, sender, payload, self.core.height + 1 if dry else self.core.height)
+        height = self.core.height + 1 if dry else self.core.height  # a dry run checks for the next block
+        server = checks.draw(self.core, sender, payload, height)
         if not dry:
             audit.draw(self.core, server, payload)
         return b""
@@ -280,7 +282,7 @@ class Market(MarketView):
 
     # ---- time
 
-    def _recover(self) -> None:
+    def _lift_sanctions(self) -> None:
         """Restore reduced credits and lift expired bans."""
         lifecycle.recover_credits(self.core)
         state = self.core.state
@@ -290,20 +292,21 @@ class Market(MarketView):
 
     def _on_timeout(self, task: Task) -> None:
         """Handle the timeout of a task."""
-        core, offer, subject = self.core, task.offer, task.offer_id.hex()
+        core, offer = self.core, task.offer
+        subject = task.offer_id.hex()
         if task.state == TaskState.OPEN:
             reason = Reason("EXPIRED", subject, (offer.deadline_ms, core.now_ms))
             lifecycle.end_unpaid(core, task, TaskState.EXPIRED, reason)
         elif task.state == TaskState.DONE:
             audit.pass_time(core, task)
-        elif task.executor is not None:
+        elif task.executor is not None:  # ASSIGNED
             if core.now_ms > offer.deadline_ms + core.params.file_ms:
                 lifecycle.free_room(core, task.executor, task.weight)
                 audit.give_up(core, task, Reason("NOTHING_FILED", subject, (task.executor,)))
             elif lifecycle.another_pair_ok(core, task, task.executor):
                 lifecycle.count_late(core, task, task.executor, "LATE")
                 lifecycle.reopen(core, task, "OVERDUE")
-            else:
+            else:  # no other server can take the task, so the executor keeps it until filing closes
                 core.state.put_task(replace(task, file_by_ms=0))
 
     def _next_wake(self, freeze_ms: int | None) -> int:
@@ -334,7 +337,7 @@ class Market(MarketView):
         if wake != core.state.meta.wake_ms:
             core.state.meta = replace(core.state.meta, wake_ms=wake)
         writes = core.state.drain()
-        if writes:
+        if writes:  # only a block that changed something is recorded in `meta`, which is one more write
             core.state.meta = replace(core.state.meta, height=core.height, time_ms=core.now_ms)
             writes.update(core.state.drain())
         return dict(sorted(writes.items()))

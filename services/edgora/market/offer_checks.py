@@ -42,6 +42,7 @@ class CheckedOffer(NamedTuple):
 
 
 def task(core: Execution, sender: bytes, payload: TaskPayload) -> CheckedOffer:
+    """Check a TASK. Raises Refusal for the first broken rule."""
     offer = payload.offer
     require(sender == offer.ue, Code.WRONG_UE)
     _check_limits(core, offer)
@@ -59,7 +60,7 @@ def task(core: Execution, sender: bytes, payload: TaskPayload) -> CheckedOffer:
     if auditable(offer):
         _check_auditable(core, offer)
     if by_lock(offer):
-        _lock(core, offer, offer_id, payload.voucher)
+        _check_lock(core, offer, offer_id, payload.voucher)
     else:
         _check_voucher(core, offer, payload.voucher)
     stored_by = recover(Stored(offer_id).digest(core.ledger_domain), payload.stored)
@@ -87,10 +88,11 @@ def _check_limits(core: Execution, offer: Offer) -> None:
 
 
 def _check_settlement_lag(core: Execution) -> None:
-    oldest = core.state.finals.next_ms()
-    limit = core.params.margin_ms // 2 + core.params.batch_ms
-    if oldest is not None and core.now_ms - oldest > limit:
-        raise Refusal(Code.SETTLEMENT_BEHIND, core.now_ms - oldest)
+    """Refuse new tasks while some task has been FINAL for too long."""
+    oldest_final_ms = core.state.finals.next_ms()
+    max_lag_ms = core.params.margin_ms // 2 + core.params.batch_ms
+    if oldest_final_ms is not None and core.now_ms - oldest_final_ms > max_lag_ms:
+        raise Refusal(Code.SETTLEMENT_BEHIND, core.now_ms - oldest_final_ms)
 
 
 def _check_placeable(core: Execution, offer: Offer) -> None:
@@ -112,7 +114,8 @@ def _min_price(offer: Offer, sellers: list[LiveServer]) -> int:
     source = next((seller for seller in sellers if seller.id == offer.source), None)
     if source is None:
         return min(seller.ask for seller in sellers)
-    forwarding = ceil_div(source.forward * ceil_div(offer.input_octets, 1024), 1000 * offer.fuel_limit)
+    fee_wei = source.forward * ceil_div(offer.input_octets, 1024)  # `forward` is per KiB
+    forwarding = ceil_div(fee_wei, 1000 * offer.fuel_limit)  # 1 gwei per Mfuel is 1000 wei per fuel
     return min(seller.ask + (forwarding if seller is not source else 0) for seller in sellers)
 
 
@@ -122,7 +125,7 @@ def _check_auditable(core: Execution, offer: Offer) -> None:
     require(fast_servers > core.f, Code.NOT_AUDITABLE, fast_servers, core.f + 1)
 
 
-def _lock(core: Execution, offer: Offer, offer_id: bytes, voucher: VoucherPart | None) -> None:
+def _check_lock(core: Execution, offer: Offer, offer_id: bytes, voucher: VoucherPart | None) -> None:
     require(voucher is None, Code.VOUCHER_UNEXPECTED)
     lock = core.state.locks.get(lock_key(offer.ue, offer_id))
     if lock is None:
@@ -148,7 +151,9 @@ def _check_voucher(core: Execution, offer: Offer, voucher: VoucherPart | None) -
     needed = account.reserved + max_cost
     require(account.spent + needed <= MAX_WEI, Code.OVERFLOW)
     require(account.balance >= needed, Code.DEPOSIT_SHORT, gwei_down(account.balance), gwei_up(needed))
-    cap, until = from_u96(voucher.cap), voucher.valid_until_s
+    cap = from_u96(voucher.cap)
+    until = voucher.valid_until_s
+    # This voucher replaces the one that pays the unfinished tasks, so it must not expire earlier.
     previous_until = account.voucher.valid_until_s if account.voucher is not None and account.unfinished else 0
     require(
         cap >= account.spent + needed and until >= previous_until,
@@ -160,5 +165,6 @@ def _check_voucher(core: Execution, offer: Offer, voucher: VoucherPart | None) -
     )
     payable_until = core.end_ms(offer.deadline_ms) + core.params.margin_ms
     require(until * 1000 >= payable_until, Code.VOUCHER_TOO_EARLY, until, ceil_div(payable_until, 1000))
+    # The voucher must expire before an exit that is requested now could be paid.
     latest = core.now_ms + core.params.exit_delay_s * 1000 - core.params.margin_ms
     require(until * 1000 <= latest, Code.VOUCHER_TOO_LATE, until, latest // 1000)

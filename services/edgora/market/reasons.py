@@ -24,8 +24,9 @@ def verdict(closed: events.RoundClosed, late: int, prefer: str) -> Reason:
 
     `late` counts the proposals that arrived after the close. `prefer` names the consortium's preferred policy, if any.
     """
-    value, greedy = from_u128(closed.value) // GWEI, from_u128(closed.greedy) // GWEI
-    if closed.winner is not None:
+    value = from_u128(closed.value) // GWEI
+    greedy = from_u128(closed.greedy) // GWEI
+    if closed.winner is not None:  # a validator's proposal won, not the built-in greedy plan
         if prefer and closed.policy == prefer:
             return Reason("PREFERRED", closed.policy, (value, greedy))
         if from_u128(closed.value) > from_u128(closed.greedy):
@@ -56,8 +57,9 @@ def _explain_task(market: Market, task: Task, subject: str, now_ms: int) -> Iter
     elif state == TaskState.ASSIGNED and task.executor is not None:
         server = market.server(task.executor)
         speed = server.advert.speed if server is not None and server.advert is not None else 0
-        fuel = min(task.offer.fuel_limit, max(0, now_ms - task.assigned_ms) * speed // 1000)
-        yield Reason("RUNNING", subject, (task.executor, fuel, task.offer.fuel_limit))
+        elapsed_ms = max(0, now_ms - task.assigned_ms)
+        estimated_fuel = min(task.offer.fuel_limit, elapsed_ms * speed // 1000)
+        yield Reason("RUNNING", subject, (task.executor, estimated_fuel, task.offer.fuel_limit))
     elif state == TaskState.DONE and task.audit is not None:
         yield _explain_audit(task, subject)
     elif state == TaskState.FINAL:
@@ -100,7 +102,7 @@ def _explain_open(market: Market, task: Task, subject: str, now_ms: int) -> Iter
     open_task = core.as_open(task)
     source = sellers.get(offer.source)
     opening_ms = max(now_ms, market.meta.last_close_ms + market.params.round_ms)
-    reasons = [
+    obstacles = [  # one for each server on which the task has no negative value; None if that server can take it
         exclusion(
             open_task,
             seller,
@@ -112,9 +114,9 @@ def _explain_open(market: Market, task: Task, subject: str, now_ms: int) -> Iter
         for seller in sellers.values()
         if pair_value(open_task, seller, source) >= 0
     ]
-    if any(reason is None for reason in reasons):
+    if any(obstacle is None for obstacle in obstacles):
         yield Reason("NEXT_ROUND", subject, (max(0, opening_ms - now_ms),))
-    elif any(reason is not None and reason.code == "NO_ROOM" for reason in reasons):
+    elif any(obstacle is not None and obstacle.code == "NO_ROOM" for obstacle in obstacles):
         room_at_ms = _first_room_ms(market)
         if room_at_ms is None:
             yield Reason("NO_ROOM_YET", subject, (offer.fuel_limit,))
@@ -133,7 +135,7 @@ def _first_room_ms(market: Market) -> int | None:
 def _explain_audit(task: Task, subject: str) -> Reason:
     audit = task.audit
     assert audit is not None
-    if audit.number:
+    if audit.number:  # auditors were drawn
         waiting = tuple(a.server for a in audit.auditors if not a.closed)
         return Reason("AUDIT" if waiting else "AUDIT_ENDS", subject, (audit.ends_ms, *waiting))
     if audit.spared:

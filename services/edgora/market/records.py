@@ -64,7 +64,9 @@ class Server(ServerTerms, frozen=True, forbid_unknown_fields=True):
     """The room, in fuel, that the server's tasks and audits occupy."""
     desired_ms: U56 = 0
     actual_ms: U56 = 0
+    """With `desired_ms`, the sums behind the reputation: what the server's ended tasks took, and what UEs desired."""
     done: U32 = 0
+    """This and the next three count the server's tasks by outcome. `disputed` also counts its lost audits."""
     late: U32 = 0
     failed: U32 = 0
     disputed: U32 = 0
@@ -110,6 +112,7 @@ class Account(NamedTuple):
     """Payments that were attested before the deposit that funded them. The next deposit covers this amount first."""
     voucher: VoucherPart | None = None
     exit_at_s: int = 0
+    """The time from which a requested exit can be paid; 0 if none is requested."""
 
     @property
     def cap(self) -> int:
@@ -186,6 +189,7 @@ class Result(_Record, frozen=True):
     done_ms: U48
     """The time when the last holder received the result, capped at the time of filing."""
     holders: tuple[U16, ...]
+    """The other servers that signed that they hold the sealed result."""
     filed_ms: U48
     height: U64
     block_hash: B32
@@ -219,6 +223,7 @@ class Audit(_Record, frozen=True):
     number: U8 = 0
     """The number of times that auditors were drawn: 0, 1 or 2."""
     seed: B32 = bytes(32)
+    """The random number of the latest draw; zeros before the first."""
     ends_ms: U48 = 0
     auditors: tuple[Auditor, ...] = ()
 
@@ -242,6 +247,7 @@ class Task(_Record, frozen=True):
     """The time after which the task goes to another server if nothing is filed; 0 if it will not be reassigned."""
     expected_ms: U64 = 0
     weight: U48 = 0
+    """The room that the task occupies on its executor."""
     reopened: bool = False
     excluded: tuple[U16, ...] = ()
     accused: U16 | None = None
@@ -254,6 +260,7 @@ class Task(_Record, frozen=True):
     """The state in which the task ended without pay; 0 if it has not ended that way."""
     reason: Reason | None = None
     batch: U64 = 0
+    """The id of the batch that holds the task; 0 if none does."""
 
     @property
     def withheld(self) -> bool:
@@ -335,6 +342,7 @@ class Voter(_Record, frozen=True):
     order: U64 = 0
     """The ledger order of the accepted proposal."""
     pairs: tuple[tuple[U16, U16], ...] | None = None
+    """The accepted plan, as (task index, server id); None if no proposal was accepted."""
     value: U128 = bytes(16)
     bound: U128 | None = None
     policy: str = ""

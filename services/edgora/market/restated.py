@@ -13,12 +13,16 @@ __all__ = ["evaluate_plan", "greedy_value", "least_ms", "max_gas_cost", "maximum
 
 
 def maximum(task: Task) -> int:
+    """The task's maximum cost in wei, without gas. 1 gwei per Mfuel is 1000 wei per fuel."""
     return task.offer.fuel_limit * task.offer.price * 1000
 
 
 def max_gas_cost(market: Market) -> int:
     """The wei that a task pays for gas if it is alone in its batch."""
-    return (102_100 + 4 * 456 + 3_100 * max(market.core.founders - 4, 0)) * market.params.gas_price * 1000
+    batch_gas = 102_100  # with four validators, five servers and one section
+    lines_gas = 4 * 456
+    extra_validators_gas = 3_100 * max(market.core.founders - 4, 0)
+    return (batch_gas + lines_gas + extra_validators_gas) * market.params.gas_price * 1000
 
 
 def least_ms(market: Market, task: Task) -> int:
@@ -90,12 +94,13 @@ def greedy_value(instance: RoundInstance) -> int:
         for server in instance.servers:
             weight, value, ok = _pair_terms(instance, task, server)
             if ok and value >= 0:
-                pairs.append((value, j, server.id, weight))
+                pairs.append((-value, j, server.id, weight))  # negated, so that the best pair sorts first
     room = {server.id: min(server.capacity, server.credit) - server.used for server in instance.servers}
-    total, placed = 0, set()
-    for value, j, server_id, weight in sorted(pairs, key=lambda p: (-p[0], p[1], p[2])):
+    total = 0
+    placed = set()
+    for negated_value, j, server_id, weight in sorted(pairs):
         if j not in placed and weight <= room[server_id]:
             placed.add(j)
             room[server_id] -= weight
-            total += value
+            total -= negated_value
     return total

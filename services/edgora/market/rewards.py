@@ -45,7 +45,8 @@ def fund(core: Execution, sender: bytes, voucher: VoucherPart, *, dry: bool) -> 
     """
     require(core.has_work_rounds, Code.NO_WORK_ROUND)
     require(sender == core.deployer, Code.NOT_THE_POOL)
-    pool, cap = _pool(core), from_u96(voucher.cap)
+    pool = _pool(core)
+    cap = from_u96(voucher.cap)
     committed = pool.spent + pool.reserved
     require(cap >= committed, Code.POOL_SPENT, gwei_down(cap), gwei_up(committed))
     previous_until = pool.voucher.valid_until_s if pool.voucher is not None and pool.unfinished else 0
@@ -64,8 +65,8 @@ def due(core: Execution, tasks: int) -> Reward | None:
     if params is None or winner is None or pool.voucher is None or pool.exit_at_s:
         return None
     reward = Reward(winner, params.fixed_gwei + params.line_gwei * tasks)
-    spent = pool.spent + pool.reserved + reward.wei
-    is_funded = pool.balance >= pool.reserved + reward.wei and min(from_u96(pool.voucher.cap), MAX_WEI) >= spent
+    needed = pool.reserved + reward.wei
+    is_funded = pool.balance >= needed and min(from_u96(pool.voucher.cap), MAX_WEI) >= pool.spent + needed
     is_unexpired = pool.voucher.valid_until_s * 1_000 >= core.now_ms + core.params.margin_ms
     return reward if reward.gwei and is_funded and is_unexpired else None
 
@@ -84,7 +85,8 @@ def pay(core: Execution, batch_id: int, skipped_ues: frozenset[bytes]) -> None:
     publisher = core.state.publisher
     if publisher is None or publisher.batch != batch_id or not from_u96(publisher.reward):
         return
-    wei, pool = from_u96(publisher.reward), _pool(core)
+    wei = from_u96(publisher.reward)
+    pool = _pool(core)
     if pool.ue in skipped_ues:
         return
     core.put_account(pool._replace(balance=max(pool.balance - wei, 0), spent=pool.spent + wei))

@@ -69,15 +69,16 @@ class Outlook:
 
     def renew(self, core: Execution, sellers: Sequence[LiveServer]) -> None:
         """Clear the cache if the adverts or the bans have changed, or if most of its entries are stale."""
-        cache_key = (*((s.id, s.speed, s.ask, s.uplink, s.forward) for s in sellers), None, *core.state.bans.ordered())
+        terms = tuple((s.id, s.speed, s.ask, s.uplink, s.forward) for s in sellers)
+        cache_key = (terms, *core.state.bans.ordered())
         if cache_key != self._cache_key or len(self._cache) > 2 * len(core.state.open) + 64:
             self._cache_key, self._cache = cache_key, {}
 
     def chances(self, core: Execution, task: Task, sellers: Sequence[LiveServer]) -> tuple[tuple[int, int], ...]:
         """Return (index in `sellers`, milliseconds needed) for each server that could take the task."""
-        cached = self._cache.get(task.offer_id)
-        if cached is not None and cached[0] is task:
-            return cached[1]
+        cached_task, cached_options = self._cache.get(task.offer_id, (None, ()))
+        if cached_task is task:  # records are immutable, so the same object means an unchanged task
+            return cached_options
         view = core.as_open(task)
         source = next((seller for seller in sellers if seller.id == view.source), None)
         options = tuple(
@@ -95,7 +96,7 @@ class Outlook:
 def placeable(
     core: Execution, outlook: Outlook, opening_ms: int, most: int = rules.MAX_ROUND_TASKS
 ) -> tuple[list[OpenTask], list[LiveServer]]:
-    """Return the tasks that a round opening at `opening_ms` could place, in arrival order, and the live servers."""
+    """Return the first `most` tasks that a round opening at `opening_ms` could place, and the live servers."""
     sellers = core.sellers()
     rooms = [(rules.slot_weight(seller), rules.room_of(seller)) for seller in sellers]
     if all(room < max(1, weight) for weight, room in rooms):
@@ -169,8 +170,9 @@ def next_opening_ms(core: Execution, outlook: Outlook) -> int | None:
     if core.state.round is not None or not core.state.open or not core.state.placement_dirty:
         return None
     opening = core.state.meta.last_close_ms + core.params.round_ms
-    core.state.placement_dirty = bool(placeable(core, outlook, opening, most=1)[0])
-    return opening if core.state.placement_dirty else None
+    tasks, _ = placeable(core, outlook, opening, most=1)
+    core.state.placement_dirty = bool(tasks)
+    return opening if tasks else None
 
 
 # ---- proposals -------------------------------------------------------------------------------------------------------
@@ -207,7 +209,7 @@ def propose(core: Execution, book: Book | None, server: int, allocation: Allocat
         round_ = core.state.round
         if round_ is not None and refusal.code not in _FREE_REFUSALS:
             voter = core.state.voters.get(server) or Voter(server)
-            part = events.RefusedPart(server, allocation.policy[:64], refusal.reason)
+            part = events.RefusedPart(server, allocation.policy[: rules.MAX_POLICY_OCTETS], refusal.reason)
             core.state.voters.put(server, replace(voter, tries=voter.tries + 1, refused=(*voter.refused, part)))
             core.emit(events.ProposalRefused(round_.instance.round, server, part.policy, refusal.reason))
         raise
@@ -282,12 +284,11 @@ def _candidates(core: Execution, book: Book) -> list[_Candidate]:
 def _pick_winner(core: Execution, candidates: Sequence[_Candidate]) -> _Candidate:
     """Pick the winning plan. The criteria, in order: preferred policy, higher value, more pairs, earlier candidate."""
 
-    def rank(item: tuple[int, _Candidate]) -> tuple[bool, int, int, int]:
-        index, candidate = item
+    def rank(candidate: _Candidate) -> tuple[bool, int, int]:
         preferred = candidate.server is not None and bool(core.params.prefer) and candidate.policy == core.params.prefer
-        return preferred, candidate.plan.value, len(candidate.plan.pairs), -index
+        return preferred, candidate.plan.value, len(candidate.plan.pairs)
 
-    return max(enumerate(candidates), key=rank)[1]
+    return max(candidates, key=rank)  # of equal ones, `max` returns the first
 
 
 def close_round(core: Execution, book: Book) -> None:
@@ -330,7 +331,7 @@ def _closed_event(
         winner.server,
         winner.policy,
         _wei(winner.plan.value),
-        _wei(candidates[0].plan.value),
+        _wei(candidates[0].plan.value),  # greedy's
         to_u128(min(valid_bounds)) if valid_bounds else None,
         len(bounds) - len(valid_bounds),
         accepted,
@@ -355,7 +356,7 @@ def _explain_choices(table: rules.Table, pairs: rules.Pairs) -> tuple[events.Cho
     for j, task in enumerate(table.instance.tasks):
         executor = chosen.get(j)
         value = table.W[j][table.place[executor]] if executor is not None else None
-        ranked = sorted(
+        ranked = sorted(  # allowed servers first, then by falling value
             (not table.ok[j][i], -table.W[j][i], other) for i, other in enumerate(table.ids) if other != executor
         )
         alternatives = tuple(
@@ -379,7 +380,9 @@ def _why_not_chosen(
     `chosen_value` is the value of the task's chosen pair, if any. `room_left` is each server's room after the winning
     plan.
     """
-    i, task, instance = table.place[server], table.instance.tasks[j], table.instance
+    instance = table.instance
+    task = instance.tasks[j]
+    i = table.place[server]
     source = by_id.get(task.source)
     excluded = rules.exclusion(
         task, by_id[server], source, now_ms=instance.now_ms, slack_ms=instance.slack_ms, room=table.room[i]

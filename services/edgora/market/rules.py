@@ -173,8 +173,10 @@ class Table(NamedTuple):
     room: list[int]
     weight: list[list[int]]
     T: list[list[int]]
+    """Each pair's duration in ms."""
     ok: list[list[bool]]
     W: list[list[int]]
+    """Each pair's value in wei."""
 
 
 class Plan(NamedTuple):
@@ -241,12 +243,14 @@ def unbeatable(table: Table, plan: Plan) -> bool:
     takes the seat of a third, and so on. Bellman-Ford looks for such a cycle in a graph whose nodes are the servers.
     The extra node `outside` holds the unassigned tasks.
     """
-    tasks, outside = len(table.W), len(table.ids)
+    tasks = len(table.W)
+    outside = len(table.ids)
     allowed_values = [
         {i: value for i, value in enumerate(values) if value >= 0 and ok[i]}
         for values, ok in zip(table.W, table.ok, strict=True)
     ]
-    if 1_001 * plan.value >= 1_000 * sum(max(row.values(), default=0) for row in allowed_values):
+    upper_bound = sum(max(row.values(), default=0) for row in allowed_values)
+    if 1_001 * plan.value >= 1_000 * upper_bound:
         return True  # the usual case: each task has the server where it is worth most
     gains: dict[tuple[int, int], int] = {}
     """Maps (from node, to node) to the largest gain of any task that makes this move."""
@@ -284,7 +288,8 @@ def check_plan(table: Table, pairs: Sequence[tuple[int, int]]) -> int:
     """The value of a plan. Raises Refusal for the first rule that it breaks."""
     tasks = len(table.instance.tasks)
     room = list(table.room)
-    previous_j, value = -1, 0
+    previous_j = -1
+    value = 0
     for j, server in pairs:
         require(j < tasks, Code.TASK_INDEX, j, tasks)
         require(j != previous_j, Code.TASK_TWICE, j)

@@ -51,6 +51,9 @@ __all__ = ["FULL_QUEUE", "batch_leaves", "certify_batch", "close_batch", "freeze
 
 FULL_QUEUE = FULL_BATCH  # released name
 _LATENCY_LIMIT = 2**31
+"""In one payload, a server's sums of desired and of actual ms must stay below this."""
+_MAX_COUNT = 0xFFFF
+"""The most UEs, and the most locks, in one payload."""
 _MAX_ENTRIES = 10_240
 """The most queue entries in one batch: a payload of 120 KiB holds this many lines of 12 bytes."""
 
@@ -110,7 +113,7 @@ def _draft_batch(core: Execution, count: int) -> Draft | None:
     for task in lines:
         payees += [task.receiver, *(auditor for auditor, _ in _auditor_pays(core, task))]
     sums = _latency_sums(entries, payees)
-    if len(sums) > MAX_SERVERS or len(penalties) > MAX_PENALTIES or max(len(tasks_by_ue), len(lock_tasks)) > 0xFFFF:
+    if len(sums) > MAX_SERVERS or len(penalties) > MAX_PENALTIES or max(len(tasks_by_ue), len(lock_tasks)) > _MAX_COUNT:
         return None
     if any(max(row) >= _LATENCY_LIMIT for row in sums.values()):
         return None
@@ -193,6 +196,7 @@ def _triggers(core: Execution) -> list[tuple[int, str]]:
     if not core.state.queue or core.state.batch is not None:
         return []
     waiting = (core.state.entries[order] for order in core.state.queue)
+    # Where gas has a price, only an entry that pays a task can trigger a batch.
     oldest = next((entry for entry in waiting if entry.line or not gas.priced(core)), None)
     if oldest is None:
         return []
@@ -224,7 +228,8 @@ def _freeze_reason(core: Execution, triggers: Sequence[tuple[int, str]]) -> Reas
         if draft.settling and gas.worthwhile(core, draft.settling, pay):
             return Reason("WORTH", "", (waiting,))
         return None
-    return None if state.open or state.assigned or state.done else Reason("IDLE", "", (waiting,))
+    is_busy = state.open or state.assigned or state.done
+    return None if is_busy else Reason("IDLE", "", (waiting,))
 
 
 def freeze(core: Execution) -> int | None:
@@ -257,7 +262,8 @@ def _longest_draft(core: Execution) -> tuple[int, Draft]:
     draft = _draft_batch(core, max_count)
     if draft is not None:
         return max_count, draft
-    good, bad, best = 0, max_count, None
+    good, bad = 0, max_count  # `good` entries fit, `bad` entries do not
+    best = None
     while bad - good > 1:
         middle = (good + bad) // 2
         draft = _draft_batch(core, middle)
@@ -303,7 +309,7 @@ def close_batch(core: Execution, fact: BatchSettled) -> None:
     for task in _still_payable(core, skipped):
         lifecycle.requeue(core, task, batch.id)
     for task in skipped:
-        if core.state.tasks[task.offer_id].state == TaskState.CERTIFIED:
+        if core.state.tasks[task.offer_id].state == TaskState.CERTIFIED:  # it was not requeued
             lifecycle.end_unpaid(core, task, TaskState.UNPAYABLE, Reason("UNPAYABLE", task.offer_id.hex(), (batch.id,)))
     if core.state.settling is not None:
         paid = gas.share(core) * (len(batch.lines) - len(skipped))
@@ -316,7 +322,7 @@ def close_batch(core: Execution, fact: BatchSettled) -> None:
 def _still_payable(core: Execution, skipped: list[Task]) -> list[Task]:
     """The skipped tasks that another batch can still pay."""
     min_expiry_ms = core.now_ms + core.params.margin_ms // 2
-    needed: dict[bytes, int] = {}
+    needed: dict[bytes, int] = {}  # for each UE, the cost of its tasks in `payable`
     payable = []
     for task in skipped:
         cost = lifecycle.cost(core, task) + max_settlement_fee(core.params, core.founders)

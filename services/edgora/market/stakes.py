@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from edgora.market.core import Execution
 from edgora.market.receipts import MAX_WEI, maximum, penalty_shares, price_of
 from edgora.market.records import Server, Task
+from edgora.market.rules import BASIS_POINTS
 from edgora.wire import market_events as events
 from edgora.wire.codec import from_u96, to_u96
 from edgora.wire.market import MarketParams
@@ -19,6 +20,10 @@ __all__ = ["MARGIN", "audit_rates", "fine", "idle_penalties", "least_stake", "mi
 
 MARGIN = 2
 """The ratio of a liar's expected fine to the gain from the lie."""
+_STAKE_DIVISOR = 10
+"""One batch takes at most the stake divided by this."""
+_MAX_COUNTED_DISPUTES = 400
+"""Bounds a loop. After this many lost disputes, next to nothing is left of a stake."""
 
 
 def fine(core: Execution, task: Task) -> int:
@@ -26,7 +31,8 @@ def fine(core: Execution, task: Task) -> int:
     pay = core.params.audit_pay
     if core.version < 2:
         return pay
-    return max(pay, min(MARGIN * maximum(task.offer) * 10_000 // max(core.params.audit_bps, 1), MAX_WEI))
+    deterrent = MARGIN * maximum(task.offer) * BASIS_POINTS // max(core.params.audit_bps, 1)
+    return max(pay, min(deterrent, MAX_WEI))
 
 
 def penalties(core: Execution, task: Task, server: int, auditors: Sequence[int]) -> tuple[events.PenaltyPart, ...]:
@@ -57,8 +63,8 @@ def min_remaining_stake(core: Execution, server: Server) -> int:
     if server.leaving:
         return 0
     stake = core.min_stake
-    for _ in range(min(server.disputed, 400)):
-        stake -= stake // 10
+    for _ in range(min(server.disputed, _MAX_COUNTED_DISPUTES)):
+        stake -= stake // _STAKE_DIVISOR
     return stake
 
 
@@ -77,18 +83,18 @@ def audit_rates(core: Execution, drawn: Sequence[Task]) -> dict[int, int]:
     for task in (*in_audit, *drawn):
         if task.executor in gains:
             gains[task.executor] += maximum(task.offer)
-    collectable = {server: min_remaining_stake(core, core.state.servers[server]) // 10 for server in rates}
-    for order in core.state.queue:
+    collectable = {server: min_remaining_stake(core, core.state.servers[server]) // _STAKE_DIVISOR for server in rates}
+    for order in core.state.queue:  # fines that are queued already reduce what is left to collect
         for part in core.state.entries[order].penalties:
             if part.server in collectable:
                 collectable[part.server] -= from_u96(part.wei)
     for server, gain in gains.items():
-        needed_rate = MARGIN * gain * 10_000 // collectable[server] if collectable[server] > 0 else 10_000
-        rates[server] = min(max(base_rate, needed_rate), 10_000)
+        needed_rate = MARGIN * gain * BASIS_POINTS // collectable[server] if collectable[server] > 0 else BASIS_POINTS
+        rates[server] = min(max(base_rate, needed_rate), BASIS_POINTS)
     return rates
 
 
 def least_stake(params: MarketParams, price: int) -> int:
     """The stake in wei with which one batch can collect the fines for `credit0` fuel of tasks at this price."""
     max_gain = amount(Fuel(params.credit0), GweiPerMfuel(price))
-    return 10 * MARGIN * max_gain * 10_000 // max(params.audit_bps, 1)
+    return _STAKE_DIVISOR * MARGIN * max_gain * BASIS_POINTS // max(params.audit_bps, 1)

@@ -108,12 +108,15 @@ class State:
         self.queue: list[int] = []
         """Keys of `entries`, ascending."""
         self.timers = Timers()
+        """The next timeout of each task."""
         self.ends = Timers()
         """The deadlines of finished tasks. `lifecycle.forget` deletes a task some time after its deadline."""
         self.finals = Timers()
         """The time at which each FINAL task became FINAL."""
         self.signers: dict[bytes, int] = {}
+        """The server id of each signer address."""
         self.lock_ues: dict[bytes, int] = {}
+        """The number of locks of each UE that has any."""
         self.lock_ends: list[tuple[int, bytes]] = []
         """(deadline_s, key) of every lock, ascending."""
         self.pending: dict[int, dict[int, bytes]] = {}
@@ -121,7 +124,7 @@ class State:
         self.placement_dirty = True
         """False while it is known that no OPEN task can be placed. Any change that could allow a placement sets it."""
 
-    # ---- single records
+    # ---- single records: each is the only row of its table, under the empty key
 
     @property
     def meta(self) -> records.Meta:
@@ -254,9 +257,11 @@ class State:
             self.timers.set(offer_id, order, self._due(self.tasks[offer_id]))
 
     def _index_task(self, old: records.Task | None, new: records.Task | None) -> None:
+        """Update the indexes for a changed task. `old` is None if the task is new, `new` if it is deleted."""
         task = new or old
         assert task is not None
-        offer_id, ue = task.offer_id, task.offer.ue
+        offer_id = task.offer_id
+        ue = task.offer.ue
         old_state = old.state if old else None
         new_state = new.state if new else None
         if old_state != new_state:
@@ -302,20 +307,21 @@ class State:
 
     def take(self, writes: Writes) -> None:
         """Apply the writes that another replica drained after executing the next block."""
-        adverts = [server.advert for server in self.servers.values()]
+        old_adverts = [server.advert for server in self.servers.values()]
         for key, value in writes.items():
             table = self._table_of(key)
-            self._take(table, *table.read(key, value))
-        if adverts != [server.advert for server in self.servers.values()]:
+            row_key, row = table.read(key, value)
+            self._apply_write(table, row_key, row)
+        if old_adverts != [server.advert for server in self.servers.values()]:
             self.refresh_open()
         for table in self._tables:
             table.forget_changes()
         self.placement_dirty = True
 
-    def _take(self, table: Table[Any, Any], key: Any, row: Any) -> None:
+    def _apply_write(self, table: Table[Any, Any], key: Any, row: Any) -> None:
         """Set or delete one record, and update the indexes."""
         if table is self.facts:
-            self.put_fact(key, row or records.FactRecord())
+            self.put_fact(key, row or records.FactRecord())  # an empty record deletes the fact
         elif row is None and table is self.tasks:
             self.delete_task(key)
         elif row is None and table is self.locks:
@@ -337,7 +343,7 @@ class State:
 
     def _table_of(self, key: bytes) -> Table[Any, Any]:
         """The table that a state key belongs to. Raises Broken if there is none."""
-        table = self._by_prefix.get(key[:4])
+        table = self._by_prefix.get(key[:4])  # "m/", the letter, "/"
         if table is None:
             raise Broken(f"the state has a key of no table: {key[:8].hex()}")
         return table

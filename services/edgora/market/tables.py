@@ -12,7 +12,7 @@ R = TypeVar("R")
 
 
 class Table(Generic[K, R]):
-    """Records of one kind by key."""
+    """Records of one kind by key. `key` and `unkey` encode and decode a key, `to_bytes` and `from_bytes` a record."""
 
     def __init__(
         self,
@@ -27,6 +27,7 @@ class Table(Generic[K, R]):
         self._to_bytes, self._from_bytes = to_bytes, from_bytes
         self._rows: dict[K, R] = {}
         self._before: dict[K, R | None] = {}
+        """For each key that was written since the last drain, its record at that drain; None if it had none."""
         self._sorted_keys: list[K] | None = None
         """The cached sorted keys; None after a key was added or removed."""
 
@@ -91,7 +92,9 @@ class Table(Generic[K, R]):
         self._rows[row_key] = row
 
     def clear(self) -> None:
-        self._rows, self._before, self._sorted_keys = {}, {}, None
+        self._rows = {}
+        self._before = {}
+        self._sorted_keys = None
 
 
 def int_key_codec(width: int) -> tuple[Callable[[int], bytes], Callable[[bytes], int]]:
@@ -100,9 +103,11 @@ def int_key_codec(width: int) -> tuple[Callable[[int], bytes], Callable[[bytes],
 
 
 def numbered(letter: str, width: int, kind: type[R]) -> Table[int, R]:
+    """A table whose keys are integers of `width` bytes."""
     encode_key, decode_key = int_key_codec(width)
     return Table(letter, encode_key, decode_key, encode, lambda data: decode(data, kind))
 
 
 def named(letter: str, kind: type[R]) -> Table[bytes, R]:
+    """A table whose keys are byte strings."""
     return Table(letter, bytes, bytes, encode, lambda data: decode(data, kind))

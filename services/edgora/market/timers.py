@@ -14,8 +14,10 @@ class Timers:
     def __init__(self) -> None:
         self._due: dict[bytes, int] = {}
         self._heap: list[tuple[int, int, bytes]] = []
+        """Entries of (due time, order, offer id). An entry is valid if `_due` has the same time."""
 
     def set(self, offer_id: bytes, order: int, due_ms: int | None) -> None:
+        """Set the task's timer, or cancel it with None. Of timers with equal times, the lower `order` fires first."""
         if self._due.get(offer_id) == due_ms:
             return
         if due_ms is None:
@@ -24,7 +26,11 @@ class Timers:
             self._due[offer_id] = due_ms
             heappush(self._heap, (due_ms, order, offer_id))
             if len(self._heap) > 2 * len(self._due) + 64:
-                self._heap = sorted({entry for entry in self._heap if self._due.get(entry[2]) == entry[0]})
+                self._purge()
+
+    def _purge(self) -> None:
+        valid = {(due, order, offer_id) for due, order, offer_id in self._heap if self._due.get(offer_id) == due}
+        self._heap = sorted(valid)  # a sorted list is a heap
 
     def next_ms(self) -> int | None:
         while self._heap:
@@ -39,6 +45,6 @@ class Timers:
         due = self.next_ms()
         if due is None or due > now:
             return None
-        offer_id = heappop(self._heap)[2]
+        _, _, offer_id = heappop(self._heap)
         del self._due[offer_id]
         return offer_id

@@ -33,7 +33,8 @@ def add_latency(params: WorkParams, miner: Miner, desired_ms: int, actual_ms: in
     desired_ms = min(desired_ms, actual_ms * params.best_ppm // PPM)
     longest = max(desired_ms, actual_ms)
     if longest > MAX_WEIGHT_MS:
-        desired_ms, actual_ms = desired_ms * MAX_WEIGHT_MS // longest, actual_ms * MAX_WEIGHT_MS // longest
+        desired_ms = desired_ms * MAX_WEIGHT_MS // longest
+        actual_ms = actual_ms * MAX_WEIGHT_MS // longest
     return miner._replace(
         desired_ms=miner.desired_ms * 9 // 10 + desired_ms, actual_ms=miner.actual_ms * 9 // 10 + actual_ms
     )

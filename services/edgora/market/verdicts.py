@@ -16,8 +16,12 @@ from edgora.wire.market import DETERMINISTIC_CODES, Reason, ResultCode, TaskStat
 
 __all__ = ["close_auditors", "conclude", "file_audit", "no_verdict"]
 
+_WRONG_RESULT_FACTOR = 4
+"""For the executor's reputation, a lost audit counts as having taken this many times the desired time."""
+
 
 def file_audit(core: Execution, given: AuditFiling) -> None:
+    """Execute an auditor's RESULT_HASH. `given` is the filing as `checks.result` accepted it."""
     task, payload, auditor = given.task, given.filing, given.auditor
     result = task.result
     assert result is not None
@@ -25,7 +29,8 @@ def file_audit(core: Execution, given: AuditFiling) -> None:
     if given.run_key is not None:
         # Two filings agree only if both their digests and their run keys are equal.
         expected_digest = audit_digest(result.filing.result_digest, result.cipher_digest or b"")
-        agrees = (digest, given.run_key) == (expected_digest, core.state.proofs[task.offer_id].address)
+        executor_key = core.state.proofs[task.offer_id].address
+        agrees = digest == expected_digest and given.run_key == executor_key
         digest = result.filing.result_digest if agrees else keccak(digest + given.run_key)
     filing = Filing(payload.code, digest, payload.fuel_used)
     core.emit(events.AuditFiled(task.offer_id, auditor.server, payload.code, digest, payload.fuel_used))
@@ -60,24 +65,28 @@ def conclude(core: Execution, task: Task) -> None:
     for _, filing in claims:
         agreeing = [server for server, other in claims if other == filing]
         if len(agreeing) > core.f:
-            _apply_verdict(core, task, filing, agreeing, [server for server, other in claims if other != filing])
+            against = [server for server, other in claims if other != filing]
+            _apply_verdict(core, task, filing, agreeing, against)
             return
     without_key = _count_without_key(core, audit)
     if core.version >= 2 and without_key:  # auditors that got a key and contradict the executor count, too
         without_key += sum(filing != result.filing for _, filing in claims)
     if without_key > core.f:
-        task = _release_auditors(core, task)
-        lifecycle.lose_dispute(core, executor)
-        fines = stakes.penalties(core, task, executor, ()) if core.version >= 2 else ()
-        lifecycle.reputation(core, task, executor, 4 * task.offer.desired_ms, penalties=fines)
-        lifecycle.end_unpaid(
-            core, task, TaskState.DISPUTED, Reason("NO_KEY", task.offer_id.hex(), (executor, without_key))
-        )
+        _end_for_missing_key(core, task, executor, without_key)
     elif _is_draw_over(core, audit):
         if audit.number == 1:
-            draw_auditors(core, task, 2, keccak(audit.seed + core.block_hash), None)
+            draw_auditors(core, task, number=2, seed=keccak(audit.seed + core.block_hash), witness=None)
         else:
             no_verdict(core, task)
+
+
+def _end_for_missing_key(core: Execution, task: Task, executor: int, without_key: int) -> None:
+    """End the task as DISPUTED and penalise the executor, whose key `without_key` auditors did not get."""
+    task = _release_auditors(core, task)
+    lifecycle.lose_dispute(core, executor)
+    fines = stakes.penalties(core, task, executor, auditors=()) if core.version >= 2 else ()
+    lifecycle.reputation(core, task, executor, _WRONG_RESULT_FACTOR * task.offer.desired_ms, penalties=fines)
+    lifecycle.end_unpaid(core, task, TaskState.DISPUTED, Reason("NO_KEY", task.offer_id.hex(), (executor, without_key)))
 
 
 def _count_without_key(core: Execution, audit: Audit) -> int:
@@ -103,6 +112,7 @@ def _release_auditors(core: Execution, task: Task) -> Task:
 
 
 def no_verdict(core: Execution, task: Task) -> None:
+    """End the task as DISPUTED without fining anyone."""
     executor = task.executor
     assert executor is not None
     task = _release_auditors(core, task)
@@ -114,7 +124,8 @@ def _idle_auditors(audit: Audit) -> list[int]:
     """Auditors that filed nothing in time, or filed that they could not run the task."""
     latest = {auditor.server: auditor for auditor in audit.auditors}
     answered = (server for server, a in latest.items() if a.filing is not None and a.filing.code in DETERMINISTIC_CODES)
-    return sorted({server for server, auditor in latest.items() if auditor.closed}.difference(answered))
+    closed = {server for server, auditor in latest.items() if auditor.closed}
+    return sorted(closed.difference(answered))
 
 
 def _apply_verdict(core: Execution, task: Task, filing: Filing, agreeing: list[int], against: list[int]) -> None:
@@ -146,5 +157,6 @@ def _apply_verdict(core: Execution, task: Task, filing: Filing, agreeing: list[i
         if task.offer_id in core.state.disputes:
             lifecycle.pay_auditors(core, task, auditors)
     else:
-        lifecycle.reputation(core, task, executor, 4 * task.offer.desired_ms, penalties=tuple(penalties))
+        counted_ms = _WRONG_RESULT_FACTOR * task.offer.desired_ms
+        lifecycle.reputation(core, task, executor, counted_ms, penalties=tuple(penalties))
         lifecycle.end_unpaid(core, task, TaskState.DISPUTED, Reason("LOST_DISPUTE", task.offer_id.hex(), (executor,)))

@@ -66,7 +66,8 @@ class MarketView:
     def tasks(self, *states: TaskState) -> Iterator[Task]:
         """The tasks in the given states, in arrival order. Without arguments, all tasks."""
         state = self.core.state
-        matching = (state.tasks[offer_id] for wanted in states or TaskState for offer_id in state.of_state[wanted])
+        wanted_states = states or TaskState
+        matching = (state.tasks[offer_id] for wanted in wanted_states for offer_id in state.of_state[wanted])
         return iter(sorted(matching, key=lambda task: task.order))
 
     def auditors_paid(self, task: Task) -> dict[int, int]:

@@ -36,7 +36,7 @@ _MAX_RETARGET_FACTOR = 4
 def first_base(params: WorkParams, miners: int) -> int:
     """The base target with which a round takes `pace_ms` on average if the whole budget is granted and used."""
     tries = grants.budget(params, miners) * params.tries_per_s * params.pace_ms // 1_000
-    return _MAX_TARGET // max(tries, params.greatest)
+    return _MAX_TARGET // max(tries, params.greatest)  # base x the greatest grant must fit 256 bits
 
 
 def retargeted(params: WorkParams, base: int, spent_ms: int) -> int:
@@ -64,7 +64,8 @@ def prove(core: Execution, server: int, proof: WorkPayload, *, dry: bool) -> Non
 
     Raises Refusal for every other proof. A valid proof that comes after the winner's is also counted as an orphan.
     """
-    params, round_ = core.work, core.state.work_round
+    params = core.work
+    round_ = core.state.work_round
     if params is None or round_ is None:
         raise Refusal(Code.NO_WORK_ROUND)
     claimed = (proof.round, proof.previous, proof.batch, proof.server)
@@ -76,8 +77,6 @@ def prove(core: Execution, server: int, proof: WorkPayload, *, dry: bool) -> Non
     require(wait_ms <= 0, Code.TOO_MANY_HASHES, proof.nonce, wait_ms)
     digest = proof.digest
     require(int.from_bytes(digest, "big") < own_target, Code.WORK_WEAK, dict(round_.grants)[server])
-    if dry and round_.winner is None:
-        return
     miner = miner_of(core, server)
     if round_.winner is not None:
         if not dry:
@@ -85,6 +84,8 @@ def prove(core: Execution, server: int, proof: WorkPayload, *, dry: bool) -> Non
             core.state.miners.put(server, miner._replace(orphans=miner.orphans + 1))
             core.emit(WorkOrphaned(round_.number, server, round_.winner))
         raise Refusal(Code.WORK_ORPHANED, round_.winner, round_.number)
+    if dry:
+        return
     took_ms = max(core.now_ms - round_.opened_ms, 1)
     core.state.work_round = replace(round_, winner=server, proof=digest, spent_ms=round_.spent_ms + took_ms)
     core.state.miners.put(server, miner._replace(wins=miner.wins + 1))
@@ -103,7 +104,8 @@ def publisher(core: Execution) -> int | None:
 
 def batch_frozen(core: Execution, batch_id: int, batch_hash: bytes, reward: int) -> None:
     """Make the last winner the publisher of the batch that just froze. Open the next round, unless one is open."""
-    params, last_round = core.work, core.state.work_round
+    params = core.work
+    last_round = core.state.work_round
     if params is None or not core.has_work_rounds:
         return
     winner = publisher(core)
@@ -117,7 +119,8 @@ def batch_frozen(core: Execution, batch_id: int, batch_hash: bytes, reward: int)
 
 
 def _open_round(core: Execution, params: WorkParams, batch_hash: bytes) -> None:
-    miners, last_round = grants.trusted(core), core.state.work_round
+    miners = grants.trusted(core)
+    last_round = core.state.work_round
     chosen = grants.choose(core, params, miners)
     if last_round is None:
         number = 1
@@ -130,7 +133,8 @@ def _open_round(core: Execution, params: WorkParams, batch_hash: bytes) -> None:
         spent_ms = last_round.spent_ms
         base = int.from_bytes(last_round.base, "big")
         if last_round.number % RETARGET_ROUNDS == 0:
-            base, spent_ms = retargeted(params, base, spent_ms), 0
+            base = retargeted(params, base, spent_ms)
+            spent_ms = 0
     encoded_base = base.to_bytes(32, "big")
     core.state.work_round = WorkRound(
         number, core.now_ms, previous, batch_hash, encoded_base, chosen.grants, miners, spent_ms

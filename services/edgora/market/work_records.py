@@ -80,7 +80,8 @@ class Miner(NamedTuple):
     """The total reward in wei that settled batches paid the server."""
 
     def to_wire(self) -> "MinerWire":
-        return MinerWire(*self[:-1], to_u96(self.reward))
+        reward = to_u96(self.reward)
+        return MinerWire(self.desired_ms, self.actual_ms, self.marks, self.wins, self.orphans, self.published, reward)
 
 
 class MinerWire(_Record, frozen=True):
@@ -93,5 +94,5 @@ class MinerWire(_Record, frozen=True):
     reward: U96
 
     def to_record(self) -> Miner:
-        fields = {name: getattr(self, name) for name in self.__struct_fields__}
-        return Miner(**{**fields, "reward": from_u96(self.reward)})
+        reward = from_u96(self.reward)
+        return Miner(self.desired_ms, self.actual_ms, self.marks, self.wins, self.orphans, self.published, reward)

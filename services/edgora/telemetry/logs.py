@@ -18,6 +18,7 @@ _MAX_VALUE_CHARS = 200
 
 
 def _truncate(value: object) -> object:
+    """Return the value as a JSON scalar. Bytes become hex, other objects their `str`, and long strings are cut."""
     if isinstance(value, (bytes, bytearray)):
         value = "0x" + bytes(value).hex()
     if isinstance(value, str) and len(value) > _MAX_VALUE_CHARS:
@@ -38,9 +39,11 @@ class JsonFormatter(logging.Formatter):
             "event": _truncate(record.getMessage()),
         }
         fields.update({name: _truncate(value) for name, value in vars(record).items() if name not in _STANDARD_FIELDS})
-        if record.exc_info and record.exc_info[1] is not None:
-            fields["error"] = _truncate(f"{type(record.exc_info[1]).__name__}: {record.exc_info[1]}")
-            fields["trace"] = self.formatException(record.exc_info)
+        if record.exc_info:
+            _, error, _ = record.exc_info
+            if error is not None:
+                fields["error"] = _truncate(f"{type(error).__name__}: {error}")
+                fields["trace"] = self.formatException(record.exc_info)
         return json.dumps(fields, ensure_ascii=True)
 
 

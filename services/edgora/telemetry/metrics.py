@@ -34,6 +34,7 @@ _STAGES = {
 }
 _MAX_TRACKED = 20_000
 """The maximum number of tasks whose stages are timed at once. Beyond it, the oldest task is dropped."""
+_MAX_POLICY_LABELS = 16
 
 
 class NodeMetrics:
@@ -143,7 +144,7 @@ class NodeMetrics:
             case events.TaskRefunded():
                 self._opened_ms.pop(event.offer_id, None)
             case events.RoundClosed():
-                self._count(self._rounds, self._policy(event.policy))
+                self._count(self._rounds, self._policy_label(event.policy))
             case events.ProposalRefused():
                 self._count(self._refused_proposals, event.reason.code)
             case events.BatchClosed():
@@ -151,17 +152,19 @@ class NodeMetrics:
             case _:
                 pass
 
-    def _policy(self, name: str) -> str:
-        """Return the label for a policy. Validators choose the names, so only the first 16 get their own label."""
-        if len(self._policies) < 16:
+    def _policy_label(self, name: str) -> str:
+        """Return the label for a policy. Validators choose the names, so only the first few get their own label."""
+        if len(self._policies) < _MAX_POLICY_LABELS:
             self._policies.add(name)
         return name if name in self._policies else "OTHER"
 
     def _observe_stage(self, time_ms: int, event: msgspec.Struct) -> None:
         """If the event marks a stage of a task, record the time since the task was opened."""
         histogram = self._stage_histograms.get(type(event))
-        opened_ms = None if histogram is None else self._opened_ms.get(getattr(event, "offer_id", b""))
-        if histogram is not None and opened_ms is not None:
+        if histogram is None:
+            return
+        opened_ms = self._opened_ms.get(getattr(event, "offer_id", b""))
+        if opened_ms is not None:
             histogram.observe(max(0, time_ms - opened_ms) / 1000)
 
     def set_gauges(self, figures: Mapping[str, float]) -> None:

@@ -23,6 +23,7 @@ class TaskLog:
     def __init__(self, server: int, now_ms: Callable[[], int]) -> None:
         self._server, self._now_ms = server, now_ms
         self._own_tasks: OrderedDict[bytes, None] = OrderedDict()
+        """The offer ids of this source's unfinished tasks, as an ordered set."""
 
     def block(self, happened: Iterable[tuple[int, msgspec.Struct]]) -> None:
         """Log the events of an applied block. `happened` holds (header time in ms, event) pairs."""
@@ -32,9 +33,9 @@ class TaskLog:
                 if len(self._own_tasks) > _MAX_TRACKED:
                     self._own_tasks.popitem(last=False)
             if getattr(event, "offer_id", None) in self._own_tasks and self._now_ms() - time_ms <= STALE_MS:
-                self._line(event)
+                self._log_event(event)
 
-    def _line(self, event: msgspec.Struct) -> None:
+    def _log_event(self, event: msgspec.Struct) -> None:
         match event:
             case events.TaskOpened():
                 self._log_stage("task opened", event.offer_id, ue=event.offer.ue)

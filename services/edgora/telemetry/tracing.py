@@ -155,7 +155,7 @@ class Exporter:
             {"edgora.task": "0x" + span.task.hex(), **{f"edgora.{k}": v for k, v in span.attributes.items()}},
             kind=SpanKind.INTERNAL,
             status=Status(StatusCode.OK) if span.error is None else Status(StatusCode.ERROR, span.error),
-            start_time=span.begin_ms * 1_000_000,
+            start_time=span.begin_ms * 1_000_000,  # in ns
             end_time=max(span.begin_ms, span.end_ms) * 1_000_000,
         )
 
@@ -248,7 +248,7 @@ class LedgerSpans:
         opened_ms, own_tasks = self._rounds.pop(event.round, (time_ms, []))
         executors = {choice.offer_id: choice.server for choice in event.choices}
         round_span = Span(
-            b"",
+            b"",  # a template: each task's id is filled in below
             Stage.ROUND,
             opened_ms,
             time_ms,

@@ -50,4 +50,5 @@ class Absences:
 
 
 def _is_absent(voter: VoterView) -> bool:
+    """`voter.last_heard_ms` is a duration: the time since we last heard from the validator."""
     return not voter.connected and voter.last_heard_ms is not None and voter.last_heard_ms > SILENT_MS

@@ -43,7 +43,8 @@ class Adverts:
         self, member: Member, chains: AuditChains, offered: AdvertSettings, measure: Callable[[], int]
     ) -> None:
         """`measure` returns the fuel/s that this server reaches for any module. It caps the advertised speed."""
-        self._member, self._chains, self._settings, self._measure = member, chains, offered, measure
+        self._member, self._chains, self._measure = member, chains, measure
+        self._settings = offered
         self.says = "not started"
         self._backoff_s = FIRST_BACKOFF_S
         self._alarm = member.follower.alarm(ServerNotLive, FactApplied, concerns=self._is_relevant)
@@ -54,7 +55,8 @@ class Adverts:
         self._cap_speed(await asyncio.to_thread(self._measure))
         while True:
             self._alarm.clear()
-            if not await self._file_if_due():
+            filed = await self._file_if_due()
+            if not filed:
                 await within(POLL_S, self._alarm.wait())
 
     def _cap_speed(self, speed: int) -> None:
@@ -69,7 +71,9 @@ class Adverts:
         return isinstance(event, FactApplied)
 
     async def _file_if_due(self) -> bool:
-        member, settings, server = self._member, self._settings, self._member.own
+        """File an advert if one is due. Return whether one was filed, even if the ledger refused it."""
+        member, settings = self._member, self._settings
+        server = member.own
         if server is None or not server.registered:
             self.says = "waits until the validators have seen our registration on the chain"
             return False
@@ -80,12 +84,14 @@ class Adverts:
         tip = self._tip(server)
         advert = Advert(*_terms(settings), now + settings.valid_ms, tip)
         changed = server.advert is not None and _terms(server.advert) != _terms(settings)
-        if not (advert_due(member.market, member.index, now, settings.valid_ms // 2) or changed or tip):
+        due = advert_due(member.market, member.index, now, lead_ms=settings.valid_ms // 2)
+        if not (due or changed or tip):
             self.says = f"live until {server.advert.until_ms if server.advert else 0}"
             return False
         receipt = await member.file(Kind.ADVERT, advert)
         if receipt.code:
-            self.says = f"refused: {refusal_sentence(receipt.code, refusal_numbers(receipt.output[2:]))}"
+            numbers = refusal_numbers(receipt.output[2:])  # the output starts with the 2-byte kind
+            self.says = f"refused: {refusal_sentence(receipt.code, numbers)}"
             _log.warning("advert refused", extra={"rule": code_name(receipt.code)})
             await asyncio.sleep(self._backoff_s)
             self._backoff_s = min(2 * self._backoff_s, MAX_BACKOFF_S)
@@ -100,7 +106,7 @@ class Adverts:
             return self._chains.tip
         if self._chains.left(server.tip) >= MIN_DRAWS_LEFT or waiting_for(self._member.market.core, server.id):
             return None
-        if self._chains.newest_has(server.tip):
+        if self._chains.newest_has(server.tip):  # otherwise our newest chain is not on the ledger yet, and will do
             self._chains.renew()
         return self._chains.tip
 

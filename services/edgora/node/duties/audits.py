@@ -53,7 +53,8 @@ class Draws:
             if draw_due(member.market, member.index):
                 await asyncio.sleep(min(GATHER_MS, member.genesis.market.draw_ms / 8) / 1_000)
             self._alarm.clear()
-            server, waiting = member.own, draw_due(member.market, member.index)
+            server = member.own
+            waiting = draw_due(member.market, member.index)
             if server is None or server.tip is None or not waiting:
                 await self._alarm.wait()
                 continue
@@ -83,6 +84,7 @@ class Audits:
         self._alarm = member.follower.alarm(AuditDrawn, AuditMissed, Verdict, TaskEnded, concerns=self._is_relevant)
         self._workers = Workers(_log, "audit failed", self._alarm.set)
         self._finished: set[AuditDuty] = set()
+        """The audits that we have run and that the ledger still lists. They are not started again."""
 
     async def run(self) -> None:
         """Start the audits for which this server was drawn, and cancel those that are no longer needed."""
@@ -108,13 +110,15 @@ class Audits:
         return isinstance(event, (AuditMissed, Verdict, TaskEnded)) and event.offer_id in self._workers
 
     async def _audit_and_file(self, duty: AuditDuty) -> None:
-        began_ms, offer_id = self._member.clock.now_ms(), duty.offer_id
+        began_ms = self._member.clock.now_ms()
+        offer_id = duty.offer_id
         try:
             result = await self._run_again(duty)
         except Exception:
             await asyncio.sleep(RETRY_S)  # delay the retry: `run` restarts the audit as soon as this worker ends
             raise
-        code, fuel, index = result.code.name, result.fuel_used, self._member.index
+        index = self._member.index
+        code, fuel = result.code.name, result.fuel_used
         self._member.record_span(
             offer_id, Stage.AUDIT, began_ms, index, code=code, fuel_used=fuel, executor=duty.executor
         )
@@ -132,6 +136,7 @@ class Audits:
         _log.info("audit filed", extra={"task": offer_id, "result": result.code.name, "rule": code_name(receipt.code)})
 
     async def _run_again(self, duty: AuditDuty) -> RunOutcome:
+        """Fetch the input and run the task. The outcome is NO_KEY if the input cannot be fetched in time or opened."""
         member, offer = self._member, duty.offer
         holders = [duty.executor, offer.source]
         while True:

@@ -24,7 +24,7 @@ from edgora.node.member import Member, within
 from edgora.ports.chain import Chain, ChainBlock
 from edgora.ports.journal import Journal
 from edgora.wire.errors import EdgoraError
-from edgora.wire.ledger import Kind
+from edgora.wire.ledger import Kind, LedgerCode
 from edgora.wire.market import ChainFact, Code, Head, code_name
 
 __all__ = ["ChainFacts"]
@@ -107,7 +107,8 @@ class ChainFacts:
         await self._attest_new_facts(latest)
         self.says = f"attested up to chain block {self.memory.read} of {latest.number}"
         age_s = self._member.clock.now_ms() // 1000 - latest.time_s
-        if age_s > MAX_BACKOFF_S + 10 * self._chain.block_ms // 1000:
+        stalled_after_s = MAX_BACKOFF_S + 10 * self._chain.block_ms // 1000
+        if age_s > stalled_after_s:
             self.says += f"; the chain has made no block for {age_s} s, and tasks wait until it does"
         if missing := self.memory.log.missing:
             self.says += f"; {missing}"
@@ -116,13 +117,16 @@ class ChainFacts:
         """Return the seconds until the next poll: the usual interval, or less if a block gets old enough sooner."""
         now = self._member.clock.now_ms()
         waits_ms = [seen_ms + CONFIRM_AGE_MS - now for _, seen_ms in self._first_seen.values()]
-        interval_s = min(max(BLOCK_S, self._chain.block_ms / 2000), MAX_BACKOFF_S / 4)
+        half_block_s = self._chain.block_ms / 2000
+        interval_s = min(max(BLOCK_S, half_block_s), MAX_BACKOFF_S / 4)
         return min([interval_s, *(wait_ms / 1000 for wait_ms in waits_ms if wait_ms > 0)])
 
     # ---- Head
 
     async def _file_head_if_due(self, latest: ChainBlock) -> None:
-        member, now = self._member, self._member.ledger_ms()
+        """File a Head in the three cases of rule 3."""
+        member = self._member
+        now = member.ledger_ms()
         task_waits = self._member.clock.now_ms() - self._posted_ms < TASK_WAITS_MS
         heads = member.market.heads()
         own_ms = heads[member.index].filed_ms if member.index in heads else 0
@@ -133,7 +137,7 @@ class ChainFacts:
         periodic = due and now - own_ms >= interval_ms
         urgent = task_waits and not member.follower.chain_seen(now) and now - own_ms >= MIN_HEAD_GAP_MS
         if urgent or behind_others or periodic:
-            fact = ChainFact(latest.hash, 0, 0, Head(latest.number, latest.time_s))
+            fact = ChainFact(latest.hash, 0, 0, Head(latest.number, latest.time_s))  # no transaction or log index
             await member.file(Kind.CHAIN_FACT, fact)
 
     # ---- facts
@@ -182,7 +186,7 @@ class ChainFacts:
 
     async def _attest(self, fact: ChainFact) -> None:
         receipt = await self._member.file(Kind.CHAIN_FACT, fact)
-        if receipt.code not in {0, Code.FACT_GIVEN}:
+        if receipt.code not in {LedgerCode.OK, Code.FACT_GIVEN}:
             extra = {"fact": type(fact.fact).__name__, "rule": code_name(receipt.code), "block": fact.block_hash}
             _log.warning("fact refused", extra=extra)
 
@@ -199,8 +203,8 @@ class ChainFacts:
         """Return the number of the highest block that we saw at least CONFIRM_AGE_MS ago and that is still canonical."""
         now = self._member.clock.now_ms()
         self._first_seen = {n: seen for n, seen in self._first_seen.items() if n > self.memory.read}
-        sighting = self._first_seen.get(latest.number)
-        if latest.number > self.memory.read and (sighting is None or sighting[0] != latest.hash):
+        earlier_hash, _ = self._first_seen.get(latest.number, (None, 0))
+        if latest.number > self.memory.read and earlier_hash != latest.hash:
             self._first_seen[latest.number] = (latest.hash, now)
         old_blocks = sorted(number for number, (_, seen) in self._first_seen.items() if now - seen >= CONFIRM_AGE_MS)
         confirmed = self.memory.read
@@ -211,5 +215,5 @@ class ChainFacts:
             if is_known or ((block := await self._chain.block(number)) and seen_hash == block.hash):
                 confirmed = number
                 break
-            del self._first_seen[number]
+            del self._first_seen[number]  # the chain has replaced this block
         return min(confirmed, latest.number)

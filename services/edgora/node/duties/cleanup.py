@@ -30,7 +30,7 @@ class Cleanup:
     async def run(self) -> None:
         """Sweep ten times per `keep_ms`, until cancelled."""
         while True:
-            await asyncio.sleep(self._member.genesis.market.keep_ms / 10_000)
+            await asyncio.sleep(self._member.genesis.market.keep_ms / 10_000)  # a tenth, in seconds
             await self.sweep()
 
     async def sweep(self) -> int:
@@ -50,7 +50,8 @@ class Cleanup:
         return list(self._storage.blobs.all(room))
 
     def _is_expired(self, stored: Stored) -> bool:
-        member, now = self._member, self._member.ledger_ms()
+        member = self._member
+        now = member.ledger_ms()
         task = member.market.task(stored.key)
         record = member.follower.archive.tasks.peek(stored.key)
         keep_ms = member.genesis.market.keep_ms
@@ -58,6 +59,6 @@ class Cleanup:
             return False
         if record is not None and record.ended_ms is not None:
             return record.ended_ms + keep_ms < now
-        if record is not None and task is not None:
+        if record is not None and task is not None:  # finished, but the archive has no time for its end
             return False
         return stored.stored_ms + MAX_DEADLINE_MS + keep_ms < now

@@ -38,8 +38,10 @@ class Epochs:
 
     async def advance_if_due(self) -> None:
         """Advance the contract by one epoch, if it is behind and our turn has come."""
-        member, epoch = self._member, self._member.market.meta.chain_epoch
-        if member.follower.executor.members.epoch <= epoch:
+        member = self._member
+        epoch = member.market.meta.chain_epoch  # the contract's, as far as the ledger knows
+        ledger_epoch = member.follower.executor.members.epoch
+        if ledger_epoch <= epoch:
             self._turns.clear()
             return
         handover = member.follower.handover(epoch)

@@ -48,7 +48,9 @@ class EvidenceDuty:
         while True:
             for evidence in (await self._consensus.status()).evidence:
                 accused = self._cached_offender(evidence.proof)
-                if accused is not None and accused != self._member.signer.address and self._member.market.version >= 2:
+                if accused is None or accused == self._member.signer.address:
+                    continue
+                if self._member.market.version >= 2:  # version 1 of the rules has no EVIDENCE
                     await self._file_or_slash(decode(evidence.proof, Evidence), accused)
             await asyncio.sleep(POLL_S)
 
@@ -57,6 +59,7 @@ class EvidenceDuty:
         return guilty(decode(proof, Evidence), self._member.genesis.ledger_domain(), recover)
 
     async def _file_or_slash(self, evidence: Evidence, accused: bytes) -> None:
+        """File the evidence if the ledger has not convicted the accused yet. Otherwise slash for a double vote."""
         accused_hex = f"0x{accused.hex()}"
         first_turn = accused[-1]  # any number will do on which all validators agree
         if self._member.market.guilt(accused) is None:

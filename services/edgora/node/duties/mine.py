@@ -16,7 +16,7 @@ from edgora.node.member import Member, within
 from edgora.ports.bus import Bus, GrantsAnswer, GrantsRequest, grants_topic, rounds_topic
 from edgora.wire.codec import decode, encode
 from edgora.wire.errors import Unavailable, WireError
-from edgora.wire.ledger import Kind
+from edgora.wire.ledger import Kind, LedgerCode
 from edgora.wire.market import Code, code_name, refusal_numbers, refusal_sentence
 from edgora.wire.work import (
     GrantsInstance,
@@ -76,7 +76,8 @@ class Mine:
     # ---- mining
 
     async def _mine(self) -> None:
-        number, next_nonce = 0, 0
+        number = 0  # the work round that `next_nonce` belongs to
+        next_nonce = 0
         while True:
             self._alarm.clear()
             round_ = self._member.market.core.state.work_round
@@ -87,13 +88,15 @@ class Mine:
                 await within(IDLE_S, self._alarm.wait())
                 continue
             if round_.number != number:
-                number, next_nonce = round_.number, 0
+                number = round_.number
+                next_nonce = 0
                 power = dict(round_.grants)[self._member.index]
                 self.says = f"mines in work round {number} with hash power {power}"
-            stem = work_stem(self._proof(round_, 0))
+            stem = work_stem(self._proof(round_, nonce=0))  # the stem does not depend on the nonce
             elapsed_ms = max(0, self._member.clock.now_ms() - round_.opened_ms)
-            tries_left = elapsed_ms * self._params.tries_per_s // 1_000 + 1 - next_nonce
-            count = min(tries_left, max(1, int(2 * STEP_S * self._params.tries_per_s)))
+            max_nonce = elapsed_ms * self._params.tries_per_s // 1_000
+            max_burst = max(1, int(2 * STEP_S * self._params.tries_per_s))  # two steps' worth, to catch up
+            count = min(max_nonce + 1 - next_nonce, max_burst)
             if count > 0:
                 nonce = await asyncio.to_thread(search, stem, next_nonce, count, target)
                 next_nonce += count
@@ -111,11 +114,12 @@ class Mine:
         has caught up.
         """
         proof = self._proof(round_, nonce)
-        while (code := self._member.predict(Kind.WORK, proof).code) in {0, Code.TOO_MANY_HASHES}:
+        while (code := self._member.predict(Kind.WORK, proof).code) in {LedgerCode.OK, Code.TOO_MANY_HASHES}:
             if not code:
                 receipt = await self._member.file(Kind.WORK, proof)
                 code = receipt.code
-                outcome = refusal_sentence(code, refusal_numbers(receipt.output[2:])) if code else "won"
+                output = receipt.output[2:]  # without the 2-byte kind
+                outcome = refusal_sentence(code, refusal_numbers(output)) if code else "won"
                 self.says = f"work round {round_.number}: {outcome}"
                 _log.info("proof filed", extra={"round": round_.number, "rule": code_name(code)})
             if code != Code.TOO_MANY_HASHES:

@@ -34,16 +34,18 @@ class OldKeys:
     async def run(self) -> None:
         """Check the retired keys ten times per `keep_ms`, until cancelled."""
         while True:
-            await asyncio.sleep(self._member.genesis.market.keep_ms / 10_000)
+            await asyncio.sleep(self._member.genesis.market.keep_ms / 10_000)  # a tenth, in seconds
             await self.delete_unused()
 
     async def delete_unused(self) -> None:
         """Delete the keys that no input needs."""
-        keys, server, now = self._keys, self._member.own, self._member.clock.now_ms()
+        keys = self._keys
+        server = self._member.own
+        now = self._member.clock.now_ms()
         self._used_ms |= dict.fromkeys(keys.used, now)
         keys.used.clear()
         if not keys.retired or server is None or server.meta_hash != self._meta_hash:
-            return
+            return  # nothing to delete, or the ledger has not certified the current key yet
         input_times = await asyncio.to_thread(lambda: [stored.stored_ms for stored in self._blobs.all(Room.INPUTS)])
         cutoff_ms = min([now - MAX_DEADLINE_MS, *input_times])
         unused = {digest for digest in keys.retired if self._used_ms[digest] < cutoff_ms}
@@ -51,7 +53,7 @@ class OldKeys:
             return
         for path in retired_keys(self._file):
             digest = read_sealing_key(path, "sealing_key_file").public.digest
-            if digest in unused - keys.used:
+            if digest in unused - keys.used:  # a key may have been used during the await above
                 try:
                     path.unlink()
                 except OSError as error:

@@ -68,7 +68,9 @@ class Pacing:
         self.paces = Latest[bytes, Pace](MAX_PACES)
         """The pace of each recent task, by offer id."""
         self._shares = Shares(member.index, 0, 0, ())
+        """The newest message. This first one is empty and has expired."""
         self._speeds: dict[bytes, int] = {}
+        """The shares of that message in fuel/s, by UE."""
 
     def advertised(self) -> int:
         """Return the advertised speed of one slot, in fuel/s."""

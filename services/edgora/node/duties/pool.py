@@ -52,15 +52,17 @@ class Pool:
             group.create_task(self._fill())
 
     async def _fill(self) -> None:
-        key, address = self._outbox.key, bytes(self._outbox.key.address)
+        key = self._outbox.key
+        address = bytes(key.address)
         while True:
             account = self._member.market.account(address)
             balance = 0 if account is None else account.balance
             if 2 * balance < self._refill_wei:
                 await self._chain.deposit_for(key, address, self._refill_wei)
+                # Wait until the ledger has learnt of the deposit.
                 while (account := self._member.market.account(address)) is None or account.balance <= balance:
                     await self._member.wait_for_block(POLL_S)
-            if account is not None and account.cap < account.spent + account.balance:
+            if account is not None and account.cap < account.spent + account.balance:  # the voucher covers too little
                 voucher = pool_voucher(self._member, key, account.spent + account.balance)
                 receipt = await self._outbox.send(Kind.POOL, encode(voucher))
                 self.says = f"the pool holds {account.balance // 10**9:,} gwei for rewards"

@@ -41,7 +41,9 @@ class Registration:
         self._member, self._chain, self._meta_hash, self._code_hash = member, chain, meta_hash, code_hash
         self.says = "not started"
         self._refusal_prefix = ""
+        """How `says` begins if the current call to the chain is refused."""
         self._failed = False
+        """Whether the last attempt ended in an error. An attempt that only has to wait causes no backoff."""
 
     async def run(self) -> None:
         """Wait for the contract, register when it is our turn, then idle until cancelled."""
@@ -55,7 +57,8 @@ class Registration:
         """Make one attempt to register. Return whether the registration is complete."""
         self._failed = True
         try:
-            done = await self.check() and await self._registered()
+            is_deployed = await self.check()
+            done = is_deployed and await self._ensure_registered()
         except Unavailable as error:
             self.says = f"the chain is unreachable: {error.detail}"
         except Refused as error:
@@ -83,9 +86,10 @@ class Registration:
             )
         return True
 
-    async def _registered(self) -> bool:
+    async def _ensure_registered(self) -> bool:
         """Return whether the chain knows this server. If it does not, register once our id is the next one."""
-        chain, signer, index = self._chain, self._member.signer, self._member.index
+        chain = self._chain
+        signer, index = self._member.signer, self._member.index
         chain_index = await chain.server_of(signer.address)
         if chain_index is not None:
             if chain_index != index:
@@ -94,15 +98,7 @@ class Registration:
                     fix=_index_hint(chain_index),
                 )
             self.says = f"registered as server {chain_index}"
-            on_chain = await chain.server(index)
-            if on_chain is not None and on_chain.meta_hash != self._meta_hash:
-                self._refusal_prefix = f"registered as server {chain_index}, but its new key document is refused"
-                if on_chain.owner != signer.address:
-                    detail = f"only its owner 0x{on_chain.owner.hex()} may name a new key document"
-                    fix = "have the owner run `edgora server meta`, or call"
-                    raise Refused(detail, fix=f"{fix} setMeta({index}, 0x{self._meta_hash.hex()})")
-                await chain.set_meta(signer, index, self._meta_hash)
-                _log.info("told the contract of a new key document", extra={"server": index})
+            await self._update_key_document()
             return True
         on_ledger = self._member.market.server(index)
         if on_ledger is not None and on_ledger.registered:
@@ -121,4 +117,18 @@ class Registration:
             return False
         await chain.register(signer, signer.address, self._meta_hash, stake)
         _log.info("registered", extra={"server": index})
-        return False
+        return False  # the next attempt checks the id that we got
+
+    async def _update_key_document(self) -> None:
+        """Send the hash of our key document to the contract, if it has another one."""
+        signer, index = self._member.signer, self._member.index
+        on_chain = await self._chain.server(index)
+        if on_chain is None or on_chain.meta_hash == self._meta_hash:
+            return
+        self._refusal_prefix = f"registered as server {index}, but its new key document is refused"
+        if on_chain.owner != signer.address:
+            detail = f"only its owner 0x{on_chain.owner.hex()} may name a new key document"
+            fix = "have the owner run `edgora server meta`, or call"
+            raise Refused(detail, fix=f"{fix} setMeta({index}, 0x{self._meta_hash.hex()})")
+        await self._chain.set_meta(signer, index, self._meta_hash)
+        _log.info("told the contract of a new key document", extra={"server": index})

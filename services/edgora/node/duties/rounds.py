@@ -31,6 +31,7 @@ MAX_ROUNDS = 1_024
 MAX_POLICIES = 16
 """The maximum number of policies per round in `Rounds.skipped`."""
 EVERY_POLICY = "*"
+"""The policy name in `Rounds.skipped` for a round that no policy got to see."""
 _answer_decoder: msgspec.msgpack.Decoder[Answer] = msgspec.msgpack.Decoder(Answer)
 
 
@@ -44,6 +45,7 @@ class Rounds:
         self.says = "no round yet"
         self._opened_rounds: asyncio.Queue[RoundInstance] = asyncio.Queue(maxsize=8)
         self._sending: set[asyncio.Task[None]] = set()
+        """The filings in flight. The event loop keeps only weak references to its tasks."""
         self._proposed: tuple[int, set[bytes]] = (0, set())
         """The latest round for which we had proposals, and their payloads. Used to drop duplicates."""
         self.skipped = Latest[int, list[Skipped]](MAX_ROUNDS)
@@ -55,12 +57,12 @@ class Rounds:
         now = self._member.clock.now_ms()
         closed = {item.event.round for item in step.events if isinstance(item.event, RoundClosed)}
         for item in step.events:
-            if not isinstance(item.event, RoundOpened) or (number := item.event.instance.round) in closed:
+            if not isinstance(item.event, RoundOpened) or item.event.instance.round in closed:
                 continue
-            if now > item.event.closes_ms:
-                self._record_skip(
-                    EVERY_POLICY, number, Reason("SEEN_LATE", EVERY_POLICY, (number, now - item.event.closes_ms))
-                )
+            number = item.event.instance.round
+            late_ms = now - item.event.closes_ms
+            if late_ms > 0:
+                self._record_skip(EVERY_POLICY, number, Reason("SEEN_LATE", EVERY_POLICY, (number, late_ms)))
                 continue
             if self._opened_rounds.full():
                 self._opened_rounds.get_nowait()
@@ -107,7 +109,8 @@ class Rounds:
 
     def _propose(self, allocation: Allocation) -> None:
         """File a proposal, unless it is a duplicate, its round is over, or the ledger would refuse it."""
-        member, policy, number = self._member, allocation.policy, allocation.round
+        member = self._member
+        policy, number = allocation.policy, allocation.round
         payload = encode(allocation)
         last_round, last_payloads = self._proposed
         proposed = last_payloads if last_round == number else set()

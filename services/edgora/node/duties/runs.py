@@ -93,12 +93,14 @@ class Runs:
     def _claim_start(self, duty: RunDuty) -> bool:
         """Count one more start of this assignment, and return whether it is within the limit."""
         assigned_ms, starts = self._starts.get(duty.offer_id, (duty.assigned_ms, 0))
-        starts = starts if assigned_ms == duty.assigned_ms else 0
+        if assigned_ms != duty.assigned_ms:  # the task was assigned anew
+            starts = 0
         self._starts[duty.offer_id] = (duty.assigned_ms, starts + 1)
         return starts < MAX_STARTS
 
     async def _serve_traced(self, duty: RunDuty) -> None:
         began_ms = self._member.clock.now_ms()
+        # This text remains if the worker is cancelled, which neither `except` catches.
         failure: str | None = "dropped: the task is no longer ours, or the node stops"
         try:
             failure = await self._serve(duty)
@@ -129,7 +131,7 @@ class Runs:
             await self._file(duty, RunOutcome(ResultCode.UNAVAILABLE, detail=error.detail))
             return error.detail
         fetched_ms = now_ms()
-        self._member.work("transfer", fetched_ms - began_ms)
+        self._member.work("transfer", fetched_ms - began_ms)  # `work` records a stage's duration as a metric
         self._record_span(duty, Stage.FETCH, began_ms, source=duty.offer.source)
 
         outcome = await self._run_paced(duty, record, wasm)
@@ -169,7 +171,8 @@ class Runs:
     async def _fetch(self, duty: RunDuty, servers: list[int]) -> tuple[InputRecord, bytes | None]:
         record = await self._bulk.sealed_input(duty.offer_id, duty.offer, [duty.offer.source])
         module = duty.offer.module_digest
-        return record, None if self._runner.knows(module) else await self._bulk.module(module, servers)
+        wasm = None if self._runner.knows(module) else await self._bulk.module(module, servers)
+        return record, wasm
 
     async def _run_paced(self, duty: RunDuty, record: InputRecord, wasm: bytes | None) -> RunOutcome:
         began_ms = self._member.clock.now_ms()
@@ -180,7 +183,8 @@ class Runs:
         wall_ms = duty.file_by_ms - self._member.ledger_ms() - FILE_LEAD_MS
         outcome = await self._runner.run(record, wasm, wall_ms, pace.speed)
         self.progress.pop(duty.offer_id, None)
-        code, fuel, error = outcome.code.name, outcome.fuel_used, _failure(outcome)
+        code, fuel = outcome.code.name, outcome.fuel_used
+        error = _failure(outcome)
         self._record_span(
             duty, Stage.RUN, began_ms, error=error, code=code, fuel_used=fuel, paced_to=pace.speed or "nothing"
         )
@@ -200,7 +204,7 @@ class Runs:
         member = self._member
         if outcome.key is not None:
             proof = proof_of_run(outcome.key, duty.offer_id, member.index, member.genesis.ledger_domain())
-            held = (*held, proof)
+            held = (*held, proof)  # the proof of our run travels with the holders' signatures
         filing = ResultHash(duty.offer_id, int(outcome.code), outcome.digest, outcome.fuel_used, cipher_digest, held)
         receipt = await member.file(Kind.RESULT_HASH, filing, offer_id=duty.offer_id)
         rule = code_name(receipt.code)

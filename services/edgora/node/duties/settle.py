@@ -39,6 +39,8 @@ GAS_POLL_MS = STEP_MS // 2
 """The interval between gas price queries. The first validator sees a lower price before the second one's turn."""
 RESEND_MS = 10_000
 """The delay before a chain transaction that had no effect is sent again."""
+_MAX_SENT_TIMES = 1_024
+"""Beyond this many remembered send times, those older than RESEND_MS are dropped."""
 
 
 class Settle:
@@ -63,8 +65,9 @@ class Settle:
         """
         self._sent_ms: dict[bytes | int, int] = {}
         """When each batch (by id) and each refund (by lock key) was last sent to the chain."""
-        self._gas_price, self._gas_queried_ms = 0, 0
-        """The last known gas price in wei, and when it was queried."""
+        self._gas_price = 0
+        """The last known gas price in wei."""
+        self._gas_queried_ms = 0
 
     async def run(self) -> None:
         """File settlements, pay batches and refund locks, until cancelled."""
@@ -143,7 +146,7 @@ class Settle:
     async def _gas_too_expensive(self, batch: BatchRecord, now: int) -> bool:
         """Whether the batch should wait because gas costs more than users pay for it."""
         params = self._member.genesis.market
-        paid_price = 1_000 * params.gas_price
+        paid_price = 1_000 * params.gas_price  # from gwei per million gas to wei per gas
         if not paid_price or self._last_paid == batch.id or now - batch.frozen_ms > params.margin_ms // 2:
             return False
         if now - self._gas_queried_ms >= GAS_POLL_MS:
@@ -162,19 +165,18 @@ class Settle:
         latest = self._facts.latest
         if latest is None or self._member.genesis.market.gas_price:
             return
-        member, now = self._member, self._member.clock.now_ms()
-        chain_s = max(latest.time_s, now // 1000 - 1)
+        member = self._member
+        now = member.clock.now_ms()
+        chain_s = max(latest.time_s, now // 1000 - 1)  # an idle chain's last block may be old, so use our clock, too
         locks = {bytes(lock_key(lock.ue, lock.offer)): lock for lock in refundable_locks(member.market, chain_s)}
         self._refund_turns.keep_only(locks)
         for key, lock in locks.items():
-            first = int.from_bytes(key[:8], "big") % member.market.core.validators
-            if (
-                self._refund_turns.is_our_turn(key, first, self._chain.block_ms)
-                and now - self._sent_ms.get(key, 0) >= RESEND_MS
-            ):
+            first = int.from_bytes(key[:8], "big") % member.market.core.validators  # the same on all validators
+            our_turn = self._refund_turns.is_our_turn(key, first, self._chain.block_ms)
+            if our_turn and now - self._sent_ms.get(key, 0) >= RESEND_MS:
                 self._sent_ms[key] = now
                 await self._refund_lock(lock)
-        if len(self._sent_ms) > 1_024:
+        if len(self._sent_ms) > _MAX_SENT_TIMES:
             self._sent_ms = {
                 sent_key: sent_ms for sent_key, sent_ms in self._sent_ms.items() if now - sent_ms < RESEND_MS
             }

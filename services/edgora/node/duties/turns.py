@@ -17,6 +17,7 @@ class Turns:
         """`step_ms` is the time from the start of one validator's turn to the start of the next one's."""
         self._member, self._step_ms = member, step_ms
         self._since: dict[Hashable, int] = {}
+        """For each job, the time in ms at which its first turn starts."""
 
     def is_our_turn(self, job: Hashable, first: int = 0, block_ms: int = 0) -> bool:
         """Return whether our turn for `job` has come. The first call for a job starts its turns.
@@ -26,7 +27,8 @@ class Turns:
         turn.
         """
         step_ms = min(max(self._step_ms, 2 * block_ms), MAX_STEP_MS)
-        core, now = self._member.market.core, self._member.clock.now_ms()
+        core = self._member.market.core
+        now = self._member.clock.now_ms()
         index = core.place_of(self._member.index)
         since_ms = self._since.setdefault(job, now)
         if index is None:

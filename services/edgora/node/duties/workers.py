@@ -25,10 +25,11 @@ class Workers:
         return offer_id in self._tasks
 
     def start(self, offer_id: bytes, work: Coroutine[object, object, None]) -> None:
-        self._tasks[offer_id] = task = asyncio.ensure_future(work)
-        task.add_done_callback(partial(self._done, offer_id))
+        task = asyncio.ensure_future(work)
+        self._tasks[offer_id] = task
+        task.add_done_callback(partial(self._on_done, offer_id))
 
-    def _done(self, offer_id: bytes, task: asyncio.Task[None]) -> None:
+    def _on_done(self, offer_id: bytes, task: asyncio.Task[None]) -> None:
         del self._tasks[offer_id]
         self._on_end()
         error = None if task.cancelled() else task.exception()
