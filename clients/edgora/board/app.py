@@ -78,9 +78,9 @@ def policy(urls: Sequence[str]) -> str:
 class _SecurityHeaders:
     """ASGI middleware that adds the security headers to every response."""
 
-    def __init__(self, app: ASGIApp, *, elsewhere: Callable[[], Sequence[str]]) -> None:
-        """`elsewhere` returns the other origins that the page may currently connect to."""
-        self._app, self._node_origins = app, elsewhere
+    def __init__(self, app: ASGIApp, *, node_origins: Callable[[], Sequence[str]]) -> None:
+        """`node_origins` returns the other origins that the page may currently connect to."""
+        self._app, self._node_origins = app, node_origins
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
@@ -103,7 +103,7 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
     """Build the board's application. `faults` holds the fault panel's routes, if the scenario allows faults."""
     static = StaticFiles(directory=STATIC)
     kernels = shipped_kernels()
-    relay = HttpRelay() if settings.certificate else None
+    relay = HttpRelay() if settings.certificate else None  # with TLS, the page reaches the nodes through the board
     phones = None
     if settings.phones:
         phones = {"url": settings.phones, "code": segno.make_qr(settings.phones).svg_data_uri(scale=8, light="white")}
@@ -144,7 +144,13 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
             if relay:
                 await relay.close()
 
-    allowed_hosts = ["127.0.0.1", "localhost", "[::1]", *({settings.host} - {"0.0.0.0", "::"})]
+    def node_origins() -> list[str]:
+        """Return the origins that the page connects to besides the board's. With the relay, there are none."""
+        return [] if relay else [node.url for node in nodes.nodes]
+
+    allowed_hosts = ["127.0.0.1", "localhost", "[::1]"]
+    if settings.host not in {"0.0.0.0", "::"}:  # these mean "all interfaces" and name no host
+        allowed_hosts.append(settings.host)
     return Starlette(
         routes=[
             Route("/", page),
@@ -156,7 +162,7 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
             Mount("/static", static),
         ],
         middleware=[
-            Middleware(_SecurityHeaders, elsewhere=lambda: [] if relay else [node.url for node in nodes.nodes]),
+            Middleware(_SecurityHeaders, node_origins=node_origins),
             Middleware(TrustedHostMiddleware, allowed_hosts=allowed_hosts, www_redirect=False),
             Middleware(GZipMiddleware, compresslevel=6),
         ],

@@ -83,7 +83,7 @@ async def _read_order(request: Request) -> FaultOrder:
     try:
         return _order_decoder.decode(bytes(body))
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        sentence, _, path = str(error).partition(" - at ")
+        sentence, _, path = str(error).partition(" - at ")  # msgspec writes: Expected `int` - at `$.node`
         field = path.strip("`$.") or "body"
         raise Refused(
             f"{field}: {sentence}", field=field, fix='send {"node": 0, "act": "kill|pause|cut|lie|heal"}'

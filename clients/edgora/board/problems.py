@@ -14,17 +14,13 @@ __all__ = ["answer_problem"]
 async def answer_problem(_: Request, error: Exception) -> Response:
     """Convert an `EdgoraError` or a Starlette `HTTPException` into a problem+json response."""
     if isinstance(error, EdgoraError):
-        status, code, detail, fix = error.status, error.code, error.detail, error.fix
+        status, code, detail = error.status, error.code, error.detail
+        field, fix = error.field, error.fix
     else:
         assert isinstance(error, HTTPException)
-        status, code, detail, fix = error.status_code, f"http_{error.status_code}", error.detail, None
+        status, code, detail = error.status_code, f"http_{error.status_code}", error.detail
+        field, fix = None, None
     document = Problem(
-        type=f"urn:edgora:problem:{code}",
-        title=detail,
-        status=status,
-        code=code,
-        detail=detail,
-        field=error.field if isinstance(error, EdgoraError) else None,
-        fix=fix,
+        type=f"urn:edgora:problem:{code}", title=detail, status=status, code=code, detail=detail, field=field, fix=fix
     )
     return Response(msgspec.json.encode(document), status, media_type="application/problem+json")

@@ -25,11 +25,14 @@ class _Relay:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         request = Request(scope, receive)
-        index, path = request.path_params["index"], f"/{request.path_params['path']}"
+        index = request.path_params["index"]
+        path = f"/{request.path_params['path']}"
         url = next((node.url for node in self._nodes.nodes if node.index == index), None)
         if url is None or not open_to_pages(request.method, path):
             raise HTTPException(404)
-        headers = {**request.headers, CLIENT_HEADER.lower(): request.client.host if request.client else ""}
+        client_address = request.client.host if request.client else ""
+        # Request headers have lower-case names, so this replaces any value that the client sent itself.
+        headers = {**request.headers, CLIENT_HEADER.lower(): client_address}
         query = f"?{request.url.query}" if request.url.query else ""
         body = None if request.method in {"GET", "HEAD"} else request.stream()
         try:

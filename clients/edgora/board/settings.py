@@ -12,6 +12,7 @@ CLIENT_HEADER = "X-Real-IP"
 """The header that passes a phone's address to the nodes, for per-client limits (node.settings, client_header)."""
 
 _ORIGIN = re.compile(r"(https?://(?:[A-Za-z0-9](?:[A-Za-z0-9.-]{0,252})|\[[0-9A-Fa-f:.]{2,45}\])(?::[0-9]{1,5})?)/?")
+"""Scheme, host name or [IPv6 address], optional port, optional slash. Group 1 is all of it but the slash."""
 
 
 def origin_of(url: str) -> str:
@@ -54,6 +55,6 @@ class BoardSettings:
         if not self.nodes:
             raise Refused("the board needs a node to ask", field="node", fix="give --node http://127.0.0.1:8100")
         for url in self.nodes:
-            origin_of(url)
+            origin_of(url)  # raises Refused for a malformed URL
         if not 0 <= self.port <= 65_535:
             raise Refused(f"{self.port} is not a port", field="listen", fix="give --listen 127.0.0.1:8080")

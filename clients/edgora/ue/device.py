@@ -35,9 +35,10 @@ class Device:
     async def run(self, kernel: str, plaintext: bytes, speed: int) -> LocalRun:
         """Run a bundled kernel at `speed` fuel/s. Raises Unavailable if the run fails."""
         start = time.monotonic()
-        order, loaded = order_for_input(kernel, plaintext), load(kernel)
+        order = order_for_input(kernel, plaintext)
+        module = load(kernel)
         limits = Limits(Fuel(order.fuel_limit), order.memory_pages, Octets(order.output_octets), Millis(MAX_WALL_MS))
-        outcome = await self._runner.run(Job(loaded.digest, loaded.wasm, plaintext, limits, speed))
+        outcome = await self._runner.run(Job(module.digest, module.wasm, plaintext, limits, speed))
         if outcome.code is not ResultCode.OK:
             raise Unavailable(f"the UE's own part ended {outcome.code.name}: {outcome.reason}", field="local")
         return LocalRun(outcome.output, int(outcome.fuel_used), 1000.0 * (time.monotonic() - start))

@@ -128,9 +128,13 @@ class Equipment:
         inside: bool,
         on_done: Callable[[Done], None] | None,
     ) -> None:
-        """`servers` maps server ids to URLs, nearest server first."""
-        self._fleet, self.index, self.near = fleet, index, list(servers)
-        self._works, self.device = works, device
+        """`servers` maps server ids to URLs, nearest server first. The keyword arguments go to the `AsyncClient`."""
+        self._fleet = fleet
+        self.index = index
+        self.near = list(servers)
+        """The server ids, nearest first."""
+        self._task_cache = works
+        self.device = device
         self.radio = RadioTransport(httpx2.AsyncHTTPTransport(retries=0), rate_bits_s, aired=self._on_transmission)
         self._http = httpx2.AsyncClient(transport=self.radio)
         self.client = AsyncClient(
@@ -157,7 +161,8 @@ class Equipment:
         active = _active_task.get(None)
         if active is None or active.record.followed is None:
             return
-        measured, path = active.record.followed.met_ms, request.url.path
+        measured = active.record.followed.met_ms
+        path = request.url.path
         if up and path.startswith("/v1/inputs/"):
             measured["upload"] = measured.get("upload", 0.0) + 1000.0 * seconds
         elif not up and path.endswith("/delivery"):
@@ -200,19 +205,15 @@ class Equipment:
         active = self._begin(record, changed)
         parts: Parts | None = None
         try:
-            work = await self._works.get(record.number)
+            work = await self._task_cache.get(record.number)
             order = work.order
             if planned is not None and arrival.fate == "settle":
-                parts = follow(work, record, *planned, self.device)
+                wave, share = planned
+                parts = follow(work, record, wave, share, self.device)
                 order = parts.order
             active.record_stage("sealing", "SEALING")
             ticket = await self._submit(arrival, order)
-            record.source = ticket.offer.source
-            record.task = hex0x(ticket.task)
-            trust, _ = self.client.session.known()
-            genesis = trust.genesis
-            max_cost = amount(ticket.offer.fuel_limit, ticket.offer.price)
-            record.maximum = max_cost + max_settlement_fee(genesis.market, len(genesis.validators))
+            self._record_ticket(record, ticket)
             active.record_stage("ordered", "OPEN")
             if arrival.fate == "cancel":
                 await self._retry(partial(self.client.cancel, ticket.task))
@@ -230,7 +231,7 @@ class Equipment:
             active.record_stage("ended")
         except EdgoraError as error:
             record.error = error.detail
-            if record.task is not None:
+            if record.task is not None:  # the ledger has accepted the task, so follow it to its end anyway
                 try:
                     await self._finish(active, unhex(record.task))
                 except EdgoraError as finish_error:
@@ -239,12 +240,23 @@ class Equipment:
             if parts is not None:
                 await parts.cancel_local()
                 measure(record)
-            self._works.forget(record.number)
+            self._task_cache.forget(record.number)
             record.done = True
             changed(record)
 
+    def _record_ticket(self, record: TaskRecord, ticket: Ticket) -> None:
+        """Write an accepted task's source, id and maximum cost into its record."""
+        record.source = ticket.offer.source
+        record.task = hex0x(ticket.task)
+        trust, _ = self.client.session.known()
+        genesis = trust.genesis
+        max_cost = amount(ticket.offer.fuel_limit, ticket.offer.price)
+        record.maximum = max_cost + max_settlement_fee(genesis.market, len(genesis.validators))
+
     def _begin(self, record: TaskRecord, on_change: Callable[[TaskRecord], None] = lambda _: None) -> _ActiveTask:
-        active = _ActiveTask(record, time.monotonic() + 3 * self._fleet.patience_ms / 1000, on_change)
+        """Make this the current task. The UE retries its calls for three times the fleet's `patience_ms`."""
+        deadline = time.monotonic() + 3 * self._fleet.patience_ms / 1000
+        active = _ActiveTask(record, deadline, on_change)
         _active_task.set(active)
         return active
 
@@ -313,7 +325,8 @@ class Equipment:
         return 1.0
 
     async def send(self, puzzle: Puzzle) -> Sent:
-        arrival = Arrival(0, self.index, KERNEL, 0, self._fleet.margin[0], "settle")
+        min_margin, _ = self._fleet.margin
+        arrival = Arrival(at_ms=0, ue=self.index, kernel=KERNEL, seed=0, margin=min_margin, fate="settle")
         return await self.have_done(self._fleet, arrival, puzzle.order)
 
     async def have_done(self, fleet: Fleet, bids: Arrival, order: Order) -> Sent:

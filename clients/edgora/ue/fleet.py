@@ -37,6 +37,7 @@ if TYPE_CHECKING:
 __all__ = ["run_fleet", "until_interrupted"]
 
 _log = logging.getLogger(__name__)
+_WEI_PER_GWEI = 10**9
 
 
 async def run_fleet(
@@ -60,6 +61,9 @@ async def run_fleet(
     UEs; the other UEs get new keys. `planner` makes the plans; it is required if `fleet.allocation` is set. Once
     `enough` is set, no new tasks are sent, but tasks in progress still finish.
 
+    `genesis_id` pins the consortium that the UEs trust. `inside` says that the fleet runs inside the deployment's
+    network, and must use the servers' internal addresses.
+
     `on_change` is called with a task's record whenever the record changes. `on_done` is called with the timings of each
     submission and each delivery.
     """
@@ -72,8 +76,8 @@ async def run_fleet(
     while len(keys) < fleet.ues:
         keys.append(await asyncio.to_thread(Wallet.generate))
     addresses = [hex0x(wallet.address) for wallet in keys]
-    miner = await asyncio.to_thread(_load_policy, fleet)
-    works = TaskCache(arrivals)
+    miner = await asyncio.to_thread(_load_mining_policy, fleet)
+    task_cache = TaskCache(arrivals)
     devices = _make_devices(fleet)
     ues = [
         Equipment(
@@ -82,7 +86,7 @@ async def run_fleet(
             keys[i],
             {server: urls[server] for server in nearest(positions[i], places)},
             link_rates[i],
-            works,
+            task_cache,
             devices[i] if devices else None,
             genesis_id=genesis_id,
             inside=inside,
@@ -92,12 +96,23 @@ async def run_fleet(
     ]
     waves: Waves | None = None
     if planner is not None and fleet.allocation:
-        servers, tune = ues[0].client.servers, lambda ue, share: ues[ue].tune(share)
-        waves = Waves(fleet, seed, arrivals, works, addresses, positions, places, planner, servers, tune, fading)
+        waves = Waves(
+            fleet,
+            seed,
+            arrivals,
+            task_cache,
+            addresses,
+            positions,
+            places,
+            planner,
+            servers=ues[0].client.servers,  # any UE's client can list them
+            tuned=lambda ue, ue_share: ues[ue].tune(ue_share),
+            fading=fading,
+        )
     enough = enough or asyncio.Event()
     records: list[TaskRecord] = []
     mining_tasks: list[asyncio.Task[list[MinedSlot]]] = []
-    mined_slots: list[MinedSlot] = []
+    mined_slots: list[MinedSlot] = []  # grows while the UEs mine, for the reports
     report = partial(
         tell_positions,
         addresses[: fleet.ues],
@@ -107,7 +122,7 @@ async def run_fleet(
     )
     reporter = asyncio.create_task(report())
     try:
-        await asyncio.gather(*(ue.client.fund(fleet.deposit_gwei * 10**9) for ue in ues))
+        await asyncio.gather(*(ue.client.fund(fleet.deposit_gwei * _WEI_PER_GWEI) for ue in ues))
         if waves is not None:
             await waves.begin()
         start = time.monotonic()
@@ -118,16 +133,17 @@ async def run_fleet(
                     for i in _mining_ues(fleet, arrivals)
                 ]
             for number, arrival in enumerate(arrivals):
-                if await _wait_for_event(enough, start + arrival.at_ms / 1000):
+                stopped = await _wait_for_event(enough, deadline=start + arrival.at_ms / 1000)
+                if stopped:
                     break
-                share = None
+                planned = None  # or the number of the UE's newest plan, and what that plan gives the UE
                 if waves is not None:
                     waves.arrived(number)
-                    share = waves.share(arrival.ue)
+                    planned = waves.share(arrival.ue)
                 at_ms = int(1000 * (time.monotonic() - start))
                 record = TaskRecord(number=number, ue=arrival.ue, kernel=arrival.kernel, fate=arrival.fate, at_ms=at_ms)
                 records.append(record)
-                group.create_task(ues[arrival.ue].play(arrival, record, share, on_change or (lambda _: None)))
+                group.create_task(ues[arrival.ue].play(arrival, record, planned, on_change or (lambda _: None)))
         if waves is not None or mined_slots:
             await report(once=True)  # report the final totals
     finally:
@@ -158,7 +174,8 @@ async def _wait_for_event(event: asyncio.Event, deadline: float) -> bool:
 
 def until_interrupted(say: Callable[[str], None]) -> asyncio.Event:
     """Return an event that the first SIGINT or SIGTERM sets. A second signal ends the process as usual."""
-    stop, loop = asyncio.Event(), asyncio.get_running_loop()
+    stop = asyncio.Event()
+    loop = asyncio.get_running_loop()
 
     def interrupt() -> None:
         for number in (signal.SIGINT, signal.SIGTERM):
@@ -182,7 +199,7 @@ def _make_devices(fleet: Fleet) -> "list[Device]":
     return [Device(sandbox) for _ in range(fleet.ues)]
 
 
-def _load_policy(fleet: Fleet) -> Miner | None:
+def _load_mining_policy(fleet: Fleet) -> Miner | None:
     """Return the mining policy, or None if none is set or its paper is unusable. Tasks run in either case."""
     try:
         return load_miner(fleet.mining) if fleet.mining.policy else None

@@ -55,9 +55,11 @@ def follow(work: DrawnTask, record: TaskRecord, wave: int, share: UeShare, devic
     followed = record.followed = Followed(
         wave=wave, server=share.server, speed=share.speed, local_speed=share.local_speed, phi=share.phi, met_ms={}
     )
-    order, halves, local = work.order, None, None
+    order = work.order
+    halves = None
+    local = None
     try:
-        if share.phi_ppm == PPM:
+        if share.phi_ppm == PPM:  # phi, the server's part of the task, is 100 %
             raise SplitRefused("; ".join(share.reasons) or "the plan gives the server everything")
         halves = split(work.kernel, work.order.plaintext, share.phi)
     except SplitRefused as refusal:
@@ -68,9 +70,9 @@ def follow(work: DrawnTask, record: TaskRecord, wave: int, share: UeShare, devic
         followed.split = f"{100 * halves.share:.1f} % of its rows go to server {share.server}"
         order = order_for_input(work.kernel, halves.remote)
         local = asyncio.ensure_future(device.run(work.kernel, halves.local, share.local_speed))
-    delays = share.delays(
-        air_bits(len(work.order.plaintext)), work.order.fuel_limit, air_bits(work.order.output_octets), followed.phi_met
-    )
+    input_bits = air_bits(len(work.order.plaintext))
+    output_bits = air_bits(work.order.output_octets)
+    delays = share.delays(input_bits, work.order.fuel_limit, output_bits, followed.phi_met)
     followed.planned_ms = {name: round(ms, 2) for name, ms in delays._asdict().items()}
     followed.planned_ms["total"] = round(delays.total, 2)
     return Parts(order, halves, local, followed)

@@ -129,7 +129,8 @@ class Site(Protocol):
 
 def puzzle(kb: float, bits: int, seed: int) -> Puzzle:
     """Return a puzzle over `kb` of random data that needs `bits` leading zero bits. `seed` determines the data."""
-    header = np.random.default_rng([seed, 7]).bytes(max(1, round(kb * _OCTETS_PER_KB)))
+    rng = np.random.default_rng([seed, 7])  # the constant separates this stream from the seed's other streams
+    header = rng.bytes(max(1, round(kb * _OCTETS_PER_KB)))
     order = order_for_kernel(KERNEL, header, {"bits": bits})
     return Puzzle(order.plaintext, order)
 
@@ -168,7 +169,7 @@ async def mine(
     decided. Once `enough` is set, no further slot begins.
     """
     rng = np.random.default_rng([seed, ue, 11])
-    good = bool(rng.integers(0, 2))
+    channel_good = bool(rng.integers(0, 2))
     waiting_kb = 0.0
     start = time.monotonic()
     slots: list[MinedSlot] = []
@@ -181,21 +182,24 @@ async def mine(
                     await enough.wait()
         if enough.is_set():
             break
-        site.fade(1.0 if good else miner.bad_rate)
+        site.fade(1.0 if channel_good else miner.bad_rate)
         new_kb = miner.new_kb(rng)
-        level = min(2, int(3.0 * await site.load()))
-        observation = Seen(new_kb, waiting_kb, good=good, level=level)
+        level = min(2, int(3.0 * await site.load()))  # the load in thirds: 0, 1 or 2
+        observation = Seen(new_kb, waiting_kb, good=channel_good, level=level)
         sent = await asyncio.to_thread(miner.sends, observation)
         slot, left_kb = _model_slot(miner, observation, sent=sent)
-        slot.ue, slot.number, slot.at_ms = ue, number, int(1000.0 * (time.monotonic() - start))
+        slot.ue, slot.number = ue, number
+        slot.at_ms = int(1000.0 * (time.monotonic() - start))
         slot.puzzle_kb = round(new_kb + waiting_kb - left_kb, 6)
         slots.append(slot)
         on_slot(slot)
         if slot.puzzle_kb > 0.0:
-            work = puzzle(slot.puzzle_kb, mining.bits, seed * 1_000_003 + ue * 1_009 + number)
+            puzzle_seed = seed * 1_000_003 + ue * 1_009 + number
+            work = puzzle(slot.puzzle_kb, mining.bits, puzzle_seed)
             solving.append(asyncio.create_task(_solve(slot, site, work)))
         waiting_kb = left_kb
-        good ^= miner.turns(rng)  # the channel may flip between good and bad
+        if miner.turns(rng):
+            channel_good = not channel_good
     try:
         await asyncio.gather(*solving)
     finally:
@@ -220,7 +224,10 @@ async def _solve(slot: MinedSlot, site: Site, work: Puzzle) -> None:
 
 
 def _model_slot(miner: Miner, observation: Seen, *, sent: bool) -> tuple[MinedSlot, float]:
-    """Return a slot record with the model's metrics for a decision, and the kb that stay queued."""
+    """Return a slot record with the model's metrics for a decision, and the kb that stay queued.
+
+    The record's `ue`, `number` and `at_ms` are 0; the caller sets them if it needs them.
+    """
     outcome = miner.outcome(observation, sent=sent)
     slot = MinedSlot(
         ue=0,

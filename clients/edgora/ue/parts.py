@@ -23,12 +23,13 @@ def fleet_parts(
     for paper in dict.fromkeys(_paper_of(wave) for wave in waves):
         wave_numbers = {wave.number for wave in waves if _paper_of(wave) == paper and not wave.plan.fallback}
         planned = [r for r in records if r.followed is not None and r.followed.wave in wave_numbers]
+        # `phi_met` is the share of a task that went to the server.
         split_count = sum(r.followed is not None and r.followed.phi_met < 1 for r in planned)
         summary = f"{len(planned)} tasks planned, {split_count} split"
         parts.append(rest.PaperPart(paper=paper, says=summary, task=_newest_task([r.task for r in planned])))
     puzzles = [slot for slot in mined if slot.puzzle_kb > 0]
     if puzzles:
-        paper, _ = papers.split(mining, "privacy")
+        paper, _ = papers.split(mining, "privacy")  # the paper of a policy without a `PAPER:` prefix
         summary = f"{sum(slot.sent for slot in puzzles)} of {len(puzzles)} puzzles sent"
         parts.append(rest.PaperPart(paper=paper, says=summary, task=_newest_task([slot.task for slot in puzzles])))
     return parts

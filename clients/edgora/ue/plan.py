@@ -156,6 +156,7 @@ class Arrival(NamedTuple):
     seed: int
     """The seed of the task's input."""
     margin: int
+    """What the UE bids above the highest ask, in gwei/Mfuel."""
     fate: Fate
 
 
@@ -172,22 +173,25 @@ def draw_arrivals(fleet: Fleet, refunds: Refunds, seed: int) -> list[Arrival]:
     if refund_count > fleet.tasks:
         raise Refused(f"plan: {refund_count} refunds planned among {fleet.tasks} tasks", field="plan")
     rng = random.Random(f"arrivals {seed}")  # noqa: S311 - a scenario must repeat
-    kernels = names[: fleet.tasks]
+    kernels = names[: fleet.tasks]  # each kernel once; the rest are drawn
     kernels += rng.choices(names, [fleet.kernels[n] for n in names], k=fleet.tasks - len(kernels))
     rng.shuffle(kernels)
     fates: list[Fate] = []
     fates.extend("cancel" for _ in range(refunds.cancelled))
     fates.extend("expire" for _ in range(refunds.expired))
     fates.extend("settle" for _ in range(fleet.tasks - refund_count))
+    # Spread the refunds over the first tasks, so that about every third of them is one.
     early_fates = fates[: max(refund_count * 3, 1)]
     rng.shuffle(early_fates)
     fates = early_fates + fates[len(early_fates) :]
-    at_s, arrivals = 0.0, []
+    at_s = 0.0
+    arrivals = []
     intervals = _draw_intervals(fleet, rng)
     for number, (kernel, fate) in enumerate(zip(kernels, fates, strict=True)):
         at_s += next(intervals)
         margin = rng.randint(*fleet.margin)
-        arrivals.append(Arrival(int(1000 * at_s), number % fleet.ues, kernel, seed * 1_000_003 + number, margin, fate))
+        input_seed = seed * 1_000_003 + number
+        arrivals.append(Arrival(int(1000 * at_s), number % fleet.ues, kernel, input_seed, margin, fate))
     return arrivals
 
 

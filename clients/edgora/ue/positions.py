@@ -35,13 +35,13 @@ async def tell_positions(
     """
     positions = [rest.Position(ue=ue, x_m=x, y_m=y) for ue, (x, y) in zip(addresses, places_m, strict=True)]
     chunks = [positions[i : i + _POSITIONS_PER_REPORT] for i in range(0, len(positions), _POSITIONS_PER_REPORT)]
-    targets = set(urls.values())
+    targets = sorted(set(urls.values()))
     async with httpx2.AsyncClient(transport=transport, timeout=_TIMEOUT_S) as http:
         while True:
             summaries = parts()
             reports = [msgspec.json.encode(rest.PositionReport(items=chunk, parts=summaries)) for chunk in chunks]
-            results = await asyncio.gather(*(_send_reports(http, url, reports) for url in sorted(targets)))
-            targets -= {url for url, accepts in zip(sorted(targets), results, strict=True) if not accepts}
+            try_again = await asyncio.gather(*(_send_reports(http, url, reports) for url in targets))
+            targets = [url for url, keep in zip(targets, try_again, strict=True) if keep]
             if once or not targets:
                 return
             await asyncio.sleep(REPORT_INTERVAL_S)
@@ -55,7 +55,7 @@ async def _send_reports(http: httpx2.AsyncClient, url: str, reports: Sequence[by
                 f"{url}/v1/dev/positions", content=report, headers={"Content-Type": "application/json"}
             )
         except httpx2.HTTPError:
-            return True
+            return True  # the node may be up again for the next report
         if response.status_code == 404:
             return False
     return True

@@ -24,7 +24,8 @@ def draw_fading(fleet: Fleet, seed: int, servers: Iterable[int]) -> list[dict[in
     if fleet.fading == "none":
         return []
     ids = sorted(servers)
-    factors = RayleighFading().factor(np.random.default_rng([seed, 13]), (fleet.ues, len(ids)))
+    rng = np.random.default_rng([seed, 13])  # the constant separates this stream from the seed's other streams
+    factors = RayleighFading().factor(rng, (fleet.ues, len(ids)))
     return [dict(zip(ids, row, strict=True)) for row in factors.tolist()]
 
 
@@ -67,7 +68,9 @@ class RadioTransport(httpx2.AsyncBaseTransport):
         self._uplink_lock = asyncio.Lock()
         self._downlink_lock = asyncio.Lock()
         self.sent = 0
+        """The bytes of all request bodies so far."""
         self.received = 0
+        """The bytes of all response bodies so far, without event streams."""
 
     def tune(self, up_bits_s: float, down_bits_s: float) -> None:
         """Set the rates of later transmissions."""
@@ -85,18 +88,21 @@ class RadioTransport(httpx2.AsyncBaseTransport):
         await response.aclose()
         self.received += len(content)
         await self._transmit(request, len(content), up=False)
+        # `content` is already decoded, so the headers that describe its encoding no longer apply.
         headers = [
             (k, v) for k, v in response.headers.raw if k.lower() not in {b"content-encoding", b"transfer-encoding"}
         ]
         return httpx2.Response(response.status_code, headers=headers, content=content, request=request)
 
     async def _transmit(self, request: httpx2.Request, octets: int, *, up: bool) -> None:
-        if octets:
-            async with self._uplink_lock if up else self._downlink_lock:
-                seconds = 8 * octets / (self.fading * (self.up_bits_s if up else self.down_bits_s))
-                await asyncio.sleep(seconds)
-            if self._on_transmission is not None:
-                self._on_transmission(request, up, seconds)
+        if not octets:
+            return
+        async with self._uplink_lock if up else self._downlink_lock:
+            bits_s = self.fading * (self.up_bits_s if up else self.down_bits_s)
+            seconds = 8 * octets / bits_s
+            await asyncio.sleep(seconds)
+        if self._on_transmission is not None:
+            self._on_transmission(request, up, seconds)
 
     async def aclose(self) -> None:
         await self._inner.aclose()

@@ -55,7 +55,9 @@ class TaskRecord(msgspec.Struct, kw_only=True):
     """Whether the output matches a computation outside the sandbox; null if there was no output."""
     fuel_used: int = 0
     maximum: int = 0
+    """The most that the task can cost, in wei, including the settlement fee."""
     amount: int = 0
+    """Wei paid."""
     reason: str = ""
     error: str | None = None
     seen_ms: dict[str, int] = {}

@@ -65,7 +65,8 @@ class PlanService:
             problem = msgspec.json.decode(reply.content, type=dict[str, object])
         except (httpx2.HTTPError, msgspec.DecodeError, UnicodeDecodeError) as error:
             raise Unavailable(f"the allocator at {self._url} gave no plan: {type(error).__name__}: {error}") from None
-        detail, field = str(problem.get("detail", reply.status_code)), str(problem.get("field"))
+        detail = str(problem.get("detail", reply.status_code))
+        field = str(problem.get("field"))
         if reply.status_code in {429, 503}:
             raise Unavailable(f"the allocator at {self._url} gave no plan: {detail}", field=field)
         raise Refused(detail, field=field)
@@ -116,7 +117,9 @@ class Waves:
     ues: Sequence[str]
     """The UEs' addresses, as 0x-prefixed hex."""
     positions: Sequence[tuple[float, float]]
+    """The UEs' positions, in metres."""
     places: Places
+    """The servers' positions, in metres, by id."""
     planner: Planner
     servers: Callable[[], Awaitable[Sequence[rest.Server]]]
     """Returns the servers with their current adverts."""
@@ -125,12 +128,16 @@ class Waves:
     fading: Sequence[Mapping[int, float]] = ()
     """The fading factor on each link's power, by UE and server id. Empty without fading."""
     made: list[Wave] = field(default_factory=list)
+    """The waves planned so far, oldest first."""
     _start: float = field(default_factory=time.monotonic)
     _requested_s: float = 0.0
+    """The monotonic time of the latest attempt at a wave."""
     _first_arrival: int = 0
+    """The number of the first arrival that this attempt covers."""
     _attempts: int = 0
     """The number of waves attempted. It selects the next policy, so a refused policy does not block the others."""
     _making: asyncio.Task[None] | None = None
+    """The planning that is in progress, if any."""
 
     async def begin(self) -> None:
         """Plan the first wave. Raises Refused if the request is invalid."""
@@ -169,7 +176,8 @@ class Waves:
             self._making = None
 
     async def _plan_wave(self, number: int) -> None:
-        self._first_arrival, self._requested_s = number, time.monotonic()
+        self._first_arrival = number
+        self._requested_s = time.monotonic()
         at_ms = int(1000 * (self._requested_s - self._start))
         request = await self.request(number)
         self._attempts += 1
@@ -231,20 +239,22 @@ class Waves:
         by_ue: dict[int, list[int]] = {}
         for i in range(number, len(self.arrivals)):
             arrival = self.arrivals[i]
-            if arrival.fate == "settle" and (i < number + self.fleet.planning.tasks or arrival.ue not in by_ue):
+            in_look_ahead = i < number + self.fleet.planning.tasks
+            if arrival.fate == "settle" and (in_look_ahead or arrival.ue not in by_ue):
                 by_ue.setdefault(arrival.ue, []).append(i)
         return by_ue
 
     async def _describe_ue(self, ue: int, tasks: Sequence[int], servers: Sequence[int]) -> PlanUser:
-        works = [await self.works.get(i) for i in tasks]
-        count = len(works)
+        """Describe a UE to the planner by the mean of its `tasks`, which are arrival numbers."""
+        drawn = [await self.works.get(i) for i in tasks]
+        count = len(drawn)
         return PlanUser(
             ue=self.ues[ue],
             position_m=self.positions[ue],
-            bits=sum(air_bits(len(work.order.plaintext)) for work in works) / count,
-            fuel=sum(work.order.fuel_limit for work in works) / count,
-            output_bits=sum(air_bits(work.order.output_octets) for work in works) / count,
-            splittable=any(splittable(work.kernel) for work in works),
+            bits=sum(air_bits(len(task.order.plaintext)) for task in drawn) / count,
+            fuel=sum(task.order.fuel_limit for task in drawn) / count,
+            output_bits=sum(air_bits(task.order.output_octets) for task in drawn) / count,
+            splittable=any(splittable(task.kernel) for task in drawn),
             clock=self.fleet.planning.clock,
             compute_w=self.fleet.planning.compute_w,
             power_w=self.fleet.power_w,

@@ -21,13 +21,16 @@ class Agreement:
     def __init__(self, reference: Reference) -> None:
         self._reference = reference
         self._hashes: list[bytes] = [bytes(reference.headers[0].struct_hash())]
+        """The expected block hash, by height."""
         self.certificates: dict[int, Certificate] = {}
         """A commit certificate by height, if a machine published one."""
         self.bodies: dict[int, Executed] = {}
+        """Each block as it was first published, by height."""
 
     def published(self, host: Host, executed: Executed) -> bool:
         """Check a block that a correct machine publishes. Return True if no machine published this height before."""
-        reference, header = self._reference, executed.block.header
+        reference = self._reference
+        header = executed.block.header
         height, block_hash = header.height, bytes(header.struct_hash())
         is_new = height == reference.height + 1
         if height > reference.height + 1:
@@ -76,6 +79,7 @@ class Agreement:
     def results_certified(self) -> bool:
         """Whether every receipt so far is covered by a header that has a commit certificate."""
         reference = self._reference
+        # The highest block that has receipts, or 0 if none has.
         receipt_height = next((h for h in range(reference.height, 0, -1) if reference.receipts[h]), 0)
         certified_height = max(self.certificates, default=0)
         return receipt_height == 0 or reference.headers[certified_height].exec_height >= receipt_height

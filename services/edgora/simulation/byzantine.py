@@ -50,6 +50,10 @@ _REWRITE_RULES = (
 TICK_MS = 250
 """The interval between calls of `Byzantine.tick`."""
 _HUGE_VIEWS = (2**20, 2**40, 2**63, 2**64 - 1)
+_BAD_BLOCK_CASES = 9
+"""The number of ways in which `_bad_blocks` spoils a proposal."""
+_MAX_RECEIVED = 400
+"""The number of received messages that are kept for replay."""
 
 
 class Byzantine:
@@ -59,10 +63,11 @@ class Byzantine:
         self._n, self._index, self._timeout_ms = options.n, index, options.timeout_ms
         self._others = [i for i in range(options.n) if i != index]
         self._behaviours = frozenset(options.behaviours)
-        self._favourite_case = options.seed % 9
+        self._favourite_case = options.seed % _BAD_BLOCK_CASES
         self._false_headers: dict[tuple[int, int], Header] = {}
         """The conflicting header that this replica proposed, by (view, height)."""
         self._fooled_peers: frozenset[int] = frozenset()
+        """The peers that get the conflicting headers, and votes for them."""
         self._old_view_changes: list[pbft.ViewChange] = []
         self._received: list[pbft.Message] = []
         self._fabricated_blocks: dict[bytes, Block] = {}
@@ -83,9 +88,9 @@ class Byzantine:
 
     def overhear(self, peer: int, message: pbft.Message) -> list[Letter]:
         """Record a received message for later replay. If it requests a fabricated block, return the reply."""
-        if len(self._received) < 400 or self._rng.random() < 0.1:
+        if len(self._received) < _MAX_RECEIVED or self._rng.random() < 0.1:
             self._received.append(message)
-            del self._received[: len(self._received) - 400]
+            del self._received[: len(self._received) - _MAX_RECEIVED]
         if isinstance(message, pbft.GetBody) and message.block_hash in self._fabricated_blocks:
             return self._make_letters(pbft.PutBody(message.epoch, self._fabricated_blocks[message.block_hash]), [peer])
         return []
@@ -148,10 +153,12 @@ class Byzantine:
         return None
 
     def _equivocate(self, message: pbft.PrePrepare | pbft.Prepare | pbft.Commit, targets: list[int]) -> Letters:
+        """Show some peers another branch: blocks that lack their first transaction, and votes for these blocks."""
         if isinstance(message, pbft.PrePrepare):
-            header, txs = message.header, message.txs[1:]
+            header = message.header
+            txs = message.txs[1:]
             parent_lie = self._false_headers.get((message.view, header.height - 1))
-            if parent_lie is None:
+            if parent_lie is None:  # a new branch starts here
                 self._fooled_peers = frozenset(self._sample_peers())
             parent = header.parent if parent_lie is None else parent_lie.struct_hash()
             lie = self._with_txs(replace(header, time_ms=header.time_ms + 1, parent=parent), txs)
@@ -176,11 +183,13 @@ class Byzantine:
         elif roll < 0.9:
             case_number = self._favourite_case
         else:
-            case_number = rng.randrange(9)
-        if roll < 0.3 or (case_number < 2 and not txs) or (case_number == 2 and not old_txs):
+            case_number = rng.randrange(_BAD_BLOCK_CASES)
+        stays_honest = roll < 0.3
+        lacks_txs = (case_number < 2 and not txs) or (case_number == 2 and not old_txs)
+        if stays_honest or lacks_txs:
             return None
         match case_number:
-            case 0:
+            case 0:  # a transaction whose signature does not match
                 body = replace(txs[0].tx, seq=txs[0].tx.seq + 1)
                 txs = (SignedTx(body, txs[0].signature), *txs[1:])
             case 1:
@@ -233,6 +242,7 @@ class Byzantine:
             return None
         rng, body = self._rng, message.body
         real_tip, headers = message.tip, message.headers
+        # The forged tip is a variant of the last proposal received, or the real tip with a later view.
         donor = next((m for m in reversed(self._received) if isinstance(m, pbft.PrePrepare)), None)
         if donor is not None and (real_tip is None or rng.random() < 0.7):
             header = replace(donor.header, parent=body.commit_hash, height=body.commit_height + 1)
@@ -243,8 +253,8 @@ class Byzantine:
         else:
             return None
         false_vote = Vote(Phase.PREPARE, body.epoch, body.new_view - 1, height, block_hash)
-        signers = (1 << quorum(self._n)) - 1
-        forged = Certificate(false_vote, signers, tuple(self._sign(false_vote) for _ in range(quorum(self._n))))
+        signer_mask = (1 << quorum(self._n)) - 1  # names a quorum, but all signatures are this replica's
+        forged = Certificate(false_vote, signer_mask, tuple(self._sign(false_vote) for _ in range(quorum(self._n))))
         false_body = replace(body, tip_view=false_vote.view, tip_height=height, tip_hash=block_hash)
         lie = replace(message, body=false_body, tip=forged, headers=headers, signature=self._sign(false_body))
         return self._make_letters(lie, targets)
@@ -253,7 +263,8 @@ class Byzantine:
         """Corrupt the signature of a vote: flip its v, use its high-s form, or send random or zero bytes."""
         if self._rng.random() < 0.5:
             return None
-        original, rng = message.signature, self._rng
+        rng = self._rng
+        original = message.signature  # r (32 bytes), s (32 bytes), v (1 byte)
         curve_order = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD0364141
         high_s = (curve_order - int.from_bytes(original[32:64], "big")) % curve_order
         flipped_v = bytes((original[64] ^ 7,))  # swaps 27 and 28
@@ -285,7 +296,8 @@ class Byzantine:
             block = replace(message.block, header=header)
             return self._make_letters(replace(message, block=block), targets)
         if isinstance(message, pbft.PutChunk) and message.buckets:
-            buckets = (*message.buckets[:-1], ((b"n/x", rng.randbytes(8)),))
+            false_bucket = ((b"n/x", rng.randbytes(8)),)  # one (key, value) pair: a counter with a random value
+            buckets = (*message.buckets[:-1], false_bucket)
             return self._make_letters(replace(message, buckets=buckets), targets)
         return None
 
@@ -296,13 +308,13 @@ class Byzantine:
         status = pbft.Status(
             epoch,
             view,
-            True,
-            false_height,
-            false_height,
-            rng.randbytes(32),
-            false_height // 2,
-            0,
-            rng.getrandbits(60),
+            active=True,
+            accepted=false_height,
+            height=false_height,
+            block_hash=rng.randbytes(32),
+            checkpoint=false_height // 2,
+            pool=0,
+            nonce=rng.getrandbits(60),
             suspects=True,
         )
         return self._make_letters(status, [rng.choice(self._others)])
@@ -310,6 +322,7 @@ class Byzantine:
     # ---- noise -------------------------------------------------------------------------------------------------------------
 
     def _huge_views(self, epoch: int, height: int) -> list[Letter]:
+        """Send a VIEW_CHANGE, a vote, a STATUS and a NEW_VIEW for a view far in the future."""
         rng = self._rng
         view = rng.choice(_HUGE_VIEWS)
         zero_hash = bytes(32)

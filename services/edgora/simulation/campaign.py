@@ -162,14 +162,14 @@ def shrink(job: Job, rule: str, progress: Callable[[str], None] = lambda _: None
     """Greedily simplify the job's options for as long as the run still violates `rule`. Return the result."""
     best = job.options()
 
-    def fails(options: Options) -> bool:
+    def still_fails(options: Options) -> bool:
         return run_job(job, options).rule == rule
 
     changed = True
     while changed:
         changed = False
         for variant in _simplifications(best):
-            if fails(variant):
+            if still_fails(variant):
                 best, changed = variant, True
                 progress(
                     f"{len(best.faults)} faults, behaviours {best.behaviours}, drop {best.drop}, {best.safety_ms} ms"
@@ -197,6 +197,7 @@ def _simplifications(options: Options) -> Iterator[Options]:
     for i in range(len(options.changes)):
         yield replace(options, changes=options.changes[:i] + options.changes[i + 1 :])
     defaults = Options(seed=0)
+    # Reset one setting to its default.
     for name in ("drop", "duplicate", "burst", "skew_ms", "drift_ppm", "sync_ms", "verify_ms", "stranger", "delay_ms"):
         variant = replace(options, **{name: getattr(defaults, name)})
         if variant != options:

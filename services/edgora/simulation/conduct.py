@@ -18,6 +18,7 @@ from edgora.wire.ledger import Phase
 __all__ = ["Conduct", "Frontier"]
 
 Fact = tuple[object, ...]
+"""What a log record makes durable: a label, then the values that identify it. See `_facts`."""
 
 
 def _facts(record: pbft.WalRecord) -> list[Fact]:
@@ -28,7 +29,7 @@ def _facts(record: pbft.WalRecord) -> list[Fact]:
             vote = record.certificate.vote
             return [("tip", vote.epoch, vote.view, vote.height, vote.block_hash)]
         case pbft.WalView():
-            return [("left", record.epoch, record.view_change.body.new_view)]
+            return [("requested", record.epoch, record.view_change.body.new_view)]
         case pbft.WalNewView():
             return [("entered", record.epoch, record.new_view.view)]
         case pbft.WalCheckpoint():
@@ -48,7 +49,10 @@ class Frontier:
         self._prepared: dict[tuple[int, int, int], bytes] = {}
 
     def prepared(self, position: tuple[int, int, int], block_hash: bytes) -> None:
-        self.split = self.split or self._prepared.setdefault(position, block_hash) != block_hash
+        """Note that a correct replica prepared a block at `position`, which is (epoch, view, height)."""
+        if not self.split:
+            first_hash = self._prepared.setdefault(position, block_hash)
+            self.split = first_hash != block_hash
 
 
 class Conduct:
@@ -61,6 +65,7 @@ class Conduct:
         self._requested_view: Counter[int] = Counter()
         """The highest view that this replica has requested, by epoch."""
         self._checkpoints: dict[int, bytes] = {}
+        """The state root that this replica signed, by height."""
 
     def durable(self, record: pbft.WalRecord) -> None:
         """Note that `record` has become durable."""
@@ -88,7 +93,7 @@ class Conduct:
     def _has_joined(self, message: pbft.NewView) -> bool:
         """Whether the replica has durably requested or entered this view. If not, it only relays the NEW_VIEW."""
         position = message.epoch, message.view
-        return ("left", *position) in self._durable or ("entered", *position) in self._durable
+        return ("requested", *position) in self._durable or ("entered", *position) in self._durable
 
     def _require_durable(self, fact: Fact, description: str) -> None:
         if fact not in self._durable:
@@ -107,21 +112,22 @@ class Conduct:
             raise Violation(
                 "P3", f"replica {self.index} left for view {self._requested_view[epoch]} and sends {description}"
             )
-        record = "accepted" if phase == Phase.PREPARE else "tip"
-        self._require_durable((record, epoch, view, height, block_hash), description)
-        if view:
+        label = "accepted" if phase == Phase.PREPARE else "tip"
+        self._require_durable((label, epoch, view, height, block_hash), description)
+        if view:  # view 0 starts without a NEW_VIEW
             self._require_durable(("entered", epoch, view), f"a vote in view {view} (its NEW_VIEW)")
 
     def _check_view_change(self, message: pbft.ViewChange) -> None:
         body, epoch = message.body, message.epoch
         requested = self._frontier.views
-        self._require_durable(("left", epoch, body.new_view), f"VIEW_CHANGE to {body.new_view}")
+        self._require_durable(("requested", epoch, body.new_view), f"VIEW_CHANGE to {body.new_view}")
         self._requested_view[epoch] = max(self._requested_view[epoch], body.new_view)
         if body.new_view > requested[epoch] + 1:
             detail = f"no correct one had asked for more than {requested[epoch]}"
             raise Violation("P5", f"replica {self.index} leaves for {body.new_view}, {detail}")
         requested[epoch] = max(requested[epoch], body.new_view)
         reported = max((body.tip_view, body.tip_height), (body.commit_view, body.commit_height))
+        # The COMMIT votes of earlier views that the message fails to cover.
         forgotten = [
             (view, height)
             for phase, vote_epoch, view, height in self._votes

@@ -1,6 +1,8 @@
 """A small application with registers, counters and alarms (ledger.md 19: P6).
 
 Each answer contains the value after the operation, so the answers reveal the order in which operations took effect.
+
+State keys start with "n/" for a counter, "a/" for a pending alarm and "s/" for an enrolled sender.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -76,7 +78,8 @@ class CounterApp:
 
     def restore(self, state: Mapping[bytes, bytes]) -> None:
         self._state = dict(state)
-        self._alarms = sorted(int.from_bytes(k[2:10], "big") for k in state if k.startswith(b"a/"))
+        due_times = (key[2:10] for key in state if key.startswith(b"a/"))  # the 8 bytes after the prefix
+        self._alarms = sorted(int.from_bytes(due, "big") for due in due_times)
 
     def precheck(self, tx: OrderedTx) -> Outcome:
         try:
@@ -118,10 +121,11 @@ class CounterApp:
             return Outcome(0, _encode_u64(value))
         elif op.do == Do.ALARM:
             due = block.time_ms + op.amount
-            self._put(b"a/" + _encode_u64(due) + _encode_u64(block.height) + index.to_bytes(4, "big"), b"\x01", writes)
+            alarm_key = b"a/" + _encode_u64(due) + _encode_u64(block.height) + index.to_bytes(4, "big")
+            self._put(alarm_key, b"\x01", writes)
             self._alarms = sorted([*self._alarms, due])
             return Outcome(0, _encode_u64(due))
-        elif op.do == Do.ENROL and len(op.key) == 20:
+        elif op.do == Do.ENROL and len(op.key) == 20:  # the length of an address
             self._put(b"s/" + op.key, b"\x01", writes)
             return Outcome(0, _encode_u64(1))
         else:

@@ -25,7 +25,14 @@ _MAX_LOST_RECORDS = 30
 
 class _Segment(NamedTuple):
     first: int
+    """The log index of the segment's first record."""
     records: list[pbft.WalRecord]
+
+
+class _Snapshot(NamedTuple):
+    log_index: int
+    """The snapshot is durable once the log is synced up to this index."""
+    image: SnapshotImage
 
 
 class Disk:
@@ -43,13 +50,13 @@ class Disk:
         self._next_index = 0
         self._synced_index = 0
         self._unsynced: list[pbft.WalRecord] = []
-        self._snapshots: list[tuple[int, SnapshotImage]] = []
-        """The snapshots, oldest first, as (log index at the time of writing, image)."""
+        self._snapshots: list[_Snapshot] = []
+        """The snapshots, oldest first."""
         self._compactions: list[tuple[int, int]] = []
         """The pending compactions, as (log index that must be durable first, first log index to keep)."""
         self.merging = False
         """Whether the store is busy merging blocks. Meanwhile snapshots stay unwritten and the log is not compacted."""
-        self._delayed_snapshots: list[tuple[int, SnapshotImage]] = []
+        self._delayed_snapshots: list[_Snapshot] = []
 
     @property
     def written(self) -> int:
@@ -61,11 +68,14 @@ class Disk:
         return self._synced_index
 
     def append(self, records: Sequence[pbft.WalRecord], snapshot: SnapshotImage | None, *, compacted: bool) -> None:
-        """Write the records and the snapshot of one step, without syncing them."""
+        """Write the records and the snapshot of one step, without syncing them.
+
+        If `compacted` is true, the records start a new segment, which replaces the older ones once it is durable.
+        """
         if snapshot is not None:
             image = snapshot._replace(state=dict(snapshot.state))
             snapshots = self._delayed_snapshots if self.merging else self._snapshots
-            snapshots.append((self._next_index + len(records), image))
+            snapshots.append(_Snapshot(self._next_index + len(records), image))
         if compacted:
             self._segments.append(_Segment(self._next_index, []))
             self._compactions.append((self._next_index + len(records), self._next_index))
@@ -82,8 +92,8 @@ class Disk:
         for required_index, first in due:
             self._compactions.remove((required_index, first))
             self._segments = [s for s in self._segments if s.first >= first]
-            durable = [s for s in self._snapshots if s[0] <= position]
-            self._snapshots = durable[-1:] + [s for s in self._snapshots if s[0] > position]
+            durable = [s for s in self._snapshots if s.log_index <= position]
+            self._snapshots = durable[-1:] + [s for s in self._snapshots if s.log_index > position]
         return synced_records
 
     def merged(self) -> None:
@@ -101,7 +111,8 @@ class Disk:
             for write in cursor.place(segment.records[:count]):
                 if write.offset == 0:
                     files.append((write.segment, bytearray()))
-                files[-1][1][write.offset :] = write.data
+                _, content = files[-1]
+                content[write.offset :] = write.data
         return files
 
     def crash(self) -> None:
@@ -128,32 +139,35 @@ class Disk:
         self._next_index = self._synced_index = next_index
         # A snapshot is a separate file: an unsynced one survives whole or not at all, independently of the records.
         self._snapshots = [
-            (min(log_index, next_index), decode_snapshot(encode_snapshot(image)))
+            _Snapshot(min(log_index, next_index), decode_snapshot(encode_snapshot(image)))
             for log_index, image in self._snapshots
             if log_index <= synced or self._rng.random() < 0.5
         ]
 
     def boot(self) -> tuple[SnapshotImage | None, tuple[pbft.WalRecord, ...]]:
         """Return the newest snapshot and all records that remain in the log."""
-        newest = self._snapshots[-1][1] if self._snapshots else None
+        newest = self._snapshots[-1].image if self._snapshots else None
         return newest, tuple(r for s in self._segments for r in s.records)
 
     def _tear_files(self) -> list[tuple[int, bytearray]]:
         """Return the segment files as a crash leaves them: all synced bytes, then a random prefix of the rest."""
         files = self.layout()
         synced_sizes = {first: len(data) for first, data in self.layout(self._synced_index)}
-        budget = self._rng.randint(0, sum(len(data) - synced_sizes.get(first, 0) for first, data in files))
+        unsynced_octets = sum(len(data) - synced_sizes.get(first, 0) for first, data in files)
+        budget = self._rng.randint(0, unsynced_octets)  # how many of them survive
         survivors: list[tuple[int, bytearray]] = []
         for first, data in files:
             synced_size = synced_sizes.get(first, 0)
             extra = min(len(data) - synced_size, budget)
             budget -= extra
-            if synced_size + extra == 0:
+            size = synced_size + extra
+            if size == 0:
                 break
+            is_torn = size < len(data)
             tail = bytes(_PADDING_OCTETS)
-            if synced_size + extra < len(data) and self._rng.random() < 0.3:
+            if is_torn and self._rng.random() < 0.3:  # a torn write may leave garbage
                 tail = self._rng.randbytes(self._rng.randint(1, 8)) + tail
-            survivors.append((first, data[: synced_size + extra] + tail))
-            if synced_size + extra < len(data):
+            survivors.append((first, data[:size] + tail))
+            if is_torn:
                 break
         return survivors

@@ -34,6 +34,7 @@ class Environment:
     hosts: list[Host]
     """All machines in one flat list. Clients may send to any of them."""
     correct: list[Host]
+    """The machines that are not Byzantine."""
 
     def __init__(self, options: Options, registry: Registry) -> None:
         self.options = options
@@ -48,6 +49,7 @@ class Environment:
         self.log: Callable[[str], None] | None = None
         """An optional callback that is called with each line of a readable log of the run."""
         self._queue: list[tuple[int, int, Callable[..., None], tuple[object, ...]]] = []
+        """A heap of the scheduled events, as (time in ms, sequence number, function, arguments)."""
         self._sequence = 0
 
     def at(self, when_ms: int, act: Callable[..., None], *args: object) -> None:
@@ -70,7 +72,7 @@ class Environment:
     def note(self, *fields: object) -> None:
         """Add an entry to the trace, which must be identical in every run of a seed."""
         self.trace.update(repr((self.now, *fields)).encode())
-        if self.log is not None and fields[0] != "to":
+        if self.log is not None and fields[0] != "to":  # "to" marks a delivery, which `Post` logs itself
             self.log(f"{self.now:>7} {' '.join(map(str, fields))}")
 
     def passes(self, _host: Host, _receiver: Host, _message: pbft.Message) -> bool:

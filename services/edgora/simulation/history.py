@@ -8,6 +8,7 @@ Second, answers must be provable offline. Proofs are built from the blocks and c
 The production verifier must accept each proof, and must reject it after one bit is flipped.
 """
 
+import math
 import random
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
@@ -34,6 +35,7 @@ class Operation:
     honest: bool
     """Whether a correct client sent the transaction and must get an answer."""
     sent_ms: int = -1
+    """The time of the last attempt to send the transaction, or -1 before the first."""
     answered_ms: int | None = None
     receipt: Receipt | None = None
     asked: set[str] = field(default_factory=set)
@@ -42,34 +44,31 @@ class Operation:
 
 def check_history(operations: Iterable[Operation], chain: Mapping[bytes, Receipt]) -> None:
     """Raise Violation unless the history is linearizable. `chain` maps transaction hashes to their first receipts."""
-    on_chain: list[tuple[tuple[int, int], Operation]] = []
+    on_chain: list[Operation] = []
     invoked_ms: dict[bytes, int] = {}
     for operation in operations:
         invoked_ms.setdefault(operation.hash, operation.invoked_ms)
         receipt = chain.get(operation.hash)
-        if operation.receipt is None:
-            if receipt is not None:
-                on_chain.append(((receipt.height, receipt.index), operation))
-            continue
-        if receipt is None:
-            raise Violation("P6", f"answered {operation.hash.hex()[:12]} which no committed block holds")
-        if receipt != operation.receipt:
-            raise Violation("P6", f"answered {operation.receipt} where the order gives {receipt}")
-        on_chain.append(((receipt.height, receipt.index), operation))
-    on_chain.sort(key=lambda item: item[0], reverse=True)
+        if operation.receipt is not None:
+            if receipt is None:
+                raise Violation("P6", f"answered {operation.hash.hex()[:12]} which no committed block holds")
+            if receipt != operation.receipt:
+                raise Violation("P6", f"answered {operation.receipt} where the order gives {receipt}")
+        if receipt is not None:
+            on_chain.append(operation)
+    on_chain.sort(key=lambda operation: (chain[operation.hash].height, chain[operation.hash].index), reverse=True)
     # Walk down the chain, and remember which of the operations above this one was answered first, and when.
-    earliest_answer_above: tuple[int, Operation] | None = None
-    for _, operation in on_chain:
-        if earliest_answer_above is not None and earliest_answer_above[0] < invoked_ms[operation.hash]:
-            later = earliest_answer_above[1]
+    first_answered: Operation | None = None
+    first_answer_ms = math.inf
+    for operation in on_chain:
+        if first_answered is not None and first_answer_ms < invoked_ms[operation.hash]:
             raise Violation(
                 "P6",
-                f"{later.hash.hex()[:12]} was answered at {earliest_answer_above[0]} ms, before "
+                f"{first_answered.hash.hex()[:12]} was answered at {first_answer_ms} ms, before "
                 f"{operation.hash.hex()[:12]} was invoked at {invoked_ms[operation.hash]} ms, but is ordered behind it",
             )
-        answered_ms = operation.answered_ms
-        if answered_ms is not None and (earliest_answer_above is None or answered_ms < earliest_answer_above[0]):
-            earliest_answer_above = (answered_ms, operation)
+        if operation.answered_ms is not None and operation.answered_ms < first_answer_ms:
+            first_answered, first_answer_ms = operation, operation.answered_ms
 
 
 SAMPLES = 3
@@ -105,7 +104,9 @@ def receipt_proof(world: Environment, receipt: Receipt) -> ReceiptProof | None:
     chain = None if covering_height is None else _certified_headers(world, covering_height)
     if covering_height is None or chain is None:
         return None
-    first, last = headers[covering_height - 1].exec_height + 1, headers[covering_height].exec_height
+    # The header's receipt root covers the blocks that were executed since its parent.
+    first = headers[covering_height - 1].exec_height + 1
+    last = headers[covering_height].exec_height
     receipts = [r for height in range(first, last + 1) for r in world.reference.receipts[height]]
     leaf_index = receipts.index(receipt)
     path = tuple(merkle_path([r.struct_hash() for r in receipts], leaf_index))
@@ -138,7 +139,7 @@ def _check_answer(world: Environment, rng: random.Random, receipt: Receipt) -> N
             raise Violation("P7", f"the proof of the {kind} {short_hash} is refused: {fault}")
         for _ in range(FLIPS):
             corrupted = _flip_bit(rng, encode(proof))
-            with suppress(WireError, ValueError):
+            with suppress(WireError, ValueError):  # an error counts as a rejection
                 if check(decode(corrupted, type(proof)), *context) is None:
                     raise Violation("P7", f"a proof of a {kind} with a flipped bit passes: {corrupted.hex()}")
 

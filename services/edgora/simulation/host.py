@@ -44,6 +44,8 @@ _BUSY_SHARE = 0.5
 """The probability that a machine is busy, which means that it queues its inputs briefly."""
 _MAX_BUSY_MS = 3
 """The maximum time for which a busy machine leaves an input in its queue."""
+_SLOW_SYNC_MS = (50, 400)
+"""The minimum and maximum latency of an fsync on a slow disk."""
 
 
 class Clock(NamedTuple):
@@ -104,7 +106,10 @@ class Host:
         self.height = 0
         """The highest height that this machine has published, across restarts."""
         self.boots = 0
-        self.paused_until = self.slow_until = 0
+        """Grows with every boot and every crash. If it differs from a saved value, that process is gone."""
+        self.paused_until = 0
+        self.slow_until = 0
+        """The virtual time until which the disk is slow."""
         self._registry, self._application = registry, application
         self._options = options = world.options
         skew, drift = options.skew_ms, options.drift_ppm
@@ -112,17 +117,20 @@ class Host:
         self._clock = Clock(skew[self.index], drift[self.index]) if has_skew else Clock(0, 0)
         self._rng = random.Random(f"host:{options.seed}:{name}")
         lying_disk = self.index == options.byzantine and "lying_disk" in options.behaviours
-        segment_octets = 4_096 if options.seed % 2 == 0 else 64 * 2**20
-        self.disk = Disk(self._rng, segment_octets, begun=config.index >= 0, lies=lying_disk)
+        segment_octets = 4_096 if options.seed % 2 == 0 else 64 * 2**20  # tiny segments make the log roll over
+        is_genesis_validator = config.index >= 0
+        self.disk = Disk(self._rng, segment_octets, begun=is_genesis_validator, lies=lying_disk)
         self._outbox: deque[tuple[int, Effects]] = deque()
         """The effects that wait for an fsync, each with the log position that must be durable first."""
         self._unstored: list[Effects] = []
         """Blocks and snapshots that wait for a busy store."""
         self._sync_target = 0
+        """The log position up to which the replica has requested an fsync."""
         self._syncing = False
         self._timers: dict[str, int] = {}
+        """The deadline of each running timer, on this machine's own clock."""
         self._backlog: deque[Input] = deque()
-        self._busy = random.Random(f"busy:{options.seed}:{name}").random() < _BUSY_SHARE
+        self._batches_inputs = random.Random(f"busy:{options.seed}:{name}").random() < _BUSY_SHARE
         """Whether the machine lets inputs queue for a few ms and then processes them in a batch."""
 
     # ---- lifecycle ---------------------------------------------------------------------------------------------------
@@ -150,7 +158,8 @@ class Host:
         snapshot, records = self.disk.boot()
         self._sync_target = self.disk.written
         self._report_durable(records)
-        self.step(Boot(DurableState(snapshot, records, self._rng.getrandbits(63), self.disk.begun)))
+        nonce = self._rng.getrandbits(63)
+        self.step(Boot(DurableState(snapshot, records, nonce, self.disk.begun)))
 
     def lose_disk(self) -> None:
         """Crash and wipe the disk. Only the keys remain."""
@@ -193,7 +202,7 @@ class Host:
         if not self.up:
             return
         paused = self.world.now < self.paused_until
-        if not paused and not self._busy:
+        if not paused and not self._batches_inputs:
             self.step(event)
         elif len(self._backlog) < MAX_BACKLOG:
             self._backlog.append(event)
@@ -215,6 +224,7 @@ class Host:
             self._perform(effects, todo)
 
     def _perform(self, effects: Effects, todo: deque[Input]) -> None:
+        """Perform the effects of one step. Inputs that result at once are appended to `todo`."""
         if effects.persist or effects.snapshot is not None:
             self.disk.append(effects.persist, effects.snapshot, compacted=effects.compacted)
         if effects.voting_status is VotingStatus.VOTES:
@@ -263,8 +273,12 @@ class Host:
     def _flush(self) -> None:
         """Release the effects whose records are durable, and start an fsync if one is needed."""
         incarnation = self.boots
-        while self._outbox and self._outbox[0][0] <= self.disk.synced:
-            _, effects = self._outbox.popleft()
+        while self._outbox:
+            required_position, effects = self._outbox[0]
+            if required_position > self.disk.synced:
+                break
+            self._outbox.popleft()
+            # A nemesis may crash this machine during either of the next two calls.
             self.world.releasing(self, effects)
             if incarnation == self.boots:
                 self._release(effects)
@@ -272,7 +286,7 @@ class Host:
                 return
         if not self._syncing and self._sync_target > self.disk.synced:
             self._syncing = True
-            delay_range = (50, 400) if self.world.now < self.slow_until else self._options.sync_ms
+            delay_range = _SLOW_SYNC_MS if self.world.now < self.slow_until else self._options.sync_ms
             position = self.disk.written
             delay = self._rng.randint(*delay_range)
             if delay:
@@ -281,6 +295,7 @@ class Host:
                 self._synced(position)
 
     def _synced(self, position: int) -> None:
+        """Complete the fsync that covers the log up to `position`. A paused machine does so when it resumes."""
         if self.world.now < self.paused_until:
             self._schedule(self.paused_until, self._synced, position)
             return

@@ -49,7 +49,7 @@ def check_same_view(world: Environment) -> None:
 def _views(world: Environment) -> set[tuple[int, bool]]:
     """Return the distinct (view, active) pairs of the live validators."""
     statuses = [host.status() for host in world.live]
-    return {(status.view, status.active) for status in statuses if status.index >= 0}
+    return {(status.view, status.active) for status in statuses if status.index >= 0}  # others have a negative index
 
 
 def check_takeover(world: Environment) -> None:

@@ -29,6 +29,7 @@ VALID_BLOCKS = 300
 """The validity window (V_max) of simulated ledgers. It is short, so that transactions expire."""
 
 UPGRADE_LANE = 60
+"""The lane in which validators approve an upgrade."""
 
 KINDS = (Kind.TASK,) * 8 + (Kind.NOOP, Kind.EVIDENCE)
 """The transaction kinds that clients draw from. Most are TASK, which goes to the application."""
@@ -45,7 +46,8 @@ class Load:
         self.operations: list[Operation] = []
         self._rng = rng
         self._waiting: dict[bytes, Operation] = {}
-        self._next: Counter[tuple[bytes, int]] = Counter()
+        """The unanswered operations, by transaction hash."""
+        self._next_seq: Counter[tuple[bytes, int]] = Counter()
         """The next sequence number by sender and lane."""
         self._stopped = False
 
@@ -81,15 +83,16 @@ class Load:
         """
         valid_until = self._world.height + VALID_BLOCKS
         tx = Tx(Kind.RECONFIG, signer.address, lane, 0, valid_until, encode(change))
-        operation = self._signed(signer, tx, honest=False)
+        operation = self._open_operation(signer, tx, honest=False)
         for host in self._world.hosts:
             self._send(operation, host)
 
-    def _under_way(self, sender: bytes, lane: int) -> int:
+    def _pending_count(self, sender: bytes, lane: int) -> int:
         """Return the number of pending transactions in the sender's lane."""
         return sum((op.tx.tx.sender, op.tx.tx.lane) == (sender, lane) for op in self._waiting.values())
 
-    def _signed(self, signer: Signer, tx: Tx, *, honest: bool) -> Operation:
+    def _open_operation(self, signer: Signer, tx: Tx, *, honest: bool) -> Operation:
+        """Sign a transaction and track it as unanswered. It is not sent yet."""
         digest = bytes(tx.digest(self._world.domain))
         operation = Operation(SignedTx(tx, signer.sign(digest)), digest, self._world.now, honest)
         self.operations.append(operation)
@@ -97,6 +100,7 @@ class Load:
         return operation
 
     def _send(self, operation: Operation, target: Host | None = None) -> None:
+        """Send the operation to `target`, or to a random machine."""
         world = self._world
         host = target or self._rng.choice(world.hosts)
         operation.sent_ms = world.now
@@ -142,7 +146,7 @@ class CounterLoad(Load):
     def invoke(self, count: int) -> None:
         """Start `count` operations now and send each of them to every machine."""
         for i in range(count):
-            operation = self._next_operation(self._clients[i % len(self._clients)], 0)
+            operation = self._next_operation(self._clients[i % len(self._clients)], lane=0)
             for host in self._world.hosts:
                 self._send(operation, host)
 
@@ -157,15 +161,15 @@ class CounterLoad(Load):
             number = rng.randrange(len(self._clients))
             client = self._clients[number]
             lane = rng.randrange(1 + number % 2)  # every second client uses two lanes
-            if self._under_way(client.address, lane) < MAX_IN_FLIGHT:
+            if self._pending_count(client.address, lane) < MAX_IN_FLIGHT:
                 self._send(self._next_operation(client, lane))
         if self._strangers and rng.random() < 0.3:
             self._misbehave(rng.choice(self._strangers))
 
     def _next_operation(self, client: Signer, lane: int) -> Operation:
         """Create and sign the client's next operation in this lane."""
-        seq = self._next[client.address, lane]
-        self._next[client.address, lane] += 1
+        seq = self._next_seq[client.address, lane]
+        self._next_seq[client.address, lane] += 1
         return self._sign(client, lane, seq, self._draw_payload(), honest=True)
 
     def _draw_payload(self) -> bytes:
@@ -179,11 +183,13 @@ class CounterLoad(Load):
     def _sign(
         self, signer: Signer, lane: int, seq: int, payload: bytes, *, honest: bool, valid_blocks: int = 0
     ) -> Operation:
+        """Open an operation of a random kind. If `valid_blocks` is 0, its validity is random too."""
         valid_until = self._world.height + (valid_blocks or self._rng.choice((60, 150, 250)))
         tx = Tx(self._rng.choice(KINDS), signer.address, lane, seq, valid_until, payload)
-        return self._signed(signer, tx, honest=honest)
+        return self._open_operation(signer, tx, honest=honest)
 
     def _misbehave(self, signer: Signer) -> None:
+        """Send a transaction whose lane, sequence number, payload or validity is likely to be wrong."""
         rng = self._rng
         lane = rng.choice((0, 0, 1, rng.randrange(40)))
         seq = rng.choice((0, 0, 1, 2, 3, 70, 2**63))

@@ -74,8 +74,13 @@ class MarketWorldLoad(Load):
         world.at(world.now + TICK_MS, self._tick)
         if not self._stopped:
             for order in self._actors.orders(self._market, world.epoch_ms + world.now):
-                if not self._under_way(order.key.address, order.lane):
+                if not self._pending_count(order.key.address, order.lane):
                     self._submit(order)
+        self._retry()
+
+    def _retry(self) -> None:
+        """Resend the transactions that have had no answer for `RETRY_MS`, or drop them if they have expired."""
+        world = self._world
         for operation in list(self._waiting.values()):
             if world.now - operation.sent_ms < RETRY_MS:
                 continue
@@ -87,18 +92,20 @@ class MarketWorldLoad(Load):
 
     def _submit(self, order: Order) -> None:
         """Sign and send an order. Skip it if the current rules lack its kind, because a pool would refuse it."""
-        if order.kind > Kind.CANCEL and self._market.core.version < 2:
+        needs_version_2 = order.kind >= Kind.DISPUTE
+        if needs_version_2 and self._market.core.version < 2:
             return
         sender = order.key.address
         valid_until = self._world.height + self._rng.choice((60, 150, 250))
-        tx = Tx(order.kind, sender, order.lane, self._next[sender, order.lane], valid_until, order.payload)
+        tx = Tx(order.kind, sender, order.lane, self._next_seq[sender, order.lane], valid_until, order.payload)
         honest = sender not in self._liars and self._market.knows(sender)
-        self._send(self._signed(self._registry.wrap(order.key), tx, honest=honest))
+        self._send(self._open_operation(self._registry.wrap(order.key), tx, honest=honest))
 
     def _answer(self, operation: Operation, receipt: Receipt) -> None:
-        if receipt.code == LedgerCode.DUPLICATE or receipt.code not in NOT_EXECUTED:
+        seq_is_used = receipt.code == LedgerCode.DUPLICATE or receipt.code not in NOT_EXECUTED
+        if seq_is_used:
             tx = operation.tx.tx
-            self._next[tx.sender, tx.lane] = tx.seq + 1
+            self._next_seq[tx.sender, tx.lane] = tx.seq + 1
         super()._answer(operation, receipt)
 
     def check(self, txs: Sequence[OrderedTx], applied: Applied) -> None:

@@ -55,7 +55,8 @@ _CHAIN_LENGTH = 1024
 def ordered(domain: Domain, key: SigningKey, kind: Kind, payload: object, *, lane: int = 0, seq: int = 0) -> OrderedTx:
     """Build a transaction in the form in which the ledger passes it to the market."""
     data = payload if isinstance(payload, bytes) else encode(payload)
-    tx = Tx(kind, key.address, lane, seq, 2**32, data)
+    valid_until = 2**32  # a height that no run reaches
+    tx = Tx(kind, key.address, lane, seq, valid_until, data)
     return OrderedTx(tx_hash(tx, domain), tx)
 
 
@@ -160,6 +161,7 @@ class Ue:
         account = market.account(self.address)
         spent, reserved = (account.spent, account.reserved) if account else (0, 0)
         params = market.params
+        # The voucher ends one margin before an exit that is requested now could be paid.
         until_s = (market.now_ms + params.exit_delay_s * 1000 - params.margin_ms) // 1000
         if account and account.voucher and account.unfinished:
             until_s = max(until_s, account.voucher.valid_until_s)
@@ -177,11 +179,13 @@ class Seller:
         self.renew_chain()
 
     def renew_chain(self) -> None:
+        """Start a new hash chain for audit draws."""
         self._chain_count += 1
         seed = keccak(f"{self.consortium.label} audit {self.id} {self._chain_count}".encode())
         self.chain = AuditChain(seed, _CHAIN_LENGTH)
 
     def advert(self, *, until_ms: int, tip: bool = False, **fields: object) -> Advert:
+        """Return an advert. With `tip`, it announces the audit hash chain. `fields` overrides the defaults."""
         advert = Advert(
             speed=100_000_000,
             capacity=10**10,
@@ -195,6 +199,7 @@ class Seller:
         return replace(advert, **fields)
 
     def held(self, offer_id: bytes, result_digest: bytes, cipher_digest: bytes, seen_ms: int) -> HeldPart:
+        """Return this server's signed statement that it holds a copy of the sealed result."""
         held = Held(offer_id, result_digest, cipher_digest, seen_ms)
         return HeldPart(self.id, seen_ms, self.key.sign(held.digest(self.consortium.ledger_domain)))
 
@@ -213,7 +218,8 @@ class Seller:
 
         Pass `sealed` to simulate an executor that seals something other than `output`.
         """
-        digest, cipher = keccak(offer_id + output), self.cipher(offer_id, output if sealed is None else sealed)
+        digest = keccak(offer_id + output)
+        cipher = self.cipher(offer_id, output if sealed is None else sealed)
         sellers = self.consortium.sellers
         held = [sellers[i].held(offer_id, digest, cipher, seen_ms) for i in holders]
         if code in PAID_CODES:
@@ -250,6 +256,7 @@ class Seller:
         return keccak(b"cipher" + offer_id + output)
 
     def draw(self, market: Market, up_to: int) -> Draw | None:
+        """Reveal the next link of the audit hash chain. Return None if the market has no tip, or no link is left."""
         server = market.server(self.id)
         preimage = self.chain.preimage(server.tip) if server is not None and server.tip is not None else None
         return Draw(preimage, up_to) if preimage is not None else None
@@ -268,6 +275,7 @@ class _ChainAccount:
     balance: int = 0
     spent: int = 0
     exit_at_s: int = 0
+    """When a requested exit can be paid, or 0 if none is requested."""
 
 
 @dataclass
@@ -280,6 +288,7 @@ class DevChain:
     locks: dict[bytes, tuple[int, int]] = field(default_factory=dict)
     """The open locks by lock key, as (wei, deadline in seconds)."""
     batch_id: int = 0
+    """The id of the last settled batch."""
     earned: int = 0
     """The total wei that settlements paid to servers."""
 
@@ -339,22 +348,31 @@ class DevChain:
         payload = decode_payload(data, len(self.consortium.genesis.servers))
         self.batch_id = batch_id
         skipped_ues, paid = self._pay_sections(payload, now_s)
-        skipped_locks: list[bytes] = []
+        skipped_locks, paid_from_locks = self._pay_locks(payload, now_s)
+        paid += paid_from_locks
+        self.earned += paid
+        return self._fact(BatchSettled(batch_id, task_root, to_u96(paid), tuple(skipped_ues), tuple(skipped_locks)))
+
+    def _pay_locks(self, payload: Payload, now_s: int) -> tuple[list[bytes], int]:
+        """Charge the locks. Return the keys of the locks that were skipped, and the wei paid."""
+        skipped: list[bytes] = []
+        paid = 0
         for key, line in payload.locks:
             wei, deadline_s = self.locks.get(key, (0, 0))
             amount = line_amount(line)
             if not wei or now_s > deadline_s or amount > wei:
-                skipped_locks.append(key)
+                skipped.append(key)
             else:
                 paid += amount
-                self.locks[key] = (wei - amount, 0)
+                self.locks[key] = (wei - amount, 0)  # deadline 0: the remainder can be refunded at once
                 if wei == amount:
                     del self.locks[key]
-        self.earned += paid
-        return self._fact(BatchSettled(batch_id, task_root, to_u96(paid), tuple(skipped_ues), tuple(skipped_locks)))
+        return skipped, paid
 
     def _pay_sections(self, payload: Payload, now_s: int) -> tuple[list[bytes], int]:
-        skipped, paid = [], 0
+        """Charge the vouchers. Return the UEs whose sections were skipped, and the wei paid."""
+        skipped: list[bytes] = []
+        paid = 0
         for section in payload.sections:
             digest = Voucher(section.cap, section.valid_until).digest(self.consortium.market_domain)
             ue = recover(digest, section.signature)
@@ -366,4 +384,4 @@ class DevChain:
                 account.spent += total
                 account.balance -= total
                 paid += total
-        return list(skipped), paid
+        return skipped, paid

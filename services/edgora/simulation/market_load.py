@@ -91,7 +91,7 @@ class MarketLoad:
         elapsed_ms = now_ms - self._last_ms
         self._last_ms = now_ms
         self._advance_chain(market, now_ms)
-        orders = [*self._user_orders(market, now_ms, elapsed_ms)]
+        orders = [*self._offer_tasks(market, now_ms, elapsed_ms), *self._cancel_and_dispute(market)]
         for seller in self.consortium.sellers:
             orders += self._attest_facts(market, seller, now_ms)
             orders += self._seller_orders(market, seller, now_ms)
@@ -105,7 +105,8 @@ class MarketLoad:
     # ---- the chain -----------------------------------------------------------------------------------------------------
 
     def _advance_chain(self, market: Market, now_ms: int) -> None:
-        rng, now_s = self._rng, now_ms // 1000
+        rng = self._rng
+        now_s = now_ms // 1000
         duty = duties.settlement_duty(market)
         if duty is not None and not duty.certify and rng.random() < 0.3:
             record = duty.batch.record
@@ -134,7 +135,8 @@ class MarketLoad:
 
     # ---- users -----------------------------------------------------------------------------------------------------------
 
-    def _user_orders(self, market: Market, now_ms: int, elapsed_ms: int) -> Iterator[Order]:
+    def _offer_tasks(self, market: Market, now_ms: int, elapsed_ms: int) -> Iterator[Order]:
+        """Offer the tasks that arrived in `elapsed_ms`. A task paid by lock waits until the market knows its lock."""
         rng = self._rng
         expected = self._tasks_per_s * elapsed_ms / 1000
         # Round up or down at random, so that the mean is `expected`.
@@ -148,21 +150,25 @@ class MarketLoad:
                 self._pending_locks.append((ue, offer))
             else:
                 payload = ue.task(offer, ue.voucher_for(market, offer))
-                yield _order(ue, Kind.TASK, payload, rng.randrange(8))
+                yield _order(ue, Kind.TASK, payload, lane=rng.randrange(8))
         for ue, offer in list(self._pending_locks):
             if market.lock(ue.address, ue.offer_id(offer)) is not None:
                 self._pending_locks.remove((ue, offer))
-                yield _order(ue, Kind.TASK, ue.task(offer, None), rng.randrange(8))
+                yield _order(ue, Kind.TASK, ue.task(offer, None), lane=rng.randrange(8))
+
+    def _cancel_and_dispute(self, market: Market) -> Iterator[Order]:
+        """Now and then, have a UE cancel an open task or dispute a finished one."""
+        rng = self._rng
         state = market.core.state
         owners: dict[bytes, Ue] = {ue.address: ue for ue in self._ues}
         if state.open and rng.random() < 0.05:
             _, offer_id = rng.choice(state.open)
             if owner := owners.get(state.tasks[offer_id].offer.ue):
-                yield _order(owner, Kind.CANCEL, Cancel(offer_id), 8)
+                yield _order(owner, Kind.CANCEL, Cancel(offer_id), lane=8)
         if state.done and rng.random() < 0.1:
             offer_id = rng.choice(sorted(state.done))
             if owner := owners.get(state.tasks[offer_id].offer.ue):
-                yield _order(owner, Kind.DISPUTE, Dispute(offer_id), 9)
+                yield _order(owner, Kind.DISPUTE, Dispute(offer_id), lane=9)
 
     def _draw_offer(self, ue: Ue, market: Market, now_ms: int) -> Offer:
         rng = self._rng
@@ -182,9 +188,9 @@ class MarketLoad:
         invalid_fields = (
             ("fuel_limit", 10**12 + 1),
             ("desired_ms", 0),
-            ("source", 60),
+            ("source", 60),  # no such server
             ("deadline_ms", market.now_ms),
-            ("flags", 9),
+            ("flags", 9),  # includes an undefined bit
             ("price", 0),
         )
         field, value = rng.choice(invalid_fields)
@@ -193,7 +199,9 @@ class MarketLoad:
     # ---- servers ---------------------------------------------------------------------------------------------------------
 
     def _seller_orders(self, market: Market, seller: Seller, now_ms: int) -> Iterator[Order]:
-        rng, server = self._rng, market.server(seller.id)
+        """Send the server's advert, audit draw and batch certification, some time after each is due."""
+        rng = self._rng
+        server = market.server(seller.id)
         if server is None:
             return
         if duties.advert_due(market, seller.id, now_ms, 60_000) and rng.random() < 0.3:
@@ -233,7 +241,8 @@ class MarketLoad:
         """Return the result code and the fuel used by an honest run of this offer."""
         number = int.from_bytes(keccak(b"truth" + offer_id)[:8], "big")
         code = (ResultCode.OK, ResultCode.OK, ResultCode.OK, ResultCode.TRAP, ResultCode.OUT_OF_FUEL)[number % 5]
-        return code, offer.fuel_limit if code == ResultCode.OUT_OF_FUEL else 1 + number % offer.fuel_limit
+        fuel = offer.fuel_limit if code == ResultCode.OUT_OF_FUEL else 1 + number % offer.fuel_limit
+        return code, fuel
 
     def _build_result(self, seller: Seller, offer_id: bytes, offer: Offer, now_ms: int) -> ResultHash:
         rng = self._rng
@@ -268,7 +277,7 @@ class MarketLoad:
             lambda: replace(filing, held=(filing.held[0],) * holder_count),
             lambda: replace(filing, held=filing.held[:-1]),
             lambda: replace(filing, held=(*filing.held[1:], forged)),
-            lambda: replace(filing, code=17),
+            lambda: replace(filing, code=17),  # no such result code
         )
         return rng.choice(lies)()
 
@@ -287,7 +296,8 @@ class MarketLoad:
 
     def _propose_plan(self, market: Market, seller: Seller) -> Iterator[Order]:
         """Propose the greedy plan with random improvements. A liar may overstate its value or send a bad plan."""
-        rng, book = self._rng, market.book()
+        rng = self._rng
+        book = market.book()
         round_state = market.round_state()
         if book is None or round_state is None:
             return
@@ -298,8 +308,9 @@ class MarketLoad:
         table = book.table
         plan = dict(book.greedy.pairs)
         for _ in range(4):
-            j, i = rng.randrange(len(table.instance.tasks)), rng.randrange(len(table.ids))
-            candidate = {**plan, j: table.ids[i]}
+            task = rng.randrange(len(table.instance.tasks))
+            server = table.ids[rng.randrange(len(table.ids))]
+            candidate = {**plan, task: server}
             with suppress(Refusal):
                 if check_plan(table, sorted(candidate.items())) >= plan_value(table, plan.items()):
                     plan = candidate
@@ -309,43 +320,46 @@ class MarketLoad:
             lie = rng.randrange(4)
             if lie == 0:
                 value += 1
-            if lie == 1:
+            if lie == 1:  # assigns every task, whatever the constraints
                 pairs = [(j, rng.choice(table.ids)) for j in range(len(table.instance.tasks))]
                 value = plan_value(table, pairs)
             if lie == 2:  # much worse than greedy, but with its true value
-                pairs, value = pairs[:1], plan_value(table, pairs[:1])
+                pairs = pairs[:1]
+                value = plan_value(table, pairs)
         proposal = seller.proposal(market, pairs, max(value, 0), policy="load")
         yield _order(seller, Kind.ALLOCATION, proposal)
 
     # ---- lies ------------------------------------------------------------------------------------------------------------
 
     def _liar_orders(self, market: Market, seller: Seller, now_ms: int) -> Iterator[Order]:
+        """Send false facts, claims on others' tasks, and garbage. Each kind of lie has its own lane."""
         rng = self._rng
         if rng.random() < 0.1:
             fake = ChainFact(rng.randbytes(32), 0, 0, Deposited(rng.choice(self._ues).address, to_u96(10**20)))
-            yield _order(seller, Kind.CHAIN_FACT, fake, 30)
+            yield _order(seller, Kind.CHAIN_FACT, fake, lane=30)
         if self.chain.facts and rng.random() < 0.1:
             real_fact = rng.choice(self.chain.facts)
             stolen_fact = replace(real_fact, fact=Deposited(seller.key.address, to_u96(1)))
-            yield _order(seller, Kind.CHAIN_FACT, stolen_fact, 31)
+            yield _order(seller, Kind.CHAIN_FACT, stolen_fact, lane=31)
         if rng.random() < 0.05:
-            unpaid = SettlementPayload(market.meta.last_batch, rng.randbytes(32))
-            yield _order(seller, Kind.SETTLEMENT, unpaid, 32)
+            false_settlement = SettlementPayload(market.meta.last_batch, rng.randbytes(32))
+            yield _order(seller, Kind.SETTLEMENT, false_settlement, lane=32)
         if rng.random() < 0.05:
-            yield _order(seller, Kind.DRAW, Draw(rng.randbytes(32), market.height), 33)
+            yield _order(seller, Kind.DRAW, Draw(rng.randbytes(32), market.height), lane=33)
         if rng.random() < 0.05:
             tasks = list(market.tasks(TaskState.OPEN, TaskState.ASSIGNED, TaskState.DONE))
             if tasks:
                 victim = rng.choice(tasks)
-                yield _order(seller, Kind.CANCEL, Cancel(victim.offer_id), 34)
+                yield _order(seller, Kind.CANCEL, Cancel(victim.offer_id), lane=34)
                 filing = seller.result(victim.offer_id, seen_ms=now_ms, holders=(), output=b"not mine")
-                yield _order(seller, Kind.RESULT_HASH, filing, 35)
+                yield _order(seller, Kind.RESULT_HASH, filing, lane=35)
                 stolen_offer = replace(victim.offer, ue=seller.key.address) if auditable(victim.offer) else victim.offer
                 ue = Ue(self.consortium, seller.key)
-                yield _order(seller, Kind.TASK, ue.task(stolen_offer, None), 36)
+                yield _order(seller, Kind.TASK, ue.task(stolen_offer, None), lane=36)
         if rng.random() < 0.05:
             kind = rng.choice(list(Kind))
-            yield Order(seller.key, kind, 37, rng.choice((b"", b"\xc1", rng.randbytes(40), encode((1, 2, 3)))))
+            garbage = rng.choice((b"", b"\xc1", rng.randbytes(40), encode((1, 2, 3))))
+            yield Order(seller.key, kind, lane=37, payload=garbage)
 
 
 def _order(sender: Ue | Seller, kind: Kind, payload: object, lane: int | None = None) -> Order:

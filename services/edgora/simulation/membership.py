@@ -36,6 +36,7 @@ class Membership:
         if reference.upcoming is not None:
             return
         validators = list(reference.validators)
+        # The correct machines (only they have a `conduct`) that are not validators now.
         candidates = [host for host in world.hosts if host.conduct is not None and host.address not in validators]
         kinds = ["key"]
         if candidates:
@@ -46,20 +47,20 @@ class Membership:
         index = world.rng.randrange(len(validators))
         servers = {hosts[0].address: hosts[0].index for hosts in world.machines}
 
-        def member(address: bytes, key: bytes) -> Member:
-            return Member(address, servers[address], key, f"machine{servers[address]}:7000")
+        def member(address: bytes, link_key: bytes) -> Member:
+            return Member(address, servers[address], link_key, f"machine{servers[address]}:7000")
 
-        members = [member(address, address) for address in validators]
+        members = [member(address, link_key=address) for address in validators]
         match kind:
             case "key":
-                members[index] = member(validators[index], b"new")
+                members[index] = member(validators[index], link_key=b"new")
             case "remove":
                 del members[index]
             case _:
                 newcomer = world.rng.choice(candidates).address
                 if kind == "replace":
                     del members[index]
-                members.insert(index, member(newcomer, newcomer))
+                members.insert(index, member(newcomer, link_key=newcomer))
         self._approve(NextMembers(reference.epoch + 1, tuple(members)))
         world.note("change", kind, index, reference.epoch + 1)
 

@@ -41,7 +41,7 @@ class Misfortunes:
             case pbft.ViewChange():
                 self.strike("view_change", host)
             case pbft.Commit():
-                self.strike("first_prepare", host)
+                self.strike("first_prepare", host)  # a COMMIT vote shows that the block is prepared
             case _:
                 pass
 
@@ -50,9 +50,8 @@ class Misfortunes:
     def releasing(self, host: Host, effects: Effects) -> None:
         """Trigger a nemesis that waits for the gap between persisting a step and sending its messages."""
         kinds = {type(send.message) for send in effects.send}
-        if pbft.NewView in kinds and self.strike("new_view", host):
-            return
-        if kinds & {pbft.PrePrepare, pbft.Prepare, pbft.Commit}:
+        struck = pbft.NewView in kinds and self.strike("new_view", host)
+        if not struck and kinds & {pbft.PrePrepare, pbft.Prepare, pbft.Commit}:
             self.strike("persist_send", host)
 
     def strike(self, moment: str, host: Host) -> bool:
@@ -86,7 +85,7 @@ class Misfortunes:
             case "split" | "one_way" | "starve" | "old_votes_last":
                 getattr(world.network, fault.kind)(fault.mask, until)
             case "flap":
-                world.network.flap(fault.mask, until, world.rng.choice((50, 300, 1_100)))
+                world.network.flap(fault.mask, until, period_ms=world.rng.choice((50, 300, 1_100)))
             case "slow_disk":
                 for host in hosts:
                     host.slow_until = until
@@ -97,9 +96,9 @@ class Misfortunes:
             case "few_commits":
                 receivers = world.rng.sample(range(world.options.n), quorum(world.options.n) - 1)
                 world.network.few_commits(sum(1 << i for i in receivers), until)
-            case _:
+            case _:  # "nemesis:..."
                 self._nemeses.append(fault)
 
     def _crash_if_merging(self, host: Host) -> None:
         if host.disk.merging:
-            self.crash(host, 50)
+            self.crash(host, down_ms=50)

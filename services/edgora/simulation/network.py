@@ -41,18 +41,24 @@ class Network:
 
     def split(self, mask: int, until_ms: int) -> None:
         """Partition the masked validators from the others."""
-        self.admit(lambda _now, source, target, _m: not (mask >> source ^ mask >> target) & 1, until_ms)
+        self.admit(lambda _now, source, target, _m: (mask >> source & 1) == (mask >> target & 1), until_ms)
 
     def one_way(self, mask: int, until_ms: int) -> None:
         """Drop messages from the masked validators to the others. The opposite direction still works."""
-        self.admit(lambda _now, source, target, _m: not (mask >> source & ~mask >> target) & 1, until_ms)
+
+        def passes(_now_ms: int, source: int, target: int, _message: pbft.Message) -> bool:
+            from_masked = mask >> source & 1
+            to_masked = mask >> target & 1
+            return not (from_masked and not to_masked)
+
+        self.admit(passes, until_ms)
 
     def flap(self, mask: int, until_ms: int, period_ms: int) -> None:
         """Like `split`, but switch the partition on and off every `period_ms`."""
 
         def passes(now_ms: int, source: int, target: int, _message: pbft.Message) -> bool:
             partition_off = now_ms // period_ms % 2 == 1
-            same_side = not (mask >> source ^ mask >> target) & 1
+            same_side = (mask >> source & 1) == (mask >> target & 1)
             return partition_off or same_side
 
         self.admit(passes, until_ms)
@@ -75,7 +81,7 @@ class Network:
         options, rng = self._options, self._rng
         if self._healed:
             return (rng.randint(1, 8),)
-        if not all(until <= now_ms or rule(now_ms, source, target, message) for until, rule in self._filters):
+        if not all(rule(now_ms, source, target, message) for until, rule in self._filters if until > now_ms):
             return ()
         if options.drop and rng.randrange(1_000) < options.drop:
             return ()

@@ -161,15 +161,16 @@ def expand(seed: int, app: App = "counter") -> Options:
     if extra_rng.random() < 0.04:
         n = 10
     safety_ms = rng.choice((4_000, 7_000, 10_000))
-    if rng.random() < 0.05:
+    if rng.random() < 0.05:  # a calm schedule
         return Options(seed=seed, app=app, n=n, safety_ms=safety_ms, ops_per_s=10)
     harsh_network = rng.random() < 0.3
     min_delay_ms = rng.choice((1, 1, 5, 20))
     byzantine = rng.randrange(n) if rng.random() < 0.5 else None
+    # The last behaviour, `lying_disk`, is drawn separately below.
     behaviours = tuple(sorted(rng.sample(BEHAVIOURS[:-1], rng.randint(1, 3)))) if byzantine is not None else ()
-    faults_left = faulty(n) if byzantine is None else faulty(n) - 1
+    max_dead = faulty(n) if byzantine is None else faulty(n) - 1
     correct = [i for i in range(n) if i != byzantine]
-    dead = tuple(sorted(rng.sample(correct, faults_left))) if faults_left and rng.random() < 0.4 else ()
+    dead = tuple(sorted(rng.sample(correct, max_dead))) if max_dead and rng.random() < 0.4 else ()
     faults = [_draw_fault(rng, n, safety_ms) for _ in range(rng.choice((0, 2, 4, 6, 10)))]
     if byzantine is not None and extra_rng.random() < 0.1:
         behaviours = ("lying_disk",)

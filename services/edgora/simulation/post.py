@@ -40,7 +40,7 @@ Gate = Environment  # released name
 
 def on_side(sides: int, twin: Host, other: Host) -> bool:
     """Whether `twin` talks to `other`. `sides` has two bits per machine index, one for each twin."""
-    twin_number = 1 if twin.name[-1] == "'" else 0
+    twin_number = 1 if twin.name[-1] == "'" else 0  # the twins of validator 2 are named 2 and 2'
     return bool(sides >> (2 * other.index + twin_number) & 1)
 
 
@@ -65,6 +65,7 @@ class Post:
     def transmit(self, host: Host, send: Send) -> None:
         """Send a machine's message to one peer or to all."""
         options = self._world.options
+        # If being twins is the only misbehaviour, both twins send their messages unchanged.
         if self._byzantine is not None and host.index == options.byzantine and options.behaviours != ("twin",):
             for target, data, extra_ms in self._byzantine.rewrite(send):
                 self._send(host, target, Envelope.from_bytes(data), extra_ms)
@@ -79,7 +80,7 @@ class Post:
             self.sent += options.n - 1 if send.dest == ALL else 1
         targets = range(options.n + options.spares) if send.dest == ALL else (send.dest,)
         for target in targets:
-            self._send(host, target, envelope, 0)
+            self._send(host, target, envelope, extra_ms=0)
 
     def _send(self, host: Host, target: int, envelope: Envelope, extra_ms: int) -> None:
         if target == host.index:
@@ -87,7 +88,7 @@ class Post:
         world, message = self._world, envelope.message
         world.trace.update(envelope.data)
         for receiver in world.machines[target]:
-            if message is None:
+            if message is None:  # undecodable bytes bypass the filters, which need a message
                 world.at(world.now + 1, self.deliver, receiver, host.index, envelope)
             elif self._are_connected(host, receiver) and world.passes(host, receiver, message):
                 for delay in world.network.draw_delays(world.now, host.index, target, message):
@@ -96,7 +97,8 @@ class Post:
     def _are_connected(self, host: Host, receiver: Host) -> bool:
         """Whether two machines are connected. Each twin is connected to only some of the other machines."""
         for twin, other in ((host, receiver), (receiver, host)):
-            if len(self._world.machines[twin.index]) > 1:
+            is_twin = len(self._world.machines[twin.index]) > 1
+            if is_twin:
                 return on_side(self._world.sides(), twin, other)
         return True
 

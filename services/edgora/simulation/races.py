@@ -72,5 +72,6 @@ def predict(races: Sequence[Race], order_ms: float, runs: int) -> dict[str, Pred
 def _first_proof_ms(rng: random.Random, race: Race, power: int) -> float:
     """Draw the time at which a server with this hash power finds its first valid proof."""
     probability = race.base / _HASH_SPACE * power
+    # A geometric draw, by inverting the distribution function.
     tries = math.floor(math.log(1.0 - rng.random()) / math.log1p(-probability)) if probability > 0 else math.inf
     return 1_000.0 * tries / race.tries_per_s

@@ -21,6 +21,8 @@ BUCKETS = 4096
 MAX_LANES = 16
 MAX_TX_OCTETS = 16 * 1024
 OK = LedgerCode.OK
+
+# The prefixes of the ledger's own state keys.
 LANE = b"\x00ledger/lane/"
 RESULT = b"\x00ledger/result/"
 APPROVAL = b"\x00ledger/approval/"
@@ -34,7 +36,9 @@ def _result_key(height: int) -> bytes:
 
 def _is_for_application(tx: Tx, version: int) -> bool:
     """Whether the application executes the transaction, under this version of the rules."""
-    return version >= 2 if tx.kind == Kind.EVIDENCE else tx.kind not in {Kind.RECONFIG, Kind.NOOP}
+    if tx.kind == Kind.EVIDENCE:
+        return version >= 2
+    return tx.kind not in {Kind.RECONFIG, Kind.NOOP}
 
 
 def _min_quorum(n: int) -> int:
@@ -50,6 +54,7 @@ def state_root_of(state: Mapping[bytes, bytes]) -> bytes:
         packed = len(key).to_bytes(4, "big") + key + len(value).to_bytes(4, "big") + value
         bucket = int.from_bytes(keccak(key)[:2], "big") >> 4  # the first 12 bits of the key's hash
         buckets.setdefault(bucket, []).append(packed)
+    # A Merkle tree over the buckets. Buckets are hashed with the prefix 2, and inner nodes with the prefix 1.
     level = {index: bytes(keccak(b"\x02" + b"".join(pairs))) for index, pairs in buckets.items()}
     empty = bytes(keccak(b"\x02"))  # the hash of an empty subtree at the current level
     width = BUCKETS
@@ -134,6 +139,7 @@ class Reference:
     # ---- validity ----------------------------------------------------------------------------------------------------
 
     def _check_block(self, block: Block) -> list[bytes]:
+        """Raise Violation unless the block is valid. Return the hashes of its transactions."""
         header, parent = block.header, self.headers[-1]
         hashes = [bytes(signed.tx.digest(self.domain)) for signed in block.txs]
         leaves = [digest + signed.signature for digest, signed in zip(hashes, block.txs, strict=True)]
@@ -183,7 +189,7 @@ class Reference:
         app_indices = [
             i for i, code in enumerate(codes) if code == OK and _is_for_application(block.txs[i].tx, version)
         ]
-        epoch_validators = self.validators if self.epoch else ()
+        epoch_validators = self.validators if self.epoch else ()  # a `BlockContext` lists none in the first epoch
         context = BlockContext(
             header.height, header.time_ms, header.struct_hash(), header.proposer, version, epoch_validators
         )
@@ -198,7 +204,8 @@ class Reference:
             elif code != OK or signed.tx.kind == Kind.NOOP:
                 outcome = Outcome(code)
             elif signed.tx.kind == Kind.RECONFIG:
-                outcome = self._approve_set(signed.tx, version) or self._approve_upgrade(signed.tx)
+                set_outcome = self._approve_set(signed.tx, version)
+                outcome = self._approve_upgrade(signed.tx) if set_outcome is None else set_outcome
             else:
                 outcome = Outcome(LedgerCode.BAD_PAYLOAD)
             output = signed.tx.kind.to_bytes(2, "big") + outcome.output
@@ -206,6 +213,12 @@ class Reference:
         self._decide_upgrade(header.height)
         self._change_epoch(header)
         self._write(applied.writes)
+        self._write_ledger_keys(block, codes, receipts)
+        return tuple(receipts)
+
+    def _write_ledger_keys(self, block: Block, codes: Sequence[int], receipts: Sequence[Receipt]) -> None:
+        """Store the lanes that advanced and the block's results. Delete the results that a header now states."""
+        header = block.header
         self._write(
             {
                 LANE + signed.tx.sender + signed.tx.lane.to_bytes(4, "big"): (signed.tx.seq + 1).to_bytes(8, "big")
@@ -215,8 +228,8 @@ class Reference:
         )
         self._write({_result_key(h): None for h in range(header.exec_height + 1)})
         leaves = b"".join(receipt.struct_hash() for receipt in receipts)
-        self._write({_result_key(header.height): self.roots[-1] + leaves})
-        return tuple(receipts)
+        root_before_block = self.roots[-1]
+        self._write({_result_key(header.height): root_before_block + leaves})
 
     def _approve_upgrade(self, tx: Tx) -> Outcome:
         """Execute a validator's approval of an upgrade."""
@@ -243,15 +256,18 @@ class Reference:
             if len(approvals) >= _min_quorum(len(self.validators)):
                 self.upgrades.append(Upgrade(version, height + 16))
                 self._write({APPROVAL + validator: None for validator in self._upgrade_approvals})
-                self._write({b"\x00ledger/upgrades": encode(self.upgrades[1:])})
+                self._write({b"\x00ledger/upgrades": encode(self.upgrades[1:])})  # without the genesis version
                 self._upgrade_approvals = {}
                 return
 
     def _expected_next_epoch(self, height: int) -> bytes:
         """Return the expected `next_epoch` field of the header at this height."""
-        if self.upcoming is None or self.upcoming[0] != height + 1:
+        if self.upcoming is None:
             return bytes(32)
-        members = self.upcoming[1].members
+        first_height, next_set = self.upcoming
+        if first_height != height + 1:  # only the last block of an epoch names the next one
+            return bytes(32)
+        members = next_set.members
         addresses = keccak(b"".join(member.address for member in members))
         return Epoch(self.epoch + 1, height + 1, addresses, keccak(encode(members))).struct_hash()
 
@@ -264,7 +280,8 @@ class Reference:
         if tx.sender not in self.validators or version < 2:
             return None
         if self.upcoming is not None:
-            return Outcome(LedgerCode.EPOCH_DECIDED, encode((self.upcoming[0],)))
+            first_height, _ = self.upcoming
+            return Outcome(LedgerCode.EPOCH_DECIDED, encode((first_height,)))
         if next_set.epoch != self.epoch + 1:
             return Outcome(LedgerCode.EPOCH_OTHER, encode((next_set.epoch, self.epoch + 1)))
         self._set_approvals[tx.sender] = next_set

@@ -46,6 +46,7 @@ RealRegistry = Registry  # released name
 class _StubKey:
     address: Address
     signed: set[bytes]
+    """The registry's record of all stubs made, without their padding. All its keys share this set."""
 
     def sign(self, digest: bytes) -> bytes:
         body = self.address + digest

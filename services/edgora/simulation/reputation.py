@@ -48,6 +48,8 @@ AUDITED = 0.05
 """The share of results that are audited."""
 OWN_MS = trust.MAX_WEIGHT_MS * 2 // 3
 """The time that a server spends on a task ordered from itself. This value raises its reputation most."""
+_OWN_DESIRED_MS = 3_600_000
+"""The desired time that the server states for such a task."""
 
 
 class Standing(msgspec.Struct, frozen=True):
@@ -69,7 +71,7 @@ class Standing(msgspec.Struct, frozen=True):
 
 def simulate_conducts(tasks: int = 10_000, seed: int = 1) -> list[Standing]:
     """Simulate each of `CONDUCTS` on the same tasks and return the results."""
-    baseline = _simulate(CONDUCTS[0], tasks, seed, 0.0)
+    baseline = _simulate(CONDUCTS[0], tasks, seed, honest_reward=0.0)
     return [_simulate(conduct, tasks, seed, baseline.reward) for conduct in CONDUCTS]
 
 
@@ -78,8 +80,9 @@ def _simulate(conduct: Conduct, tasks: int, seed: int, honest_reward: float) -> 
     params = WorkParams()
     rng = random.Random(f"reputation {seed}")
     miners = [Miner() for _ in range(SERVERS)]
-    scores: list[float] = []
-    shares: list[float] = []
+    scores: list[float] = []  # server 0's reputation after each task
+    shares: list[float] = []  # its share of the hash power in each batch
+    outage_start, outage_end = conduct.away
     for task in range(tasks):
         server = task % SERVERS
         time_factor = rng.uniform(0.3, 1.1)
@@ -87,12 +90,13 @@ def _simulate(conduct: Conduct, tasks: int, seed: int, honest_reward: float) -> 
         latency_ms = time_factor * DESIRED_MS
         if server == 0:
             latency_ms *= conduct.slower
-            in_outage = conduct.away[0] * tasks <= task < conduct.away[1] * tasks
-            if in_outage or audit_draw < conduct.wrong * AUDITED:
+            in_outage = outage_start * tasks <= task < outage_end * tasks
+            is_caught = audit_draw < conduct.wrong * AUDITED
+            if in_outage or is_caught:
                 latency_ms = LATE * DESIRED_MS
         miners[server] = trust.add_latency(params, miners[server], DESIRED_MS, int(latency_ms))
         if conduct.own and server == 0:
-            miners[0] = trust.add_latency(params, miners[0], 3_600_000, OWN_MS)
+            miners[0] = trust.add_latency(params, miners[0], _OWN_DESIRED_MS, OWN_MS)
         scores.append(trust.trust_ppm(miners[0]) / PPM)
         if task % TASKS_PER_BATCH == 0:
             reputations = [(i, trust.trust_ppm(miner)) for i, miner in enumerate(miners)]

@@ -52,7 +52,9 @@ class Stage(msgspec.Struct, frozen=True, array_like=True):
     mute: int
     """The replicas that are cut off after that, during the view change."""
     new_view_to: int
+    """The replicas that receive the NEW_VIEW that starts this view."""
     view_change_to: int
+    """The replicas that receive VIEW_CHANGE messages during this view."""
     sync: bool
     """Whether catch-up messages are delivered during this stage."""
     restart: int
@@ -76,13 +78,13 @@ class Scenario(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def _draw_mask(rng: random.Random, n: int, victim: int) -> int:
-    """Return a random mask of receivers. It often holds only the victim, or everyone except the victim."""
+    """Return a random mask of receivers. It often holds only `victim`, the replica to single out, or all but it."""
     everyone = (1 << n) - 1
     single = 1 << (victim if rng.random() < 0.6 else rng.randrange(n))
     return rng.choice((0, single, single, everyone & ~single, everyone, everyone, rng.randrange(1 << n)))
 
 
-def _stage(rng: random.Random, n: int, victim: int, was_alone: bool) -> Stage:
+def _draw_stage(rng: random.Random, n: int, victim: int, was_alone: bool) -> Stage:
     """Draw a stage. `was_alone` says that some votes of the previous stage reached only the victim."""
     everyone = (1 << n) - 1
     last_height = rng.choice((0, 0, 1)) if was_alone else rng.randrange(HEIGHTS)
@@ -171,7 +173,7 @@ def _draw_stages(rng: random.Random, n: int) -> tuple[Stage, ...]:
     stages = _draw_fork_stages(rng, n) if rng.random() < 0.4 else []
     extra_stages = rng.randint(0, 2) if stages else rng.randint(3, 6)
     for _ in range(extra_stages):
-        stages.append(_stage(rng, n, victim, was_alone))
+        stages.append(_draw_stage(rng, n, victim, was_alone))
         was_alone = 1 << victim in {*stages[-1].prepare_to, *stages[-1].commit_to}
     return tuple(stages)
 
@@ -205,8 +207,11 @@ class ScenarioWorld(World):
         self.scenario = scenario
         self._healed = False
         self._stage_start_ms: dict[int, int] = {}
+        """When the stage of each view started. Before the first stage it is empty, and all messages pass."""
         self._base_height: dict[int, int] = {}
+        """By view: the height of the shortest correct chain when its stage started."""
         self._withheld: list[tuple[Host, int, pbft.Message]] = []
+        """The blocked messages, as (receiver, sender's index, message)."""
         options = Options(
             seed=scenario.number,
             n=scenario.n,
@@ -248,10 +253,12 @@ class ScenarioWorld(World):
         self._stage_start_ms[view] = self.now
         self._base_height[view] = min(host.height for host in self.correct)
         self.note("stage", view)
+        restart_mask = self._stage(view - 1).restart if view else 0
         for host in self.hosts:
-            if view and self._stage(view - 1).restart >> host.index & 1 and host.up:
+            if restart_mask >> host.index & 1 and host.up:
                 self.at(self.now, self.misfortunes.crash, host, self.rng.randint(0, 30))
-        self._clients.invoke(max(0, self._stage(view).txs - len(self._clients.unfinished())))
+        missing_txs = self._stage(view).txs - len(self._clients.unfinished())
+        self._clients.invoke(max(0, missing_txs))
 
     def passes(self, host: Host, receiver: Host, message: pbft.Message) -> bool:
         """Whether the current stage lets a message through.
@@ -281,7 +288,7 @@ class ScenarioWorld(World):
                 return bool(stage.view_change_to >> receiver.index & 1) or self._is_overdue()
             case pbft.NewView():
                 if message.view not in self._stage_start_ms and message.view < len(self.scenario.stages):
-                    self._enter_stage(message.view)
+                    self._enter_stage(message.view)  # a view's first NEW_VIEW starts its stage
                 return bool(self._stage(message.view).new_view_to >> receiver.index & 1) or self._is_overdue()
             case pbft.Status(suspects=True):
                 return True  # replicas need these to leave a stalled view
@@ -312,7 +319,7 @@ class ScenarioWorld(World):
     def _run(self) -> None:
         self.start()
         if self.scenario.load_first:
-            self._healed = True
+            self._healed = True  # only for these first blocks
             self.run_until(10)
             self._clients.invoke(3)
             self.run_until(120)
@@ -328,7 +335,7 @@ class ScenarioWorld(World):
     def start(self) -> None:
         for host in self.hosts:
             host.boot()
-        self.post.start(50)
+        self.post.start(first_ms=50)
         self._clients.attach(self)
 
     def heal(self) -> None:
@@ -343,7 +350,7 @@ class ScenarioWorld(World):
 
     def _settle(self) -> None:
         """Check liveness (P5): every invoked operation must be answered, and all machines must catch up."""
-        self.run_until(self.now + 70)
+        self.run_until(self.now + 70)  # the withheld messages arrive within 60 ms of healing
         self._clients.invoke(1)
         timeout_ms = 20 * self.options.timeout_cap_ms
         if not self.run_until(self.now + timeout_ms, lambda: not self.load.unfinished() and self.settled):

@@ -20,6 +20,8 @@ __all__ = ["Station"]
 _MAX_TURN_INPUTS = 64
 """The maximum number of inputs in one turn."""
 _SIGNED_MESSAGES = (pbft.PrePrepare, pbft.Prepare, pbft.Commit, pbft.CheckpointVote, pbft.ViewChange, pbft.NewView)
+_ONE_END = 0.5
+"""The part of `Prices.message` that the sender pays. The receiver pays the same."""
 _INCLUDED_SIGNATURES = 3
 """The number of signatures in a result when there are four servers. `Prices.execute` already includes them."""
 
@@ -31,8 +33,15 @@ class Station(Host):
         self._cores, self._meter = consensus, meter
         self.api = Program(api, meter)
         """The API half of the node."""
-        self._in_turn = self._stepping = self._writing = False
+        # A turn has three phases: it waits for a core, it steps the replica, and it waits for its fsync.
+        self._in_turn = False
+        """True in all three phases. Meanwhile no other turn is queued."""
+        self._stepping = False
+        """True in the second phase, until the turn's CPU time has elapsed. Meanwhile nothing is synced or sent."""
+        self._awaiting_sync = False
+        """True in the third phase."""
         self._spent_us = 0
+        """The CPU time of the current turn so far."""
 
     def offer(self, event: Input) -> None:
         if self.up and len(self._backlog) < MAX_BACKLOG:
@@ -51,20 +60,21 @@ class Station(Host):
         events = [self._backlog.popleft() for _ in range(min(_MAX_TURN_INPUTS, len(self._backlog)))]
         for position, event in enumerate(events, 1):
             if isinstance(event, Recv):
-                self._charge("message", 0.5)
+                self._charge("message", _ONE_END)
                 self._charge("step")
             self.step(event, more=position < len(events))
         return self._spent_us
 
     def _end_turn(self) -> None:
         """Sync the turn's writes. The next turn starts when the fsync completes."""
-        self._stepping, self._writing = False, True
+        self._stepping = False
+        self._awaiting_sync = True
         self._flush()
         self._resume_if_synced()
 
     def _resume_if_synced(self) -> None:
-        if self._writing and not self._syncing:
-            self._writing = self._in_turn = False
+        if self._awaiting_sync and not self._syncing:
+            self._awaiting_sync = self._in_turn = False
             self._queue_turn()
 
     def _synced(self, position: int) -> None:
@@ -76,12 +86,14 @@ class Station(Host):
             super()._flush()
 
     def _charge(self, work: str, count: float = 1) -> None:
+        """Add `count` operations to the turn's CPU time. `work` names a field of `Prices`."""
         self._spent_us += self._meter.cost(work, count)
 
     def _perform(self, effects: Effects, todo: Any) -> None:
         peers = self.world.options.n - 1
         for send in effects.send:
-            self._charge("message", 0.5 * (peers if send.dest == ALL else 1))
+            receivers = peers if send.dest == ALL else 1
+            self._charge("message", _ONE_END * receivers)
             if isinstance(send.message, _SIGNED_MESSAGES):
                 self._charge("sign")
         self._charge("check", sum(len(work.items) for work in effects.verify))
@@ -100,4 +112,5 @@ def _extra_signatures(executed: Executed) -> int:
 
 @lru_cache(maxsize=1_024)
 def _extra_in_result(result: bytes) -> int:
-    return max(0, len(decode(result, ResultHash).held) - _INCLUDED_SIGNATURES)
+    signatures = decode(result, ResultHash).held  # one from each server that holds a copy, and the proof of the run
+    return max(0, len(signatures) - _INCLUDED_SIGNATURES)

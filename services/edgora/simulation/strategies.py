@@ -56,10 +56,12 @@ class Strategy(NamedTuple):
     claims: int = 0
     """The percentage of a task's unused fuel that the server claims as used."""
     computes: bool = True
+    """Whether the server computes its tasks. If not, it makes the output up."""
     files: bool = True
+    """Whether the server files results for its tasks."""
     seals: bool = True
     """Whether the server seals the real output, so that the UE can open it."""
-    shows: int = 7
+    shows: int = SERVERS
     """If the server is also the source, it gives the key and input only to auditors numbered below this value."""
     copies: bool = False
     """Whether the server, as an auditor, copies the executor's result instead of computing it."""
@@ -118,13 +120,13 @@ class _Contract:
 
     def settle(self, payload: Payload) -> None:
         """Apply the payments and fines of a batch, assuming that no section is skipped."""
-        ids = [row.id for row in payload.servers]
+        ids = [row.id for row in payload.servers]  # lines and beneficiaries name a server by its position here
         for line in (line for section in payload.sections for line in section.lines):
             source_wei, executor_wei = split(line_amount(line), self._lambda_bps)
             self.earned[ids[line.receiver]] += source_wei
             self.earned[ids[line.executor]] += executor_wei
             self.tasks[ids[line.executor]] += 1
-        fine_budget = [stake // 10 for stake in self.stakes]
+        fine_budget = [stake // 10 for stake in self.stakes]  # a batch takes at most a tenth of a stake
         for fine in payload.penalties:
             fine_wei = min(fine.wei, fine_budget[fine.server])
             fine_budget[fine.server] -= fine_wei
@@ -150,7 +152,9 @@ class _MarketRun:
         self.chain = DevChain(self.consortium)
         self.contract = _Contract(stake, params.lambda_bps)
         self.computed = [0] * SERVERS
+        """The fuel that each server really spent."""
         self.caught = [0] * SERVERS
+        """The number of audit verdicts against each server."""
         self._version = version
         self._height = 0
         self._now_ms = START_MS
@@ -227,6 +231,7 @@ class _MarketRun:
     def _build_result(self, seller: Seller, strategy: Strategy, offer_id: bytes, offer: Offer) -> ResultHash:
         fuel = self._true_fuel(offer_id, offer)
         self.computed[seller.id] += fuel if strategy.computes else 0
+        # The last f + 1 servers hold the result. If the executor is one of them, server 1 takes its place.
         holders = range(SERVERS - faulty(SERVERS) - 1, SERVERS)
         return seller.result(
             offer_id,
@@ -240,6 +245,7 @@ class _MarketRun:
     def _build_audit(
         self, market: Market, seller: Seller, own_strategy: Strategy, audit: duties.AuditDuty
     ) -> ResultHash:
+        """Build an auditor's filing. `own_strategy` is the auditor's; `self.strategy` is always that of server 0."""
         task = market.task(audit.offer_id)
         assert task is not None
         assert task.result is not None
@@ -254,15 +260,17 @@ class _MarketRun:
                 return copied
             digest = audit_digest(filing.result_digest, task.result.cipher_digest or b"")
             return replace(copied, result_digest=digest, held=(seller.proof(audit.offer_id, b"not computed"),))
-        if audit.executor == audit.offer.source == 0 and seller.id >= self.strategy.shows:  # only if 0 is the source
+        cheater_controls_key = audit.executor == audit.offer.source == 0
+        if cheater_controls_key and seller.id >= self.strategy.shows:
             return seller.audit(audit.offer_id, code=ResultCode.NO_KEY, fuel_used=0)
         fuel = self._true_fuel(audit.offer_id, audit.offer)
         self.computed[seller.id] += fuel
         return seller.audit(audit.offer_id, fuel_used=fuel, proven=audit.proven)
 
     def outcome(self, servers: Sequence[int], honest: int | None = None) -> Earnings:
-        """Return the combined earnings of `servers`."""
-        contract, gwei = self.contract, 10**9
+        """Return the combined earnings of `servers`. `honest` is their gain in the honest run; None means this run."""
+        contract = self.contract
+        gwei = 10**9
         paid = sum(contract.earned[i] for i in servers) // gwei
         fined = sum(self.stake - contract.stakes[i] for i in servers) // gwei
         cost = sum(amount(self.computed[i], COST) for i in servers) // gwei

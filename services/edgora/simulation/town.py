@@ -49,9 +49,11 @@ class Town(World):
         self.life = life
         self._cores = [Cores(self, 1)] if plan.shared else []
         """The cores of all servers."""
-        life.phone_program = Program(self._cores[0] if plan.shared else Cores(self, plan.phones or 1), self.meter)
-        life.stations = self.stations = list[Station]()
-        delay, sync = (plan.delay_ms, plan.delay_ms), (plan.sync_ms, plan.sync_ms)
+        phone_cores = self._cores[0] if plan.shared else Cores(self, plan.phones or 1)
+        life.phone_program = Program(phone_cores, self.meter)
+        life.stations = self.stations = list[Station]()  # `World.__init__` fills it, by calling `machine`
+        delay = (plan.delay_ms, plan.delay_ms)  # minimum and maximum are equal: no jitter
+        sync = (plan.sync_ms, plan.sync_ms)
         super().__init__(Options(seed=plan.seed, n=plan.servers, delay_ms=delay, sync_ms=sync), registry, life)
 
     def machine(self, name: str, config: LedgerConfig, signer: Signer, conduct: Conduct | None, index: int) -> Host:
@@ -88,7 +90,7 @@ class Town(World):
         start_results = len(self.life.deliveries)
         is_done = None if tasks is None else lambda: len(self.life.deliveries) >= start_results + tasks
         self.run_until(start_ms + span_ms, is_done)
-        latencies = [ms for _, ms in self.life.deliveries[start_results:]]
+        latencies = [latency_ms for _, latency_ms in self.life.deliveries[start_results:]]
         return Measurement(
             seconds=(self.now - start_ms) / 1000,
             delivered=len(latencies),

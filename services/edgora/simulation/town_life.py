@@ -37,6 +37,7 @@ _CHAIN_MS = 2_000
 """The latency of a settlement on the chain."""
 _VALID_BLOCKS = 1_000
 """The number of blocks for which a transaction stays valid."""
+_FIRST_RESULT_LANE = 100
 _RESULT_LANES = 8
 
 
@@ -78,7 +79,8 @@ class _Replica:
     """One replica's view of the shared market. It tracks only the height that the replica has executed."""
 
     def __init__(self, shared: Shared) -> None:
-        self._shared, self._height = shared, 0
+        self._shared = shared
+        self._height = 0
 
     def apply(self, block: BlockContext, txs: Sequence[OrderedTx]) -> Applied:
         blocks, market = self._shared.blocks, self._shared.market
@@ -86,10 +88,12 @@ class _Replica:
             applied = market.apply(block, txs)
             blocks[block.height] = applied, market.wake_at()
         self._height = block.height
-        return blocks[block.height][0]
+        cached, _ = blocks[block.height]
+        return cached
 
     def wake_at(self) -> Millis | None:
-        return self._shared.blocks[self._height][1]
+        _, wake_ms = self._shared.blocks[self._height]
+        return wake_ms
 
     def knows(self, sender: bytes) -> bool:
         return self._shared.market.knows(sender)
@@ -111,6 +115,7 @@ class _Phone:
     def __init__(self, ue: Ue, number: int, source: int) -> None:
         self.ue, self.number, self.source = ue, number, source
         self.since_ms = 0
+        """When the phone started its current task."""
 
 
 class Life(Load):
@@ -129,7 +134,7 @@ class Life(Load):
             f"town {n}", servers=n, params=plan.market, consensus=plan.consensus, ledger_domain=LEDGER_DOMAIN
         )
         self._chain = DevChain(self._consortium)
-        self._phones = [_Phone(self._consortium.ue(i), i, i % n) for i in range(plan.phones)]
+        self._phones = [_Phone(self._consortium.ue(i), number=i, source=i % n) for i in range(plan.phones)]
         self._shared = Shared(self._open_market())
         self._started_duties: set[object] = set()
         """The duties that a server has already started."""
@@ -166,11 +171,13 @@ class Life(Load):
         def make_tx(seller: Seller, kind: Kind, payload: object) -> OrderedTx:
             return ordered(LEDGER_DOMAIN, seller.key, kind, payload)
 
-        apply_block(make_tx(s, Kind.CHAIN_FACT, fact) for fact in chain.facts for s in sellers[: quorum(len(sellers))])
+        attesters = sellers[: quorum(len(sellers))]
+        apply_block(make_tx(s, Kind.CHAIN_FACT, fact) for fact in chain.facts for s in attesters)
         head = ChainFact(bytes(32), 0, 0, Head(now_ms // 1000, now_ms // 1000))
         apply_block(make_tx(s, Kind.CHAIN_FACT, head) for s in sellers)
         until_ms = now_ms + 3_500_000
-        capacity, slots = 2 * 10**9, self._plan.slots
+        capacity = 2 * 10**9
+        slots = self._plan.slots
         apply_block(
             make_tx(s, Kind.ADVERT, s.advert(until_ms=until_ms, tip=True, slots=slots, capacity=capacity, ask=20))
             for s in sellers
@@ -186,6 +193,7 @@ class Life(Load):
         world.at(world.now + RETRY_MS, self._retry)
 
     def _start_task(self, phone: _Phone) -> None:
+        """Charge the phone's own work, then the source's work for the upload, and then submit the offer."""
         world = self._world
         phone.since_ms = world.now
         upload = partial(self.stations[phone.source].api.do, "request", partial(self._submit_offer, phone))
@@ -210,12 +218,12 @@ class Life(Load):
     # ---- transactions
 
     def _submit(self, server: int, key: Any, kind: Kind, payload: bytes, lane: int | None = None) -> None:
-        """Sign a transaction and give it to a server's replica."""
+        """Sign a transaction and give it to a server's replica. The lane defaults to the number of the kind."""
         lane = kind if lane is None else lane
-        seq = self._next[key.address, lane]
-        self._next[key.address, lane] += 1
+        seq = self._next_seq[key.address, lane]
+        self._next_seq[key.address, lane] += 1
         tx = Tx(kind, key.address, lane, seq, self._world.height + _VALID_BLOCKS, payload)
-        operation = self._signed(self._registry.wrap(key), tx, honest=True)
+        operation = self._open_operation(self._registry.wrap(key), tx, honest=True)
         self._send(operation, self.stations[server])
 
     def _retry(self) -> None:
@@ -264,7 +272,7 @@ class Life(Load):
                 start_run = partial(host.api.do, "run", partial(self._store_result, seller, run.offer_id))
                 if run.offer.source == server:
                     start_run()
-                else:
+                else:  # the executor first fetches the input from the source
                     self.stations[run.offer.source].api.do("ask", start_run)
         for audit in duties.audits_owed(market, server):
             if self._claim("audit", audit.offer_id, server):
@@ -297,7 +305,7 @@ class Life(Load):
             self.stations[holder].api.do("ask", partial(on_stored, holder))
 
     def _file_result(self, seller: Seller, offer_id: bytes, filing: bytes) -> None:
-        lane = 100 + offer_id[-1] % _RESULT_LANES
+        lane = _FIRST_RESULT_LANE + offer_id[-1] % _RESULT_LANES
         self._submit(seller.id, seller.key, Kind.RESULT_HASH, filing, lane)
 
     def _settle(self, seller: Seller) -> None:
@@ -305,7 +313,8 @@ class Life(Load):
         duty = duties.settlement_duty(self._shared.market)
         if duty is None or duty.first != seller.id:
             return
-        record, world = duty.batch.record, self._world
+        world = self._world
+        record = duty.batch.record
         if duty.certify and self._claim("certify", record.id):
             self._submit(seller.id, seller.key, Kind.SETTLEMENT, encode(duty.payload))
         elif not duty.certify and self._claim("pay", record.id):

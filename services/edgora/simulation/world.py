@@ -91,7 +91,7 @@ class World(Environment):
         signers = self.load.validators or [self.registry.key(f"validator {i}") for i in range(options.n)]
         self.validators = tuple(bytes(s.address) for s in signers)
         self._signers = signers
-        machines = [*signers, *(self.registry.key(f"spare {i}") for i in range(options.spares))]
+        machine_keys = [*signers, *(self.registry.key(f"spare {i}") for i in range(options.spares))]
         self.params = self.parameters()
         genesis = genesis_header(GENESIS_ID, EPOCH_MS - 10_000)
         application = self.load.application()
@@ -102,10 +102,10 @@ class World(Environment):
         self.frontier = Frontier()
         byzantine = None
         self.machines = []
-        for index, signer in enumerate(machines):
+        for index, signer in enumerate(machine_keys):
             config = LedgerConfig(
                 validators=self.validators,
-                index=index if index < options.n else -1,
+                index=index if index < options.n else -1,  # -1: a spare is not a validator yet
                 domain=self.domain,
                 genesis=genesis,
                 params=self.params,
@@ -124,6 +124,7 @@ class World(Environment):
         self.membership = Membership(self, self.load)
         self.post = Post(self, byzantine, self.misfortunes)
         self._calm = options.calm
+        """Whether the safety phase has neither faults nor view changes. Only then is the message count checked."""
 
     def machine(self, name: str, config: LedgerConfig, signer: Signer, conduct: Conduct | None, index: int) -> Host:
         return Host(self, name, config, signer, self.registry, self.load.application, conduct, index)
@@ -158,13 +159,14 @@ class World(Environment):
 
     def published(self, host: Host, executed: Executed) -> None:
         """Check a block that a correct machine publishes, and pass its receipts to the clients."""
-        if host.conduct is None:
+        if host.conduct is None:  # only the Byzantine machines have none
             return
         header = executed.block.header
         self.note("committed", host.name, header.height, bytes(header.struct_hash()).hex())
         is_new = self.agreement.published(host, executed)
         if is_new:
-            self.load.check(*self.reference.ran)
+            txs, applied = self.reference.ran
+            self.load.check(txs, applied)
         self.load.published(host, executed.receipts)
         if is_new:
             self.misfortunes.strike("first_commit", host)
@@ -259,7 +261,7 @@ class World(Environment):
         """
         for index, signer in enumerate(self._signers):
             version = NEWEST + 1 if index == self.options.byzantine else NEWEST
-            from_height = index * self.options.seed % 50
+            from_height = (index * self.options.seed) % 50  # arbitrary, but takes no random draw
             self.load.approve(signer, Upgrade(version, from_height))
 
     def heal(self) -> None:
