@@ -94,7 +94,7 @@ def constructor_arguments(parameters: Parameters) -> bytes:
     """ABI-encode the arguments of the constructor or of `begin`: seven words, then the packed validators."""
     packed = b"".join(parameters.validators)
     words = (
-        7 * 32,
+        7 * 32,  # the offset of the validators, which begin with their length
         parameters.consortium_id,
         int.from_bytes(parameters.genesis_id, "big"),
         parameters.lambda_bps,
@@ -103,7 +103,8 @@ def constructor_arguments(parameters: Parameters) -> bytes:
         parameters.unbond_delay_s,
         len(packed),
     )
-    return b"".join(word.to_bytes(32, "big") for word in words) + packed + bytes(-len(packed) % 32)
+    padding = bytes(-len(packed) % 32)
+    return b"".join(word.to_bytes(32, "big") for word in words) + packed + padding
 
 
 def initcode(parameters: Parameters, artifact: Artifact | None = None) -> bytes:
@@ -115,6 +116,8 @@ def expected_code(parameters: Parameters, chain_id: int, deployer: bytes, artifa
     """Return the exact runtime code that results if `deployer` deploys the contract in its first transaction."""
     artifact = artifact or settlement()
     address = market_address(deployer)
+    # The address of the contract's first CREATE: the end of the hash of RLP(creator, nonce 1).
+    founders_page = keccak(b"\xd6\x94" + address + b"\x01")[12:]
     values: dict[str, int | bytes] = {
         "CONSORTIUM_ID": parameters.consortium_id,
         "GENESIS": parameters.genesis_id,
@@ -123,7 +126,7 @@ def expected_code(parameters: Parameters, chain_id: int, deployer: bytes, artifa
         "UNBOND_DELAY": parameters.unbond_delay_s,
         "LAMBDA_BPS": parameters.lambda_bps,
         "EXIT_DELAY": parameters.exit_delay_s,
-        "FOUNDERS": int.from_bytes(keccak(b"\xd6\x94" + address + b"\x01")[12:], "big"),  # the contract's first CREATE
+        "FOUNDERS": int.from_bytes(founders_page, "big"),
         "_CHAIN_ID": chain_id,
         "_DOMAIN": Domain.market(chain_id, address, parameters.genesis_id).separator,
     }

@@ -108,7 +108,7 @@ def _storage(layout: Mapping[str, Any]) -> list[dict[str, object]]:
     for variable in layout["storage"]:
         kind = types[variable["type"]]
         rows.append({"slot": int(variable["slot"]), "name": variable["label"], "type": kind["label"]})
-        while "value" in kind:
+        while "value" in kind:  # a mapping: descend to the type of its values
             kind = types[kind["value"]]
         for member in kind.get("members", ()):
             width = int(types[member["type"]]["numberOfBytes"])
@@ -123,10 +123,8 @@ def _storage(layout: Mapping[str, Any]) -> list[dict[str, object]]:
     return rows
 
 
-def artifact_text(output: Mapping[str, Any], source: str = "src/Settlement.sol", name: str = "Settlement") -> str:
-    """Return one contract's artifact as it is committed: indented JSON with sorted keys."""
-    compiled = output["contracts"][source][name]
-    runtime = compiled["evm"]["deployedBytecode"]
+def _immutable_names(output: Mapping[str, Any]) -> dict[str, str]:
+    """Return the name of each immutable variable in solc's output, by its AST id."""
     names: dict[str, str] = {}
 
     def walk(node: object) -> None:
@@ -141,6 +139,14 @@ def artifact_text(output: Mapping[str, Any], source: str = "src/Settlement.sol",
 
     for unit in output["sources"].values():
         walk(unit["ast"])
+    return names
+
+
+def artifact_text(output: Mapping[str, Any], source: str = "src/Settlement.sol", name: str = "Settlement") -> str:
+    """Return one contract's artifact as it is committed: indented JSON with sorted keys."""
+    compiled = output["contracts"][source][name]
+    runtime = compiled["evm"]["deployedBytecode"]
+    names = _immutable_names(output)
     code = runtime["object"]
     fields = {
         "name": name,
@@ -160,13 +166,13 @@ def artifact_text(output: Mapping[str, Any], source: str = "src/Settlement.sol",
 
 def build() -> dict[str, str]:
     """Compile all contracts, and return the text of each artifact by file name."""
-    bench = "bench/PaperTrading.sol"
-    plain = compile_sources({bench: (_ROOT / bench).read_text("utf-8")})
+    baseline_source = "bench/PaperTrading.sol"
+    baseline = compile_sources({baseline_source: (_ROOT / baseline_source).read_text("utf-8")})
     compiled = compile_sources(read_sources())
     return {
         "Settlement.json": artifact_text(compiled),
         "Regions.json": artifact_text(compiled, "src/Regions.sol", "Regions"),
-        "PaperTrading.json": artifact_text(plain, bench, "PaperTrading"),
+        "PaperTrading.json": artifact_text(baseline, baseline_source, "PaperTrading"),
     }
 
 

@@ -44,9 +44,8 @@ class Quorum:
         chosen = sorted(range(quorum(len(self.keys))) if signers is None else signers)
         vote = self.vote(header, view=view, phase=phase)
         digest = vote.digest(self.domain)
-        return Certificate(
-            vote, sum(1 << index for index in chosen), tuple(self.keys[index].sign(digest) for index in chosen)
-        )
+        bitmap = sum(1 << index for index in chosen)
+        return Certificate(vote, bitmap, tuple(self.keys[index].sign(digest) for index in chosen))
 
     def header(
         self,
@@ -57,6 +56,7 @@ class Quorum:
         receipt_count: int = 0,
         next_epoch: bytes = bytes(32),
     ) -> Header:
+        """Return a header at `height`. The fields that are not given get placeholders."""
         return Header(
             epoch=self.epoch,
             height=height,

@@ -13,6 +13,7 @@ class Trade(NamedTuple):
 
     system: str
     way: str
+    """How the trade is made and paid."""
     gas: int
     source: str
     """Where the figure is from; "measured" for a run on this machine."""

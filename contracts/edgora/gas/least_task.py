@@ -30,5 +30,5 @@ def least_tasks() -> Iterator[LeastTask]:
         params = PricedParams(gas_price=round(gwei * GAS_PRICE_UNIT))
         pay_wei = min_task_pay(params, MIN_VALIDATORS)
         alone_wei = max_settlement_fee(params, MIN_VALIDATORS)
-        dollars = tuple(float(f"{pay_wei * coin / 1e18:.2g}") for coin in COINS)
+        dollars = tuple(float(f"{pay_wei * coin / 1e18:.2g}") for coin in COINS)  # two significant digits
         yield LeastTask(gwei, -(-pay_wei // 10**9), dollars, -(-alone_wei // 10**9))  # gwei, rounded up

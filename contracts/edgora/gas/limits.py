@@ -39,7 +39,9 @@ BUDGETS: Mapping[str, int] = {
 }
 """The gas budget of each measurement. A test fails if a measurement exceeds its budget.
 
-Unless its name says otherwise, a measurement uses 4 validators, 4 servers and blocks of 256 receipts.
+Unless its name says otherwise, a measurement uses 4 validators, 4 servers and blocks of 256 receipts. `settle_100x10`
+settles 100 tasks of 10 UEs. `more_*` is the extra gas over `settle_1`. The number in `check_*` and `advance_epoch_*`
+counts validators. `share` deploys the contract that regions share, and `begin` creates a region in it.
 """
 
 GOALS: Mapping[str, int] = {

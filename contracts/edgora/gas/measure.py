@@ -60,6 +60,7 @@ class _SeededRandom:
         return Line(self.below(servers), self.below(servers), fuel, 1_000 + self.below(99_000))
 
     def rows(self, servers: int) -> tuple[ServerRow, ...]:
+        """Return a row for each server, with a random desired and actual latency."""
         return tuple(ServerRow(id, 1_000 + self.below(60_000), 500 + self.below(60_000)) for id in range(servers))
 
 
@@ -74,12 +75,13 @@ class _Case(NamedTuple):
     """The wei left in each lock after its task is paid."""
 
 
+_SINGLE_TASK = _Case("settle_1", tasks=1, ues=1)
 _CASES = (
-    _Case("settle_1", 1, 1),
-    _Case("settle_10x10", 10, 10),
-    _Case("settle_100x100", 100, 100),
-    _Case("settle_100x10", 100, 10),
-    _Case("settle_1000x10", 1_000, 10),
+    _SINGLE_TASK,
+    _Case("settle_10x10", tasks=10, ues=10),
+    _Case("settle_100x100", tasks=100, ues=100),
+    _Case("settle_100x10", tasks=100, ues=10),
+    _Case("settle_1000x10", tasks=1_000, ues=10),
     _Case("settle_1_lock", locks=1),
     _Case("settle_10_locks", locks=10),
     _Case("settle_100_locks", locks=100),
@@ -96,6 +98,7 @@ async def _funded_ue(bench: Testbed, number: int) -> SigningKey:
 
 
 def _section(bench: Testbed, key: SigningKey, lines: Sequence[Line]) -> Section:
+    """Return the part of a batch in which the UE with `key` pays for `lines` by voucher."""
     cap = sum(map(line_amount, lines)) + 10**17
     voucher = Voucher(cap, TIME_S + 86_400)
     return Section(key.sign(voucher.digest(bench.domain)), voucher.cap, voucher.valid_until, tuple(lines))
@@ -128,7 +131,7 @@ async def _measure_settles(bench: Testbed) -> None:
             payload = await _case_payload(bench, case)
             await bench.note(case.name, await bench.settle(payload))
     async with bench.revert_afterwards():
-        payload = await _case_payload(bench, _CASES[0])
+        payload = await _case_payload(bench, _SINGLE_TASK)
         gas_with_link = (await bench.settle(payload, links=1)).gas_used
         bench.table["more_link"] = gas_with_link - bench.table["settle_1"]
 
@@ -146,7 +149,7 @@ async def _measure_market(bench: Testbed) -> None:
     await bench.tick()
     await note("open", await chain.open(ue, offer, bench.now_s + 600, 10**16))
     async with bench.revert_afterwards():
-        await bench.tick(601)
+        await bench.tick(601)  # past the lock's expiry
         await note("refund", await chain.refund(ue, ue.address, offer))
     await bench.tick(601)
     await note("refund_by_another", await chain.refund(bench.relayer, ue.address, offer))
@@ -159,26 +162,28 @@ async def _measure_market(bench: Testbed) -> None:
         await bench.tick(EXIT_DELAY_S)
         await note("finish_exit_by_another", await chain.transact(bench.relayer, "finishExit", ue.address))
     async with bench.revert_afterwards():
-        exit_ = Exit(0, TIME_S + 86_400)
+        exit_ = Exit(nonce=0, valid_until=TIME_S + 86_400)
         signature = ue.sign(exit_.digest(bench.domain))
         await bench.tick()
         relayed = await chain.transact(bench.relayer, "requestExitFor", ue.address, exit_.valid_until, signature)
         await note("request_exit_for", relayed)
     async with bench.revert_afterwards():
-        await bench.settle(await _case_payload(bench, _CASES[0]))
+        await bench.settle(await _case_payload(bench, _SINGLE_TASK))  # server 0 earns something to withdraw
         owner = bench.quorum.keys[0]
         await bench.tick()
         await note("withdraw", await chain.transact(owner, "withdraw", 0, owner.address))
 
 
 async def _measure_slash(bench: Testbed) -> None:
+    """Measure slashing a validator that voted for two different blocks at one height."""
     accused = bench.quorum.keys[1]
+    epoch, view, height = 0, 3, 77
     hashes = (keccak(b"gas block a"), keccak(b"gas block b"))
-    votes = [Vote(Phase.COMMIT, 0, 3, 77, block).digest(bench.quorum.domain) for block in hashes]
-    pair = [(block, accused.sign(digest)) for block, digest in zip(hashes, votes, strict=True)]
+    digests = [Vote(Phase.COMMIT, epoch, view, height, block).digest(bench.quorum.domain) for block in hashes]
+    first, second = [(block, accused.sign(digest)) for block, digest in zip(hashes, digests, strict=True)]
     async with bench.revert_afterwards():
         await bench.tick()
-        slashed = await bench.chain.transact(bench.relayer, "slash", Phase.COMMIT, 0, 3, 77, *pair[0], *pair[1])
+        slashed = await bench.chain.transact(bench.relayer, "slash", Phase.COMMIT, epoch, view, height, *first, *second)
         await bench.note("slash", slashed)
 
 
@@ -204,7 +209,7 @@ async def _measure_region(bench: Testbed) -> None:
                 settled = await bench.settle(await _case_payload(bench, case))
                 await note(f"region_{case.name}", settled)
     async with bench.revert_afterwards():
-        shared_contract = market_address(SigningKey.derived("gas deployer 4").address)
+        shared_contract = market_address(SigningKey.derived("gas deployer 4").address)  # see `open_testbed`
         neighbour = await begin_region(
             chain, bench.relayer, shared_contract, parameters_of(bench.quorum.keys, keccak(b"gas neighbour"))
         )
@@ -225,8 +230,8 @@ def _meter_code(market: bytes) -> bytes:
     """
     head = bytes.fromhex("73") + market + bytes.fromhex("3b50365f5f375a5f5f365f73") + market
     tail = bytes.fromhex("5afa5a90")
-    target = len(head) + len(tail) + 6
-    return head + tail + bytes((0x60, target)) + bytes.fromhex("575f5ffd5b90035f5260205ff3")
+    ok_offset = len(head) + len(tail) + 6  # `PUSH1 ok JUMPI 0 0 REVERT` takes six bytes
+    return head + tail + bytes((0x60, ok_offset)) + bytes.fromhex("575f5ffd5b90035f5260205ff3")
 
 
 async def _measure_check(bench: Testbed) -> int:
@@ -258,13 +263,13 @@ async def measure_gas(anvil_url: str, profile: dict[str, dict[str, int]] | None 
         await _measure_epoch(bench, "advance_epoch_4")
         await _measure_slash(bench)
     async with open_testbed(anvil_url, 4, region=True) as bench:
-        table |= bench.table
+        table |= bench.table  # the setup has measured "share"
         bench.table, bench.profile = table, profile
         await _measure_region(bench)
     async with open_testbed(anvil_url, 13) as bench:
         bench.table, bench.profile = table, profile
         async with bench.revert_afterwards():
-            gas_with_13 = (await bench.settle(await _case_payload(bench, _CASES[0]))).gas_used
+            gas_with_13 = (await bench.settle(await _case_payload(bench, _SINGLE_TASK))).gas_used
             table["more_13_validators"] = gas_with_13 - table["settle_1"]
         table["check_13"] = await _measure_check(bench)
         await _measure_epoch(bench, "advance_epoch_13")

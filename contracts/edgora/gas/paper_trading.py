@@ -26,16 +26,16 @@ def measure_paper_trading() -> tuple[int, int]:
 
 
 async def _measure(url: str) -> tuple[int, int]:
-    chain = RpcChain(url, bytes(20))
+    chain = RpcChain(url, bytes(20))  # raw RPC calls need no market address
     try:
         user, server = (await chain.rpc("eth_accounts"))[:2]
         deployed = await _transact(chain, {"from": user, "data": "0x" + paper_trading().bytecode.hex()})
         contract = deployed["contractAddress"]
-        words = (int(server, 16), 24_000_000, 26_400_000_000, _PRICE_WEI, _DEADLINE_S)
+        trade_terms = (int(server, 16), 24_000_000, 26_400_000_000, _PRICE_WEI, _DEADLINE_S)
         creation = {
             "from": user,
             "to": contract,
-            "data": _call("creationTrade(address,uint256,uint256,uint256,uint256)", *words),
+            "data": _call("creationTrade(address,uint256,uint256,uint256,uint256)", *trade_terms),
         }
         costs = []
         for trade in (1, 2):
@@ -64,4 +64,5 @@ async def _transact(chain: RpcChain, transaction: dict[str, str]) -> dict[str, s
 
 
 def _call(signature: str, *words: int) -> str:
+    """Return the calldata, in hex, of a function whose arguments take one word each."""
     return "0x" + keccak(signature.encode())[:4].hex() + b"".join(word.to_bytes(32, "big") for word in words).hex()

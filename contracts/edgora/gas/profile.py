@@ -51,6 +51,7 @@ def causes(trace: Mapping[str, Any], gas_used: int) -> dict[str, int]:
         cause = "event" if opcode.startswith("LOG") else _BY_OPCODE.get(opcode, "computing")
         by_cause[cause] += step["gas"] - next_step["gas"]
     # EIP-3529 caps the refund at a fifth of the gas before the refund, which is a quarter of `gas_used`.
-    by_cause["given back"] = -min(max(step["refund"] or 0 for step in steps), gas_used // 4)
+    uncapped_refund = max(step["refund"] or 0 for step in steps)
+    by_cause["given back"] = -min(uncapped_refund, gas_used // 4)
     by_cause["transaction, calldata"] = gas_used - sum(by_cause.values())
     return {cause: by_cause[cause] for cause in CAUSES if by_cause[cause]}

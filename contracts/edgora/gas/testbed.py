@@ -19,7 +19,9 @@ from edgora.wire.settlement import Batch, Payload, encode_payload, market_addres
 __all__ = ["EXIT_DELAY_S", "RECEIPTS", "TIME_S", "Testbed", "open_testbed", "parameters_of"]
 
 TIME_S = 2_000_000_000
+"""The Unix time at which a testbed's clock starts."""
 RECEIPTS = 256
+"""The number of receipts in the block that holds a settlement's receipt."""
 _LAMBDA_BPS = 1_000
 EXIT_DELAY_S = 7_200
 _STAKE = 10**18
@@ -66,6 +68,7 @@ class Testbed:
         await self.chain.rpc("anvil_setBalance", "0x" + address.hex(), hex(wei))
 
     def certified(self, batch_id: int, task_root: bytes, payload: bytes) -> Batch:
+        """Return the batch that validators would certify for `payload`."""
         return Batch(self.chain_id, self.chain.market, batch_id, task_root, payload_hash(payload))
 
     async def settle(self, payload: Payload, *, links: int = 0) -> Mined:
@@ -73,7 +76,8 @@ class Testbed:
 
         Its receipt is the second to last of 256. `links` is the number of further headers in the proof.
         """
-        packed, root = encode_payload(payload), keccak(b"edgora gas tasks")
+        packed = encode_payload(payload)
+        root = keccak(b"edgora gas tasks")
         proof = self.quorum.settlement(
             self.certified(1, root, packed), receipts=RECEIPTS, leaf=RECEIPTS - 2, links=links
         )
@@ -83,12 +87,13 @@ class Testbed:
     @asynccontextmanager
     async def revert_afterwards(self) -> AsyncIterator[None]:
         """Snapshot the chain, and revert to the snapshot when the context exits."""
-        snapshot, now = await self.chain.rpc("evm_snapshot"), self.now_s
+        snapshot = await self.chain.rpc("evm_snapshot")
+        saved_now_s = self.now_s
         try:
             yield
         finally:
             await self.chain.rpc("evm_revert", snapshot)
-            self.now_s = now
+            self.now_s = saved_now_s
 
 
 def parameters_of(keys: Sequence[SigningKey], genesis: bytes = _GENESIS) -> Parameters:
@@ -130,6 +135,7 @@ async def _set_up(bench: Testbed, deployer: SigningKey, *, region: bool) -> None
     parameters = parameters_of(keys)
     if region:
         deployment = await begin_region(chain, deployer, market_address(deployer.address), parameters)
+        # The block before the region's holds the deployment of the shared contract.
         bench.table["share"] = await bench.gas_of(deployment.block - 1)
     else:
         deployment = await deploy_settlement(chain, deployer, *parameters)

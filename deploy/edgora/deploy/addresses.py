@@ -33,7 +33,8 @@ def default_link_address(url: str) -> str:
 
 def check_links(links: str) -> None:
     """Raise Refused unless `links` is a valid host:port. An IPv6 address must be in brackets."""
-    if LinkEndpoint.of(links, "links").host.count(":") and not links.startswith("["):
+    is_ipv6 = ":" in LinkEndpoint.of(links, "links").host
+    if is_ipv6 and not links.startswith("["):
         raise Refused(
             f"{links!r} is ambiguous", field="links", fix="put the IPv6 address into brackets: [ADDRESS]:7000"
         )

@@ -45,7 +45,9 @@ def request_json(http: httpx2.Client, address: str, kind: type[R], tx: bytes | N
 
 def file_approval(home: Path, approved: Upgrade | NextMembers) -> None:
     """Sign the approval and submit it through the node of `home`. Raises RuleRefused if the ledger rejects it."""
-    _submit(read_endpoint(home).network_url, read_signing_key(home / "signer.key", "home"), Kind.RECONFIG, approved)
+    url = read_endpoint(home).network_url
+    key = read_signing_key(home / "signer.key", "home")
+    _submit(url, key, Kind.RECONFIG, approved)
 
 
 def file_pool(homes: Path, url: str, cap: int) -> None:
@@ -70,5 +72,5 @@ def _submit(url: str, key: SigningKey, kind: Kind, payload: msgspec.Struct) -> N
         domain = Genesis.read(bytes.fromhex(info.genesis[2:])).ledger_domain()
         signed = SignedTx(tx, key.sign(tx.digest(domain)))
         receipt = request_json(http, f"{url}/v1/tx", rest.TxOutcome, encode(signed)).receipt
-    if receipt is not None and receipt.code:
+    if receipt is not None and receipt.code:  # code 0 is success
         raise RuleRefused(receipt.sentence, rule=receipt.rule)

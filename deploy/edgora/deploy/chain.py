@@ -77,6 +77,7 @@ class RunningChain:
     """A chain on which the contract is deployed. `url` is None for the in-process EVM."""
 
     chain: Chain
+    """The same object as `gas`, typed as a chain, so that every settlement is metered."""
     gas: GasMeter
     kind: str
     url: str | None
@@ -177,7 +178,7 @@ async def open_chain(kind: str, setup: Setup, port: int = 0) -> RunningChain:
         chain: Chain = EvmChain(market, dict(accounts(setup.genesis)))
         gas = GasMeter(chain)
         deployment = await deploy(chain, setup.deployer, setup.genesis)
-        return RunningChain(cast("Chain", gas), gas, kind, None, deployment, lambda: None)
+        return RunningChain(cast("Chain", gas), gas, kind, url=None, deployment=deployment, stop=lambda: None)
     url = setup.scenario.chain.rpc_url if kind == "rpc" else ""
     with ExitStack() as cleanup:
         if not url:
@@ -193,4 +194,5 @@ async def open_chain(kind: str, setup: Setup, port: int = 0) -> RunningChain:
             await remote.close()
             raise
         gas = GasMeter(remote)
-        return RunningChain(cast("Chain", gas), gas, kind, url, deployment, cleanup.pop_all().close)
+        stop = cleanup.pop_all().close  # from here on the caller stops anvil
+        return RunningChain(cast("Chain", gas), gas, kind, url, deployment, stop)

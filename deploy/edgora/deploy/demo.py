@@ -77,7 +77,7 @@ class _Progress:
         for name in ("task", "UE", "kernel", "from", "to", "state", "fuel", "wei", "seen"):
             grid.add_column(name)
         for r in sorted(self._records.values(), key=lambda r: r.number):
-            stages = " ".join(f"{name} {ms}" for name, ms in list(r.seen_ms.items())[-3:])
+            stages = " ".join(f"{name} {ms}" for name, ms in list(r.seen_ms.items())[-3:])  # the latest three
             grid.add_row(
                 str(r.number),
                 str(r.ue),
@@ -138,7 +138,7 @@ async def _run_load(
 
 
 async def run_scenario(scenario: Scenario, keep: Path | None, progress: Console) -> Report:
-    """Run a scenario once, in this process, and report."""
+    """Run a scenario once, in this process, and report. `keep` is the folder for the ledgers; None is temporary."""
     began = time.monotonic()
     arrivals = draw_arrivals(scenario.fleet, scenario.plan, scenario.seed)
     async with Cluster(scenario, keep) as cluster:
@@ -170,10 +170,10 @@ def scenario_of(path: Path | None, settings: Sequence[str]) -> Scenario:
 
 def run_demo(scenario: Path | None, settings: Sequence[str], keep: Path | None, progress: Console) -> Report:
     """Run `edgora demo`. `settings` are overrides of the scenario, each as a.b=value."""
-    plan = scenario_of(scenario, settings)
+    loaded = scenario_of(scenario, settings)
     if keep is not None:
         keep.mkdir(parents=True, exist_ok=True)
-    return asyncio.run(run_scenario(plan, keep, progress))
+    return asyncio.run(run_scenario(loaded, keep, progress))
 
 
 async def serve(
@@ -185,13 +185,13 @@ async def serve(
     access.
     """
     interfaces = own_addresses()
-    phones = "" if lan is None else choose_address(lan, interfaces)
+    phone_address = "" if lan is None else choose_address(lan, interfaces)
     fleet = with_duration(scenario.fleet, per_minute, MAX_MINUTES)
     arrivals = draw_arrivals(fleet, scenario.plan, scenario.seed)
-    async with Cluster(scenario, keep, scenario.ports.board, own_ports=True, phones=phones) as cluster:
+    async with Cluster(scenario, keep, scenario.ports.board, own_ports=True, phones=phone_address) as cluster:
         await _until_live(cluster, progress)
         progress.print(f"board: {cluster.board_url}; Ctrl-C ends it", highlight=False)
-        if phones:
+        if phone_address:
             invite(cluster.phones_url, interfaces, progress)
 
         def print_error(record: TaskRecord) -> None:
@@ -213,7 +213,7 @@ def run_serving(
     lan: str | None = None,
 ) -> FleetRun:
     """Run `edgora demo --serve`. With the built-in city, faults can be injected from the web page."""
-    plan = load(scenario, settings if scenario is not None else [*DEMO_SETTINGS, "faults.allowed=true", *settings])
+    loaded = load(scenario, settings if scenario is not None else [*DEMO_SETTINGS, "faults.allowed=true", *settings])
     if keep is not None:
         keep.mkdir(parents=True, exist_ok=True)
-    return asyncio.run(serve(plan, keep, progress, per_minute, lan))
+    return asyncio.run(serve(loaded, keep, progress, per_minute, lan))

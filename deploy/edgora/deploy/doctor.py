@@ -53,6 +53,7 @@ def _check_port(port: int) -> Finding:
 
 
 def _check_disk(folder: Path) -> Finding:
+    """Check the disk of `folder`, or of its nearest existing parent."""
     folder = next(path for path in (folder, *folder.absolute().parents) if path.is_dir())
     free = shutil.disk_usage(folder).free
     times = []
@@ -85,7 +86,7 @@ def _check_speed(slots: int, advertised: int) -> Finding:
     return Finding("speed", "warn", sentence, fix, numbers)
 
 
-def _engine(genesis_engine: str | None) -> Finding:
+def _check_engine(genesis_engine: str | None) -> Finding:
     if genesis_engine in {None, ENGINE}:
         return Finding("engine", "ok", f"WASM engine {ENGINE}")
     sentence = f"this machine runs {ENGINE}, the consortium agreed on {genesis_engine}"
@@ -101,7 +102,7 @@ def _check_anvil() -> Finding:
 
 
 async def _check_chain(url: str) -> Finding:
-    chain = RpcChain(url, bytes(20), call_timeout_s=3)
+    chain = RpcChain(url, bytes(20), call_timeout_s=3)  # reading the latest block needs no market address
     try:
         head = await chain.latest()
     except EdgoraError as error:
@@ -127,7 +128,7 @@ async def _check_link(address: str) -> Finding:
     return Finding(f"links {address}", "ok", "the port is open to this machine")
 
 
-async def _node(http: httpx2.AsyncClient, url: str) -> list[Finding]:
+async def _check_node(http: httpx2.AsyncClient, url: str) -> list[Finding]:
     try:
         sent = time.time()
         reply = await http.get(f"{url}/v1/info")
@@ -141,7 +142,7 @@ async def _node(http: httpx2.AsyncClient, url: str) -> list[Finding]:
     skew_ms = info.time_ms - midpoint_ms
     verdict, fix = ("ok", None) if abs(skew_ms) < _MAX_SKEW_MS else ("bad", "set both clocks by NTP")
     healthy = status.alarm is None and all(voter.connected for voter in status.voters)
-    trouble, _, remedy = status.chain_trouble.partition("; ")
+    trouble, _, remedy = status.chain_trouble.partition("; ")  # "problem; fix", or "" if all is well
     return [
         Finding(f"chain of {url}", "bad" if trouble else "ok", trouble or status.duties["chain_facts"], remedy or None),
         Finding(f"clock {url}", verdict, f"its clock is {skew_ms:+.0f} ms from ours", fix, {"skew_ms": round(skew_ms)}),
@@ -166,14 +167,14 @@ async def examine(
     this machine would advertise. `links` are the validators' link addresses, as host:port.
     """
     findings = [_check_port(port) for port in ports]
-    findings += [await asyncio.to_thread(_check_disk, folder), _engine(genesis_engine)]
+    findings += [await asyncio.to_thread(_check_disk, folder), _check_engine(genesis_engine)]
     if chain_rpc is not None:
         findings.append(await _check_chain(chain_rpc))
     elif not links:
         findings.append(_check_anvil())
     findings += await asyncio.gather(*map(_check_link, links))
     async with httpx2.AsyncClient(timeout=3.0) as http:
-        for node_findings in await asyncio.gather(*(_node(http, url.rstrip("/")) for url in nodes)):
+        for node_findings in await asyncio.gather(*(_check_node(http, url.rstrip("/")) for url in nodes)):
             findings += node_findings
     if slots:
         findings.append(await asyncio.to_thread(_check_speed, slots, advertised))

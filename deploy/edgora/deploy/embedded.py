@@ -108,7 +108,7 @@ class Cluster:
         """
         self.scenario = scenario
         self._kept_folder = folder
-        self.folder = folder or Path()
+        self.folder = folder or Path()  # without a folder, `start` replaces this with a temporary one
         self.network = network or MemoryNetwork()
         self.nodes: list[EmbeddedNode] = []
         self.setup: Setup
@@ -121,11 +121,11 @@ class Cluster:
         """A callback for a fleet's clients that records a trace span for each finished operation. Set by `start`."""
         self._own_ports, self._allocators = own_ports, allocators
         self._board_port = free_port() if board == 0 else board
-        self._phones = phones
-        self.faults = self._faults()
+        self._phone_address = phones
+        self.faults = self._build_faults()
         """The fault injector; None unless the scenario allows faults."""
 
-    def _faults(self) -> "EmbeddedFaults | None":
+    def _build_faults(self) -> "EmbeddedFaults | None":
         if not self.scenario.faults.allowed:
             return None
         from edgora.deploy.faults import EmbeddedFaults
@@ -159,7 +159,7 @@ class Cluster:
     @property
     def phones_url(self) -> str:
         """The URL of the page for phones; "" if there is none."""
-        return phones_url(self._phones, self._board_port) if self._phones and self._board_port else ""
+        return phones_url(self._phone_address, self._board_port) if self._phone_address and self._board_port else ""
 
     @property
     def places(self) -> Mapping[int, tuple[float, float]]:
@@ -181,10 +181,11 @@ class Cluster:
 
     async def start(self) -> None:
         """Start the chain, deploy the contract, and start nodes and allocators. Returns when every node serves REST."""
-        scenario, clock = self.scenario, SystemClock()
+        scenario = self.scenario
+        clock = SystemClock()
         kind = chain_kind(scenario.chain.kind)
         chain_id = EVM_CHAIN_ID if kind == "evm" else scenario.chain.chain_id
-        first_port = scenario.ports.api if self._own_ports else 0
+        first_port = scenario.ports.api if self._own_ports else 0  # 0 picks free ports
         count = scenario.consortium.nodes
         ports = [first_port + i * scenario.ports.api_step if first_port else free_port() for i in range(count)]
         endpoints = [Endpoint(f"http://127.0.0.1:{p}", f"http://127.0.0.1:{p}") for p in ports]
@@ -232,7 +233,8 @@ class Cluster:
 
     def _build_api(self, index: int, consensus: ConsensusNode, data_dir: Path, clock: SystemClock) -> ApiNode:
         setup, server = self.setup, self.scenario.server(index)
-        keys, url = setup.nodes[index], setup.endpoints[index].public_url
+        keys = setup.nodes[index]
+        url = setup.endpoints[index].public_url
         settings = NodeSettings(
             data_dir=data_dir,
             index=index,
@@ -257,16 +259,18 @@ class Cluster:
         return ApiNode(setup.genesis, node_keys, settings, ports, extra_duties, task_runner)
 
     async def _start_board(self, port: int) -> None:
-        nodes, name = tuple(self.urls.values()), self.scenario.name
-        if self._phones:
-            certificate = await asyncio.to_thread(ensure_certificate, self.folder, self._phones)
-            settings = BoardSettings(nodes=nodes, host=self._phones, scenario=name, certificate=certificate)
+        """Serve the web page on loopback, and over TLS on the address for phones if there is one."""
+        nodes = tuple(self.urls.values())
+        name = self.scenario.name
+        if self._phone_address:
+            certificate = await asyncio.to_thread(ensure_certificate, self.folder, self._phone_address)
+            settings = BoardSettings(nodes=nodes, host=self._phone_address, scenario=name, certificate=certificate)
             board = build_board(settings, BoardNodes(settings))
-            page = await WebServer.start(port, board, "on", self._phones, certificate)
+            page = await WebServer.start(port, board, lifespan="on", host=self._phone_address, certificate=certificate)
             self._cleanup.push_async_callback(page.stop, at_once=True)  # the phones' event streams never end
         settings = BoardSettings(nodes=nodes, port=port, scenario=name, phones=self.phones_url)
         panel = () if self.faults is None else fault_routes(self.faults)
-        page = await WebServer.start(port, build_board(settings, BoardNodes(settings), panel), "on")
+        page = await WebServer.start(port, build_board(settings, BoardNodes(settings), panel), lifespan="on")
         self._cleanup.push_async_callback(page.stop, at_once=True)
 
     def _open_tracing(self, service: str, instance: str) -> Tracing:
@@ -276,14 +280,16 @@ class Cluster:
         return spans
 
     async def _start_worker(self, index: int) -> None:
-        name, seed = self.scenario.server(index).policy, self.scenario.seed
+        """Start the allocator of one node."""
+        name = self.scenario.server(index).policy
         # Load in a thread: if numba is installed, a solver's first use on this machine triggers JIT compilation.
-        policy = await asyncio.to_thread(live_policy, name, seed=seed)
+        policy = await asyncio.to_thread(live_policy, name, seed=self.scenario.seed)
         engine = ThreadEngine(policy, floor_bps=self.setup.genesis.market.floor_bps)
         solve_ms = self.setup.genesis.market.solve_ms
         spans = self._open_tracing("allocator", str(index))
         worker = AllocatorWorker(self._bus, index, engine, solve_ms=solve_ms, tracing=spans)
         task = asyncio.create_task(worker.run())
+        # Callbacks run in reverse order: cancel the task, then wait for it.
         self._cleanup.push_async_callback(asyncio.wait, [task])
         self._cleanup.callback(task.cancel)
 

@@ -28,13 +28,16 @@ class ScenarioWork:
     def __init__(self, name: str) -> None:
         """`name` is a scenario file, the name of a bundled scenario, or `CITY`. Raises Refused if it is invalid."""
         self.name = name
-        self._scenario({}, 0)
+        self._scenario({}, seed=0)  # only to validate the name
 
     def given(self, settings: Settings) -> object:
-        return msgspec.to_builtins(self._scenario(settings, 0))
+        """Return the complete scenario that `settings` result in, with a fixed seed."""
+        return msgspec.to_builtins(self._scenario(settings, seed=0))
 
     def run(self, settings: Settings, seed: int) -> Mapping[str, Cell]:
-        return report_metrics(asyncio.run(run_scenario(self._scenario(settings, seed), None, Console(quiet=True))))
+        scenario = self._scenario(settings, seed)
+        report = asyncio.run(run_scenario(scenario, None, Console(quiet=True)))
+        return report_metrics(report)
 
     def _scenario(self, settings: Settings, seed: int) -> Scenario:
         changes = [f"{name}={json.dumps(value)}" for name, value in {**settings, "seed": seed}.items()]
@@ -65,7 +68,8 @@ def report_metrics(report: Report) -> dict[str, Cell]:
     for stage in report.latency_ms:
         metrics |= {f"{stage.stage}_p50_ms": stage.p50, f"{stage.stage}_p99_ms": stage.p99}
     metrics |= {f"gas_{name}": value for name, value in report.gas.items()}
-    for means in report.privacy[:1]:  # the run's own policy comes first
+    if report.privacy:
+        means = report.privacy[0]  # the run's own policy comes first
         names = ("reward", "privacy", "cost", "energy_mj", "latency_ms", "sent")
         metrics |= {f"mining_{name}": getattr(means, name) for name in names}
     if report.mined:

@@ -51,7 +51,8 @@ def _measure_points(
         outcome = run(platform, Plan({**spec.fixed, **spec.points[name]}, {}, seeds), out)
         if not outcome.finished:
             raise KeyboardInterrupt
-        for _, seed, reason in outcome.failed:
+        if outcome.failed:
+            _, seed, reason = outcome.failed[0]
             raise Unavailable(f"{item}: {spec.across} {name} with seed {seed} failed: {reason}")
         pieces[name] = list(outcome.pieces)
     all_pieces = [piece for runs in pieces.values() for piece in runs]
@@ -73,6 +74,7 @@ def _measure_points(
 
 
 def _column_mean(column: Column, pieces: list[Piece]) -> Statistic | None:
+    """Return the column's mean over the pieces that have a number for it; None if none has."""
     values = [
         value / column.unit for piece in pieces if isinstance(value := piece.figures.get(column.figure), int | float)
     ]

@@ -38,12 +38,15 @@ class Points:
     simulated: Trend = ""
     differs: str
     seeds: int = 1
+    """The number of seeds with which each point is run."""
 
 
 _Figures = Mapping[str, Points | str]
+"""For each figure its runs, or a text "none: ..." that says why it has no runs."""
 
 _GWEI = 1e9
 _NO_REFUNDS: Settings = {"plan.cancelled": 0, "plan.expired": 0}
+_NO_MINING: Settings = {"fleet.mining.policy": ""}
 
 
 def _on_all_servers(key: str, value: object) -> Settings:
@@ -53,7 +56,7 @@ def _on_all_servers(key: str, value: object) -> Settings:
 
 # ---- mta: what servers earn together ---------------------------------------------------------------------------------
 
-_CITY: Settings = {**_NO_REFUNDS, "fleet.mining.policy": "", "fleet.rate_per_s": 10}
+_CITY: Settings = {**_NO_REFUNDS, **_NO_MINING, "fleet.rate_per_s": 10}
 _UTILITY_COLUMNS = (Column("optimum_wei", "best possible, gwei", _GWEI), Column("utility_wei", "utility, gwei", _GWEI))
 
 _MTA: _Figures = {
@@ -196,7 +199,7 @@ _DPE: _Figures = {
 
 # ---- baas: the paper's blocks are batches here, and its time slots are rounds ---------------------------------------
 
-_SIXTEEN_TASKS: Settings = {**_NO_REFUNDS, "fleet.mining.policy": "", "fleet.tasks": 16, "fleet.rate_per_s": 4}
+_SIXTEEN_TASKS: Settings = {**_NO_REFUNDS, **_NO_MINING, "fleet.tasks": 16, "fleet.rate_per_s": 4}
 _BATCH_POINTS: Mapping[str, Settings] = {  # nobody mines for the first batch, so there must be several
     str(rate): {"fleet.rate_per_s": rate, "fleet.tasks": tasks} for rate, tasks in ((1, 16), (4, 32), (12, 48))
 }
@@ -226,7 +229,7 @@ _BAAS: _Figures = {
     ),
     "baas.fig7": Points(
         scenario="baas",
-        fixed={**_NO_REFUNDS, "fleet.mining.policy": ""},
+        fixed={**_NO_REFUNDS, **_NO_MINING},
         across="tasks that arrive in a second",
         points=_BATCH_POINTS,
         columns=(_BATCH_SIZE_COLUMN, Column("reward_gwei", "reward for a batch, gwei")),
@@ -250,7 +253,7 @@ _BAAS: _Figures = {
     ),
     "baas.table3": Points(
         scenario="baas",
-        fixed={**_NO_REFUNDS, "fleet.mining.policy": ""},
+        fixed={**_NO_REFUNDS, **_NO_MINING},
         across="tasks that arrive in a second",
         points=_BATCH_POINTS,
         columns=(_BATCH_SIZE_COLUMN, Column("gas_per_settled_task", "gas for a task")),

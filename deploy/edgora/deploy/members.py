@@ -62,7 +62,7 @@ def draw_member(home: Path, endpoint: Endpoint, links: str = "") -> MemberDocume
 
     `links` is the link address as host:port. It defaults to port 7000 on the host of the endpoint's network URL.
     """
-    default_links = default_link_address(endpoint.network_url)
+    default_links = default_link_address(endpoint.network_url)  # also validates the URL
     links = links or default_links
     check_links(links)
     if (home / "signer.key").exists():
@@ -157,7 +157,9 @@ def _document_path(folder: Path, index: int) -> Path:
 def founders(folder: Path) -> list[MemberDocument]:
     """Return the founding members' documents in member order; [] if one machine generated all keys."""
     count = len(read_genesis(folder).validators)
-    return [read_member(_document_path(folder, i)) for i in range(count)] if _document_path(folder, 0).exists() else []
+    if not _document_path(folder, 0).exists():
+        return []
+    return [read_member(_document_path(folder, i)) for i in range(count)]
 
 
 def links_of(folder: Path) -> list[str]:
@@ -194,7 +196,9 @@ def sign(home: Path, folder: Path) -> int:
 
     Raises Refused if the genesis document lacks this member, or lists other keys or addresses than its member document.
     """
-    genesis, member, keys = read_genesis(folder), read_member(home / "member.json"), read_node_keys(home)
+    genesis = read_genesis(folder)
+    member = read_member(home / "member.json")
+    keys = read_node_keys(home)
     if member.signer not in genesis.addresses:
         raise Refused(f"0x{member.signer.hex()} is not a member of the genesis document in {folder}", field="folder")
     index = genesis.addresses.index(member.signer)

@@ -71,18 +71,20 @@ def approve(home: Path, joining: Sequence[MemberDocument], leaving: Sequence[int
             field="home",
             fix="run this at a validator; `edgora consortium members` lists them",
         )
-    file_approval(home, next_validators(status, _registered(url, joining), joining, leaving))
+    server_ids = _wait_for_server_ids(url, joining)
+    file_approval(home, next_validators(status, server_ids, joining, leaving))
     return validators(url)
 
 
-def _registered(url: str, joining: Sequence[MemberDocument]) -> Mapping[str, int]:
+def _wait_for_server_ids(url: str, joining: Sequence[MemberDocument]) -> Mapping[str, int]:
     """Return the ledger's server ids by signer. Waits up to `_JOIN_TIMEOUT_S` for the joining members to appear."""
     deadline = time.monotonic() + _JOIN_TIMEOUT_S
     with httpx2.Client(timeout=TIMEOUT_S) as http:
         while True:
             servers = request_json(http, f"{url}/v1/servers", rest.ServerList).items
             server_ids = {server.signer: server.id for server in servers}
-            if all("0x" + member.signer.hex() in server_ids for member in joining) or time.monotonic() > deadline:
+            all_registered = all("0x" + member.signer.hex() in server_ids for member in joining)
+            if all_registered or time.monotonic() > deadline:
                 return server_ids
             time.sleep(1)
 

@@ -79,14 +79,17 @@ def ensure_certificate(folder: Path, address: str) -> Path:
     """
     path = folder / "phones" / f"{address}.pem"
     now = dt.datetime.now(dt.UTC)
-    if path.exists() and x509.load_pem_x509_certificate(path.read_bytes()).not_valid_after_utc > now + _RENEWED:
-        return path
+    if path.exists():
+        expiry = x509.load_pem_x509_certificate(path.read_bytes()).not_valid_after_utc
+        if expiry > now + _RENEWED:
+            return path
+    valid_from = now - dt.timedelta(days=1)  # the phone's clock may be behind
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "Edgora on this network")])
     certificate = (
         x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number())
-        .not_valid_before(now - dt.timedelta(days=1))  # the phone's clock may be behind
-        .not_valid_after(now - dt.timedelta(days=1) + _LASTS)
+        .not_valid_before(valid_from)
+        .not_valid_after(valid_from + _LASTS)
         .add_extension(x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address(address))]), critical=False)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)

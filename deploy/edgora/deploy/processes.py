@@ -48,6 +48,8 @@ __all__ = ["Services", "lay_out_local", "node_plans", "prepare_chain", "run_plat
 
 _POLL_S = 0.25
 """The interval for polling whether the chain or Redis has exited, and whether the nodes are ready."""
+_ANVIL_PORT = 8545
+"""The usual port of a local chain. It is tried first if the scenario names none."""
 _REDIS_START_S = 60.0
 """How long Redis may take to come up on a busy machine."""
 
@@ -56,14 +58,15 @@ def start_redis(stack: ExitStack) -> str | None:
     """Run Redis on a free port until `stack` closes. Return its URL, or None if Redis is not installed."""
     if shutil.which("redis-server") is None:
         return None
-    redis = _redis(free_port(), own_group())
+    redis = _launch_redis(free_port(), own_group())
     stack.callback(redis.stop)
     return redis.url
 
 
-def _redis(port: int, group: ChildGroup) -> Program:
+def _launch_redis(port: int, group: ChildGroup) -> Program:
     """Start Redis and wait until it accepts connections."""
     options = f"--bind 127.0.0.1 --port {port} --appendonly no --protected-mode yes --save"
+    # The final "" is the value of --save. It turns snapshots off.
     process = subprocess.Popen(
         ["redis-server", *options.split(), ""], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, **group.options
     )
@@ -156,7 +159,8 @@ def lay_out_local(scenario: Scenario, folder: Path) -> Setup:
 
     The REST ports are chosen only once, because the URLs are part of the certified key documents.
     """
-    count, first_port = scenario.consortium.nodes, scenario.ports.api
+    count = scenario.consortium.nodes
+    first_port = scenario.ports.api  # 0 picks free ports
     if not first_port and (folder / "genesis.bin").exists():
         endpoints = list(read_setup(folder).endpoints)
     else:
@@ -164,7 +168,8 @@ def lay_out_local(scenario: Scenario, folder: Path) -> Setup:
         endpoints = [Endpoint(url, url) for url in (f"http://127.0.0.1:{port}" for port in ports)]
     for endpoint in endpoints:
         fix = "stop it, or add `--set ports.api=0` for free ports, and another --folder if this one has run before"
-        bind_socket(int(endpoint.public_url.rpartition(":")[2]), "ports.api", fix).close()
+        rest_port = int(endpoint.public_url.rpartition(":")[2])
+        bind_socket(rest_port, "ports.api", fix).close()  # only checks that the port is free
     return lay_out(scenario, endpoints, folder, time.time_ns() // 1_000_000)
 
 
@@ -215,7 +220,7 @@ def start_services(
     chain_url = _external_chain_url(setup.scenario)
     backing = {} if chain_url else {"the chain": _BackingService("anvil", anvil, stack)}
     if allocators and shutil.which("redis-server") is not None:
-        backing["Redis"] = _BackingService("redis-server", partial(_redis, free_port(), group), stack)
+        backing["Redis"] = _BackingService("redis-server", partial(_launch_redis, free_port(), group), stack)
     chain_url = chain_url or backing["the chain"].running.url
     redis_url = backing["Redis"].running.url if "Redis" in backing else ""
     asyncio.run(prepare_chain(chain_url, setup, folder))
@@ -266,23 +271,23 @@ def run_platform(
             report(f"{folder} goes on with the scenario that it was made from: {differences}")
         ports = setup.scenario.ports
         nodes = [endpoint.public_url for endpoint in setup.endpoints]
-        board = _choose_port(ports.board, "the board", report)
-        origins = board_origins("127.0.0.1", board)
-        phones = phones_url(address, board) if address else ""
-        if address:
-            bind_socket(board, "ports.board", "stop it, or give another address or port", address).close()
+        board_port = _choose_port(ports.board, "the board", report)
+        origins = board_origins("127.0.0.1", board_port)
+        phones = phones_url(address, board_port) if address else ""
+        if address:  # check that the port is free on that address, too
+            bind_socket(board_port, "ports.board", "stop it, or give another address or port", address).close()
         chain_port = 0
         if not _external_chain_url(setup.scenario):
-            chain_port = _choose_port(ports.chain or 8545, "the chain", report)
+            chain_port = _choose_port(ports.chain or _ANVIL_PORT, "the chain", report)
         services = start_services(
             setup, folder, stack, chain_port=chain_port, origins=origins, jobs=True, group=lock.group
         )
         board_args = ["--scenario", setup.scenario.name, *(f"--node={url}" for url in nodes)]
-        local_args = [*board_args, "--listen", f"127.0.0.1:{board}", "--phones", phones]
+        local_args = [*board_args, "--listen", f"127.0.0.1:{board_port}", "--phones", phones]
         parts = {**services.parts, "the board": _single_process(Child("board", "edgora.board.app", local_args))}
         if address:
             certificate = ensure_certificate(folder, address)
-            phone_args = [*board_args, "--listen", f"{address}:{board}", "--certificate", str(certificate)]
+            phone_args = [*board_args, "--listen", f"{address}:{board_port}", "--certificate", str(certificate)]
             parts["the page for phones"] = _single_process(Child("phones", "edgora.board.app", phone_args))
         report(f"starting {len(nodes)} nodes")
         locations = {
@@ -316,7 +321,7 @@ def run_platform(
             finally:
                 announcer.cancel()
 
-        return asyncio.run(run()) or 0
+        return asyncio.run(run()) or 0  # `run` returns None after a signal
 
 
 async def _announce_when_ready(nodes: Sequence[str], announce: Callable[[], None]) -> None:

@@ -147,12 +147,14 @@ def make_genesis(
         min_stake_gwei=stake_gwei(scenario),
         unbond_delay_s=scenario.chain.unbond_delay_s,
     )
-    work, regions = scenario.work_params(), scenario.chain.regions
+    work = scenario.work_params()
     if work is not None:
         genesis = with_work(genesis, work)
+    regions = scenario.chain.regions
     if not regions:
         return genesis
-    return in_region(genesis, market_address(deployer) if regions == NEW else parse_address(regions, "chain.regions"))
+    shared_contract = market_address(deployer) if regions == NEW else parse_address(regions, "chain.regions")
+    return in_region(genesis, shared_contract)
 
 
 Ground, draw_ground = Setup, draw_setup  # released names
@@ -167,7 +169,7 @@ def describe_differences(setup: Setup, asked: Scenario) -> str:
 
     The text shows the stored values, because those stay in force.
     """
-    stored, requested = (_flat(msgspec.to_builtins(scenario)) for scenario in (setup.scenario, asked))
+    stored, requested = (_flatten(msgspec.to_builtins(scenario)) for scenario in (setup.scenario, asked))
     changed = [name for name in stored | requested if stored.get(name) != requested.get(name)]
     entries = [
         f"{name} = {msgspec.json.encode(stored[name]).decode()}" if name in stored else f"no {name}" for name in changed
@@ -178,12 +180,12 @@ def describe_differences(setup: Setup, asked: Scenario) -> str:
     return text
 
 
-def _flat(table: object, prefix: str = "") -> dict[str, object]:
+def _flatten(table: object, prefix: str = "") -> dict[str, object]:
     """Flatten nested tables and lists into a dict with dotted keys."""
     if not isinstance(table, dict | list):
         return {prefix: table}
     parts = table.items() if isinstance(table, dict) else enumerate(table)
-    return {name: value for key, part in parts for name, value in _flat(part, f"{prefix}.{key}".lstrip(".")).items()}
+    return {name: value for key, part in parts for name, value in _flatten(part, f"{prefix}.{key}".lstrip(".")).items()}
 
 
 def lay_out(
@@ -192,8 +194,8 @@ def lay_out(
     """Generate a setup and write it to `folder`, or read the existing one. Secrets go to `homes` if it is given.
 
     An existing setup keeps its original scenario: a later release may ship other values, but the ledger has the old
-    ones. `describe_differences` lists the differences. Raises Refused if the folder belongs to another consortium or was made for
-    other URLs. Keys are never overwritten.
+    ones. `describe_differences` lists the differences. Raises Refused if the folder belongs to another consortium or
+    was made for other URLs. Keys are never overwritten.
     """
     if (folder / "genesis.bin").exists():
         setup = read_setup(folder, homes)
@@ -283,7 +285,7 @@ def rotate_sealing_key(home: Path) -> SealingKey:
     new_key = SealingKey.generate()
     if not path.exists():
         raise Refused(f"{home} is not a node's home: it has no sealing.pem", field="home")
-    retired = retired_keys(path)
+    retired = retired_keys(path)  # files named sealing.<number>.pem, the highest number first
     number = 1 + (int(retired[0].name.split(".")[1]) if retired else 0)
     write_secret(home / "sealing.new", new_key.to_pem())
     os.link(path, home / f"sealing.{number}.pem")
@@ -322,9 +324,8 @@ def read_setup(folder: Path, homes: Path | None = None) -> Setup:
     scenario = read_scenario(folder)
     node_homes = [homes / f"node{i}" for i in range(len(genesis.validators))]
     endpoints = tuple(read_endpoint(home) for home in node_homes)
-    return Setup(
-        genesis, scenario, read_deployer_key(homes, genesis), tuple(read_node_keys(h) for h in node_homes), endpoints
-    )
+    deployer = read_deployer_key(homes, genesis)
+    return Setup(genesis, scenario, deployer, tuple(read_node_keys(home) for home in node_homes), endpoints)
 
 
 read_ground = read_setup  # released name

@@ -173,6 +173,7 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
         priced = _params(PricedParams, {**defaults, **self.market}, "market")
         if priced.gas_price:
             return priced
+        # Without a gas price, drop the fields that `PricedParams` adds.
         return MarketParams(**{name: getattr(priced, name) for name in MarketParams.__struct_fields__})
 
     def consensus_params(self) -> ConsensusParams:
@@ -193,6 +194,7 @@ _CITY = (
 
 
 def _params(kind: type[P], changes: Mapping[str, object], table: str) -> P:
+    """Return the defaults of `kind` with `changes` applied. `table` names the TOML table in error messages."""
     field_types = {f.name: f.type for f in msgspec.structs.fields(kind)}
     for name, value in changes.items():
         path = f"{table}.{name}"
@@ -262,7 +264,8 @@ def override(tables: dict[str, Any], settings: Sequence[str]) -> dict[str, Any]:
         table: Any = tables
         for name in parents:
             if isinstance(table, list):  # e.g. servers.0.speed
-                table = table[int(name)] if name in map(str, range(len(table))) else None
+                is_index = name in map(str, range(len(table)))
+                table = table[int(name)] if is_index else None  # None is refused below
             elif name.isdecimal():
                 parent_path = path.partition(f".{name}.")[0]
                 raise Refused(
@@ -280,7 +283,7 @@ def override(tables: dict[str, Any], settings: Sequence[str]) -> dict[str, Any]:
     return tables
 
 
-def _file(name: Path) -> Path:
+def _find_file(name: Path) -> Path:
     """Return `name` if that file exists, else the bundled scenario of that name if there is one, else `name`."""
     candidates = (name, *(folder / f"{name}{suffix}" for folder in _BUNDLED_FOLDERS for suffix in (".toml", "")))
     return next((path for path in candidates if path.is_file()), name)
@@ -297,7 +300,7 @@ def load(path: Path | None, settings: Sequence[str] = ()) -> Scenario:
     """Load a scenario from a file or by bundled name, and apply `--set` overrides. None gives the default scenario."""
     tables: dict[str, Any] = {}
     if path is not None:
-        path = _file(path)
+        path = _find_file(path)
         try:
             tables = _lower_keys(toml_of(path.read_bytes(), f"scenario {path}", "scenario"))
         except OSError as error:

@@ -261,7 +261,7 @@ async def run_children(children: Sequence[Child]) -> int:
 
 def describe_exit(status: int) -> str:
     """Describe an exit status in words."""
-    if status >= 0:
+    if status >= 0:  # a negative status is minus the number of the signal that ended the process
         return f"ended with status {status}"
     try:
         return f"was ended by {signal.Signals(-status).name}"
@@ -280,7 +280,8 @@ async def keep_running(name: str, run: Callable[[], Awaitable[tuple[str, int]]],
     while True:
         began = loop.time()
         process, status = await run()
-        quick_exits = quick_exits + 1 if loop.time() - began < _QUICK_EXIT_S else 1
+        was_quick = loop.time() - began < _QUICK_EXIT_S
+        quick_exits = quick_exits + 1 if was_quick else 1  # an exit after a long run starts a new count
         if quick_exits > _MAX_RESTARTS:
             notify(f"{process} {describe_exit(status)}, {quick_exits} times in a row; giving up")
             return max(status, 1)

@@ -56,6 +56,7 @@ def rules_status(url: str) -> RulesStatus:
                 infos[number] = request_json(http, f"{urls[number]}/v1/info", rest.Info)
             except EdgoraError:
                 continue
+    # A release that does not report its rules knows only the first version.
     rules = info.rules or rest.Rules(version=1, newest=1, upcoming=None, approvals=[])
     return RulesStatus(
         rules.version,
@@ -63,21 +64,21 @@ def rules_status(url: str) -> RulesStatus:
         NEWEST,
         VERSIONS[NEWEST],
         info.quorum,
-        [_node(number, urls.get(number, ""), infos.get(number), rules) for number in _validators(info)],
+        [_node_rules(number, urls.get(number, ""), infos.get(number), rules) for number in _validator_ids(info)],
     )
 
 
-def _validators(info: rest.Info) -> Sequence[int]:
+def _validator_ids(info: rest.Info) -> Sequence[int]:
     """Return the validators' server ids. Releases that do not report them have only the founders as validators."""
     if info.membership is None:
         return range(len(info.validators))
     return [validator.server for validator in info.membership.validators]
 
 
-def _node(number: int, url: str, info: rest.Info | None, rules: rest.Rules) -> NodeRules:
+def _node_rules(number: int, url: str, info: rest.Info | None, rules: rest.Rules) -> NodeRules:
     if info is None:
         knows = 0
-    elif info.rules is None:  # a release that does not report its rules knows only the first version
+    elif info.rules is None:  # an old release, as in `rules_status`
         knows = 1
     else:
         knows = info.rules.newest

@@ -120,10 +120,12 @@ class Puts(Writes):
     goal_per_s = None
 
     def __init__(self, etcd: Etcd, connections: int, octets: int) -> None:
-        self.what, self.connections = "etcd: one put a POST", connections
+        self.what = "etcd: one put a POST"
+        self.connections = connections
         self.urls = etcd.urls
-        self.expected = Expected(b'"revision"', 1)
-        self._etcd, self._octets, self._last_key = etcd, octets, 0
+        self.expected = Expected(b'"revision"', times=1)
+        self._etcd, self._octets = etcd, octets
+        self._last_key = 0
 
     def cpu_ms(self) -> Mapping[str, float]:
         return self._etcd.cpu_ms()
@@ -135,8 +137,8 @@ class Puts(Writes):
         def build_put() -> bytes:
             self._last_key += 1
             key = self._last_key.to_bytes(8, "big")
-            texts = (base64.b64encode(data).decode() for data in (key, bytes(self._octets - len(key))))
-            body = msgspec.json.encode(dict(zip(("key", "value"), texts, strict=True)))
+            fields = {"key": key, "value": bytes(self._octets - len(key))}
+            body = msgspec.json.encode({name: base64.b64encode(data).decode() for name, data in fields.items()})
             return post("/v3/kv/put", body, "application/json")
 
         return [[build_put() for _ in range(each)] for _ in range(self.connections)]

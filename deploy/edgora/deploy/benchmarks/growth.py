@@ -33,12 +33,14 @@ __all__ = ["Compared", "GrowthOptions", "GrowthResult", "Many", "bench_growth"]
 
 _LIVE_SIZES = (4, 7, 10, 13, 16, 22, 31, 43, 64)
 """The numbers of servers in the live runs."""
-_LIVE_S = 180.0
+_LIVE_BUDGET_S = 180.0
 """The time budget for all steady live runs together. A size that would exceed it is not started."""
 _MIN_FREE_MIB = 1_024
 """No larger live run is started when less memory than this is free."""
 _CROWD_TIMEOUT_S = 90.0
 """The timeout of each task when all phones submit at once."""
+_CORES_PER_HOST = 2
+"""The number of cores that the simulation gives a server on its own host."""
 _HOST_DELAY_MS = 1
 """The one-way latency between simulated hosts."""
 _SHARED_STRETCH = 4
@@ -53,34 +55,44 @@ class _Scale(NamedTuple):
 
     seconds: float
     """How long each live load is measured."""
-    steady: int
+    steady_phones: int
     """The number of phones that submit tasks back to back in the live runs."""
     warm_ms: int
     """Virtual time of a simulation's warm-up."""
-    watch_ms: int
+    measure_ms: int
     """Virtual time of a simulation's measurement."""
-    hosts: Sequence[int]
+    single_sizes: Sequence[int]
     """The numbers of servers for the simulations of a single consortium."""
     phones: int
     """The number of phones in each of those simulations."""
-    each: Sequence[int]
+    split_sizes: Sequence[int]
     """The consortium sizes for the simulations that split 100 servers into several consortia."""
 
 
-_FULL = _Scale(6.0, 16, 1_000, 2_000, (4, 10, 16, 31, MAX_VALIDATORS), 200, (4, 10, 20, 50))
-_QUICK = _Scale(0.5, 4, 300, 500, (4, 7), 16, (4,))
+_FULL = _Scale(
+    seconds=6.0,
+    steady_phones=16,
+    warm_ms=1_000,
+    measure_ms=2_000,
+    single_sizes=(4, 10, 16, 31, MAX_VALIDATORS),
+    phones=200,
+    split_sizes=(4, 10, 20, 50),
+)
+_QUICK = _Scale(
+    seconds=0.5, steady_phones=4, warm_ms=300, measure_ms=500, single_sizes=(4, 7), phones=16, split_sizes=(4,)
+)
 
 
 class _LiveRuns(NamedTuple):
     idle_us: int
     """The CPU microseconds that an idle server uses per second."""
-    one: Live
+    single_phone: Live
     """The run with one phone on the smallest consortium."""
     crowd: Live
     """The run with many phones at once on the smallest consortium."""
     steady: list[Live]
     """One run with a few phones for each consortium size."""
-    end: str
+    stop_reason: str
     """Why no larger consortium was run."""
 
 
@@ -150,23 +162,24 @@ class _GrowthBenchmark:
         self._progress.print(f"bench growth: {line}", highlight=False)
 
     def run(self) -> GrowthResult:
-        machine, scale = Machine.now(), self._scale
+        machine = Machine.now()
+        scale = self._scale
         live = asyncio.run(self._run_live())
-        self._prices = live_prices(self._prices, live.idle_us, live.one, live.steady[0])
+        self._prices = live_prices(self._prices, live.idle_us, live.single_phone, live.steady[0])
         self._report("simulating the same")
         compared = list(map(self._compare, live.steady))
         crowd = self._compare(live.crowd, once=True)
-        self._prices = replace(self._prices, message=self._tls_us)
-        hosts = [self._simulate_hosts(1, n, scale.phones) for n in scale.hosts]
+        self._prices = replace(self._prices, message=self._tls_us)  # separate hosts talk over TLS
+        hosts = [self._simulate_hosts(1, n, scale.phones) for n in scale.single_sizes]
         many = [
             self._simulate_hosts(_TOTAL_SERVERS // n, n, max(1, self._options.phones * n // _TOTAL_SERVERS))
-            for n in scale.each
+            for n in scale.split_sizes
         ]
         return GrowthResult(
             machine=machine,
             prices=self._prices,
             steady=compared,
-            live_end=live.end,
+            live_end=live.stop_reason,
             crowd=crowd,
             hosts=hosts,
             many=many,
@@ -176,15 +189,18 @@ class _GrowthBenchmark:
     # ---- live
 
     async def _run_live(self) -> _LiveRuns:
-        phones, seconds, steady_phones = self._options.phones, self._scale.seconds, self._scale.steady
+        phones = self._options.phones
+        seconds, steady_phones = self._scale.seconds, self._scale.steady_phones
         spent_s = 0.0
         steady: list[Live] = []
-        idle_us, single_phone, crowd = 0, None, None
+        # These three are measured once, on the first and smallest consortium.
+        idle_us = 0
+        single_phone: Live | None = None
+        crowd: Live | None = None
         for servers, next_size in zip(_LIVE_SIZES, (*_LIVE_SIZES[1:], 0), strict=True):
             self._report(f"{servers} servers live")
             started = time.monotonic()
-            # Only the first, smallest consortium also serves the crowd.
-            funded_phones = steady_phones if steady else max(phones, steady_phones)
+            funded_phones = max(phones, steady_phones) if crowd is None else steady_phones
             async with live_town(servers, funded_phones) as town:
                 if single_phone is None:
                     idle_us = await town.idle(seconds)
@@ -195,7 +211,8 @@ class _GrowthBenchmark:
                     self._report(f"{phones:,} phones at once")
                     crowd = await town.once(phones, _CROWD_TIMEOUT_S)
             spent_s += took_s
-            if stop_reason := self._stop_reason(steady[-1], spent_s + took_s * next_size / servers):
+            projected_s = spent_s + took_s * next_size / servers
+            if stop_reason := self._stop_reason(steady[-1], projected_s):
                 break
         assert single_phone is not None
         assert crowd is not None
@@ -213,7 +230,7 @@ class _GrowthBenchmark:
             (not last.delivered, "it delivered nothing"),
             (last.views, "its blocks took so long that a primary was replaced"),
             (free_mib < _MIN_FREE_MIB, f"{free_mib} MiB of memory are free; {_MIN_FREE_MIB} are needed"),
-            (projected_s > _LIVE_S, f"live runs may take {_LIVE_S:.0f} s in all"),
+            (projected_s > _LIVE_BUDGET_S, f"live runs may take {_LIVE_BUDGET_S:.0f} s in all"),
         )
         return next((reason for holds, reason in reasons if holds), "")
 
@@ -235,24 +252,30 @@ class _GrowthBenchmark:
         self._report(f"simulating {consortia * servers} servers with a host each, {phones * consortia:,} phones")
         town = Town(plan(servers, phones, self._prices, delay_ms=_HOST_DELAY_MS, sync_ms=self._sync_ms))
         result = self._simulate(town, servers, phones)
+        used_core_ms = result.delivered * (result.cpu_ms or 0)
+        available_core_ms = 1_000 * result.seconds * _CORES_PER_HOST * servers
         return Many(
             consortia=consortia,
             servers=consortia * servers,
             phones=consortia * phones,
             delivered_per_s=round(consortia * result.delivered_per_s, 1),
-            busy=round(result.delivered * (result.cpu_ms or 0) / (1_000 * result.seconds * 2 * servers), 2),
+            busy=round(used_core_ms / available_core_ms, 2),
             one=result,
         )
 
     def _simulate(self, town: Town, servers: int, phones: int, stretch: int = 1, *, once: bool = False) -> Live:
-        """Run a simulation and report it in the form of a live run. `stretch` multiplies its duration."""
+        """Run a simulation and report it in the form of a live run. `stretch` multiplies its duration.
+
+        With `once`, the run lasts until each phone has had one task, or until the crowd's timeout.
+        """
         town.start()
         if once:
             seen = town.watch(round(1_000 * _CROWD_TIMEOUT_S), tasks=phones)
         else:
             town.watch(stretch * self._scale.warm_ms)
-            seen = town.watch(stretch * self._scale.watch_ms)
-        blocks, delivered = max(1, seen.blocks), seen.delivered
+            seen = town.watch(stretch * self._scale.measure_ms)
+        blocks = max(1, seen.blocks)
+        delivered = seen.delivered
         return Live(
             servers=servers,
             phones=phones,
@@ -279,17 +302,14 @@ def _message_growth(runs: Sequence[Live], hosts: Sequence[Many]) -> Growth:
     points = sorted({live.servers: live.messages for live in runs}.items())
     best = max(hosts, key=lambda many: many.delivered_per_s)
     too_slow = next((many for many in hosts if many.one.views or many.one.block_ms > _VIEW_TIMEOUT_MS), None)
+    if too_slow:
+        limit = f"with {too_slow.servers} a block takes longer than the {_VIEW_TIMEOUT_MS:,} ms of a view"
+    else:
+        limit = f"blocks come in time up to {hosts[-1].servers}, and a ledger takes {MAX_VALIDATORS}"
     return Growth(
         what="messages of a block",
         against="servers",
         points=[(servers, float(value)) for servers, value in points],
         exponent=exponent_of(points),
-        gives_out=(
-            f"with a host for each, {best.servers} servers have the highest throughput; "
-            + (
-                f"with {too_slow.servers} a block takes longer than the {_VIEW_TIMEOUT_MS:,} ms of a view"
-                if too_slow
-                else f"blocks come in time up to {hosts[-1].servers}, and a ledger takes {MAX_VALIDATORS}"
-            )
-        ),
+        gives_out=f"with a host for each, {best.servers} servers have the highest throughput; {limit}",
     )

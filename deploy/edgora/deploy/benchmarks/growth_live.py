@@ -173,12 +173,15 @@ class LiveTown:
     async def _measure(self, phones: int, latencies: Sequence[float | None], period: Awaitable[object]) -> Live:
         """Measure the platform until `period` completes. Meanwhile the caller appends task latencies to `latencies`."""
         network, node = self._network, self._cluster.nodes[0]
-        messages, octets, height = network.messages, network.octets, node.consensus.store.height()
+        messages_before, octets_before = network.messages, network.octets
+        first_height = node.consensus.store.height()
         first_view = (await node.consensus.consensus.status()).view
-        cpu, began = time.process_time(), time.monotonic()
+        cpu_before_s = time.process_time()
+        began = time.monotonic()
         await period
-        seconds, cpu = time.monotonic() - began, time.process_time() - cpu
-        blocks = max(1, node.consensus.store.height() - height)
+        seconds = time.monotonic() - began
+        cpu_s = time.process_time() - cpu_before_s
+        blocks = max(1, node.consensus.store.height() - first_height)
         delivered = [ms for ms in latencies if ms is not None]
         return Live(
             servers=len(self._cluster.nodes),
@@ -190,9 +193,9 @@ class LiveTown:
             p50_ms=percentile(delivered, 0.5) if delivered else None,
             blocks=blocks,
             block_ms=round(1000 * seconds / blocks, 1),
-            messages=round((network.messages - messages) / blocks, 1),
-            kib=round((network.octets - octets) / blocks / 1024, 1),
-            cpu_ms=round(1000 * cpu / len(delivered), 1) if delivered else None,
+            messages=round((network.messages - messages_before) / blocks, 1),
+            kib=round((network.octets - octets_before) / blocks / 1024, 1),
+            cpu_ms=round(1000 * cpu_s / len(delivered), 1) if delivered else None,
             views=(await node.consensus.consensus.status()).view - first_view,
         )
 
@@ -248,9 +251,11 @@ async def live_town(servers: int, phones: int) -> AsyncIterator[LiveTown]:
     scenario = consortium(servers)
     with short_gc_pauses(), _folder(servers) as name:
         async with Cluster(scenario, Path(name), network=network, allocators=False) as cluster:
-            urls, sealing = list(cluster.urls.values()), SealingKey.generate()
+            urls = list(cluster.urls.values())
+            sealing = SealingKey.generate()
             wallets = [Wallet(SigningKey(os.urandom(32)), sealing) for _ in range(phones)]
             await _fund(cluster, [wallet.address for wallet in wallets])
+            # Rotate the URLs, so that the phones are spread evenly over the servers.
             clients = [
                 AsyncClient([*urls[i % servers :], *urls[: i % servers]], wallet) for i, wallet in enumerate(wallets)
             ]

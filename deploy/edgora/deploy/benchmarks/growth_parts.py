@@ -62,7 +62,10 @@ def allocation() -> list[Growth]:
 
 
 def _time_rounds(what: str, solve: Callable[[RoundInstance], None], limit_ms: int, limit_text: str) -> Growth:
-    """Time `solve` for each round size, and extrapolate the size at which it would take `limit_ms`."""
+    """Time `solve` for each round size, and extrapolate the size at which it would take `limit_ms`.
+
+    `limit_text` completes the phrase "the N ms that ...".
+    """
     points = []
     for tasks, servers in _ROUNDS:
         instance = _build_round(tasks, servers)
@@ -70,7 +73,7 @@ def _time_rounds(what: str, solve: Callable[[RoundInstance], None], limit_ms: in
         began = time.process_time()
         solve(instance)
         points.append((tasks * servers, round(1000 * (time.process_time() - began), 2)))
-    exponent = exponent_of(points[1:])
+    exponent = exponent_of(points[1:])  # the fit leaves out the smallest round
     max_size, last_ms = points[-1]
     limit_size = max_size * (limit_ms / last_ms) ** (1 / exponent) if exponent else max_size
     return Growth(
@@ -91,21 +94,32 @@ def _build_round(tasks: int, servers: int) -> RoundInstance:
         slack_ms=0,
         tasks=tuple(
             OpenTask(
-                keccak(b"%d" % j),
-                keccak(b"%d" % j)[:20],
-                rng.randrange(servers),
-                rng.randint(10**6, 10**8),
-                rng.randint(30, 100),
-                4_096,
-                4_096,
-                1_000,
-                2**40,
-                (),
+                offer_id=keccak(b"%d" % j),
+                ue=keccak(b"%d" % j)[:20],
+                source=rng.randrange(servers),
+                fuel_limit=rng.randint(10**6, 10**8),
+                price=rng.randint(30, 100),
+                input_octets=4_096,
+                output_octets=4_096,
+                desired_ms=1_000,
+                deadline_ms=2**40,
+                excluded=(),
             )
             for j in range(tasks)
         ),
         servers=tuple(
-            LiveServer(i, 4 * 10**6, 10**9, 4, rng.randint(10, 40), 10**7, 1_000, 10**9, 0) for i in range(servers)
+            LiveServer(
+                id=i,
+                speed=4 * 10**6,
+                capacity=10**9,
+                slots=4,
+                ask=rng.randint(10, 40),
+                uplink=10**7,
+                forward=1_000,
+                credit=10**9,
+                used=0,
+            )
+            for i in range(servers)
         ),
     )
 
@@ -130,5 +144,7 @@ def gas() -> Growth:
 
 
 def _build_batch(tasks: int) -> Payload:
-    section = Section(bytes(65), 1, 1, (Line(0, 1, 10**7, 20),))
-    return Payload(tuple(ServerRow(i, 1, 1) for i in range(_SERVERS)), (section,) * tasks)
+    line = Line(receiver=0, executor=1, fuel=10**7, price=20)
+    section = Section(signature=bytes(65), cap=1, valid_until=1, lines=(line,))
+    rows = tuple(ServerRow(i, desired_ms=1, actual_ms=1) for i in range(_SERVERS))
+    return Payload(rows, (section,) * tasks)

@@ -59,7 +59,7 @@ _MAX_RUN_MS = 60_000
 """The limit on that run, in virtual milliseconds. A busy machine measures high prices, which slow the run."""
 _ITERATIONS = 2
 """How often `live_prices` simulates the loads and solves for the unknown prices."""
-_SHARES = {"request": 1.0, "run": 1.0, "phone": 1.0, "ask": 0.25}
+_WEIGHTS = {"request": 1.0, "run": 1.0, "phone": 1.0, "ask": 0.25}
 """The relative CPU cost of a task's operations, taken from a profile of the platform (benchmarks.md)."""
 
 
@@ -78,7 +78,8 @@ class Measured(NamedTuple):
 def measure_prices() -> Measured:
     """Measure the prices of the operations that can run in isolation.
 
-    The prices `block`, `request`, `ask`, `run` and `phone` are initial guesses, which `live_prices` replaces.
+    All prices but `check` and `sign` start as guesses, because `_step_us` needs prices to run its simulation. Those
+    for `block`, `request`, `ask`, `run` and `phone` remain until `live_prices` replaces them.
     """
     key = SigningKey.derived("growth")
     digests = [keccak(b"%d" % i) for i in range(_SIGNATURES)]
@@ -122,28 +123,36 @@ def live_prices(prices: Prices, idle: int, one: Live, many: Live) -> Prices:
 
     Each run is simulated to count its operations per task. The live CPU time per task, minus the cost of the operations
     with known prices, leaves a remainder. Two unknowns must explain that remainder: the price of a block, and a `unit`
-    that `_SHARES` scales into the prices of a task's operations. The two runs give two linear equations for them. The
+    that `_WEIGHTS` scales into the prices of a task's operations. The two runs give two linear equations for them. The
     counts depend on the prices, so the procedure is repeated with the new prices.
     """
-    prices = replace(prices, second=idle)
+    prices = replace(prices, second=idle)  # the price of an idle second
     known_prices = replace(prices, block=0, request=0, ask=0, run=0, phone=0)
     for _ in range(_ITERATIONS):
-        rows = []
+        equations = []
         for live in (one, many):
             town = Town(plan(live.servers, live.phones, prices, shared=True))
             town.start()
             town.watch(_WARM_UP_MS)
             seen = town.watch(_MAX_RUN_MS, tasks=_DELIVERED_TASKS)
-            counts, tasks = seen.done, max(1, seen.delivered)
+            counts = seen.done
+            tasks = max(1, seen.delivered)
             known_us = sum(counts.get(work, 0) * us for work, us in asdict(known_prices).items()) / tasks
             remainder_us = 1000 * (live.cpu_ms or 0) - known_us
-            shares = sum(counts.get(work, 0) * share for work, share in _SHARES.items()) / tasks
-            rows.append((counts.get("block", 0) / tasks, shares, remainder_us))
-        (a, b, x), (c, d, y) = rows  # a * block + b * unit = x, and c * block + d * unit = y
-        block = max(0.0, (x * d - y * b) / (a * d - c * b)) if a * d != c * b else 0.0
-        unit = max(0.0, (y - c * block) / d) if d else 0.0
-        prices = replace(prices, block=round(block), **{work: round(unit * share) for work, share in _SHARES.items()})
+            units = sum(counts.get(work, 0) * weight for work, weight in _WEIGHTS.items()) / tasks
+            equations.append((counts.get("block", 0) / tasks, units, remainder_us))
+        block, unit = _solve_block_and_unit(equations)
+        task_prices = {work: round(unit * weight) for work, weight in _WEIGHTS.items()}
+        prices = replace(prices, block=round(block), **task_prices)
     return prices
+
+
+def _solve_block_and_unit(equations: Sequence[tuple[float, float, float]]) -> tuple[float, float]:
+    """Solve a * block + b * unit = x and c * block + d * unit = y. A negative or undetermined price becomes 0."""
+    (a, b, x), (c, d, y) = equations
+    block = max(0.0, (x * d - y * b) / (a * d - c * b)) if a * d != c * b else 0.0
+    unit = max(0.0, (y - c * block) / d) if d else 0.0
+    return block, unit
 
 
 def _cpu_us_each(action: Callable[[], object], count: int) -> int:
@@ -162,7 +171,7 @@ def _transaction_us() -> tuple[int, int]:
         while len(scribe.opened) < _TASKS:
             scribe.advance()
         spent = scribe.spent
-        scale = 1000 / spent["transactions"]
+        scale = 1000 / spent["transactions"]  # from total milliseconds to microseconds per transaction
         return round(scale * (spent["execute"] + spent["store"])), round(scale * spent["follow"])
 
 
@@ -184,7 +193,7 @@ class _TimedReplica:
 
 def _step_us(prices: Prices) -> int:
     """Return the mean CPU microseconds that a replica needs per received message, in a simulation of seven servers."""
-    town = Town(plan(7, 14, prices))
+    town = Town(plan(servers=7, phones=14, prices=prices))
     town.start()
     town.watch(_WARM_UP_MS)
     timed = [_TimedReplica(station.replica) for station in town.stations]
@@ -198,11 +207,12 @@ class _CountingReceiver:
     """The receiving end of a link. It counts the messages that arrive."""
 
     def __init__(self) -> None:
-        self.heard, self.arrived = 0, asyncio.Event()
+        self.count = 0
+        self.arrived = asyncio.Event()
 
     async def received(self, peer: int, traffic: TrafficClass, data: bytes) -> None:
         del peer, traffic, data
-        self.heard += 1
+        self.count += 1
         self.arrived.set()
 
     async def asked(self, peer: int, request: bytes) -> bytes:
@@ -213,8 +223,10 @@ class _CountingReceiver:
 async def _memory_and_tls_us() -> tuple[int, int]:
     """Return the CPU microseconds to send and receive one vote-sized message: over in-memory links, and over TLS."""
     count = 4
-    setup = draw_setup(consortium(count), [Endpoint("http://127.0.0.1:1", "http://127.0.0.1:1")] * count, 0)
-    clock, network = SystemClock(), MemoryNetwork()
+    unused_urls = Endpoint("http://127.0.0.1:1", "http://127.0.0.1:1")
+    setup = draw_setup(consortium(count), [unused_urls] * count, time_ms=0)
+    clock = SystemClock()
+    network = MemoryNetwork()
     endpoints = [LinkEndpoint("127.0.0.1", free_port()) for _ in range(count)]
     pair = [Identity(setup.genesis, i, setup.nodes[i].signing, setup.nodes[i].link) for i in range(2)]
     return (
@@ -226,22 +238,23 @@ async def _memory_and_tls_us() -> tuple[int, int]:
 async def _message_us(links: Sequence[Links]) -> int:
     """Send messages from the first link to the second. Return the CPU microseconds per message, for both ends."""
     receivers = [_CountingReceiver(), _CountingReceiver()]
+    sender, sink = links[0], receivers[1]
     data = bytes(_MESSAGE_BYTES)
     sent = 0
     try:
-        for number, (link, receiver) in enumerate(zip(links, receivers, strict=True), 1):
-            await link.start(receiver, number)
-        while not receivers[1].heard:  # messages sent before the link is up are lost
-            links[0].send(1, TrafficClass.CONSENSUS, data)
+        for boot_nonce, (link, receiver) in enumerate(zip(links, receivers, strict=True), 1):
+            await link.start(receiver, boot_nonce)
+        while not sink.count:  # messages sent before the link is up are lost
+            sender.send(1, TrafficClass.CONSENSUS, data)
             await asyncio.sleep(0.02)
-        receivers[1].heard = 0
+        sink.count = 0
         began = time.process_time()
         while sent < _MESSAGES:
-            links[0].send(1, TrafficClass.CONSENSUS, data)
+            sender.send(1, TrafficClass.CONSENSUS, data)
             sent += 1
-            while sent - receivers[1].heard >= _MAX_IN_FLIGHT:
-                receivers[1].arrived.clear()
-                await receivers[1].arrived.wait()
+            while sent - sink.count >= _MAX_IN_FLIGHT:
+                sink.arrived.clear()
+                await sink.arrived.wait()
         return round(1e6 * (time.process_time() - began) / sent)
     finally:
         for link in links:

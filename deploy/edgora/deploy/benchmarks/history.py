@@ -98,12 +98,13 @@ class Scribe:
             self.chain.deposit(ue.address, _DEPOSIT)
         self.parent = genesis_header(self.genesis.id, self.genesis.time_ms)
         self.opened: list[bytes] = []
+        """The offer ids of all tasks so far, oldest first."""
         self.settled = 0
         self.spent = defaultdict[str, float](float)
         """CPU milliseconds by kind of work. The keys `snapshots` and `transactions` hold counts instead."""
         self._facts_reported = 0
         """The number of chain facts, from the first on, that every validator has reported."""
-        self._next = Counter[tuple[bytes, int]]()
+        self._next_seq = Counter[tuple[bytes, int]]()
         """The next sequence number, by sender and lane."""
 
     def open_follower(self) -> Follower:
@@ -148,11 +149,13 @@ class Scribe:
         self.spent[kind] += 1000 * (time.process_time() - began)
 
     def _header(self, txs: tuple[SignedTx, ...], hashes: Sequence[bytes], now_ms: int) -> Header:
-        parent, executed = self.parent, self.executor.height
+        parent = self.parent
+        executed = self.executor.height
         receipts = self.executor.receipts_between(parent.exec_height, executed)
         root = self.executor.root_after(executed)
         assert receipts is not None
         assert root is not None
+        receipt_root, receipt_count = receipts
         return Header(
             epoch=0,
             height=parent.height + 1,
@@ -161,15 +164,15 @@ class Scribe:
             tx_count=len(txs),
             exec_height=executed,
             state_root=root,
-            receipt_root=receipts[0],
-            receipt_count=receipts[1],
+            receipt_root=receipt_root,
+            receipt_count=receipt_count,
             next_epoch=bytes(32),
             time_ms=now_ms,
             proposer=self.genesis.addresses[0],
         )
 
     def _certificate(self, header: Header) -> Certificate:
-        vote = Vote(Phase.COMMIT, 0, 0, header.height, header.hash)
+        vote = Vote(Phase.COMMIT, epoch=0, view=0, height=header.height, block_hash=header.hash)
         signers = quorum(len(self.consortium.keys))
         digest = vote.digest(self.consortium.ledger_domain)
         bitmap = 2**signers - 1  # the first validators sign
@@ -179,13 +182,12 @@ class Scribe:
 
     def _due_txs(self, now_ms: int) -> Iterator[SignedTx]:
         market, chain = self.market, self.chain
-        while self._facts_reported < len(chain.facts) and all(
-            market.has_fact(chain.facts[self._facts_reported], seller.id) for seller in self.consortium.sellers
-        ):
+        while self._facts_reported < len(chain.facts) and self._is_reported(chain.facts[self._facts_reported]):
             self._facts_reported += 1
         duty = duties.settlement_duty(market)
         if duty is not None and not duty.certify:
-            chain.settle(duty.batch.record.id, duty.batch.record.task_root, duty.batch.record.payload, now_ms // 1000)
+            batch = duty.batch.record
+            chain.settle(batch.id, batch.task_root, batch.payload, now_ms // 1000)
         for seller in self.consortium.sellers:
             for fact in chain.facts[self._facts_reported :]:
                 if not market.has_fact(fact, seller.id):
@@ -194,12 +196,17 @@ class Scribe:
             if duty is not None and duty.certify:
                 yield self._signed(seller.key, Kind.SETTLEMENT, duty.payload)
         for index, ue in enumerate(self.ues):
-            if index % 2 == self.parent.height % 2 and market.account(ue.address) and self._has_advert(index % 4):
-                offer = ue.offer(deadline_ms=now_ms + 30_000, source=index % len(self.consortium.sellers))
+            has_turn = index % 2 == self.parent.height % 2
+            source = index % len(self.consortium.sellers)
+            if has_turn and market.account(ue.address) and self._has_advert(source):
+                offer = ue.offer(deadline_ms=now_ms + 30_000, source=source)
                 yield self._signed(ue.key, Kind.TASK, ue.task(offer, ue.voucher_for(market, offer)))
 
+    def _is_reported(self, fact: ChainFact) -> bool:
+        """Return whether every validator has reported `fact`."""
+        return all(self.market.has_fact(fact, seller.id) for seller in self.consortium.sellers)
+
     def _has_advert(self, server: int) -> bool:
-        """Return whether the server has an advert."""
         record = self.market.server(server)
         return record is not None and record.advert is not None
 
@@ -212,7 +219,9 @@ class Scribe:
             return
         if duties.head_due(market, seller.id, now_ms, posted_ms=now_ms):
             now_s = now_ms // 1000
-            yield self._signed(seller.key, Kind.CHAIN_FACT, ChainFact(bytes(32), 0, 0, Head(now_s, now_s)))
+            head = Head(number=now_s, time_s=now_s)  # as if the chain made one block per second
+            yield self._signed(seller.key, Kind.CHAIN_FACT, ChainFact(bytes(32), 0, 0, head))
+        # `seller.chain` is the server's hash chain for draws, not the blockchain. An advert can announce a new tip.
         exhausted = record.tip is not None and not seller.chain.left(record.tip)
         if exhausted or duties.advert_due(market, seller.id, now_ms, 60_000):
             if exhausted:
@@ -230,9 +239,9 @@ class Scribe:
             yield self._signed(seller.key, Kind.DRAW, draw)
 
     def _signed(self, key: SigningKey, kind: Kind, payload: object) -> SignedTx:
-        lane = (key.address, int(kind))
-        tx = Tx(kind, key.address, kind, self._next[lane], self.parent.height + 1_000, encode(payload))
-        self._next[lane] += 1
+        lane = (key.address, int(kind))  # each kind of transaction uses the lane with its own number
+        tx = Tx(kind, key.address, kind, self._next_seq[lane], self.parent.height + 1_000, encode(payload))
+        self._next_seq[lane] += 1
         return SignedTx(tx, key.sign(tx_hash(tx, self.consortium.ledger_domain)))
 
 
@@ -248,13 +257,13 @@ def bench_history(tasks: int, progress: Console) -> HistoryResult:
     ):
         powers = [_WINDOW_TASKS * 10**exponent for exponent in range(9)]
         for count in [*(power for power in powers if power < tasks), tasks]:
-            _write(scribe, count)
+            _advance_until(scribe, count)
             result.costs.append(_measure_costs(scribe))
             progress.print(f"bench history: {count:,} of {tasks:,} tasks", highlight=False)
     return result
 
 
-def _write(scribe: Scribe, settled: int) -> None:
+def _advance_until(scribe: Scribe, settled: int) -> None:
     while scribe.settled < settled:
         scribe.advance()
 
@@ -263,10 +272,10 @@ def _measure_costs(scribe: Scribe) -> Costs:
     """Write `_WINDOW_TASKS` more tasks, then time queries and a restart, and return the costs."""
     scribe.spent.clear()
     before = scribe.settled
-    _write(scribe, before + _WINDOW_TASKS)
+    _advance_until(scribe, before + _WINDOW_TASKS)
     scribe.snapshot()
     spent, archive = scribe.spent, scribe.follower.archive
-    count = scribe.settled - before
+    count = scribe.settled - before  # may exceed `_WINDOW_TASKS`, because tasks are settled in batches
     for offer_id in scribe.opened[:_QUERIES]:
         with scribe.timed("find"):
             archive.task(offer_id)

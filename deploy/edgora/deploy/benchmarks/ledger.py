@@ -50,7 +50,7 @@ def bench_ledger(
         if value <= 0:
             raise Refused(f"{name} is {value}; it must be above 0", field=name)
     if causes:
-        spy_program()
+        spy_program()  # fail now if py-spy is missing, not after the measurement
     return asyncio.run(_measure(connections, seconds, runs, progress, against_etcd=against_etcd, causes=causes))
 
 
@@ -59,16 +59,16 @@ async def _measure(
 ) -> LedgerResult:
     machine = Machine.now()
     async with AsyncExitStack() as stack:
-        subjects: list[Writes] = []
+        baselines: list[Writes] = []
         if against_etcd:
-            subjects.append(Puts(await stack.enter_async_context(etcd_members()), connections, _WRITE_OCTETS))
+            baselines.append(Puts(await stack.enter_async_context(etcd_members()), connections, _WRITE_OCTETS))
         nodes = await stack.enter_async_context(
             node_processes(load(None, ["name=bench"]), progress, UNLIMITED, allocators=False)
         )
         progress.print("the senders make their deposits", highlight=False)
         senders = await Senders.with_deposits(list(nodes.urls.values()), connections)
         batch_connections = -(-connections // _CONNECTION_DIVISOR)  # rounded up
-        subjects = [
+        subjects: list[Writes] = [
             Transactions(nodes, senders, connections, octets=_WRITE_OCTETS, goal_per_s=2_500),
             Transactions(
                 nodes,
@@ -79,14 +79,15 @@ async def _measure(
                 lanes=8,
                 goal_per_s=6_000,
             ),
-            *subjects,
+            *baselines,
         ]
         rates = await measure_rates(subjects, machine, seconds, runs, _GOAL_P99_MS, progress)
         by_cause = None
         if causes:
             progress.print("once more, to see where the time goes", highlight=False)
             parts = {part: pids for part, pids in nodes.pids().items() if part in {"consensus", "api"}}
+            unbatched, unbatched_rates = subjects[0], rates[0]
             async with profile_processes(parts) as profile:
-                await closed_loop(subjects[0], seconds, rates[0].per_s)
-            by_cause = profile.split(rates[0].cpu_ms)
+                await closed_loop(unbatched, seconds, unbatched_rates.per_s)
+            by_cause = profile.split(unbatched_rates.cpu_ms)
     return LedgerResult(machine=machine, seconds=seconds, runs=runs, rates=rates, causes=by_cause)

@@ -132,7 +132,7 @@ def bench_load(clients: int, seconds: float, progress: Console, options: LoadOpt
         if value <= 0:
             raise Refused(f"{name} is {value}; it must be above 0", field=name)
     if options.causes:
-        spy_program()
+        spy_program()  # fail now if py-spy is missing, not after the measurement
     return asyncio.run(_measure(clients, seconds, progress, options))
 
 
@@ -150,7 +150,8 @@ async def _measure(clients: int, seconds: float, progress: Console, options: Loa
                     await _run_closed_loop(ues, order, time.monotonic() + _WARM_UP_S)
                     old = await _measure_steady(nodes, ues, order, seconds / _TURNS)
                     await _run_closed_loop(new_ues, order, time.monotonic() + _WARM_UP_S)
-                    turns.append((old, await _measure_steady(new_nodes, new_ues, order, seconds / _TURNS)))
+                    new = await _measure_steady(new_nodes, new_ues, order, seconds / _TURNS)
+                    turns.append((old, new))
             aged = _compare_aged(options.history, turns)
         progress.print(f"bench spine: measuring for {seconds:g} s", highlight=False)
         steady = await _measure_steady(nodes, ues, order, seconds)
@@ -177,7 +178,9 @@ async def _platform(
     servers = (replace(scenario.server(i), slots=_SLOTS) for i in range(scenario.consortium.nodes))
     scenario = replace(scenario, servers=tuple(servers))
     async with node_processes(scenario, progress, allocators=options.allocators) as nodes, AsyncExitStack() as stack:
-        urls, sealing = list(nodes.urls.values()), SealingKey.generate()
+        urls = list(nodes.urls.values())
+        sealing = SealingKey.generate()
+        # Rotate the URLs, so that the clients are spread evenly over the servers.
         ues = [
             AsyncClient([*urls[i % len(urls) :], *urls[: i % len(urls)]], Wallet(SigningKey(os.urandom(32)), sealing))
             for i in range(clients)
@@ -205,13 +208,16 @@ def _compare_aged(tasks: int, turns: Sequence[tuple[Steady, Steady]]) -> Aged:
 
 async def _measure_steady(nodes: NodeProcesses, ues: Sequence[AsyncClient], order: Order, seconds: float) -> Steady:
     """Measure a closed loop for `seconds`. Raises Refused if no task was delivered."""
-    first_ms, start = time.time_ns() // 1_000_000, time.monotonic()
-    before, own_cpu_s = nodes.cpu_ms(), time.process_time()
+    first_ms = time.time_ns() // 1_000_000  # Unix time, to compare with ledger time
+    start = time.monotonic()
+    before = nodes.cpu_ms()
+    own_before_s = time.process_time()
     speed_samples: list[float] = []
     sampler = asyncio.create_task(_sample_speed(speed_samples))
     latencies = await _run_closed_loop(ues, order, start + seconds)
     sampler.cancel()
-    elapsed, own_cpu_s = time.monotonic() - start, time.process_time() - own_cpu_s
+    elapsed = time.monotonic() - start
+    own_cpu_s = time.process_time() - own_before_s
     spent = {part: ms - before.get(part, 0.0) for part, ms in nodes.cpu_ms().items()}
     delivered = [ms for ms in latencies if ms is not None]
     if not delivered:
@@ -251,12 +257,13 @@ def paid_per_s(events: Iterable[TimedEvent], first_ms: int, last_ms: int) -> flo
     frozen = [(at, paid[batch.batch_id]) for at, batch in of_kind(events, BatchFrozen) if batch.batch_id in paid]
     if len(frozen) < 2:
         return 1000 * paid.total() / (last_ms - first_ms)
-    return 1000 * sum(tasks for _, tasks in frozen[1:]) / (frozen[-1][0] - frozen[0][0])
+    (first_frozen_ms, _), (last_frozen_ms, _) = frozen[0], frozen[-1]
+    return 1000 * sum(tasks for _, tasks in frozen[1:]) / (last_frozen_ms - first_frozen_ms)
 
 
 async def _run_tasks(ues: Sequence[AsyncClient], order: Order, count: int, progress: Console) -> None:
     """Run `count` tasks, spread over the clients."""
-    numbers = iter(range(count))
+    numbers = iter(range(count))  # shared: each client takes the next number when it is free
 
     async def run_client(ue: AsyncClient) -> None:
         for number in numbers:
@@ -277,11 +284,11 @@ async def _measure_overload(
     nodes: NodeProcesses, ues: Sequence[AsyncClient], order: Order, best_per_s: float, seconds: float
 ) -> Overload:
     """Submit tasks at three times `best_per_s`, without waiting for earlier tasks (an open loop)."""
-    memory = nodes.memory_mib()
+    memory_before = nodes.memory_mib()
     start = time.monotonic()
     per_s = 3 * best_per_s
     count = int(per_s * seconds)
-    deliveries: list[tuple[float, float]] = []
+    deliveries: list[tuple[float, float]] = []  # (seconds after the start, latency in ms)
 
     async def run_task(ue: AsyncClient, due: float) -> None:
         with suppress(EdgoraError):
@@ -300,7 +307,7 @@ async def _measure_overload(
         share=round(delivered_per_s / best_per_s, 2),
         given_up=count - len(deliveries),
         p99_ms=percentile([ms for _, ms in deliveries], 0.99) if deliveries else None,
-        memory_mib=(memory, nodes.memory_mib()),
+        memory_mib=(memory_before, nodes.memory_mib()),
     )
 
 

@@ -83,7 +83,7 @@ async def drive(
 async def _drive(
     urls: Sequence[str], requests: Sequence[Sequence[bytes]], expected: Expected, seconds: float, per_s: float | None
 ) -> DriveResult:
-    load = _Load(expected, closed=per_s is None)
+    load = _Load(expected, closed_loop=per_s is None)
     connections = [_Connection(load, urls[i % len(urls)], queue) for i, queue in enumerate(requests)]
     await asyncio.gather(*(connection.open() for connection in connections))
     load.free.extend(connections)
@@ -98,16 +98,19 @@ async def _drive(
 class _Load:
     """Schedules requests and assigns them to free connections."""
 
-    def __init__(self, expected: Expected, *, closed: bool) -> None:
-        self.expected, self.closed = expected, closed
+    def __init__(self, expected: Expected, *, closed_loop: bool) -> None:
+        self.expected = expected
+        self._send_on_reply = closed_loop
+        """Whether each reply triggers the next request. True in a closed loop until its time is up."""
         self.free: deque[_Connection] = deque()
         self.answers: list[tuple[float, float]] = []
         self.repeated = 0
         self._backlog: deque[float] = deque()
         """The due times of the requests that wait for a free connection."""
         self._start = 0.0
-        self._under_way = 0
-        self._all_answered, self._out_of_requests = asyncio.Event(), asyncio.Event()
+        self._in_flight = 0
+        self._all_answered = asyncio.Event()
+        self._out_of_requests = asyncio.Event()
 
     async def run(self, seconds: float, per_s: float | None) -> None:
         loop = asyncio.get_running_loop()
@@ -116,49 +119,54 @@ class _Load:
             async with asyncio.timeout(seconds):
                 if per_s is None:
                     for _ in range(len(self.free)):
-                        self._due(self._start)
+                        self._send_or_queue(self._start)
                     await self._out_of_requests.wait()
-                number = 0
-                while per_s is not None and not self._out_of_requests.is_set():
-                    due = self._start + number / per_s
-                    await asyncio.sleep(due - loop.time())
-                    self._due(due)
-                    number += 1
+                else:
+                    await self._run_open_loop(per_s)
         except TimeoutError:
             pass
-        self.closed = False
+        self._send_on_reply = False
         try:
             async with asyncio.timeout(_DRAIN_TIMEOUT_S):
                 await self._all_answered.wait()
         except TimeoutError:
             raise Unavailable(
-                f"{self._under_way + len(self._backlog)} requests had no answer after {_DRAIN_TIMEOUT_S:.0f} s"
+                f"{self._in_flight + len(self._backlog)} requests had no answer after {_DRAIN_TIMEOUT_S:.0f} s"
             ) from None
 
-    def _due(self, due_at: float) -> None:
+    async def _run_open_loop(self, per_s: float) -> None:
+        loop = asyncio.get_running_loop()
+        number = 0
+        while not self._out_of_requests.is_set():
+            due = self._start + number / per_s
+            await asyncio.sleep(due - loop.time())
+            self._send_or_queue(due)
+            number += 1
+
+    def _send_or_queue(self, due_at: float) -> None:
         if self.free:
             self._send(self.free.popleft(), due_at)
         else:
             self._backlog.append(due_at)
 
     def _send(self, connection: "_Connection", due: float) -> None:
-        self._under_way += 1
+        self._in_flight += 1
         self._all_answered.clear()
         connection.send(due)
 
     def answered(self, connection: "_Connection", due: float) -> None:
         now = asyncio.get_running_loop().time()
         self.answers.append((now - self._start, now - due))
-        self._under_way -= 1
-        if not connection.left:
+        self._in_flight -= 1
+        if not connection.requests_left:
             self._out_of_requests.set()
-        elif self.closed:
+        elif self._send_on_reply:
             self._send(connection, now)
         elif self._backlog:
             self._send(connection, self._backlog.popleft())
         else:
             self.free.append(connection)
-        if not self._under_way:
+        if not self._in_flight:
             self._all_answered.set()
 
 
@@ -175,9 +183,10 @@ class _Connection(asyncio.Protocol):
         """The due time of the request in flight, or None if there is no such request."""
         self._received = b""
         self.used = 0
+        """The number of answered requests, which is also the index of the next one."""
 
     @property
-    def left(self) -> int:
+    def requests_left(self) -> int:
         return len(self._requests) - self.used
 
     async def open(self) -> None:
@@ -211,7 +220,8 @@ class _Connection(asyncio.Protocol):
     # ---- asyncio.Protocol
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport, self._received = cast("asyncio.Transport", transport), b""
+        self._transport = cast("asyncio.Transport", transport)
+        self._received = b""
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - asyncio's signature
         self._transport = None
@@ -227,17 +237,22 @@ class _Connection(asyncio.Protocol):
         body_start = self._received.find(b"\r\n\r\n") + 4
         length = _CONTENT_LENGTH.search(self._received, 0, body_start)
         if body_start < 4 or length is None or len(self._received) < body_start + int(length[1]):
-            return
+            return  # the head or the body is still incomplete
         if self._received.count(self._load.expected.text) != self._load.expected.times:
             self._retry()
             return
-        due, self._due, self._received = self._due, None, b""
+        due = self._due
+        self._due = None
+        self._received = b""
         assert due is not None
         self.used += 1
         self._load.answered(self, due)
 
     def _retry(self) -> None:
-        """Retry over a new connection, because the rest of the bad reply may still arrive on this one."""
+        """Retry over a new connection, because the rest of the bad reply may still arrive on this one.
+
+        The abort leads to `connection_lost`, which sends the request again.
+        """
         assert self._transport is not None
         self._transport.pause_reading()
         asyncio.get_running_loop().call_later(_RETRY_S, self._transport.abort)

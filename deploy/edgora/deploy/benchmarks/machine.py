@@ -15,6 +15,7 @@ _CHECKS = 2_000
 
 class Machine(msgspec.Struct, kw_only=True):
     what: str
+    """The number of cores, the architecture and the Python version."""
     date: str
     load_average: float
     """The load average at the start of the run. Other work on the machine makes the results worse."""

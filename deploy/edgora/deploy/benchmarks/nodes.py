@@ -49,11 +49,13 @@ class NodeProcesses:
         self.genesis = setup.genesis
         self.urls = {i: endpoint.public_url for i, endpoint in enumerate(setup.endpoints)}
         self.places = {i: (server.x_m, server.y_m) for i, server in enumerate(map(setup.scenario.server, self.urls))}
+        """The position of each server, in metres."""
         self.chain_url = services.chain_url
         self._folder, self._services, self._settings = folder, services, settings
         self._running: dict[str, Process] = {}
         """The running processes by name, such as "node0.api"."""
-        self._logs, self._log_writers = logs, Background()
+        self._logs = logs
+        self._log_writers = Background()
         self._http = httpx2.AsyncClient(timeout=5, trust_env=False)
 
     async def start(self, *parts: str) -> None:
@@ -102,7 +104,7 @@ class NodeProcesses:
         """Return the process ids, grouped by part: consensus, api, sandbox, allocators."""
         by_part = defaultdict[str, list[int]](list)
         for name, process in self._running.items():
-            part = name.partition(".")[2] or "allocators"
+            part = name.partition(".")[2] or "allocators"  # "node0.api" gives "api"; "allocator0" has no dot
             by_part[part].append(process.pid)
             if part == "api":
                 by_part["sandbox"] += [child.pid for child in psutil.Process(process.pid).children(recursive=True)]
@@ -133,7 +135,7 @@ class NodeProcesses:
         height = max(status.committed_height for status in await self.statuses())
         began = time.monotonic()
         await self.start(f"node {index}")
-        while all(s.server != index or s.follower_height < height for s in await self.statuses()):
+        while not any(s.server == index and s.follower_height >= height for s in await self.statuses()):
             if time.monotonic() - began > _CATCH_UP_TIMEOUT_S:
                 raise Unavailable(f"node {index} has not come back after {_CATCH_UP_TIMEOUT_S:.0f} s")
             await asyncio.sleep(_POLL_S)
@@ -213,7 +215,8 @@ async def node_processes(
         nodes = NodeProcesses(setup, folder, services, {"EDGORA_LOG_LEVEL": "WARNING", **(settings or {})}, logs=logs)
         async with wires or nullcontext():
             try:
-                await nodes.start(*(part for part in services.parts if allocators or part.startswith("node")))
+                parts = [part for part in services.parts if allocators or part.startswith("node")]
+                await nodes.start(*parts)
                 await wait_live(list(nodes.urls.values()))
                 yield nodes
             finally:

@@ -96,7 +96,8 @@ async def profile_processes(parts: Mapping[str, Sequence[int]]) -> AsyncIterator
 
     Raises Refused if py-spy collected no samples, as when it lacks the permission to attach.
     """
-    causes, program = Causes(), spy_program()
+    causes = Causes()
+    program = spy_program()
     options = (
         f"--format raw --threads --full-filenames --nonblocking --rate {_SAMPLES_PER_S} --duration unlimited".split()
     )

@@ -27,6 +27,7 @@ class Writes(Protocol):
     """One kind of writes to one service."""
 
     what: str
+    """The label in progress messages and results."""
     connections: int
     urls: Sequence[str]
     expected: Expected
@@ -68,11 +69,16 @@ class Rates(msgspec.Struct, kw_only=True):
 
 
 class Run(NamedTuple):
+    """The result of one closed or open loop."""
+
     per_s: float
     """Writes per second. One POST may carry several writes."""
     times_ms: Sequence[float]
+    """The latency of each POST."""
     cpu_ms: Mapping[str, float]
+    """CPU milliseconds per write, by part."""
     repeated: int
+    """The number of retries."""
 
 
 async def measure_rates(
@@ -96,7 +102,10 @@ async def measure_rates(
         for subject, rate, history in zip(subjects, peak_rates, open_loops, strict=True):
             posts = _posts_needed(subject, _HEADROOM * rate / 2 * seconds)
             history.append(await _run(subject, seconds, posts, rate / 2))
-    return [_summarize(*each, machine, goal_p99_ms) for each in zip(subjects, closed_loops, open_loops, strict=True)]
+    return [
+        _summarize(subject, closed_runs, open_runs, machine, goal_p99_ms)
+        for subject, closed_runs, open_runs in zip(subjects, closed_loops, open_loops, strict=True)
+    ]
 
 
 async def closed_loop(subject: Writes, seconds: float, expected_per_s: float) -> Run:
@@ -108,17 +117,19 @@ async def closed_loop(subject: Writes, seconds: float, expected_per_s: float) ->
 
 
 def _posts_needed(subject: Writes, writes: float) -> int:
-    """Return how many POSTs each connection needs for a total of `writes` writes."""
+    """Return how many POSTs each connection needs for a total of `writes` writes, rounded up and with one to spare."""
     return 2 + int(writes / subject.expected.times / subject.connections)
 
 
 async def _run(subject: Writes, seconds: float, posts: int, per_s: float | None = None) -> Run:
+    """Run with `posts` POSTs per connection: an open loop at `per_s` writes per second, or a closed loop if None."""
     writes_per_post = subject.expected.times
     posts_per_s = None if per_s is None else per_s / writes_per_post
     requests = subject.requests(posts)
-    before, own_cpu_s = subject.cpu_ms(), time.process_time()
+    before = subject.cpu_ms()
+    own_before_s = time.process_time()
     driven = await drive(subject.urls, requests, subject.expected, seconds, posts_per_s)
-    own_cpu_s = time.process_time() - own_cpu_s
+    own_cpu_s = time.process_time() - own_before_s
     spent = {part: ms - before[part] for part, ms in subject.cpu_ms().items()} | {"generator": 1000 * own_cpu_s}
     subject.answered(driven.used)
     answered = writes_per_post * len(driven.answers)

@@ -46,6 +46,8 @@ _SEND_TIMEOUT_S = 600.0
 
 
 class Gaps(msgspec.Struct, kw_only=True):
+    """The gaps of one service (`what`: "edgora" or "etcd"), over all its kills."""
+
     what: str
     kills: int
     median_ms: float
@@ -100,8 +102,8 @@ async def _measure(kills: int, log_mib: int, missed: int, progress: Console, *, 
                 nodes, senders, _CONNECTIONS // 4, octets=_LARGE_OCTETS, each_post=_LARGE_PER_POST, lanes=4
             )
             await _commit_txs(large, log_mib * 2**20 // _LARGE_OCTETS, large.urls)
-            start_s = await _restart_backup(nodes, large, 0)
-    medians = [gap.median_ms for gap in gaps]
+            start_s = await _restart_backup(nodes, large, missed=0)
+    medians = [gap.median_ms for gap in gaps]  # the ledger's, then etcd's if it was measured
     return RecoveryResult(
         machine=machine,
         gaps=gaps,
@@ -146,6 +148,7 @@ async def _measure_gaps(
 async def _measure_gap(subject: Writes, leader: int, kill: Callable[[int], Awaitable[None]]) -> float:
     """Kill `leader` under load, and return the longest time between two replies in milliseconds."""
     survivors = [url for i, url in enumerate(subject.urls) if i != leader]
+    # Prepare more than twice the even share, because the load ends when any connection runs out of requests.
     requests = subject.requests(2 + int(2 * _REQUESTS_PER_S * _LOAD_S / subject.connections))
     load_task = asyncio.create_task(drive(survivors, requests, subject.expected, _LOAD_S, _REQUESTS_PER_S))
     await asyncio.sleep(_KILL_AT_S)

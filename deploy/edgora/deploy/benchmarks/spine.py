@@ -12,6 +12,7 @@ import statistics
 import time
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 import httpx2
 import msgspec
@@ -39,6 +40,7 @@ from edgora.wire.units import Fuel, Millis, ModuleDigest, Octets
 __all__ = ["Direct", "ModeResult", "SpineResult", "bench_spine"]
 
 _REPEATS = 5
+"""How often each kernel is called directly."""
 _WALL_LIMIT_MS = 60_000
 _RATE_PER_S = 200.0
 """The arrival rate of tasks. It exceeds what the platform completes, so the platform limits the throughput."""
@@ -103,8 +105,8 @@ def bench_spine(tasks: int, modes: Sequence[str], progress: Console) -> SpineRes
     for mode in modes:
         progress.print(f"bench spine: {tasks} tasks, {mode}", highlight=False)
         run = asyncio.run(_run_embedded(scenario) if mode == "embedded" else _run_processes(scenario, progress))
-        results.append(_mode_result(mode, *run))
-        records += run[0].records
+        results.append(_mode_result(mode, run.fleet, run.ledger_stages, run.executor_stages))
+        records += run.fleet.records
     return SpineResult(
         machine=machine.what,
         date=machine.date,
@@ -114,7 +116,11 @@ def bench_spine(tasks: int, modes: Sequence[str], progress: Console) -> SpineRes
     )
 
 
-_Run = tuple[FleetRun, Sequence[Latency], Sequence[Latency]]
+class _Run(NamedTuple):
+    fleet: FleetRun
+    ledger_stages: Sequence[Latency]
+    """The stages that ledger time or the UEs measure."""
+    executor_stages: Sequence[Latency]
 
 
 async def _run_embedded(scenario: Scenario) -> _Run:
@@ -132,7 +138,7 @@ async def _run_load(scenario: Scenario, urls: Mapping[int, str], store: BlockRea
     positions = {i: (scenario.server(i).x_m, scenario.server(i).y_m) for i in urls}
     arrivals = draw_arrivals(scenario.fleet, scenario.plan, scenario.seed)
     run = await run_fleet(scenario.fleet, arrivals, scenario.seed, urls, positions)
-    return run, latencies(read_events(store), run.records), await _executor_stages(list(urls.values()))
+    return _Run(run, latencies(read_events(store), run.records), await _executor_stages(list(urls.values())))
 
 
 def _mode_result(mode: str, run: FleetRun, ledger: Sequence[Latency], executor: Sequence[Latency]) -> ModeResult:
@@ -140,7 +146,8 @@ def _mode_result(mode: str, run: FleetRun, ledger: Sequence[Latency], executor: 
     first_ms = min(r.at_ms for r in run.records)
     last_delivery_ms = max((r.at_ms + r.seen_ms["delivered"] for r in verified), default=first_ms)
     settled_ms = [r.at_ms + r.seen_ms["ended"] for r in verified if r.state == "SETTLED"]
-    order = ("admit", "order", "allocate", "transfer", "run", "hold", "certify", "settle", "deliver", "total")
+    last_settled_ms = max(settled_ms, default=first_ms)
+    stages = ("admit", "order", "allocate", "transfer", "run", "hold", "certify", "settle", "deliver", "total")
     # The ledger's own "run" spans transfer, run and hold; the executors' histograms take it apart.
     rows = {row.stage: row for row in ledger if row.stage != "run"}
     rows |= {row.stage: row for row in executor}
@@ -148,9 +155,9 @@ def _mode_result(mode: str, run: FleetRun, ledger: Sequence[Latency], executor: 
         mode=mode,
         tasks=len(run.records),
         tasks_per_s=round(1000 * len(verified) / max(1, last_delivery_ms - first_ms), 2),
-        settled_per_s=round(1000 * len(settled_ms) / max(1, max(settled_ms, default=first_ms) - first_ms), 2),
+        settled_per_s=round(1000 * len(settled_ms) / max(1, last_settled_ms - first_ms), 2),
         failed=len(run.records) - len(verified),
-        latency_ms=[rows[stage] for stage in order if stage in rows],
+        latency_ms=[rows[stage] for stage in stages if stage in rows],
     )
 
 
@@ -163,6 +170,7 @@ _EXECUTOR_STAGES = {
 
 async def _executor_stages(urls: Sequence[str]) -> list[Latency]:
     """Return p50 and p99 of the executors' stages, from the merged histograms of all nodes."""
+    # By stage and by a bucket's upper edge: the number of tasks up to that edge. The largest count is the total.
     cumulative: dict[str, dict[float, float]] = defaultdict(lambda: defaultdict(float))
     async with httpx2.AsyncClient(timeout=10.0) as http:
         for url in urls:
@@ -204,12 +212,14 @@ def _time_kernels(records: Sequence[TaskRecord]) -> list[Direct]:
         limits = Limits(Fuel(order.fuel_limit), order.memory_pages, Octets(order.output_octets), Millis(_WALL_LIMIT_MS))
         digest = ModuleDigest(keccak(order.module))
         sandbox.prepare(order.module)
-        times, fuel = [], 0
+        times = []
+        fuel = 0
         for _ in range(_REPEATS):
             start = time.perf_counter()
             fuel = sandbox.run(order.module, plaintext, limits, digest=digest).fuel_used
             times.append(1000 * (time.perf_counter() - start))
-        direct_ms, platform_ms = statistics.median(times), percentile(delivered[kernel], 0.5)
+        direct_ms = statistics.median(times)
+        platform_ms = percentile(delivered[kernel], 0.5)
         results.append(
             Direct(
                 kernel=kernel,

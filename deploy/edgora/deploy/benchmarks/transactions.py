@@ -32,7 +32,8 @@ class Senders:
     """Keys that have a deposit. Every call of `lanes` hands out lanes that are still unused."""
 
     def __init__(self, keys: Sequence[SigningKey]) -> None:
-        self._keys, self._next_lane = keys, 0
+        self._keys = keys
+        self._next_lane = 0
 
     @classmethod
     async def with_deposits(cls, urls: Sequence[str], connections: int) -> "Senders":
@@ -47,11 +48,11 @@ class Senders:
 
     def lanes(self, connections: int, count: int) -> Sequence[Sequence[tuple[SigningKey, int]]]:
         """Reserve `count` new lanes for every connection. Return each connection's pairs of key and lane number."""
-        sharers = _CONNECTIONS_PER_SENDER if count == 1 else 1
+        per_key = _CONNECTIONS_PER_SENDER if count == 1 else 1  # connections that share a key
         first_lane = self._next_lane
-        self._next_lane += sharers * count
+        self._next_lane += per_key * count
         return [
-            [(self._keys[i // sharers], first_lane + i % sharers * count + lane) for lane in range(count)]
+            [(self._keys[i // per_key], first_lane + i % per_key * count + lane) for lane in range(count)]
             for i in range(connections)
         ]
 
@@ -75,22 +76,25 @@ class Transactions(Writes):
         self.connections, self.goal_per_s = connections, goal_per_s
         self.urls = list(nodes.urls.values())
         self.expected = Expected(b'"level":"COMMITTED"', each_post)
-        self._nodes, self._octets, self._txs_per_lane = nodes, octets, each_post // lanes
+        self._nodes, self._octets = nodes, octets
+        self._txs_per_lane = each_post // lanes
         self._lanes = senders.lanes(connections, lanes)
-        self._next = [0] * connections
+        self._next_seq = [0] * connections
         """For each connection, the next sequence number, which is the same in all of its lanes."""
 
     def cpu_ms(self) -> Mapping[str, float]:
         return self._nodes.cpu_ms()
 
     def answered(self, used: Sequence[int]) -> None:
-        self._next = [seq + posts * self._txs_per_lane for seq, posts in zip(self._next, used, strict=True)]
+        self._next_seq = [seq + posts * self._txs_per_lane for seq, posts in zip(self._next_seq, used, strict=True)]
 
     def requests(self, each: int) -> Sequence[Sequence[bytes]]:
-        genesis, txs_per_post = self._nodes.genesis, self.expected.times
+        genesis = self._nodes.genesis
+        txs_per_post = self.expected.times
         domain = genesis.ledger_domain()
         valid_until = self._nodes.store.height() + genesis.consensus.valid_blocks
-        overhead = len(encode(SignedTx(Tx(Kind.NOOP, bytes(20), 0, 2**16, valid_until, b""), bytes(65))))
+        empty_tx = Tx(Kind.NOOP, sender=bytes(20), lane=0, seq=2**16, valid_until=valid_until, payload=b"")
+        overhead = len(encode(SignedTx(empty_tx, signature=bytes(65))))
         payload = bytes(self._octets - overhead)
 
         def sign_noop(key: SigningKey, lane: int, seq: int) -> SignedTx:
@@ -98,7 +102,7 @@ class Transactions(Writes):
             return SignedTx(tx, key.sign(tx.digest(domain)))
 
         def build_post(connection: int, number: int) -> bytes:
-            first = self._next[connection] + number * self._txs_per_lane
+            first = self._next_seq[connection] + number * self._txs_per_lane
             numbers = range(first, first + self._txs_per_lane)
             txs = tuple(sign_noop(key, lane, seq) for key, lane in self._lanes[connection] for seq in numbers)
             path, body = ("/v1/tx", encode(txs[0])) if txs_per_post == 1 else ("/v1/txs", encode(txs))

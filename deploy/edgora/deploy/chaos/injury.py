@@ -58,16 +58,13 @@ class FaultInjector:
                 await self._nodes.kill(node)
             starting = self._down - down
             self._down = down
-            self._paused -= down | starting
+            self._paused -= down | starting  # a pause ends with the process that was paused
             for node in self._paused - paused:
                 self._signal(node, signal.SIGCONT)
             self._last_full_at |= dict.fromkeys(self._size_limits, time.monotonic())
+            # A disk that stays full keeps its limit.
             self._size_limits = {node: self._size_limits.get(node) or self._store_size(node) for node in disk_full}
-            for node in self._nodes.urls:
-                offset_ms = sum(fault.ms for fault in faults if fault.kind == "clock" and node in fault.nodes)
-                if offset_ms != self._clock_offsets[node]:
-                    set_clock(lie_file(self._folder / f"node{node}"), offset_ms)
-                    self._clock_offsets[node] = offset_ms
+            self._apply_clock_faults(faults)
             await self._nodes.start(*(f"node {node}" for node in sorted(starting)))
             for node in paused - down - self._paused:
                 self._signal(node, signal.SIGSTOP)
@@ -87,21 +84,23 @@ class FaultInjector:
             await asyncio.sleep(_POLL_S)
             for node in self._nodes.urls:
                 async with self._lock:
-                    exits = {
-                        name: half.returncode
-                        for name, half in self._nodes.halves(node).items()
-                        if half.returncode is not None
-                    }
-                    if not exits:
-                        continue
-                    message = "; ".join(f"{name} {describe_exit(status)}" for name, status in exits.items())
-                    self._report(message)
-                    if node not in self._size_limits and time.monotonic() - self._last_full_at[node] > _EXIT_GRACE_S:
-                        self.crashes.append(f"{message}, though nothing was done to it")
-                    await self._nodes.kill(node)
-                    await asyncio.sleep(_RESTART_DELAY_S)
-                    await self._nodes.start(f"node {node}")
-                    self._apply_size_limit(node)
+                    await self._restart_if_exited(node)
+
+    async def _restart_if_exited(self, node: int) -> None:
+        exits = {
+            name: half.returncode for name, half in self._nodes.halves(node).items() if half.returncode is not None
+        }
+        if not exits:
+            return
+        message = "; ".join(f"{name} {describe_exit(status)}" for name, status in exits.items())
+        self._report(message)
+        disk_was_full = node in self._size_limits or time.monotonic() - self._last_full_at[node] <= _EXIT_GRACE_S
+        if not disk_was_full:
+            self.crashes.append(f"{message}, though nothing was done to it")
+        await self._nodes.kill(node)  # the other half may still run
+        await asyncio.sleep(_RESTART_DELAY_S)
+        await self._nodes.start(f"node {node}")
+        self._apply_size_limit(node)
 
     def _signal(self, node: int, number: signal.Signals) -> None:
         for half in self._nodes.halves(node).values():
@@ -122,9 +121,17 @@ class FaultInjector:
                 _, hard_limit = resource.prlimit(half.pid, resource.RLIMIT_FSIZE)
                 resource.prlimit(half.pid, resource.RLIMIT_FSIZE, (self._size_limits.get(node, hard_limit), hard_limit))
 
+    def _apply_clock_faults(self, faults: Sequence[PlannedFault]) -> None:
+        for node in self._nodes.urls:
+            offset_ms = sum(fault.ms for fault in faults if fault.kind == "clock" and node in fault.nodes)
+            if offset_ms != self._clock_offsets[node]:
+                set_clock(lie_file(self._folder / f"node{node}"), offset_ms)
+                self._clock_offsets[node] = offset_ms
+
     def _apply_link_faults(self, faults: Sequence[PlannedFault]) -> None:
         for source, target in permutations(self._nodes.urls, 2):
-            cut, delay_ms = False, 0
+            cut = False
+            delay_ms = 0
             for fault in faults:
                 outbound, inbound = _affects_link(fault, source, target), _affects_link(fault, target, source)
                 if fault.kind == "cut":

@@ -59,6 +59,7 @@ async def until_caught_up(nodes: NodeProcesses, timeout_s: float) -> list[str]:
 
 
 def _describe_lag(node: int, status: rest.Status | None, height: int) -> str:
+    """Say why a node has not caught up with `height`; "" if it has."""
     if status is None:
         return f"node {node} does not answer"
     if status.follower_height < height or not status.view_active or status.alarm:
@@ -79,13 +80,15 @@ async def check_new_task(urls: Mapping[int, str], wallet: Wallet) -> list[str]:
 
 
 async def prove(nodes: NodeProcesses, run: FleetRun) -> Proof:
+    """Check the nodes' ledgers against each other, against the clients' records, and against the chain."""
     with ExitStack() as stack:
         stores = {node: stack.enter_context(nodes.store_of(node)) for node in nodes.urls}
         return await _prove(nodes, stores, run)
 
 
 async def _prove(nodes: NodeProcesses, stores: Mapping[int, SqliteReader], run: FleetRun) -> Proof:
-    events, genesis = read_events(*stores.values()), nodes.genesis
+    events = read_events(*stores.values())
+    genesis = nodes.genesis
     chain = RpcChain(nodes.chain_url, genesis.market_address)
     try:
         money = await count_money(genesis, events, chain, [bytes.fromhex(address[2:]) for address in run.addresses])
@@ -119,7 +122,7 @@ def lost_tasks(records: Sequence[TaskRecord], events: Sequence[TimedEvent]) -> I
     opened = {e.offer_id for _, e in of_kind(events, TaskOpened)}
     settled = _settled_ids(events)
     for record in records:
-        if record.task is None:
+        if record.task is None:  # never accepted
             continue
         task = bytes.fromhex(record.task.removeprefix("0x"))
         if task not in opened:
@@ -143,9 +146,10 @@ def _refunded_ids(events: Sequence[TimedEvent]) -> set[bytes]:
 
 def forks(stores: Mapping[int, SqliteReader]) -> Iterable[str]:
     """Yield a loss for each height at which two nodes have different blocks or state roots."""
-    first_seen: dict[int, tuple[int, bytes, bytes]] = {}
+    first_seen: dict[int, tuple[int, bytes, bytes]] = {}  # by height: (node, block hash, state root)
     for node, store in stores.items():
-        after = differences = 0
+        after = 0
+        differences = 0
         while page := store.roots(after, _PAGE_SIZE):
             for height, block, root in page:
                 first_node, *expected = first_seen.setdefault(height, (node, block, root))
@@ -154,7 +158,7 @@ def forks(stores: Mapping[int, SqliteReader]) -> Iterable[str]:
                 differences += 1
                 if differences <= _MAX_FORKS_LISTED:
                     yield f"nodes {first_node} and {node} have different blocks or states at height {height}"
-            after = page[-1][0]
+            after, _, _ = page[-1]
 
 
 async def contradictions(urls: Mapping[int, str]) -> Iterable[str]:

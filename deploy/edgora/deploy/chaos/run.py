@@ -66,10 +66,10 @@ def run_chaos(scenario: Scenario, folder: Path | None, progress: Console) -> Cha
     `folder` must be new or empty, and is kept. None uses a temporary folder, which is kept only after a loss or an
     error.
     """
-    if folder is not None and folder.exists() and (not folder.is_dir() or any(folder.iterdir())):
+    if folder is not None and _is_occupied(folder):
         raise Refused(f"{folder} is there already, and not empty", field="folder", fix="name a new folder")
-    ports = replace(scenario.ports, api=0, links=0, chain=0, board=0)
-    scenario = plan_faults(replace(scenario, ports=ports, faults=replace(scenario.faults, allowed=True)))
+    free_ports = replace(scenario.ports, api=0, links=0, chain=0, board=0)
+    scenario = plan_faults(replace(scenario, ports=free_ports, faults=replace(scenario.faults, allowed=True)))
     keep_folder = folder is not None
     if folder is None:
         folder = Path(tempfile.mkdtemp(prefix="edgora-chaos-"))
@@ -90,6 +90,11 @@ def run_chaos(scenario: Scenario, folder: Path | None, progress: Console) -> Cha
     return replace(result, folder=str(folder) if keep_folder else None)
 
 
+def _is_occupied(path: Path) -> bool:
+    """Return whether `path` exists and is anything but an empty folder."""
+    return path.exists() and (not path.is_dir() or any(path.iterdir()))
+
+
 async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResult:
     machine = Machine.now()
     chaos = scenario.chaos
@@ -103,7 +108,7 @@ async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResu
         progress.print(f"{time.monotonic() - started:7.1f} s  {line}", highlight=False, soft_wrap=True)
 
     async with node_processes(scenario, progress, allocators=False, folder=folder, wires=wires) as nodes:
-        injuries = FaultInjector(nodes, wires, folder, report)
+        injector = FaultInjector(nodes, wires, folder, report)
         first_change = asyncio.Event()
         tally = Counter[str]()
 
@@ -113,7 +118,7 @@ async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResu
                 tally[record.state] += 1
 
         report(f"{len(nodes.urls)} nodes are live")
-        supervisor = asyncio.create_task(injuries.run())
+        supervisor = asyncio.create_task(injector.run())
         load = asyncio.create_task(
             run_fleet(fleet, arrivals, scenario.seed, nodes.urls, nodes.places, on_change=on_change)
         )
@@ -123,8 +128,8 @@ async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResu
             if not load_started.done():
                 load_started.cancel()
                 await load  # the fleet ended before its first task; raise its error
-            started = time.monotonic()
-            await _inject_faults(chaos, injuries, tally, report)
+            started = time.monotonic()  # from now on `report` counts from the first task, as the schedule does
+            await _inject_faults(chaos, injector, tally, report)
             healed_at = time.monotonic()
             report("everything is healed")
             run = await load
@@ -141,7 +146,7 @@ async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResu
             for task in (load, supervisor):
                 task.cancel()
             await asyncio.gather(load, supervisor, return_exceptions=True)
-            injuries.wake()
+            injector.wake()
     return ChaosResult(
         machine=machine,
         seed=scenario.seed,
@@ -151,13 +156,13 @@ async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResu
         not_accepted=dict(Counter(record.error or record.state for record in run.records if record.task is None)),
         proof=proof,
         caught_up_s=caught_up_s,
-        losses=[*proof.losses, *failures, *injuries.crashes],
+        losses=[*proof.losses, *failures, *injector.crashes],
         folder=str(folder),
     )
 
 
 async def _inject_faults(
-    chaos: Chaos, injuries: FaultInjector, tally: Counter[str], report: Callable[[str], None]
+    chaos: Chaos, injector: FaultInjector, tally: Counter[str], report: Callable[[str], None]
 ) -> None:
     """Start and end each fault at its scheduled time."""
     began = time.monotonic()
@@ -165,7 +170,7 @@ async def _inject_faults(
     for moment in sorted(moments | {chaos.seconds}):
         await asyncio.sleep(began + moment - time.monotonic())
         active = [fault for fault in chaos.faults if fault.at_s <= moment < fault.at_s + fault.for_s]
-        await injuries.set(active)
+        await injector.set(active)
         starting = [describe_fault(fault) for fault in active if fault.at_s == moment]
         report("; ".join(starting) or f"{len(active)} faults left; tasks so far: {_describe_tally(tally)}")
 

@@ -26,7 +26,8 @@ _KIND_WEIGHTS = {"kill": 4, "pause": 3, "cut": 4, "slow": 3, "full_disk": 2, "cl
 
 def plan_faults(scenario: Scenario) -> Scenario:
     """Return the scenario with explicit faults, random ones if it has none. Raises Refused for an invalid fault."""
-    chaos, nodes = scenario.chaos, range(scenario.consortium.nodes)
+    chaos = scenario.chaos
+    nodes = range(scenario.consortium.nodes)
     if not chaos.faults:
         chaos = replace(chaos, faults=tuple(_draw_faults(scenario)))
     for number, fault in enumerate(chaos.faults):
@@ -49,6 +50,7 @@ def plan_faults(scenario: Scenario) -> Scenario:
 
 
 def _with_peers(fault: PlannedFault, nodes: Sequence[int]) -> PlannedFault:
+    """Give a link fault without peers the default ones: all other nodes, or its own nodes if there are no others."""
     if fault.peers or fault.kind not in {"cut", "slow"}:
         return fault
     return replace(fault, peers=tuple(node for node in nodes if node not in fault.nodes) or fault.nodes)
@@ -57,11 +59,12 @@ def _with_peers(fault: PlannedFault, nodes: Sequence[int]) -> PlannedFault:
 def _draw_faults(scenario: Scenario) -> Iterable[PlannedFault]:
     """Generate random faults. 75 % hit at most the f nodes that PBFT tolerates, 15 % hit f + 1, and 10 % hit all."""
     rng = random.Random(f"chaos {scenario.seed}")
-    count, chaos = scenario.consortium.nodes, scenario.chaos
+    count = scenario.consortium.nodes
+    chaos = scenario.chaos
     kinds = {kind: weight for kind, weight in _KIND_WEIGHTS.items() if kind != "full_disk" or sys.platform == "linux"}
     at_s = _FIRST_FAULT_S
     while at_s + _MIN_FAULT_S <= chaos.seconds:
-        left_s = math.floor(10 * (chaos.seconds - at_s)) / 10
+        left_s = math.floor(10 * (chaos.seconds - at_s)) / 10  # rounded down to 0.1 s
         for_s = min(round(chaos.every_s * rng.uniform(0.3, 1.5), 1), left_s)
         kind = rng.choices(list(kinds), list(kinds.values()))[0]
         roll = rng.random()

@@ -31,8 +31,11 @@ class Money(msgspec.Struct, kw_only=True):
     deposited: int
     charged: int
     returned_or_free: int
+    """What is still in the users' accounts on the chain."""
     executors: int
+    """The executors' share of `charged`."""
     sources: int
+    """The sources' share of `charged`."""
     stakes: int
     contract_balance: int
     checks: dict[str, tuple[int, int]]
@@ -54,14 +57,14 @@ async def count_money(
     earned: dict[int, int] = defaultdict(int)
     auditor_pay = {e.offer_id: e.auditors for _, e in of_kind(events, AuditorsPaid)}
     to_executors = to_sources = to_auditors = 0
-    for _, paid in of_kind(events, TaskSettled):
-        receipt, offer = finals[paid.offer_id], offers[paid.offer_id]
-        charged[offer.ue] += from_u96(paid.paid)
-        earned[executors[paid.offer_id]] += from_u96(receipt.executor_share)
+    for _, task in of_kind(events, TaskSettled):
+        receipt, offer = finals[task.offer_id], offers[task.offer_id]
+        charged[offer.ue] += from_u96(task.paid)
+        earned[executors[task.offer_id]] += from_u96(receipt.executor_share)
         earned[offer.source] += from_u96(receipt.source_share)
         to_executors += from_u96(receipt.executor_share)
         to_sources += from_u96(receipt.source_share)
-        for pay in auditor_pay.get(paid.offer_id, ()):
+        for pay in auditor_pay.get(task.offer_id, ()):
             earned[pay.server] += from_u96(pay.wei)
             to_auditors += from_u96(pay.wei)
     to_settlers = 0
@@ -72,14 +75,12 @@ async def count_money(
     for _, reward in of_kind(events, RewardPaid):
         earned[reward.server] += from_u96(reward.wei)
         rewards += from_u96(reward.wei)
-    charged[genesis.deployer] += rewards
-    if deposits[genesis.deployer]:  # the pool for rewards
+    charged[genesis.deployer] += rewards  # the deployer's deposit is the pool for rewards
+    if deposits[genesis.deployer]:
         addresses = [*addresses, genesis.deployer]
+    # The earnings of servers that receive part of a fine cannot be checked one by one. The amount depends on how much
+    # the fined server can pay, which the ledger does not know.
     fine_recipients = {part.to for _, verdict in of_kind(events, Verdict) for part in verdict.penalties}
-    """Servers that receive part of a fine. Their earnings cannot be checked one by one.
-
-    The amount depends on how much the fined server can pay, which the ledger does not know.
-    """
     checks: dict[str, tuple[int, int]] = {}
     in_accounts = 0
     for address in addresses:
@@ -90,7 +91,8 @@ async def count_money(
     server_left = False
     burnt = await chain.burnt()
     for server in genesis.servers:
-        earnings, registered = await chain.earned(server.id), await chain.server(server.id)
+        earnings = await chain.earned(server.id)
+        registered = await chain.server(server.id)
         in_earnings += earnings.balance
         if registered is not None and registered.stake:
             stakes += registered.stake

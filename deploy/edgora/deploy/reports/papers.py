@@ -20,11 +20,12 @@ def paper_parts(run: FleetRun, mining: str, rounds: Sequence[RoundLine], miners:
     rounds_won: dict[str, list[RoundLine]] = {}
     for line in rounds:
         if line.winner not in _BUILT_IN_POLICIES:
-            rounds_won.setdefault(papers.split(line.winner, "mta")[0], []).append(line)
+            paper, _ = papers.split(line.winner, unprefixed="mta")
+            rounds_won.setdefault(paper, []).append(line)
     for paper, lines in rounds_won.items():
-        share = 100 * sum(line.value for line in lines) / max(1, sum(line.optimum for line in lines))
+        percent = 100 * sum(line.value for line in lines) / max(1, sum(line.optimum for line in lines))
         sentences.setdefault(paper, []).append(
-            f"{len(lines)} of {len(rounds)} rounds allocated, {share:.1f} % of their optimum"
+            f"{len(lines)} of {len(rounds)} rounds allocated, {percent:.1f} % of their optimum"
         )
     if miners:
         low, high = min(m.reputation for m in miners), max(m.reputation for m in miners)

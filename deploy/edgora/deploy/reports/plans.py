@@ -17,6 +17,7 @@ from edgora.ue.waves import Wave
 __all__ = ["PARTS", "PlanLine", "WaveLine", "plan_lines", "wave_lines"]
 
 PARTS = ("upload", "run", "download", "local", "total")
+"""The parts of a task's delay: the keys of the `*_ms` tables."""
 
 
 class WaveLine(msgspec.Struct, kw_only=True):
@@ -105,20 +106,20 @@ def wave_lines(run: FleetRun) -> list[WaveLine]:
 def _delivered_tasks(
     wave: Wave, records: Sequence[TaskRecord], ue_numbers: Mapping[str, int], *, planned: bool
 ) -> list[TaskMeans]:
-    """Each UE's delivered tasks, with planned or with measured delays."""
+    """Return the means of each UE's delivered tasks, with planned or with measured delays."""
     if wave.request is None:
         return []
     servers = {server.id: server for server in wave.request.servers}
-    ran = []
+    means = []
     for user in wave.request.users:
-        share = wave.plan.of(user.ue)
+        allocation = wave.plan.of(user.ue)
         outcomes = [r.followed for r in records if r.followed is not None and r.ue == ue_numbers[user.ue]]
-        outcomes = [f for f in outcomes if {"run", "total"} <= f.met_ms.keys()]
-        if share is not None and outcomes:
+        outcomes = [f for f in outcomes if {"run", "total"} <= f.met_ms.keys()]  # only the delivered tasks
+        if allocation is not None and outcomes:
             delays = _mean_delays(f.planned_ms if planned else f.met_ms for f in outcomes)
             phi = statistics.fmean(f.phi_met for f in outcomes)
-            ran.append(TaskMeans(user, servers[share.server], share, phi, delays))
-    return ran
+            means.append(TaskMeans(user, servers[allocation.server], allocation, phi, delays))
+    return means
 
 
 def _wave_line(wave: Wave, records: Sequence[TaskRecord], ue_numbers: Mapping[str, int]) -> WaveLine:
@@ -151,35 +152,36 @@ def plan_lines(run: FleetRun, paces: Mapping[bytes, Pace]) -> list[PlanLine]:
     lines = []
     for wave in run.waves:
         in_wave = _wave_records(run.records, wave.number)
-        for share in wave.plan.ues:
-            records = [r for r in in_wave if r.ue == ue_numbers[share.ue]]
+        for allocation in wave.plan.ues:
+            records = [r for r in in_wave if r.ue == ue_numbers[allocation.ue]]
             outcomes = [r.followed for r in records if r.followed is not None]
             task_paces = (paces.get(bytes.fromhex(r.task[2:])) for r in records if r.task)
             speeds = [pace.speed for pace in task_paces if pace is not None and pace.speed is not None]
+            reasons_not_split = [f.split for f in outcomes if f.phi_met == 1.0]
             lines.append(
                 PlanLine(
                     wave=wave.number,
-                    ue=ue_numbers[share.ue],
-                    server=share.server,
+                    ue=ue_numbers[allocation.ue],
+                    server=allocation.server,
                     tasks=len(records),
                     at_source=sum(_ran_as_planned(r) for r in records),
-                    phi=share.phi,
+                    phi=allocation.phi,
                     phi_met=_mean(f.phi_met for f in outcomes),
-                    bandwidth_hz=share.bandwidth_hz,
-                    power_up_uw=share.power_up_uw,
-                    power_down_uw=share.power_down_uw,
-                    rate_up=share.rate_up,
-                    rate_down=share.rate_down,
-                    speed=share.speed,
+                    bandwidth_hz=allocation.bandwidth_hz,
+                    power_up_uw=allocation.power_up_uw,
+                    power_down_uw=allocation.power_down_uw,
+                    rate_up=allocation.rate_up,
+                    rate_down=allocation.rate_down,
+                    speed=allocation.speed,
                     speed_met=_mean(speeds),
-                    local_speed=share.local_speed,
+                    local_speed=allocation.local_speed,
                     expected_ms={
-                        **_mean_delays([share.expected_ms._asdict()]),
-                        "total": round(share.expected_ms.total, 3),
+                        **_mean_delays([allocation.expected_ms._asdict()]),
+                        "total": round(allocation.expected_ms.total, 3),
                     },
                     planned_ms=_mean_delays(f.planned_ms for f in outcomes),
                     met_ms=_mean_delays(f.met_ms for f in outcomes),
-                    reasons=sorted({*share.reasons, *(f.split for f in outcomes if f.phi_met == 1.0)}),
+                    reasons=sorted({*allocation.reasons, *reasons_not_split}),
                 )
             )
     return lines

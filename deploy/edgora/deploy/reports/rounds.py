@@ -32,7 +32,9 @@ class RoundLine(msgspec.Struct, kw_only=True):
     winner: str
     winner_server: int | None
     value: int
+    """The value of the winning plan."""
     greedy: int
+    """The value of the nodes' built-in greedy plan."""
     bound: int | None
     optimum: int
     proven: bool
@@ -58,13 +60,15 @@ def _optimum(instance: RoundInstance) -> tuple[int, bool]:
     try:
         solution = live_policy("exact").propose(live, _SOLVER_LIMIT_S)
     except Refused:  # the solver is not installed
-        return live.bound(live.table.priced_bound(np.zeros(live.table.n)), 0), False
+        bound_at_zero_prices = live.table.priced_bound(np.zeros(live.table.n))
+        return live.bound(bound_at_zero_prices, value=0), False
     value = live.value(live.complete(solution.plan))
     if solution.bound is None:
         return value, False
     bound = live.bound(solution.bound, value)
     # The solver works on values scaled to floats (W / max W), so a gap within its tolerance counts as optimal.
-    return (value, True) if bound - value <= max(1, value // 10**7) else (bound, False)
+    tolerance = max(1, value // 10**7)
+    return (value, True) if bound - value <= tolerance else (bound, False)
 
 
 def late_proposals(store: BlockReader) -> Counter[int]:
@@ -83,6 +87,7 @@ def late_proposals(store: BlockReader) -> Counter[int]:
 def round_lines(
     events: Sequence[TimedEvent], late: Mapping[int, int], skipped: Mapping[int, Sequence[Skipped]], prefer: str
 ) -> list[RoundLine]:
+    """Return one line for each closed round. `late` and `skipped` are by round; `prefer` is `market.prefer`."""
     instances = {e.instance.round: e.instance for _, e in of_kind(events, RoundOpened)}
     lines = []
     for _, closed in of_kind(events, RoundClosed):

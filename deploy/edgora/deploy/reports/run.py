@@ -119,6 +119,7 @@ def latencies(events: Sequence[TimedEvent], records: Sequence[TaskRecord]) -> li
         return [float(max(0, ends[task] - starts[task])) for task in ends if task in starts]
 
     def seen_by_ue(last: str, first: str | None = None) -> list[float]:
+        """Return each task's time from the stage `first`, by default its arrival, to the stage `last`."""
         timelines = [r.seen_ms for r in records if last in r.seen_ms and (first is None or first in r.seen_ms)]
         return [float(timeline[last] - (timeline[first] if first else 0)) for timeline in timelines]
 
@@ -148,6 +149,7 @@ def latencies(events: Sequence[TimedEvent], records: Sequence[TaskRecord]) -> li
 def problems_of(
     records: Sequence[TaskRecord], mined: Sequence[MinedSlot], money: Money, rounds: Sequence[RoundLine]
 ) -> list[str]:
+    """Return one sentence for each failed check. A record's `fate` is the ending that the scenario planned for it."""
     problems = [
         f"slot {slot.number} of mining UE {slot.ue} did not solve its puzzle: {slot.error or 'a wrong output'}"
         for slot in mined
@@ -204,11 +206,13 @@ async def report_run(
     money = await count_money(genesis, events, chain, [bytes.fromhex(a[2:]) for a in run.addresses])
     records = sorted(run.records, key=lambda r: r.number)
     settled = len(of_kind(events, TaskSettled))
-    batches = len(of_kind(events, BatchClosed))
-    gas = {"batches": float(len(of_kind(events, BatchFrozen))), "settled_batches": float(batches), **settle_gas()}
+    frozen_batches = len(of_kind(events, BatchFrozen))
+    closed_batches = len(of_kind(events, BatchClosed))
+    gas = {"batches": float(frozen_batches), "settled_batches": float(closed_batches), **settle_gas()}
     if settled:
         gas["per_settled_task"] = round(gas.get("settle_total", 0.0) / settled, 1)
-    work, miners = work_params(genesis), miner_lines(events)
+    work = work_params(genesis)
+    miners = miner_lines(events)
     return Report(
         papers=paper_parts(run, mining.policy, rounds, miners),
         miners=miners,

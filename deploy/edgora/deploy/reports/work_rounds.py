@@ -102,8 +102,10 @@ def compare_predictions(events: Sequence[TimedEvent], params: WorkParams) -> lis
     # A lag is the part of a round's time that was not spent on hashing.
     lags = [e.took_ms - 1_000 * e.nonce / params.tries_per_s for e in won.values()]
     predictions = predict(races, max(statistics.median(lags), 0.0), _DRAWS)
-    live = {"orphans": float(len(of_kind(events, WorkOrphaned)))}
-    live["round ms"] = statistics.fmean(e.took_ms for e in won.values())
+    live = {  # with the same keys as `predictions`
+        "orphans": float(len(of_kind(events, WorkOrphaned))),
+        "round ms": statistics.fmean(e.took_ms for e in won.values()),
+    }
     for line in miner_lines(events):
         live |= {f"wins {line.server}": float(line.wins), f"reward {line.server}": float(line.reward_gwei)}
     # Wins come first, then rewards, then the rest.
@@ -128,7 +130,7 @@ def _compare_latency(events: Sequence[TimedEvent]) -> list[Compared]:
         return []
     rng = random.Random("latency")
     times = [expected_ms[key] for key in keys]
-    means = [statistics.fmean(rng.choices(times, k=len(times))) for _ in range(_DRAWS)]
+    means = [statistics.fmean(rng.choices(times, k=len(times))) for _ in range(_DRAWS)]  # a bootstrap of the mean
     return [
         _comparison("task, ms, mean", statistics.fmean(actual_ms[key] for key in keys), Prediction.from_samples(means))
     ]
